@@ -5,7 +5,7 @@ find_package(Protobuf REQUIRED)
 set(CONCLAVE_PROTO_GEN ${CMAKE_BINARY_DIR}/gen)
 file(MAKE_DIRECTORY ${CONCLAVE_PROTO_GEN})
 set(proto_names etcd/auth etcd/kv etcd/rpc etcd/lock etcd/election etcd/health grpc/reflection_v1 grpc/reflection_v1alpha
-  conclave/v1/cluster conclave/v1/group conclave/v1/identity conclave/v1/lock conclave/v1/election conclave/v1/pool conclave/v1/queue conclave/v1/session)
+  conclave/v1/auth conclave/v1/cluster conclave/v1/group conclave/v1/identity conclave/v1/lock conclave/v1/election conclave/v1/pool conclave/v1/queue conclave/v1/session)
 set(proto_files "")
 set(proto_sources "")
 foreach(name ${proto_names})

@@ -30,6 +30,28 @@ struct Decision {
   std::string caller;  // HOST:PORT
 };
 
+// One line of the audit trail. It never holds a value, a password or a token; its texts are the client's bytes.
+struct AuditEvent {
+  std::string user;       // empty: the call named no known user
+  std::string address;    // HOST:PORT
+  std::string_view call;  // the method's path
+  std::string range;      // the keys, user, role or member that the call was about; may be empty
+  // "done" or "failed" for what was allowed; "denied", "unauthenticated" or "wrong_password" for what was not.
+  std::string_view verdict;
+};
+
+struct AccessOptions {
+  // Runs `work`, which hashes a password, off the loop, and later `done` on the loop, but not after the service is
+  // destroyed. The service submits one job at a time. If null, passwords are hashed on the loop.
+  std::function<void(std::function<void()> work, std::function<void()> done)> run_in_background;
+  // Makes keys, salts and ids. If null, they come from OpenSSL; a simulation sets it to repeat its runs.
+  std::function<std::string(size_t bytes)> random_bytes;
+  // bcrypt's: each step doubles the time, which is 66 ms at 10. At least 4.
+  unsigned password_cost = 10;
+  // May be null. The service limits the rate of the events about refusals.
+  std::function<void(const AuditEvent&)> audit;
+};
+
 struct ServiceOptions {
   ClusterId cluster;
   NodeId self;
@@ -58,6 +80,7 @@ struct ServiceOptions {
   std::function<void(const Decision&)> decided;
   // etcd's. Zero: no notes.
   Duration watch_progress_interval = std::chrono::minutes(10);
+  AccessOptions access;
 };
 
 }  // namespace conclave::api

@@ -23,6 +23,16 @@
 
 namespace conclave::net {
 
+// What a connection proves about its client. The view is good as long as the call.
+struct ClientIdentity {
+  // The connection came through ServerOptions::socket_path, from root or from the server's own user.
+  bool is_local = false;
+  // The common name of the client's verified certificate; empty if it showed none.
+  std::string_view certificate_name;
+  // That certificate is one by which servers prove themselves to each other.
+  bool is_member = false;
+};
+
 // One call, as its handler sees it. Good until finish() was called or the handler's on_cancel() returned.
 class ServerCall {
  public:
@@ -47,6 +57,7 @@ class ServerCall {
   [[nodiscard]] virtual size_t queued_bytes() const = 0;
   // Whose connection it is, "HOST:PORT"; empty if that is not known.
   [[nodiscard]] virtual std::string client() const { return {}; }
+  [[nodiscard]] virtual ClientIdentity identity() const { return {}; }
 };
 
 // The far end of a call: made per call by Service::open, destroyed by the server after finish() or on_cancel().
@@ -94,6 +105,7 @@ class HttpAnswer {
   // As ServerCall's.
   [[nodiscard]] virtual size_t queued_bytes() const = 0;
   [[nodiscard]] virtual std::string client() const { return {}; }
+  [[nodiscard]] virtual ClientIdentity identity() const { return {}; }
 };
 
 // The far end of a HttpAnswer: destroyed by the server in a later step, after the answer's end or on_cancel().
@@ -133,6 +145,8 @@ struct KeepAlive {
 struct ServerOptions {
   std::string address = "127.0.0.1";  // as the host's resolver takes it
   uint16_t port = 0;                  // 0: a free one
+  // If set, the server listens on a Unix socket of mode 0600 at this path instead.
+  std::string socket_path;
   // Beyond it those that say nothing are closed for new ones: first who never asked for anything, then who asks for
   // nothing now, the one silent for longest first. Where there is none, the new one is closed.
   size_t connections_max = 10'000;
