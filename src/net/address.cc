@@ -25,6 +25,7 @@ bool may_be_in_a_name(char c) {
 }  // namespace
 
 std::string Address::text() const {
+  if (host.starts_with(kUnixPrefix)) return host;
   const bool is_bare = host.find(':') != std::string::npos && !host.starts_with('[');
   return is_bare ? fmt::format("[{}]:{}", host, port) : fmt::format("{}:{}", host, port);
 }

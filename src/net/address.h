@@ -10,6 +10,9 @@
 
 namespace conclave::net {
 
+// A client's host that begins with this is the path of a Unix socket, and its port is 0.
+inline constexpr std::string_view kUnixPrefix = "unix:";
+
 struct Address {
   std::string host;  // a name or an address; an IPv6 one without brackets
   uint16_t port = 0;

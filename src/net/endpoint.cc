@@ -10,7 +10,16 @@
 namespace conclave::net {
 namespace {
 
+Result<Endpoint> parse_unix_endpoint(std::string_view text) {
+  std::string_view path = text.substr(kUnixPrefix.size());
+  if (path.starts_with("//")) path.remove_prefix(2);  // as etcdctl takes it
+  if (path.empty()) return fail(ErrorCode::kInvalidArgument, "endpoint '{}' is not unix:PATH", text);
+  return Endpoint{.host = fmt::format("{}{}", kUnixPrefix, path), .wants_tls = false};
+}
+
 Result<Endpoint> parse_endpoint(std::string_view text) {
+  // "unix:2379" is a port of the host that is called unix.
+  if (text.starts_with(kUnixPrefix) && !parse_address(text)) return parse_unix_endpoint(text);
   std::string_view rest = text;
   std::optional<bool> wants_tls;
   if (rest.starts_with("https://")) {

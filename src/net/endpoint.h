@@ -22,7 +22,7 @@ struct Endpoint {
 };
 
 // "HOST:PORT,HOST:PORT", each with http:// or https:// before it or neither; one at least (address.h on lists). Loads
-// nothing: `tls` is not set.
+// nothing: `tls` is not set. "unix:PATH" and "unix://PATH" give the host "unix:PATH", port 0 and never TLS.
 [[nodiscard]] Result<std::vector<Endpoint>> parse_endpoints(std::string_view list);
 // And loads what is needed for those with https://, and, if a file is given at all, for those without a scheme.
 [[nodiscard]] Result<std::vector<Endpoint>> load_endpoints(std::string_view list, const TlsFiles& files);

@@ -65,6 +65,7 @@ class Http1Server final : public Protocol, private HttpAnswer {
   [[nodiscard]] bool is_over() const override { return over_ && queued_bytes() == 0; }
   [[nodiscard]] size_t queued_bytes() const override { return output_.size() - sent_; }
   [[nodiscard]] std::string client() const override { return host_.client(); }
+  [[nodiscard]] ClientIdentity identity() const override { return host_.identity(); }
   [[nodiscard]] Instant patience() const override { return patience_; }
   [[nodiscard]] Presence presence() const override {
     if (answering_) return Presence::kBusy;

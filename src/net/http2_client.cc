@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "base/assert.h"
+#include "net/address.h"
 #include "net/grpc_framing.h"
 #include "net/tcp.h"
 #include "net/tls_socket.h"
@@ -460,8 +461,7 @@ struct Session::Callbacks {
 
 Session::Session(Loop& loop, const std::string& host, uint16_t port)
     : loop_(loop),
-      authority_(host.find(':') == std::string::npos ? fmt::format("{}:{}", host, port)
-                                                     : fmt::format("[{}]:{}", host, port)) {
+      authority_(host.starts_with(kUnixPrefix) ? "localhost" : Address{.host = host, .port = port}.text()) {
   static const Callbacks kCallbacks;
   const int failed = nghttp2_session_client_new2(&session_, kCallbacks.callbacks, this, kCallbacks.option);
   ASSERT_CMP(failed, ==, 0);

@@ -112,6 +112,7 @@ class Http2Request final : public Http2Stream, private HttpAnswer {
   }
   [[nodiscard]] size_t queued_bytes() const override { return out_.size(); }
   [[nodiscard]] std::string client() const override { return connection_.client(); }
+  [[nodiscard]] ClientIdentity identity() const override { return connection_.identity(); }
 
   void end() {
     finished_ = true;

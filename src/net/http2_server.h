@@ -106,6 +106,7 @@ class Http2Server final : public Protocol {
   nghttp2_session* session() { return session_; }
   void touch() { host_.touch(); }
   [[nodiscard]] std::string client() const { return host_.client(); }
+  [[nodiscard]] ClientIdentity identity() const { return host_.identity(); }
   void add_queued(size_t bytes) {
     queued_ += bytes;
     held_.responses += bytes;

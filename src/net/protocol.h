@@ -21,6 +21,7 @@ class ProtocolHost {
   virtual void touch() = 0;
   // As TcpSocket::remote().
   [[nodiscard]] virtual std::string client() const { return {}; }
+  [[nodiscard]] virtual ClientIdentity identity() const { return {}; }
 };
 
 // What all connections of a server hold together, of messages not yet whole and of answers not yet sent. Each

@@ -20,11 +20,26 @@ bool is_name(std::string_view name) {
   });
 }
 
+constexpr size_t kBlockBytes = 16;
+
+// 0 or 1, without a branch.
+uint8_t is_control(char c) {
+  const auto byte = static_cast<uint8_t>(c);
+  return static_cast<uint8_t>((static_cast<uint8_t>(byte < 0x20) & static_cast<uint8_t>(byte != '\t')) |
+                              static_cast<uint8_t>(byte == 0x7f));
+}
+
+// With access control every call carries a token of over 100 bytes. Compilers turn a loop into vector instructions at
+// -O2 only if it has a fixed length and no early exit.
 bool is_value(std::string_view value) {
-  return std::none_of(value.begin(), value.end(), [](char c) {
-    const auto byte = static_cast<unsigned char>(c);
-    return (byte < 0x20 && c != '\t') || byte == 0x7f;
-  });
+  if (value.size() < kBlockBytes) return std::ranges::none_of(value, [](char c) { return is_control(c) != 0; });
+  std::array<uint8_t, kBlockBytes> found{};
+  for (size_t at = 0; at < value.size(); at += kBlockBytes) {
+    // The last block overlaps the one before it.
+    const char* const block = value.data() + std::min(at, value.size() - kBlockBytes);
+    for (size_t i = 0; i < kBlockBytes; ++i) found[i] |= is_control(block[i]);
+  }
+  return found == std::array<uint8_t, kBlockBytes>{};
 }
 
 bool is_trailers(std::string_view value) {

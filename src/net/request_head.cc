@@ -7,6 +7,9 @@
 namespace conclave::net {
 namespace {
 
+// Room for the fields of common gRPC clients and a token, so that a call allocates once.
+constexpr size_t kUsualBytes = 512;
+
 struct Sizes {
   uint16_t name;
   uint16_t value;
@@ -39,7 +42,7 @@ bool RequestHead::take(std::string_view name, std::string_view value) {
   if (name == ":method") is_post_ = value == "POST";
   is_of_page_ = is_of_page_ || PageGuard::is_of_page(name);
   if (is_too_large()) return true;
-  if (fields_.empty()) fields_.reserve(256);
+  if (fields_.empty()) fields_.reserve(kUsualBytes);
   const Sizes sizes{.name = static_cast<uint16_t>(name.size()), .value = static_cast<uint16_t>(value.size())};
   fields_.append(reinterpret_cast<const char*>(&sizes), sizeof(sizes));
   fields_.append(name);

@@ -63,6 +63,7 @@ class Connection final : public TcpEvents, public ProtocolHost {
   void on_closed(TcpEnd) override;
   void touch() override;
   [[nodiscard]] std::string client() const override { return socket_->remote(); }
+  [[nodiscard]] ClientIdentity identity() const override { return identity_; }
 
   void start() { socket_->read_next(); }
   // Returns true if there is more to send now.
@@ -93,6 +94,8 @@ class Connection final : public TcpEvents, public ProtocolHost {
 
   TcpServer& server_;
   std::unique_ptr<TcpSocket> socket_;
+  std::string certificate_name_;
+  ClientIdentity identity_;             // refers to certificate_name_
   std::unique_ptr<Protocol> protocol_;  // null until the first bytes told
   std::string first_bytes_;
   std::string unsent_;  // given by the protocol and not taken by the kernel
@@ -121,9 +124,10 @@ class TcpServer final : public Server {
   }
 
   Status open() {
-    ASSIGN_OR_RETURN(listener_,
-                     TcpListener::listen(loop_, options_.address, options_.port,
-                                         [this](std::unique_ptr<TcpSocket> socket) { accept(std::move(socket)); }));
+    const auto on_accept = [this](std::unique_ptr<TcpSocket> socket) { accept(std::move(socket)); };
+    ASSIGN_OR_RETURN(listener_, options_.socket_path.empty()
+                                    ? TcpListener::listen(loop_, options_.address, options_.port, on_accept)
+                                    : TcpListener::listen_locally(loop_, options_.socket_path, on_accept));
     port_ = listener_->port();
     return {};
   }
@@ -161,7 +165,8 @@ class TcpServer final : public Server {
   void drain() override {
     if (listener_) failures_before_ = listener_->failures();
     listener_.reset();
-    for (const auto& connection : connections_) connection->drain();
+    // Backwards, because a connection that has said nothing yet closes at once and leaves the list.
+    for (size_t i = connections_.size(); i > 0; --i) connections_[i - 1]->drain();
   }
 
   void hang_up() override {
@@ -265,6 +270,7 @@ class TcpServer final : public Server {
 Connection::Connection(TcpServer& server, std::unique_ptr<TcpSocket> socket)
     : server_(server),
       socket_(std::move(socket)),
+      identity_{.is_local = !server.options().socket_path.empty()},
       silent_until_(server.loop().now() + server.options().hello_patience) {
   socket_->set_events(*this);
   watch_patience();
@@ -283,6 +289,12 @@ void Connection::touch() {
 
 void Connection::on_connected() {
   server_.note_handshake(*this, true);
+  CertificateNames names = socket_->tls()->remote_names();
+  certificate_name_ = std::move(names.common_name);
+  identity_.certificate_name = certificate_name_;
+  const auto& is_member_name = server_.options().is_member_name;
+  identity_.is_member =
+      names.has_member_uri || (is_member_name && std::ranges::any_of(names.dns_names, is_member_name));
 }
 
 void Connection::on_bytes(ByteView bytes) {

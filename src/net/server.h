@@ -145,8 +145,12 @@ struct KeepAlive {
 struct ServerOptions {
   std::string address = "127.0.0.1";  // as the host's resolver takes it
   uint16_t port = 0;                  // 0: a free one
-  // If set, the server listens on a Unix socket of mode 0600 at this path instead.
+  // If set, the server listens on a Unix socket of mode 0600 at this path instead, and removes it when it stops
+  // listening. Only root and the server's own user may connect; ServerCall::client() calls them "local".
   std::string socket_path;
+  // Whether a member has this name, for certificates that name their member by a DNS name (TlsSession::names_member).
+  // Asked once for each connection. May be null.
+  std::function<bool(std::string_view name)> is_member_name;
   // Beyond it those that say nothing are closed for new ones: first who never asked for anything, then who asks for
   // nothing now, the one silent for longest first. Where there is none, the new one is closed.
   size_t connections_max = 10'000;

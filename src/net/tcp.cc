@@ -3,6 +3,7 @@
 #include <netinet/tcp.h>
 #include <sys/socket.h>
 #include <sys/uio.h>
+#include <unistd.h>
 
 #include <array>
 #include <cerrno>
@@ -14,6 +15,7 @@
 #include "net/address.h"
 #include "net/dial.h"
 #include "net/tcp_listener.h"
+#include "net/unix_socket.h"
 
 namespace conclave::net {
 namespace {
@@ -46,6 +48,7 @@ class Socket : public std::enable_shared_from_this<Socket> {
   void set_at_leisure(bool at_leisure) { at_leisure_ = at_leisure; }
 
   void connect(const std::string& host, uint16_t port) {
+    if (host.starts_with(kUnixPrefix)) return connect_locally(host.substr(kUnixPrefix.size()));
     dial_ = std::make_shared<Dial>(loop_, [self = shared_from_this()](std::expected<tcp::socket, TcpEnd> connected) {
       self->dial_ = nullptr;
       if (!connected) return self->end(connected.error());
@@ -68,6 +71,13 @@ class Socket : public std::enable_shared_from_this<Socket> {
     set_option(native, IPPROTO_TCP, TCP_KEEPIDLE, 30);
     set_option(native, IPPROTO_TCP, TCP_KEEPINTVL, 10);
     set_option(native, IPPROTO_TCP, TCP_KEEPCNT, 3);
+  }
+
+  // Asio only waits for the descriptor, so its class for TCP serves a Unix socket too.
+  void prepare_locally() {
+    is_local_ = true;
+    asio::error_code ignored;
+    socket_.non_blocking(true, ignored);
   }
 
   void read_next() {
@@ -133,12 +143,30 @@ class Socket : public std::enable_shared_from_this<Socket> {
 
   int native() { return socket_.is_open() ? socket_.native_handle() : -1; }
   [[nodiscard]] std::string remote() const {
+    if (is_local_) return "local";
     asio::error_code error;
     const tcp::endpoint end = socket_.remote_endpoint(error);
     return error ? "" : Address{.host = end.address().to_string(), .port = end.port()}.text();
   }
 
  private:
+  void connect_locally(std::string path) {
+    asio::post(loop_.context(), [self = shared_from_this(), path = std::move(path)] {
+      self->loop_.enter();
+      if (self->events_ == nullptr) return;
+      const auto connected = connect_unix(path);
+      if (!connected) return self->end(connected.error());
+      asio::error_code error;
+      self->socket_.assign(tcp::v4(), *connected, error);
+      if (error) {
+        ::close(*connected);
+        return self->end(TcpEnd::kUnreached);
+      }
+      self->prepare_locally();
+      self->events_->on_connected();
+    });
+  }
+
   void read_now() {
     reading_ = false;
     read();
@@ -190,6 +218,7 @@ class Socket : public std::enable_shared_from_this<Socket> {
   tcp::socket socket_;
   std::shared_ptr<Dial> dial_;   // until it is connected
   TcpEvents* events_ = nullptr;  // null: closed, or not yet wanted
+  bool is_local_ = false;
   bool at_leisure_ = false;
   bool reading_ = false;
   bool waiting_writable_ = false;
@@ -235,6 +264,8 @@ std::string_view to_string(TcpEnd end) {
       return "host's name not known";
     case TcpEnd::kUnreached:
       return "host not reached";
+    case TcpEnd::kForbidden:
+      return "no permission to use the socket";
     case TcpEnd::kTls:
       return "TLS failed";
   }
@@ -251,6 +282,12 @@ std::unique_ptr<TcpSocket> TcpSocket::connect(Loop& loop, TcpEvents& events, con
 std::unique_ptr<TcpSocket> take_accepted(Loop& loop, tcp::socket accepted) {
   auto socket = std::make_shared<Socket>(loop, std::move(accepted));
   socket->prepare();
+  return std::make_unique<SocketHandle>(std::move(socket));
+}
+
+std::unique_ptr<TcpSocket> take_accepted_locally(Loop& loop, tcp::socket accepted) {
+  auto socket = std::make_shared<Socket>(loop, std::move(accepted));
+  socket->prepare_locally();
   return std::make_unique<SocketHandle>(std::move(socket));
 }
 

@@ -22,6 +22,7 @@ enum class TcpEnd : uint8_t {
   kRefused,    // nobody listens there
   kUnnamed,    // the name has no address
   kUnreached,  // no route, no answer
+  kForbidden,  // the permissions of a Unix socket, or of its directory, keep this user out
   kTls         // TLS failed; TcpSocket::tls() says why
 };
 [[nodiscard]] std::string_view to_string(TcpEnd end);
@@ -45,7 +46,7 @@ class TcpEvents {
 class TcpSocket {
  public:
   // `host` is an address or a name; a name is looked up without blocking, and all its addresses are tried (dial.h). How
-  // long it may take is the caller's affair.
+  // long it may take is the caller's affair. The host "unix:PATH" is a Unix socket.
   [[nodiscard]] static std::unique_ptr<TcpSocket> connect(Loop& loop, TcpEvents& events, const std::string& host,
                                                           uint16_t port);
   virtual ~TcpSocket() = default;
@@ -73,7 +74,7 @@ class TcpSocket {
 
   // Null: plain.
   [[nodiscard]] virtual const TlsSession* tls() const { return nullptr; }
-  // The other end's address, "HOST:PORT"; empty if there is none any more.
+  // The other end's address, "HOST:PORT", or "local" on a Unix socket; empty if there is none any more.
   [[nodiscard]] virtual std::string remote() const = 0;
 };
 
@@ -83,6 +84,9 @@ class TcpListener {
   // On every address of this machine that `address` names. kNotFound: the name is not known, perhaps not yet; kIo.
   [[nodiscard]] static Result<std::unique_ptr<TcpListener>> listen(Loop& loop, const std::string& address,
                                                                    uint16_t port, OnAccept on_accept);
+  // On a Unix socket, as ServerOptions::socket_path describes it. Its port is 0. kIo.
+  [[nodiscard]] static Result<std::unique_ptr<TcpListener>> listen_locally(Loop& loop, const std::string& path,
+                                                                           OnAccept on_accept);
   virtual ~TcpListener() = default;  // no more connections
   [[nodiscard]] virtual uint16_t port() const = 0;
   // Times that a connection could not be taken for want of descriptors or memory. It waits in the backlog, and is tried

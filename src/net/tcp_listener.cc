@@ -1,10 +1,13 @@
 #include "net/tcp_listener.h"
 
+#include <unistd.h>
+
 #include <algorithm>
 #include <utility>
 #include <vector>
 
 #include "net/address.h"
+#include "net/unix_socket.h"
 
 namespace conclave::net {
 namespace {
@@ -73,7 +76,25 @@ class Acceptor : public std::enable_shared_from_this<Acceptor> {
     return {};
   }
 
+  Status open_locally(const std::string& path) {
+    ASSIGN_OR_RETURN(const int socket, listen_unix(path));
+    path_ = path;
+    asio::error_code error;
+    // Asio is never asked for an address here, so its class for TCP serves.
+    acceptor_.assign(tcp::v4(), socket, error);
+    if (error) ::close(socket);
+    if (!error) acceptor_.non_blocking(true, error);
+    if (error) {
+      close();
+      return fail(ErrorCode::kIo, "cannot listen on {}: {}", path, error.message());
+    }
+    accept_next();
+    return {};
+  }
+
   void close() {
+    // Removed while it still listens: after that the file could be a successor's.
+    if (!path_.empty()) (void)::unlink(path_.c_str());
     asio::error_code ignored;
     acceptor_.close(ignored);
     loop_.cancel(pause_);
@@ -106,8 +127,10 @@ class Acceptor : public std::enable_shared_from_this<Acceptor> {
       });
       return;
     }
-    if (!error) {
+    if (!error && path_.empty()) {
       on_accept_(take_accepted(loop_, std::move(socket)));
+    } else if (!error && is_from_owner_or_root(socket.native_handle())) {
+      on_accept_(take_accepted_locally(loop_, std::move(socket)));
     }
     loop_.at_leisure([self = shared_from_this()] { self->accept(); });
   }
@@ -115,6 +138,7 @@ class Acceptor : public std::enable_shared_from_this<Acceptor> {
   Loop& loop_;
   tcp::acceptor acceptor_;
   TcpListener::OnAccept on_accept_;
+  std::string path_;  // empty unless it is a Unix socket
   TimerId pause_ = 0;
   uint64_t failures_ = 0;
   uint16_t port_ = 0;
@@ -164,6 +188,13 @@ Result<std::unique_ptr<TcpListener>> TcpListener::listen(Loop& loop, const std::
     return error;
   }));
   return std::make_unique<Listener>(std::move(acceptors));
+}
+
+Result<std::unique_ptr<TcpListener>> TcpListener::listen_locally(Loop& loop, const std::string& path,
+                                                                 OnAccept on_accept) {
+  const auto acceptor = std::make_shared<Acceptor>(loop, std::move(on_accept));
+  RETURN_IF_ERROR(acceptor->open_locally(path));
+  return std::make_unique<Listener>(std::vector{acceptor});
 }
 
 Result<std::unique_ptr<HeldPort>> HeldPort::take(Loop& loop, const std::string& address, uint16_t port) {

@@ -11,5 +11,7 @@
 namespace conclave::net {
 
 [[nodiscard]] std::unique_ptr<TcpSocket> take_accepted(Loop& loop, asio::ip::tcp::socket accepted);
+// `accepted` holds the descriptor of a Unix socket.
+[[nodiscard]] std::unique_ptr<TcpSocket> take_accepted_locally(Loop& loop, asio::ip::tcp::socket accepted);
 
 }  // namespace conclave::net

@@ -130,24 +130,46 @@ std::string_view text_of(const ASN1_STRING* text) {
   return {reinterpret_cast<const char*>(ASN1_STRING_get0_data(text)), static_cast<size_t>(ASN1_STRING_length(text))};
 }
 
-bool does_name_member(const X509* certificate, std::string_view name) {
-  if (certificate == nullptr || name.empty()) return false;
+struct AlternativeNames {
+  std::vector<std::string> dns;
+  std::vector<std::string> members;  // what follows kMemberUri
+};
+
+AlternativeNames alternative_names_of(const X509* certificate) {
   const std::unique_ptr<GENERAL_NAMES, decltype(&GENERAL_NAMES_free)> names(
       static_cast<GENERAL_NAMES*>(X509_get_ext_d2i(certificate, NID_subject_alt_name, nullptr, nullptr)),
       GENERAL_NAMES_free);
-  if (!names) return false;
-  bool has_uri = false;
-  bool has_dns = false;
-  for (int i = 0; i < sk_GENERAL_NAME_num(names.get()); ++i) {
+  AlternativeNames found;
+  for (int i = 0; names && i < sk_GENERAL_NAME_num(names.get()); ++i) {
     const GENERAL_NAME* const one = sk_GENERAL_NAME_value(names.get(), i);
-    if (one->type == GEN_DNS) has_dns = has_dns || text_of(one->d.dNSName) == name;
+    if (one->type == GEN_DNS) found.dns.emplace_back(text_of(one->d.dNSName));
     if (one->type != GEN_URI) continue;
     const std::string_view uri = text_of(one->d.uniformResourceIdentifier);
-    if (!uri.starts_with(kMemberUri)) continue;
-    has_uri = true;
-    if (uri.substr(kMemberUri.size()) == name) return true;
+    if (uri.starts_with(kMemberUri)) found.members.emplace_back(uri.substr(kMemberUri.size()));
   }
-  return !has_uri && has_dns;
+  return found;
+}
+
+bool does_name_member(const X509* certificate, std::string_view name) {
+  if (certificate == nullptr || name.empty()) return false;
+  const AlternativeNames names = alternative_names_of(certificate);
+  return std::ranges::count(names.members.empty() ? names.dns : names.members, name) > 0;
+}
+
+std::string common_name_of(const X509* certificate) {
+  const X509_NAME* const subject = X509_get_subject_name(certificate);
+  for (int i = X509_NAME_entry_count(subject) - 1; i >= 0; --i) {
+    const X509_NAME_ENTRY* const entry = X509_NAME_get_entry(subject, i);
+    if (OBJ_obj2nid(X509_NAME_ENTRY_get_object(entry)) != NID_commonName) continue;
+    unsigned char* bytes = nullptr;
+    const int size = ASN1_STRING_to_UTF8(&bytes, X509_NAME_ENTRY_get_data(entry));
+    if (size < 0) return {};
+    // Copied by its size, so that a name with a zero byte behind "root" does not become "root".
+    std::string name(reinterpret_cast<const char*>(bytes), static_cast<size_t>(size));
+    OPENSSL_free(bytes);
+    return name;
+  }
+  return {};
 }
 
 }  // namespace
@@ -365,6 +387,15 @@ std::string TlsSession::protocol() const {
 
 bool TlsSession::names_member(std::string_view name) const {
   return does_name_member(SSL_get0_peer_certificate(native_), name);
+}
+
+CertificateNames TlsSession::remote_names() const {
+  const X509* const certificate = SSL_get0_peer_certificate(native_);
+  if (certificate == nullptr || SSL_get_verify_result(native_) != X509_V_OK) return {};
+  AlternativeNames names = alternative_names_of(certificate);
+  return {.common_name = common_name_of(certificate),
+          .dns_names = std::move(names.dns),
+          .has_member_uri = !names.members.empty()};
 }
 
 }  // namespace conclave::net

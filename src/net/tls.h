@@ -74,6 +74,13 @@ class TlsContext {
   std::vector<CertificateEnd> ends_;
 };
 
+// What the other side's verified certificate says; all empty if it showed none.
+struct CertificateNames {
+  std::string common_name;  // UTF-8; the last one if there are several, as etcd takes it
+  std::vector<std::string> dns_names;
+  bool has_member_uri = false;
+};
+
 // One connection's. Holds what OpenSSL does (some KiB while nothing arrives) and at most one unfinished record.
 class TlsSession {
  public:
@@ -109,6 +116,7 @@ class TlsSession {
   // The other side's certificate says that it is the member of this name: by a URI kMemberUri + name among its
   // alternative names; where it has no URI that begins so, by a DNS name equal to it, byte by byte.
   [[nodiscard]] bool names_member(std::string_view name) const;
+  [[nodiscard]] CertificateNames remote_names() const;
 
  private:
   struct Wire;

@@ -1,0 +1,92 @@
+#include "net/unix_socket.h"
+
+#include <fcntl.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <system_error>
+
+#include <fmt/format.h>
+
+namespace conclave::net {
+namespace {
+
+constexpr mode_t kOwnerOnly = 0600;
+
+// bind() or connect().
+using AddressCall = int (*)(int, const sockaddr*, socklen_t);
+
+// This and the next function return errno, or 0.
+int call_with_short_path(AddressCall call, int socket, const std::string& path) {
+  sockaddr_un address{.sun_family = AF_UNIX, .sun_path = {}};
+  if (path.size() >= sizeof(address.sun_path)) return ENAMETOOLONG;
+  path.copy(address.sun_path, path.size());
+  return call(socket, reinterpret_cast<const sockaddr*>(&address), sizeof(address)) == 0 ? 0 : errno;
+}
+
+int call_with_path(AddressCall call, int socket, const std::string& path) {
+  // These would name an abstract socket, which has no permissions, or another file.
+  if (path.empty() || path.contains('\0')) return EINVAL;
+  const int error = call_with_short_path(call, socket, path);
+  const size_t slash = path.rfind('/');
+  if (error != ENAMETOOLONG || slash == std::string::npos) return error;
+  // A descriptor gives the directory a short name. chdir() would do so too, but for all threads.
+  const int directory = ::open(path.substr(0, slash + 1).c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC);
+  if (directory < 0) return errno;
+  const int result =
+      call_with_short_path(call, socket, fmt::format("/proc/self/fd/{}{}", directory, path.substr(slash)));
+  ::close(directory);
+  return result;
+}
+
+int open_socket() {
+  return ::socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+}
+
+bool is_stale_socket(const std::string& path) {
+  struct stat found{};
+  if (::lstat(path.c_str(), &found) != 0 || !S_ISSOCK(found.st_mode)) return false;
+  const auto connected = connect_unix(path);
+  if (connected) ::close(*connected);
+  return !connected && connected.error() == TcpEnd::kRefused;
+}
+
+int bind_and_listen(int socket, const std::string& path) {
+  // Linux creates the file with the socket's mode. umask() would change the files of other threads too.
+  if (::fchmod(socket, kOwnerOnly) != 0) return errno;
+  if (is_stale_socket(path) && ::unlink(path.c_str()) != 0) return errno;
+  if (const int error = call_with_path(::bind, socket, path); error != 0) return error;
+  return ::listen(socket, SOMAXCONN) == 0 ? 0 : errno;
+}
+
+}  // namespace
+
+Result<int> listen_unix(const std::string& path) {
+  const int socket = open_socket();
+  const int error = socket < 0 ? errno : bind_and_listen(socket, path);
+  if (error == 0) return socket;
+  if (socket >= 0) ::close(socket);
+  return fail(ErrorCode::kIo, "cannot listen on {}: {}", path, std::generic_category().message(error));
+}
+
+std::expected<int, TcpEnd> connect_unix(const std::string& path) {
+  const int socket = open_socket();
+  if (socket < 0) return std::unexpected(TcpEnd::kUnreached);
+  // Unlike TCP, this succeeds or fails at once.
+  const int error = call_with_path(::connect, socket, path);
+  if (error == 0) return socket;
+  ::close(socket);
+  if (error == EACCES) return std::unexpected(TcpEnd::kForbidden);
+  return std::unexpected(error == ECONNREFUSED || error == ENOENT ? TcpEnd::kRefused : TcpEnd::kUnreached);
+}
+
+bool is_from_owner_or_root(int socket) {
+  ucred peer{};
+  socklen_t size = sizeof(peer);
+  return ::getsockopt(socket, SOL_SOCKET, SO_PEERCRED, &peer, &size) == 0 && (peer.uid == 0 || peer.uid == ::geteuid());
+}
+
+}  // namespace conclave::net
