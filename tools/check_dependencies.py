@@ -17,33 +17,39 @@ ALLOWED = {
     "raft": {"base"},
     "keyspace": {"base", "proto"},
     "wal": {"base", "env"},
+    "access": {"base", "keyspace"},
     "layers": {"base", "keyspace", "proto"},
     "node": {"base", "env", "raft", "keyspace", "wal", "layers"},
     "net": {"base", "env"},
-    "api": {"base", "env", "keyspace", "layers", "net", "node", "proto"},
+    "api": {"base", "access", "env", "keyspace", "layers", "net", "node", "proto"},
     "client": {"base", "env", "env/posix", "net", "proto"},
     "server": {"base", "env", "env/posix", "raft", "keyspace", "wal", "layers", "node", "net", "api", "proto"},
     "cli": {"base", "env", "env/posix", "wal", "net", "client", "server", "proto"},
-    "sim": {"base", "env", "raft", "keyspace", "wal", "layers", "node", "net", "api", "client", "proto"},
+    "sim": {"base", "access", "env", "raft", "keyspace", "wal", "layers", "node", "net", "api", "client", "proto"},
 }
 KNOWN = set(ALLOWED) | {"proto"}
 # The core: owns no clock, socket, thread or randomness of the world.
-PURE = {"base", "raft", "keyspace", "wal", "layers", "node"}
+PURE = {"base", "access", "raft", "keyspace", "wal", "layers", "node"}
 # And of rooms with IO what the simulator runs too.
 PURE_FILES = {"client/session_core.h", "client/session_core.cc"}
 FORBIDDEN_IN_CORE = re.compile(
     r"#\s*include\s*<(thread|mutex|condition_variable|future|random|unistd\.h|sys/socket\.h|sys/epoll\.h|time\.h|ctime)>"
     r"|\b(steady_clock|system_clock)::now\b|\brandom_device\b|\bgetenv\b"
 )
-# What the cluster writes for itself passes no gate: what a leader decides, settings, alarms, and who is a member.
+# These files may write without an access check: a leader's decisions, the cluster's own records, and giving back.
 WRITES_AS_CLUSTER = {
     "api/alarm_keeper.cc",
-    "api/cluster.cc",
+    "api/claims.cc",
+    "api/context.cc",
+    "api/gate.cc",
     "api/gate.h",
-    "api/maintenance.cc",
     "api/members.cc",
+    "api/session_adoptions.cc",
+    "api/sessions.cc",
     "api/sessions_host.cc",
+    "api/token_keys.cc",
 }
+UNCHECKED_PERMIT = re.compile(r"\bof_cluster\(\)|\badmit_(unchecked|decision)\(")
 INCLUDE = re.compile(r'^\s*#\s*include\s*(?:"([^"]+)"|<([^>]+)>)')
 
 
@@ -74,7 +80,7 @@ def check(root: pathlib.Path) -> list[str]:
                 problems.append(f"{path.relative_to(root)}: folder {own} is not in the table of {pathlib.Path(__file__).name}")
                 continue
             text = path.read_text()
-            if "of_cluster()" in text and not is_test and relative.as_posix() not in WRITES_AS_CLUSTER:
+            if UNCHECKED_PERMIT.search(text) and not is_test and relative.as_posix() not in WRITES_AS_CLUSTER:
                 problems.append(f"{path.relative_to(root)}: may not write as the cluster: ask the gate (api/gate.h)")
             for number, line in enumerate(text.splitlines(), 1):
                 where = f"{path.relative_to(root)}:{number}"

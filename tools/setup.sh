@@ -22,6 +22,7 @@ need_file /usr/include/zlib.h zlib1g-dev
 need_file /usr/include/asio.hpp libasio-dev
 need_file /usr/include/nghttp2/nghttp2.h libnghttp2-dev
 need_file /usr/include/openssl/ssl.h libssl-dev
+need_file /usr/include/crypt.h libcrypt-dev
 need_file /usr/include/spdlog/spdlog.h libspdlog-dev
 need_file /usr/include/toml++/toml.h libtomlplusplus-dev
 need_file /usr/include/gperftools/tcmalloc.h libgoogle-perftools-dev

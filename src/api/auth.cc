@@ -1,76 +1,202 @@
 #include "api/auth.h"
 
-#include "base/assert.h"
+#include <algorithm>
+
+#include "api/auth_change.h"
+#include "api/logins.h"
+#include "api/token_keys.h"
+#include "conclave/v1/auth.pb.h"
 #include "etcd/rpc.pb.h"
 
 namespace conclave::api {
 namespace {
 
 using keyspace::ErrorId;
+using keyspace::KeyRange;
 
-class AuthCall final : public UnaryCall {
+// Waits for a read round first: a server that lags would accept an old password, or sign a token that is revoked.
+class AuthenticateCall final : public UnaryCall {
  public:
-  AuthCall(Context& context, net::ServerCall& wire, Method method)
-      : UnaryCall(context, wire, method), method_(method) {}
+  using UnaryCall::UnaryCall;
 
  protected:
   void on_request(ByteView message) override {
-    switch (method_) {
+    etcdserverpb::AuthenticateRequest request;
+    if (!parse(message, request)) return;
+    login_ = {.user = request.name(), .password = request.password(), .client = wire().client()};
+    // A flood of guesses is refused before it costs the other servers anything.
+    if (rules().enabled() && !logins().is_remembered(login_) && logins().refuses(login_)) {
+      fail(ErrorId::kTooManyRequests);
+    } else {
+      read();
+    }
+  }
+  void ready() override {
+    const access::User* const user = rules().user(login_.user);
+    if (!rules().enabled()) {
+      fail(ErrorId::kAuthNotEnabled);
+    } else if (user != nullptr && user->no_password) {
+      (void)conclude_login(login_.user, {});
+      fail(ErrorId::kNoPasswordUser);
+    } else if (user != nullptr && logins().is_remembered(login_)) {
+      on_password_checked(user->password_hash);
+    } else if (logins().refuses(login_)) {
+      fail(ErrorId::kTooManyRequests);
+    } else {
+      password_check_ = logins().verify(login_, [this](const std::string& hash) { on_password_checked(hash); });
+    }
+  }
+  void on_closed() override {
+    logins().cancel(password_check_);
+    context().token_keys().cancel(key_wait_);
+    UnaryCall::on_closed();
+  }
+
+ private:
+  [[nodiscard]] Logins& logins() { return context().logins(); }
+
+  void on_password_checked(const std::string& hash) {
+    const access::User* const user = conclude_login(login_.user, hash);
+    if (user == nullptr) return fail(ErrorId::kAuthFailed);
+    answer_with_token(*user);
+  }
+  void answer_with_token(const access::User& user) {
+    if (const std::optional<std::string> token = context().token_keys().sign(user)) {
+      etcdserverpb::AuthenticateResponse response;
+      response.set_token(*token);
+      answer(context().response() + response.SerializeAsString());
+      return;
+    }
+    key_wait_ = context().token_keys().await_key([this, user](ErrorId error) {
+      if (error != ErrorId::kNone) return fail(error);
+      answer_with_token(user);
+    });
+  }
+
+  Login login_;
+  Logins::WaitId password_check_ = 0;
+  TokenKeys::WaitId key_wait_ = 0;
+};
+
+// A linearizable question about users and roles.
+class AuthQuestionCall final : public UnaryCall {
+ public:
+  using UnaryCall::UnaryCall;
+
+ protected:
+  void on_request(ByteView) override { read(); }
+  void ready() override {
+    switch (method()) {
       case Method::kAuthStatus:
-      case Method::kAuthDisable:
+        return tell_status();
       case Method::kUserList:
+        return list_users();
       case Method::kRoleList:
-        // Off, and nobody there: the header is all.
-        answer(context().response());
-        return;
-      case Method::kAuthEnable:
-        fail(ErrorId::kRootUserMissing);
-        return;
-      case Method::kAuthenticate:
-        fail(ErrorId::kAuthNotEnabled);
-        return;
-      case Method::kUserAdd:
-        refuse_name<etcdserverpb::AuthUserAddRequest>(message, ErrorId::kUserEmpty);
-        return;
-      case Method::kRoleAdd:
-        refuse_name<etcdserverpb::AuthRoleAddRequest>(message, ErrorId::kRoleEmpty);
-        return;
+        return list_roles();
       case Method::kUserGet:
-      case Method::kUserDelete:
-      case Method::kUserChangePassword:
-      case Method::kUserGrantRole:
-      case Method::kUserRevokeRole:
-        fail(ErrorId::kUserNotFound);
-        return;
+        return tell_user();
       case Method::kRoleGet:
-      case Method::kRoleDelete:
-      case Method::kRoleRevokePermission:
-        fail(ErrorId::kRoleNotFound);
-        return;
-      case Method::kRoleGrantPermission: {
-        etcdserverpb::AuthRoleGrantPermissionRequest request;
-        if (parse(message, request)) fail(request.has_perm() ? ErrorId::kRoleNotFound : ErrorId::kPermissionNotGiven);
-        return;
-      }
+        return tell_role();
       default:
-        UNREACHABLE();
+        return explain();
     }
   }
 
  private:
-  template <class Request>
-  void refuse_name(ByteView message, ErrorId if_empty) {
-    Request request;
-    if (parse(message, request)) fail(request.name().empty() ? if_empty : ErrorId::kAuthNotEnabled);
+  void respond(const google::protobuf::Message& response) {
+    answer(context().response() + response.SerializeAsString());
   }
 
-  Method method_;
+  void tell_status() {
+    etcdserverpb::AuthStatusResponse response;
+    response.set_enabled(rules().enabled());
+    response.set_authrevision(rules().state().revision);
+    respond(response);
+  }
+  void list_users() {
+    etcdserverpb::AuthUserListResponse response;
+    for (const auto& [name, user] : rules().users()) response.add_users(name);
+    respond(response);
+  }
+  void list_roles() {
+    etcdserverpb::AuthRoleListResponse response;
+    for (const auto& [name, role] : rules().roles()) response.add_roles(name);
+    respond(response);
+  }
+  void tell_user() {
+    etcdserverpb::AuthUserGetRequest request;
+    if (!parse(kept_request(), request)) return;
+    const access::Rights* const rights = rules().rights(request.name());
+    if (rights == nullptr) return fail(ErrorId::kUserNotFound);
+    etcdserverpb::AuthUserGetResponse response;
+    for (const std::string& role : rights->roles) response.add_roles(role);
+    respond(response);
+  }
+  void tell_role() {
+    etcdserverpb::AuthRoleGetRequest request;
+    if (!parse(kept_request(), request)) return;
+    const access::Role* const role = rules().role(request.role());
+    if (role == nullptr) return fail(ErrorId::kRoleNotFound);
+    const std::vector<access::Permission> everything = {
+        {.type = access::Permission::Type::kReadWrite, .range_end = std::string(1, '\0')}};
+    etcdserverpb::AuthRoleGetResponse response;
+    for (const access::Permission& permission : request.role() == access::kRoot ? everything : role->permissions) {
+      authpb::Permission& told = *response.add_perm();
+      told.set_permtype(static_cast<authpb::Permission::Type>(permission.type));
+      told.set_key(permission.key);
+      told.set_range_end(permission.range_end);
+    }
+    respond(response);
+  }
+
+  void explain() {
+    v1::ExplainAccess request;
+    if (!parse(kept_request(), request)) return;
+    const access::Rights* const rights = rules().rights(request.user());
+    if (rights == nullptr) return fail(ErrorId::kUserNotFound);
+    const KeyRange range = KeyRange::of(request.key(), request.range_end());
+    access::Check check(context().keyspace().tables(), rights);
+    if (request.read()) check.need_read(range);
+    if (request.write()) check.need_write(range);
+    v1::AccessExplanation explanation;
+    explanation.set_allowed(check.allows());
+    explanation.set_enabled(rules().enabled());
+    explanation.set_root(rights->is_root);
+    for (const std::string& role : rights->roles) {
+      if (role != access::kRoot) add_overlapping(role, range, explanation);
+    }
+    answer(explanation.SerializeAsString());
+  }
+  void add_overlapping(const std::string& role, const KeyRange& range, v1::AccessExplanation& explanation) {
+    for (const access::Permission& permission : rules().role(role)->permissions) {
+      if (explanation.permissions_size() == static_cast<int>(access::kPermissionsMax)) return;
+      if (!range.contains(permission.key) && !permission.range().contains(range.begin)) continue;
+      v1::RolePermission& told = *explanation.add_permissions();
+      told.set_role(role);
+      told.set_key(permission.key);
+      told.set_range_end(permission.range_end);
+      told.set_read(permission.reads());
+      told.set_write(permission.writes());
+    }
+  }
 };
 
 }  // namespace
 
 std::unique_ptr<net::CallHandler> make_auth_call(Context& context, net::ServerCall& wire, Method method) {
-  return std::make_unique<AuthCall>(context, wire, method);
+  switch (method) {
+    case Method::kAuthenticate:
+      return std::make_unique<AuthenticateCall>(context, wire, method);
+    case Method::kAuthStatus:
+    case Method::kUserList:
+    case Method::kRoleList:
+    case Method::kUserGet:
+    case Method::kRoleGet:
+    case Method::kAuthExplain:
+      return std::make_unique<AuthQuestionCall>(context, wire, method);
+    default:
+      return make_auth_change_call(context, wire, method);
+  }
 }
 
 }  // namespace conclave::api

@@ -1,5 +1,4 @@
-// etcdserverpb.Auth while there is no authentication: every method answers as etcd does that has neither users nor
-// roles and is not enabled. The two that would make one, UserAdd and RoleAdd, say that authentication is not enabled.
+// etcdserverpb.Auth and conclave.v1.Auth: logins, and questions about users and roles. Changes are in auth_change.h.
 #pragma once
 
 #include <memory>
@@ -8,7 +7,7 @@
 
 namespace conclave::api {
 
-// Of the methods of the Auth service.
+// For every method of the two services.
 [[nodiscard]] std::unique_ptr<net::CallHandler> make_auth_call(Context& context, net::ServerCall& wire, Method method);
 
 }  // namespace conclave::api

@@ -3,7 +3,10 @@
 #include <charconv>
 #include <utility>
 
+#include "api/held_requests.h"
+#include "api/needs.h"
 #include "base/assert.h"
+#include "base/mark.h"
 
 namespace conclave::api {
 namespace {
@@ -13,7 +16,7 @@ constexpr std::string_view kMinRevisionHeader = "conclave-min-revision";
 }  // namespace
 
 Call::Call(Context& context, net::ServerCall& wire, Method method)
-    : context_(context), wire_(&wire), method_(method), began_(context.now()) {
+    : context_(context), wire_(&wire), method_(method), began_(context.now()), caller_(context.gate().identify(wire)) {
   ++context_.metrics().calls_open;
   ++context_.metrics().started[static_cast<size_t>(method)];
 }
@@ -29,7 +32,7 @@ void Call::on_cancel() {
   --context_.metrics().calls_open;
   on_cancelled();
   wire_ = nullptr;
-  on_closed();
+  close(false);
 }
 
 void Call::finish(const net::GrpcStatus& status) {
@@ -37,6 +40,15 @@ void Call::finish(const net::GrpcStatus& status) {
   context_.metrics().count(method_, status.code, context_.now() - began_);
   --context_.metrics().calls_open;
   std::exchange(wire_, nullptr)->finish(status);
+  close(status.ok());
+}
+
+void Call::close(bool succeeded) {
+  if (held_) held_->close();
+  if (audit_) {
+    audit_->verdict = succeeded ? "done" : "failed";
+    context_.audit().record(*audit_);
+  }
   on_closed();
 }
 
@@ -57,7 +69,91 @@ void Call::answer(std::vector<std::string> pieces) {
   finish({});
 }
 
-void UnaryCall::on_message(ByteView message) {
+// ---- Access control ----
+
+void Call::on_message(ByteView message) {
+  if (!is_open()) return;
+  if ((!held_ || held_->empty()) && !has_unverified_password()) {
+    const access::Check check = check_access(message);
+    if (check.allows()) return admit(message, check);
+  }
+  if (!held_) held_ = std::make_unique<HeldRequests>(*this);
+  held_->add(message);
+}
+
+void Call::on_half_close() {
+  if (held_ && !held_->empty()) return held_->half_close();
+  on_requests_end();
+}
+
+access::Check Call::check_access(ByteView message) {
+  access::Check check = check_caller();
+  add_needs(check, method_, message);
+  return check;
+}
+
+void Call::admit(ByteView message, const access::Check& check) {
+  if (!request_ && served_by(method_) != ServedBy::kKv) {
+    keep_request(message);
+    if (is_audited(method_)) {
+      audit_ = std::make_unique<AuditEvent>(audit_event(check.rights(), describe_request(method_, message), {}));
+    }
+  }
+  on_caller_checked();
+  on_admitted(message);
+}
+
+void Call::deny(const access::Check& check) {
+  record_denial(check);
+  on_denied(check.error());
+}
+
+void Call::record_denial(const access::Check& check) {
+  audit_.reset();
+  ++context_.metrics().denials[static_cast<size_t>(method_)];
+  if (!is_open()) return;
+  const bool is_known = check.error() == keyspace::ErrorId::kPermissionDenied;
+  context_.audit().record_refusal(context_.now(),
+                                  audit_event(check.rights(), check.unmet(), is_known ? "denied" : "unauthenticated"));
+}
+
+void Call::on_denied(keyspace::ErrorId error) {
+  // etcd's lock and election services lose the code on the way, and their clients match the text.
+  if (served_by(method_) == ServedBy::kLock || served_by(method_) == ServedBy::kElection) {
+    fail(keyspace::GrpcCode::kUnknown, keyspace::error_text(error));
+  } else {
+    fail_before_handling(error);
+  }
+}
+
+void Call::fail_before_handling(keyspace::ErrorId error) {
+  if (!is_native(method_)) return fail(error);
+  finish(status_of(session_error(error)));
+}
+
+const access::User* Call::conclude_login(const std::string& name, const std::string& hash) {
+  const access::User* const user = rules().user(name);
+  if (user != nullptr && !hash.empty() && user->password_hash == hash) {
+    ++context_.metrics().logins_accepted;
+    return user;
+  }
+  ++context_.metrics().logins_wrong;
+  // An unknown name is left out, because it may be a password that was typed into the wrong field.
+  context_.audit().record_refusal(context_.now(), audit_event(rules().rights(name), {}, "wrong_password"));
+  return nullptr;
+}
+
+AuditEvent Call::audit_event(const access::Rights* rights, std::string range, std::string_view verdict) {
+  return {.user = rights == nullptr ? "" : rights->name,
+          .address = wire_->client(),
+          .call = path_of(method_),
+          .range = std::move(range),
+          .verdict = verdict};
+}
+
+// ---- Calls with one request ----
+
+void UnaryCall::on_admitted(ByteView message) {
   if (std::exchange(asked_, true) || !is_open()) return;
   if (!context().has_leader() && requires_leader()) {
     fail(keyspace::ErrorId::kNoLeader);
@@ -66,14 +162,18 @@ void UnaryCall::on_message(ByteView message) {
   on_request(message);
 }
 
-void UnaryCall::on_half_close() {
+void UnaryCall::on_requests_end() {
   // gRPC's word for the wrong number of requests.
   if (!asked_ && is_open()) fail(keyspace::GrpcCode::kUnimplemented, "the call ended without a request");
 }
 
 void UnaryCall::on_applied(node::Ticket, const keyspace::Reply& reply) {
   ticket_ = 0;
-  applied(reply);
+  is_proven_ = true;
+  if (reply.error != keyspace::ErrorId::kAuthOldRevision) return applied(reply);
+  REACHED(access_write_checked_again);
+  ++retries_;
+  check_and_propose(reply.header, reply.body);
 }
 
 void UnaryCall::on_kept_alive(node::Ticket, std::span<const int64_t> ttl_ms) {
@@ -83,7 +183,15 @@ void UnaryCall::on_kept_alive(node::Ticket, std::span<const int64_t> ttl_ms) {
 
 void UnaryCall::on_ready(node::Ticket) {
   ticket_ = 0;
-  ready();
+  if (std::exchange(is_proven_, is_proven_ || is_proving_)) return ready();
+  // The request was admitted by an older state than the one that will answer it.
+  if (const access::Check check = check_again(); check.allows()) {
+    ready();
+  } else if (is_proven_) {
+    deny(check);
+  } else {
+    read();
+  }
 }
 
 void UnaryCall::on_change_done(node::Ticket) {
@@ -122,24 +230,41 @@ void UnaryCall::on_closed() {
 }
 
 void UnaryCall::write(const keyspace::CommandHeader& header, ByteView body, Share share) {
-  ASSERT(ticket_ == 0);
-  const auto permit = context().admit(header.kind, body, share);
-  if (!permit) {
-    refused(permit.error());
-    return;
-  }
-  ticket_ = context().issue(*this);
-  context().write(ticket_, *permit, header, body);
+  share_ = share;
+  retries_ = 0;
+  check_and_propose(header, body);
 }
 
-void UnaryCall::write(Permit permit, const keyspace::InternalCommand& command) {
+void UnaryCall::write_as_root(const keyspace::InternalCommand& command) {
+  share_.reset();
+  retries_ = 0;
+  std::string body;
+  keyspace::encode(command, body);
+  check_and_propose({.kind = keyspace::CommandKind::kInternal}, body);
+}
+
+// A denial needs no read round here. Either the state is the one that has just admitted the request, or it is proven.
+void UnaryCall::check_and_propose(const keyspace::CommandHeader& header, ByteView body) {
+  Gate& gate = context().gate();
+  access::Check check = check_again();
+  const Gate::Admission admission =
+      share_ ? gate.admit(context().keyspace(), check,
+                          {.kind = header.kind, .canonical = body, .share = *share_, .retries = retries_})
+             : gate.admit_administration(check, retries_);
+  if (!check.allows()) return deny(check);
+  propose(admission, header, body);
+}
+
+void UnaryCall::propose(const Gate::Admission& admission, const keyspace::CommandHeader& header, ByteView body) {
   ASSERT(ticket_ == 0);
+  if (!admission) return refused(admission.error());
   ticket_ = context().issue(*this);
-  context().write(ticket_, permit, command);
+  context().write(ticket_, *admission, header, body);
 }
 
 void UnaryCall::read() {
   ASSERT(ticket_ == 0);
+  is_proving_ = true;
   ticket_ = context().issue(*this);
   context().read(ticket_);
 }

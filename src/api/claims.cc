@@ -46,7 +46,10 @@ class Claims::Claim final : public Waiter, public Timed {
   enum class Stage : uint8_t { kLease, kPut, kWait, kRelease };
 
   Context& context() { return claims_.context_; }
-  void write(const keyspace::CommandHeader& header, ByteView body);
+  void write(const Permit& permit, const keyspace::CommandHeader& header, ByteView body);
+  // Nothing if the claim was refused, which has ended it.
+  [[nodiscard]] std::optional<Permit> admit();
+  void grant_lease();
   [[nodiscard]] std::string encode() const;
   void put();
   void on_put(Revision revision);
@@ -65,53 +68,69 @@ class Claims::Claim final : public Waiter, public Timed {
   bool replaces_value_;
   std::string key_;
   Revision create_;
-  std::optional<Permit> permit_;
+  uint32_t retries_ = 0;
   node::Ticket ticket_ = 0;
 };
 
-void Claims::Claim::write(const keyspace::CommandHeader& header, ByteView body) {
+void Claims::Claim::write(const Permit& permit, const keyspace::CommandHeader& header, ByteView body) {
   ticket_ = context().issue(*this);
-  context().write(ticket_, *permit_, header, body);
+  context().write(ticket_, permit, header, body);
 }
 
 std::string Claims::Claim::encode() const {
   return replaces_value_ ? layers::encode_campaign(key_, value_, lease_) : layers::encode_claim(key_, value_, lease_);
 }
 
-// Let in as a whole, before anything of it is written: its lease, its key, and that it is taken back.
 void Claims::Claim::begin() {
   const bool has_lease = lease_.is_set();
   if (!has_lease) lease_ = context().choose_lease();
   key_ = layers::claim_key(name_, lease_);
+  if (has_lease) {
+    put();
+  } else {
+    grant_lease();
+  }
+}
+
+std::optional<Permit> Claims::Claim::admit() {
   const std::string claim = encode();
   if (claim.size() > kRequestBytesMax) {
     refuse(ErrorId::kRequestTooLarge);
-    return;
+    return std::nullopt;
   }
-  const auto permit = context().admit(CommandKind::kTxn, claim, Share::kOrder);
-  if (!permit) {
-    refuse(permit.error());
-    return;
-  }
-  permit_ = *permit;
-  if (has_lease) {
-    put();
-    return;
-  }
+  access::Check check = owner_->check_caller();
+  check.need_read_name(name_).need_write_name(name_);
+  const Gate::Admission admission = context().gate().admit(
+      context().keyspace(), check,
+      {.kind = CommandKind::kTxn, .canonical = claim, .share = Share::kOrder, .retries = retries_});
+  if (admission) return *admission;
+  if (!check.allows()) std::exchange(owner_, nullptr)->deny(check);
+  refuse(admission.error());
+  return std::nullopt;
+}
+
+// No lease is granted for a claim that would be refused.
+void Claims::Claim::grant_lease() {
+  const std::optional<Permit> permit = admit();
+  if (!permit) return;
   const int64_t seconds = std::max(kSessionTtlSeconds, context().ttl_seconds_min());
   std::string body;
   keyspace::append_int64_field(body, 1, seconds);
   keyspace::append_int64_field(body, 2, lease_.value());
-  write({.kind = CommandKind::kLeaseGrant, .lease = lease_, .ttl_ms = seconds * 1000}, body);
+  write(*permit, {.kind = CommandKind::kLeaseGrant, .lease = lease_, .ttl_ms = seconds * 1000}, body);
 }
 
 void Claims::Claim::put() {
   stage_ = Stage::kPut;
-  write({.kind = CommandKind::kTxn}, encode());
+  if (const std::optional<Permit> permit = admit()) write(*permit, {.kind = CommandKind::kTxn}, encode());
 }
 
 void Claims::Claim::on_applied(node::Ticket, const keyspace::Reply& reply) {
   ticket_ = 0;
+  if (reply.error == ErrorId::kAuthOldRevision && owner_ != nullptr) {
+    ++retries_;
+    return stage_ == Stage::kLease ? grant_lease() : put();
+  }
   switch (stage_) {
     case Stage::kLease:
       if (owner_ == nullptr) {
@@ -194,7 +213,7 @@ void Claims::Claim::cancel() {
 
 void Claims::Claim::release() {
   stage_ = Stage::kRelease;
-  write({.kind = CommandKind::kTxn}, layers::encode_release(key_, create_));
+  write(Permit::of_cluster(), {.kind = CommandKind::kTxn}, layers::encode_release(key_, create_));
 }
 
 void Claims::Claim::on_time(Instant now) {

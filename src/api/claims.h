@@ -9,7 +9,7 @@
 #include <memory>
 #include <string>
 
-#include "api/context.h"
+#include "api/call.h"
 #include "layers/claim_queue.h"
 
 namespace conclave::api {
@@ -25,9 +25,9 @@ class Claims {
     Revision revision;  // of the state in which it is the oldest
   };
   // Told one of these, once, unless it cancels; possibly before make() returns.
-  class Owner {
+  class Owner : public UnaryCall {
    public:
-    virtual ~Owner() = default;
+    using UnaryCall::UnaryCall;
     virtual void on_claim_granted(const Grant& grant) = 0;
     // It ended while it waited.
     virtual void on_claim_lost(bool lease_stands) = 0;

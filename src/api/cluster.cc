@@ -87,7 +87,7 @@ class SettingsCall final : public UnaryCall {
       fail(GrpcCode::kInvalidArgument, "no setting is given that this server knows");
       return;
     }
-    write(Permit::of_cluster(), command);
+    write_as_root(command);
   }
   void ready() override { respond(); }
   void applied(const keyspace::Reply& reply) override {
@@ -144,7 +144,7 @@ class ChangingCall : public UnaryCall {
       command.operations.push_back(
           {.kind = keyspace::InternalOperation::Kind::kRecordPut, .key = moved, .value = said});
     }
-    write(Permit::of_cluster(), command);
+    write_as_root(command);
   }
   void erase_record(NodeId id, Step step) {
     step_ = step;
@@ -155,7 +155,7 @@ class ChangingCall : public UnaryCall {
     if (context().keyspace().record(moved) != nullptr) {
       command.operations.push_back({.kind = keyspace::InternalOperation::Kind::kRecordDelete, .key = moved});
     }
-    write(Permit::of_cluster(), command);
+    write_as_root(command);
   }
   void begin_change(const node::MemberChange& change_wanted) {
     step_ = Step::kChange;

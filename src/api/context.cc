@@ -1,7 +1,12 @@
 #include "api/context.h"
 
+#include <openssl/rand.h>
+
 #include <algorithm>
 
+#include "access/unsigned_bytes.h"
+#include "api/logins.h"
+#include "api/token_keys.h"
 #include "base/assert.h"
 #include "base/mark.h"
 #include "keyspace/wire.h"
@@ -32,10 +37,36 @@ Context::Context(ServiceOptions options, node::Replica& replica, env::Clock& clo
       replica_(replica),
       clock_(clock),
       random_(options_.seed),
-      role_(replica.raft().status()) {
+      role_(replica.raft().status()),
+      logins_(std::make_unique<Logins>(*this)),
+      token_keys_(std::make_unique<TokenKeys>(*this)) {
+  gate_.load(keyspace());
   keyspace::append_int64_field(header_head_, 1, static_cast<int64_t>(options_.cluster.value()));
   keyspace::append_int64_field(header_head_, 2, static_cast<int64_t>(options_.self.value()));
   if (!has_leader()) leaderless_since_ = now();
+}
+
+Context::~Context() = default;
+
+// ---- Access control ----
+
+std::string Context::secret_bytes(size_t count) const {
+  if (options_.access.random_bytes) return options_.access.random_bytes(count);
+  std::string bytes(count, '\0');
+  ASSERT(RAND_priv_bytes(access::output_bytes(bytes), static_cast<int>(count)) == 1);
+  return bytes;
+}
+
+bool Context::follow_rules(const keyspace::Effects& effects) {
+  const uint64_t number = gate_.rules().number();
+  const bool changed = gate_.on_applied(keyspace(), effects);
+  tell_if_rules_changed(number);
+  return changed;
+}
+
+void Context::tell_if_rules_changed(uint64_t number_before) {
+  if (gate_.rules().number() == number_before) return;
+  rules_listeners_.tell([](RulesListener& listener) { listener.on_rules_changed(); });
 }
 
 // ---- Tickets: a slot's place and how often it was used. The place comes back, the ticket never. ----
@@ -68,7 +99,23 @@ void Context::forget(node::Ticket ticket) {
   if (ticket != 0) (void)redeem(ticket);
 }
 
-void Context::write(node::Ticket ticket, Permit permit, const keyspace::InternalCommand& command) {
+void Context::write(node::Ticket ticket, const Permit& permit, keyspace::CommandHeader header, ByteView body) {
+  slots_[static_cast<uint32_t>(ticket)].is_checked = permit.is_checked();
+  permit.stamp(header, gate_.rules().number());
+  replica_.write(now(), ticket, header, body);
+}
+
+void Context::on_write_applied(node::Ticket ticket, const keyspace::Reply& reply) {
+  const Slot& slot = slots_[static_cast<uint32_t>(ticket)];
+  // A command that needs no permission can say so only once this server knows that access control was ever enabled.
+  if (reply.error == keyspace::ErrorId::kAuthOldRevision && slot.generation == ticket >> 32 && !slot.is_checked) {
+    write(ticket, Permit::of_cluster(), reply.header, reply.body);
+  } else if (Waiter* const waiter = redeem(ticket)) {
+    waiter->on_applied(ticket, reply);
+  }
+}
+
+void Context::write(node::Ticket ticket, const Permit& permit, const keyspace::InternalCommand& command) {
   std::string body;
   keyspace::encode(command, body);
   write(ticket, permit, {.kind = keyspace::CommandKind::kInternal}, body);
@@ -182,6 +229,9 @@ void Context::on_state_replaced() {
 
 void Context::on_state_loaded() {
   alarms_.refresh(keyspace());
+  const uint64_t number = gate_.rules().number();
+  gate_.load(keyspace());
+  tell_if_rules_changed(number);
 }
 
 void Context::turn_end(Instant now) {
@@ -191,6 +241,7 @@ void Context::turn_end(Instant now) {
     stop_timer(*timed);
     timed->on_time(now);
   }
+  token_keys_->turn_end(now);
   background_ = keyspace().run_background();
   streams_.run(keyspace().watches(), kStreamUnitsPerTurn);
   // What small reads took at once must not starve what goes on.

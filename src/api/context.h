@@ -10,6 +10,7 @@
 #include <expected>
 #include <list>
 #include <map>
+#include <memory>
 #include <optional>
 #include <set>
 #include <span>
@@ -18,6 +19,7 @@
 #include <vector>
 
 #include "api/alarms.h"
+#include "api/audit.h"
 #include "api/gate.h"
 #include "api/limits.h"
 #include "api/metrics.h"
@@ -122,11 +124,26 @@ class StateUser {
   uint64_t place_ = 0;
 };
 
+// Hears that access control was enabled or that a right was taken away, before anything later is sent to a client.
+class RulesListener {
+ public:
+  virtual ~RulesListener() = default;
+  virtual void on_rules_changed() = 0;
+
+ private:
+  friend class Listeners<RulesListener>;
+  uint64_t place_ = 0;
+};
+
+class Logins;
+class TokenKeys;
+
 class Context {
  public:
   Context(ServiceOptions options, node::Replica& replica, env::Clock& clock);
   Context(const Context&) = delete;
   Context& operator=(const Context&) = delete;
+  ~Context();
 
   [[nodiscard]] const ServiceOptions& options() const { return options_; }
   [[nodiscard]] Instant now() { return clock_.now(); }
@@ -146,22 +163,29 @@ class Context {
   [[nodiscard]] Alarms& alarms() { return alarms_; }
   [[nodiscard]] const Alarms& alarms() const { return alarms_; }
 
+  // ---- Access control ----
+  [[nodiscard]] Gate& gate() { return gate_; }
+  [[nodiscard]] Logins& logins() { return *logins_; }
+  [[nodiscard]] TokenKeys& token_keys() { return *token_keys_; }
+  [[nodiscard]] Audit& audit() { return audit_; }
+  [[nodiscard]] Listeners<RulesListener>& rules_listeners() { return rules_listeners_; }
+  [[nodiscard]] size_t& held_request_bytes() { return held_request_bytes_; }
+  // Unpredictable bytes for keys, salts and ids.
+  [[nodiscard]] std::string secret_bytes(size_t count) const;
+  // After each entry, before anybody else hears of it. True if it changed users, roles or the switch.
+  bool follow_rules(const keyspace::Effects& effects);
+
   // ---- Tickets: issued first, so that an answer from within the asking finds who waits ----
   [[nodiscard]] node::Ticket issue(Waiter& waiter);
   // Whatever the answer will be, nobody waits for it. A write may still happen.
   void forget(node::Ticket ticket);
   // Who waits for it, and no longer does; null if forgotten.
   [[nodiscard]] Waiter* redeem(node::Ticket ticket);
-  // Before anything is written: gate.h.
-  [[nodiscard]] std::expected<Permit, keyspace::ErrorId> admit(keyspace::CommandKind kind, ByteView canonical,
-                                                               Share share = Share::kData) {
-    return gate_.admit(keyspace(), kind, canonical, share);
-  }
-  void write(node::Ticket ticket, Permit, const keyspace::CommandHeader& header, ByteView body) {
-    replica_.write(now(), ticket, header, body);
-  }
+  void write(node::Ticket ticket, const Permit& permit, keyspace::CommandHeader header, ByteView body);
   // What is not etcd's: system records, and what is done in one entry with them.
-  void write(node::Ticket ticket, Permit permit, const keyspace::InternalCommand& command);
+  void write(node::Ticket ticket, const Permit& permit, const keyspace::InternalCommand& command);
+  // Gives the reply to the ticket's waiter.
+  void on_write_applied(node::Ticket ticket, const keyspace::Reply& reply);
   void read(node::Ticket ticket) { replica_.read(now(), ticket); }
   void read_here(node::Ticket ticket) { replica_.read_here(now(), ticket); }
   void read_at_least(node::Ticket ticket, Revision revision) { replica_.read_at_least(now(), ticket, revision); }
@@ -220,7 +244,9 @@ class Context {
   struct Slot {
     Waiter* waiter = nullptr;
     uint32_t generation = 1;
+    bool is_checked = false;  // Permit::is_checked() of its write
   };
+  void tell_if_rules_changed(uint64_t number_before);
   void run_jobs();
   // The first of them, and then it is the last. What it used.
   uint32_t run_next(std::list<Job*>& among, uint32_t units);
@@ -237,6 +263,11 @@ class Context {
   StreamPump streams_;
   Alarms alarms_;
   Gate gate_{alarms_};
+  Audit audit_{options_.access};
+  std::unique_ptr<Logins> logins_;
+  std::unique_ptr<TokenKeys> token_keys_;
+  Listeners<RulesListener> rules_listeners_;
+  size_t held_request_bytes_ = 0;
 
   std::vector<Slot> slots_;
   std::vector<uint32_t> free_slots_;

@@ -29,10 +29,10 @@ std::optional<std::string> only_key(const std::vector<std::string>& pieces) {
   return range.kvs(0).SerializeAsString();
 }
 
-class CampaignCall final : public UnaryCall, public Claims::Owner {
+class CampaignCall final : public Claims::Owner {
  public:
   CampaignCall(Context& context, Claims& claims, net::ServerCall& wire)
-      : UnaryCall(context, wire, Method::kCampaign), claims_(claims) {}
+      : Owner(context, wire, Method::kCampaign), claims_(claims) {}
 
   void on_claim_granted(const Claims::Grant& grant) override {
     v3electionpb::CampaignResponse response;
@@ -189,7 +189,7 @@ class ObserveCall final : public StreamCall, public StreamOwner, public StateUse
     context.state_users().add(*this);
   }
 
-  void on_message(ByteView message) override {
+  void on_admitted(ByteView message) override {
     if (!is_open() || !prefix_.empty()) return;
     v3electionpb::LeaderRequest request;
     if (!request.ParseFromArray(message.data(), static_cast<int>(message.size()))) {
@@ -201,7 +201,7 @@ class ObserveCall final : public StreamCall, public StreamOwner, public StateUse
     ticket_ = context().issue(*this);
     context().read(ticket_);
   }
-  void on_half_close() override {
+  void on_requests_end() override {
     if (is_open() && prefix_.empty()) fail(GrpcCode::kUnimplemented, "the call ended without a request");
   }
   void on_drained() override {

@@ -1,23 +1,148 @@
 #include "api/gate.h"
 
+#include <algorithm>
+#include <cctype>
+
+#include "access/base64.h"
 #include "api/reserved.h"
+#include "keyspace/clearance.h"
 
 namespace conclave::api {
+namespace {
 
 using keyspace::CommandKind;
 using keyspace::ErrorId;
 
-std::expected<Permit, ErrorId> Gate::admit(const keyspace::Keyspace& keyspace, CommandKind kind, ByteView canonical,
-                                           Share share) {
+// After that the client is told, and etcd's clients ask again by themselves.
+constexpr uint32_t kRetriesMax = 3;
+
+// HTTP's schemes are not case-sensitive.
+bool take_scheme(std::string_view& credentials, std::string_view scheme) {
+  const auto lower = [](unsigned char c) { return std::tolower(c); };
+  if (!std::ranges::equal(credentials.substr(0, scheme.size()), scheme, {}, lower)) return false;
+  credentials.remove_prefix(std::min(credentials.find_first_not_of(' ', scheme.size()), credentials.size()));
+  return true;
+}
+
+Caller caller_by_password(std::string_view encoded) {
+  const std::string pair = access::from_base64(encoded).value_or("");
+  const size_t colon = pair.find(':');
+  if (colon == std::string::npos) return {.kind = Caller::Kind::kInvalid};
+  return {.kind = Caller::Kind::kPassword, .name = pair.substr(0, colon), .secret = pair.substr(colon + 1)};
+}
+
+}  // namespace
+
+// Until access control is first enabled this changes nothing, so servers of earlier builds can read the command.
+void Permit::stamp(keyspace::CommandHeader& header, uint64_t rules) const {
+  header.rules = is_checked_ || rules == 0 ? rules_ : keyspace::kAnyRules;
+  header.user = lease_keys_ || header.kind == CommandKind::kSessionOpen ? user_ : 0;
+  header.lease_keys = lease_keys_;
+}
+
+// ---- The state ----
+
+void Gate::load(const keyspace::Keyspace& keyspace) {
+  rules_.load(keyspace.tables());
+  tokens_.clear();
+}
+
+bool Gate::on_applied(const keyspace::Keyspace& keyspace, const keyspace::Effects& effects) {
+  bool changed = false;
+  for (const keyspace::RecordChange& record : effects.records) {
+    changed |= rules_.on_record(keyspace.tables(), record.key);
+    if (record.deleted && record.key.starts_with(keyspace::kTokenKeyRecords)) tokens_.clear();
+  }
+  return changed;
+}
+
+// ---- Callers ----
+
+Caller Gate::identify(const net::ServerCall& wire) const {
+  const net::ClientIdentity identity = wire.identity();
+  if (identity.is_local) return {.kind = Caller::Kind::kSettled, .user = access::kLocalUser};
+  std::string_view token = wire.header("token");
+  if (token.empty()) {
+    token = wire.header("authorization");
+    if (take_scheme(token, "basic ")) return caller_by_password(token);
+    take_scheme(token, "bearer ");
+  }
+  if (!token.empty()) return tokens_.caller_of(token);
+  // Servers may be named like users, and a server called root must not be root.
+  if (identity.certificate_name.empty() || identity.is_member) return {};
+  return {.kind = Caller::Kind::kCertificate, .name = std::string(identity.certificate_name)};
+}
+
+access::Check Gate::check(const keyspace::Keyspace& keyspace, Caller& caller) {
+  if (!rules_.enabled()) return {};
+  if (caller.kind == Caller::Kind::kToken) tokens_.verify(keyspace, caller);
+  const keyspace::Tables& tables = keyspace.tables();
+  const access::Rights* rights = nullptr;
+  switch (caller.kind) {
+    case Caller::Kind::kNobody:
+      return {tables, nullptr, ErrorId::kUserEmpty};
+    case Caller::Kind::kCertificate:
+      return {tables, rules_.rights(caller.name), ErrorId::kPermissionDenied};
+    case Caller::Kind::kPassword:
+      // Access control was enabled during the call. The password is verified when the client asks again.
+      return {tables, nullptr, ErrorId::kAuthOldRevision};
+    case Caller::Kind::kLogin:
+      rights = rules_.rights(caller.user);
+      if (rights != nullptr && rights->since != caller.since) rights = nullptr;
+      break;
+    case Caller::Kind::kSettled:
+      rights = rules_.rights(caller.user);
+      break;
+    case Caller::Kind::kToken:
+    case Caller::Kind::kInvalid:
+      break;
+  }
+  return {tables, rights, ErrorId::kInvalidAuthToken};
+}
+
+// ---- Writes ----
+
+Gate::Admission Gate::admit(const keyspace::Keyspace& keyspace, access::Check& check, const Proposal& proposal) {
+  // Access comes first, because a command that exceeds the quota raises an alarm.
+  if (check.need_command(proposal.kind, proposal.canonical).allows()) {
+    if (Admission fits = admit_unchecked(keyspace, proposal); !fits) return fits;
+  }
+  return permit_for(check, proposal.retries);
+}
+
+Gate::Admission Gate::admit_administration(access::Check& check, uint32_t retries) const {
+  return permit_for(check.need_root(), retries);
+}
+
+Gate::Admission Gate::admit_unchecked(const keyspace::Keyspace& keyspace, const Proposal& proposal) {
+  Share share = proposal.share;
   // These come from our own services, whose keys the reserved ones are.
-  if (kind == CommandKind::kInternal || kind == CommandKind::kSessionOpen) {
+  if (proposal.kind == CommandKind::kInternal || proposal.kind == CommandKind::kSessionOpen) {
     share = Share::kOrder;
-  } else if (writes_reserved(keyspace, kind, canonical)) {
+  } else if (writes_reserved(keyspace, proposal.kind, proposal.canonical)) {
     return std::unexpected(ErrorId::kReservedKeys);
   }
-  const ErrorId refusal = alarms_.refusal_of(keyspace, kind, canonical, share);
+  const ErrorId refusal = alarms_.refusal_of(keyspace, proposal.kind, proposal.canonical, share);
   if (refusal != ErrorId::kNone) return std::unexpected(refusal);
   return Permit();
+}
+
+Permit Gate::admit_decision() const {
+  Permit permit;
+  permit.is_checked_ = true;
+  permit.rules_ = rules_.number();
+  return permit;
+}
+
+Gate::Admission Gate::permit_for(const access::Check& check, uint32_t retries) const {
+  if (!check.allows()) return std::unexpected(check.error());
+  if (retries > kRetriesMax) return std::unexpected(ErrorId::kAuthOldRevision);
+  Permit permit = admit_decision();
+  if (check.rights() != nullptr) permit.user_ = check.rights()->user;
+  // The ranges that the leases' keys lie in now keep the entry small. A retry carries all of the caller's, so that its
+  // own concurrent puts cannot make it fail again.
+  if (check.lease_keys()) permit.lease_keys_ = (retries == 0 ? *check.lease_keys() : check.rights()->writable).encode();
+  return permit;
 }
 
 }  // namespace conclave::api

@@ -152,7 +152,7 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
         feeds_(feeds),
         patience_(context, [this] { fail(ErrorId::kTimeout); }) {}
 
-  void on_message(ByteView message) override {
+  void on_admitted(ByteView message) override {
     if (!is_open() || stage_ != Stage::kNew) return;
     v1::WatchGroup request;
     if (!request.ParseFromArray(message.data(), static_cast<int>(message.size()))) {
@@ -171,7 +171,7 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
       context().read(proof_);
     }
   }
-  void on_half_close() override {
+  void on_requests_end() override {
     if (is_open() && stage_ == Stage::kNew) fail(GrpcCode::kUnimplemented, "the call ended without a request");
   }
   void on_ready(node::Ticket) override {

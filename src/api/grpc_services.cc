@@ -49,7 +49,7 @@ class HealthWatchCall final : public StreamCall {
   HealthWatchCall(Context& context, net::ServerCall& wire)
       : StreamCall(context, wire, Method::kHealthWatch), role_(*this) {}
 
-  void on_message(ByteView message) override {
+  void on_admitted(ByteView message) override {
     if (!is_open() || std::exchange(asked_, true)) return;
     health::HealthCheckRequest request;
     if (!request.ParseFromArray(message.data(), static_cast<int>(message.size()))) {
@@ -61,7 +61,7 @@ class HealthWatchCall final : public StreamCall {
       context().role_listeners().add(role_);
     }
   }
-  void on_half_close() override {
+  void on_requests_end() override {
     if (is_open() && !asked_) fail(GrpcCode::kUnimplemented, "the call ended without a request");
   }
   void on_refused(node::Ticket, ErrorId) override {}
@@ -101,7 +101,7 @@ class ReflectionCall final : public StreamCall {
  public:
   using StreamCall::StreamCall;
 
-  void on_message(ByteView message) override {
+  void on_admitted(ByteView message) override {
     if (!is_open()) return;
     reflection::ServerReflectionRequest request;
     if (!request.ParseFromArray(message.data(), static_cast<int>(message.size()))) {
@@ -119,7 +119,7 @@ class ReflectionCall final : public StreamCall {
     *response.mutable_original_request() = std::move(request);
     wire().send(response.SerializeAsString());
   }
-  void on_half_close() override {
+  void on_requests_end() override {
     if (is_open()) finish({});
   }
   void on_refused(node::Ticket, ErrorId) override {}

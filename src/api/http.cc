@@ -479,6 +479,23 @@ void add_queues(const layers::Queues& queues, Instant now, std::string& out) {
       });
 }
 
+void add_access(Context& context, std::string& out) {
+  const Metrics& metrics = context.metrics();
+  out += fmt::format("# HELP {0} 1 if access control is enabled.\n# TYPE {0} gauge\n{0} {1}\n", "conclave_auth_enabled",
+                     context.gate().rules().enabled() ? 1 : 0);
+  out += fmt::format(
+      "# HELP {0} Passwords that clients gave, by outcome.\n# TYPE {0} counter\n"
+      "{0}{{outcome=\"ok\"}} {1}\n{0}{{outcome=\"wrong\"}} {2}\n{0}{{outcome=\"throttled\"}} {3}\n",
+      "conclave_auth_logins_total", metrics.logins_accepted, metrics.logins_wrong, metrics.logins_throttled);
+  constexpr std::string_view kRefusals = "conclave_auth_refusals_total";
+  out += fmt::format("# HELP {0} Requests that access control refused, by method.\n# TYPE {0} counter\n", kRefusals);
+  for (size_t method = 0; method < kMethodCount; ++method) {
+    if (metrics.denials[method] == 0) continue;
+    out += fmt::format("{}{{method=\"{}\"}} {}\n", kRefusals, path_of(static_cast<Method>(method)).substr(1),
+                       metrics.denials[method]);
+  }
+}
+
 void add_build(const ServiceOptions& options, std::string& out) {
   out += fmt::format(
       "# HELP conclave_build_info Which build this is.\n# TYPE conclave_build_info gauge\n"
@@ -605,6 +622,7 @@ std::string metrics_text(Context& context, const SessionsHost& sessions) {
                          path_of(static_cast<Method>(method)).substr(1), code, count);
     }
   }
+  add_access(context, out);
   add_sessions(sessions, out);
   add_pools(sessions.sessions().pools(), out);
   add_queues(sessions.sessions().queues(), context.now(), out);

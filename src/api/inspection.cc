@@ -99,6 +99,7 @@ class ListSessionsCall final : public InspectionCall {
       after_ = at->first;
       std::optional<v1::SessionDescription> session = layers::describe_session(view(), at->first);
       if (!session) continue;  // it has ended, and is being taken apart
+      if (!check_caller().need_read_lease(at->second.lease).allows()) continue;
       if (list_.sessions_size() == count_) {
         list_.set_more(true);
         break;

@@ -314,6 +314,7 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
   [[nodiscard]] Instant deadline() const override { return deadline_; }
   [[nodiscard]] size_t queued_bytes() const override { return answer_->queued_bytes(); }
   [[nodiscard]] std::string client() const override { return answer_->client(); }
+  [[nodiscard]] net::ClientIdentity identity() const override { return answer_->identity(); }
   void send(std::string message) override {
     if (broken_) return;
     if (!descriptor_.server_streaming()) {

@@ -82,8 +82,7 @@ class TxnCall final : public WriteCall, public Job, public StateUser {
  protected:
   bool is_answered_here(ByteView canonical) override {
     if (!keyspace::TxnRead::has_only_ranges(canonical)) return false;
-    bytes_.assign(canonical);
-    if (keyspace::parse(bytes_, program_) != ErrorId::kNone) return false;
+    if (keyspace::parse(keep_request(canonical), program_) != ErrorId::kNone) return false;
     if (!std::ranges::all_of(program_.ranges, &keyspace::RangeRequest::serializable)) return false;
     REACHED(txn_answered_here);
     read_serializable();
@@ -103,8 +102,7 @@ class TxnCall final : public WriteCall, public Job, public StateUser {
   }
 
  private:
-  std::string bytes_;  // what program_ views
-  keyspace::Program program_;
+  keyspace::Program program_;  // views the kept request
   std::optional<keyspace::TxnRead> read_;
   std::string body_;
   size_t bytes_counted_ = 0;  // in Context::range_bytes()
@@ -157,16 +155,12 @@ class RangeRequestCall : public UnaryCall {
 
   void on_request(ByteView message) final {
     // The request is a view of these bytes for as long as the read takes.
-    bytes_.assign(message);
-    ErrorId error = keyspace::parse_and_validate(bytes_, request_);
+    ErrorId error = keyspace::parse_and_validate(keep_request(message), request_);
     if (error == ErrorId::kMalformed) {
       std::string storage;
       ByteView canonical;
       error = keyspace::normalise_range(message, storage, canonical);
-      if (error == ErrorId::kNone) {
-        bytes_.assign(canonical);
-        error = keyspace::parse_and_validate(bytes_, request_);
-      }
+      if (error == ErrorId::kNone) error = keyspace::parse_and_validate(keep_request(canonical), request_);
     }
     if (error != ErrorId::kNone) {
       fail(error);
@@ -183,7 +177,6 @@ class RangeRequestCall : public UnaryCall {
   void ready() final { begin(request_); }
 
  private:
-  std::string bytes_;
   keyspace::RangeRequest request_;
 };
 

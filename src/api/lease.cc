@@ -10,6 +10,7 @@
 #include "base/assert.h"
 #include "base/mark.h"
 #include "etcd/rpc.pb.h"
+#include "keyspace/clearance.h"
 #include "keyspace/validate.h"
 #include "keyspace/wire.h"
 
@@ -76,7 +77,7 @@ class KeepAliveCall final : public StreamCall {
  public:
   using StreamCall::StreamCall;
 
-  void on_message(ByteView message) override {
+  void on_admitted(ByteView message) override {
     if (!is_open()) return;
     etcdserverpb::LeaseKeepAliveRequest request;
     if (!request.ParseFromArray(message.data(), static_cast<int>(message.size()))) {
@@ -93,7 +94,7 @@ class KeepAliveCall final : public StreamCall {
     waiting_.push_back({.ticket = ticket, .lease = lease, .revision = context().keyspace().revision()});
     context().keep_alive(ticket, {lease});
   }
-  void on_half_close() override {
+  void on_requests_end() override {
     ended_ = true;
     if (is_open()) send_answers();
   }
@@ -121,6 +122,8 @@ class KeepAliveCall final : public StreamCall {
   }
 
  protected:
+  // Each keep-alive is checked when it arrives.
+  bool may_go_on() override { return true; }
   void on_closed() override {
     for (const Waiting& waiting : waiting_) context().forget(waiting.ticket);
     waiting_.clear();
@@ -161,6 +164,11 @@ class TimeToLiveCall final : public UnaryCall, public Job {
   using UnaryCall::UnaryCall;
 
   bool run(uint32_t& units) override {
+    // The lease may have gained keys since the last slice.
+    if (const access::Check check = check_again(); !check.allows()) {
+      deny(check);
+      return true;
+    }
     while (units > 0) {
       const std::vector<std::string> keys = context().keyspace().lease_keys(lease_, from_, kLeasesPerStep);
       for (const std::string& key : keys) keyspace::append_message_field(body_, 5, key);
@@ -231,9 +239,16 @@ class LeasesCall final : public UnaryCall, public Job {
   using UnaryCall::UnaryCall;
 
   bool run(uint32_t& units) override {
+    access::Check check = check_caller();
     while (units > 0 && !has_all_) {
       const std::vector<keyspace::LeaseInfo> leases = context().keyspace().leases(after_, kLeasesPerStep);
       for (const keyspace::LeaseInfo& lease : leases) {
+        const keyspace::Lease& whole = *context().keyspace().tables().visible_lease(lease.id);
+        if (keyspace::is_cluster_lease(whole)) continue;
+        if (!check.need_list_lease(whole).allows()) {
+          deny(check);
+          return true;
+        }
         // Of one whose end is under way nothing is left.
         ends_.emplace(context().replica().lease_clock().remaining_ms(lease.id, began_).value_or(0), lease.id);
       }

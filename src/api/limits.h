@@ -39,6 +39,11 @@ inline constexpr size_t kStreamBytesQueuedMax = size_t{256} << 10;
 inline constexpr size_t kWatchRequestsWaitingMax = 1024;
 inline constexpr size_t kWatchRequestBytesWaitingMax = size_t{4} << 20;
 
+// Requests that wait to be checked again (held_requests.h): how many of one call, which may renew all its leases at
+// once, and the bytes of all calls together, since anybody can send them.
+inline constexpr size_t kHeldRequestsMax = 65'536;
+inline constexpr size_t kHeldRequestBytesMax = size_t{64} << 20;
+
 // Streams that watch, of all connections: some KiB each.
 inline constexpr size_t kWatchStreamsMax = 262'144;
 

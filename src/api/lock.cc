@@ -11,10 +11,10 @@ namespace {
 
 using keyspace::ErrorId;
 
-class LockCall final : public UnaryCall, public Claims::Owner {
+class LockCall final : public Claims::Owner {
  public:
   LockCall(Context& context, Claims& claims, net::ServerCall& wire)
-      : UnaryCall(context, wire, Method::kLock), claims_(claims) {}
+      : Owner(context, wire, Method::kLock), claims_(claims) {}
 
   void on_claim_granted(const Claims::Grant& grant) override {
     std::string response = context().response(grant.revision);

@@ -98,7 +98,7 @@ class AlarmCall final : public UnaryCall {
     } else {
       command.operations.push_back({.kind = keyspace::InternalOperation::Kind::kRecordDelete, .key = key_});
     }
-    write(Permit::of_cluster(), command);
+    write_as_root(command);
   }
   void applied(const keyspace::Reply& reply) override {
     if (reply.error != ErrorId::kNone) {

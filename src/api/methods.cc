@@ -12,9 +12,10 @@ namespace {
 struct Row {
   std::string_view path;
   ServedBy served_by;
+  Access access;
 };
 constexpr Row kRows[] = {
-#define X(identifier, path, served_by) {path, ServedBy::served_by},
+#define X(identifier, path, served_by, access) {path, ServedBy::served_by, Access::access},
     CONCLAVE_API_METHODS(X)
 #undef X
 };
@@ -41,6 +42,14 @@ const google::protobuf::MethodDescriptor* descriptor_of(Method method) {
   std::string name(path_of(method).substr(1));
   std::ranges::replace(name, '/', '.');
   return google::protobuf::DescriptorPool::generated_pool()->FindMethodByName(name);
+}
+
+Access access_of(Method method) {
+  return kRows[static_cast<size_t>(method)].access;
+}
+
+bool is_native(Method method) {
+  return path_of(method).starts_with("/conclave.v1.");
 }
 
 ServedBy served_by(Method method) {

@@ -42,6 +42,10 @@ struct Metrics {
   uint64_t calls_open = 0;
   uint64_t unary_calls_open = 0;  // of these: such as end by themselves
   uint64_t snapshots_open = 0;    // streams of a snapshot
+  uint64_t logins_accepted = 0;
+  uint64_t logins_wrong = 0;
+  uint64_t logins_throttled = 0;
+  std::array<uint64_t, kMethodCount> denials{};
   // Learners promoted as clients asked of this server while it led, and those that were not.
   uint64_t promotions = 0;
   std::map<keyspace::ErrorId, uint64_t> promotions_refused;

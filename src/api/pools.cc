@@ -332,6 +332,7 @@ class ListPoolsCall final : public InspectionCall {
     (void)view().scan(keyspace::KeyRange::of(from, layers::claim_prefix_end(layers::kPoolKeys)), 2 * kListedMax,
                       [&](const keyspace::KeyValue& key) {
                         const std::string name(key.key.substr(layers::kPoolKeys.size()));
+                        if (!check_caller().need_read_name(name).allows()) return true;
                         if (list.pools_size() == most) {
                           list.set_more(true);
                           return false;

@@ -281,11 +281,12 @@ class ListQueuesCall final : public InspectionCall {
     const std::string end = layers::claim_prefix_end(layers::kQueueKeys);
     v1::QueueList list;
     (void)view().scan(keyspace::KeyRange::of(from, end), 2 * kListedMax, [&](const keyspace::KeyValue& key) {
+      const std::string name(key.key.substr(layers::kQueueKeys.size()));
+      if (!check_caller().need_read_name(name).allows()) return true;
       if (list.queues_size() == most) {
         list.set_more(true);
         return false;
       }
-      const std::string name(key.key.substr(layers::kQueueKeys.size()));
       *list.add_queues() = describe(queues_, view(), context().now(), name);
       return true;
     });

@@ -45,11 +45,30 @@ bool is_served_by_learners(Method method) {
 class LearnerRefusal final : public Call {
  public:
   using Call::Call;
-  void on_message(ByteView) override { on_half_close(); }
-  void on_half_close() override {
+  void on_admitted(ByteView) override { on_requests_end(); }
+  void on_requests_end() override {
     if (is_open()) fail(keyspace::ErrorId::kLearnerUnsupported);
   }
   void on_refused(node::Ticket, keyspace::ErrorId) override {}
+};
+
+// As cluster_status.h, once there is a state by which to check the caller.
+class ClusterStatusCall final : public UnaryCall {
+ public:
+  using UnaryCall::UnaryCall;
+
+ private:
+  void on_request(ByteView) override {
+    context().options().status([call = std::weak_ptr(open_call_)](const v1::StatusResponse& status) {
+      if (const auto open = call.lock()) (*open)->answer(status.SerializeAsString());
+    });
+  }
+  void on_closed() override {
+    open_call_.reset();
+    UnaryCall::on_closed();
+  }
+
+  std::shared_ptr<ClusterStatusCall*> open_call_ = std::make_shared<ClusterStatusCall*>(this);
 };
 
 }  // namespace
@@ -79,7 +98,7 @@ std::unique_ptr<net::CallHandler> Service::open(net::ServerCall& call) {
     case ServedBy::kCluster:
       return make_cluster_call(context_, call, *method);
     case ServedBy::kClusterStatus:
-      return context_.options().status ? make_cluster_status_call(call, context_.options().status) : nullptr;
+      return context_.options().status ? std::make_unique<ClusterStatusCall>(context_, call, *method) : nullptr;
     case ServedBy::kMaintenance:
       return make_maintenance_call(context_, call, *method);
     case ServedBy::kAuth:
@@ -115,7 +134,7 @@ void Service::on_http(const net::HttpRequest& request, std::function<void(net::H
 }
 
 void Service::on_write_applied(node::Ticket ticket, const keyspace::Reply& reply) {
-  if (Waiter* waiter = context_.redeem(ticket)) waiter->on_applied(ticket, reply);
+  context_.on_write_applied(ticket, reply);
 }
 
 void Service::on_write_refused(node::Ticket ticket, node::RequestRefusal refusal) {
@@ -162,6 +181,7 @@ void Service::refuse(node::Ticket ticket, keyspace::ErrorId error) {
 }
 
 void Service::on_applied(const keyspace::Effects& effects) {
+  if (context_.follow_rules(effects)) sessions_.on_access_changed();
   bool alarms_changed = false;
   for (const keyspace::RecordChange& record : effects.records) {
     if (record.key.starts_with(kMemberRecords)) ++member_records_version_;

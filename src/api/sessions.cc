@@ -75,7 +75,7 @@ class PushCall : public StreamCall, public SessionsHost::Listener {
   [[nodiscard]] std::optional<SessionsHost::StreamId> stream() const { return stream_; }
   // False: there are too many, and the call was ended.
   [[nodiscard]] bool open_stream() {
-    stream_ = host_.open(*this);
+    stream_ = host_.open(*this, this);
     if (!stream_) fail(overloaded("too many streams speak for sessions here"));
     return stream_.has_value();
   }
@@ -117,7 +117,7 @@ class SessionStreamCall final : public PushCall {
   SessionStreamCall(Context& context, SessionsHost& host, net::ServerCall& wire)
       : PushCall(context, host, wire, Method::kSessionsSession) {}
 
-  void on_message(ByteView message) override {
+  void on_admitted(ByteView message) override {
     if (!is_open() || (!stream() && !open_stream())) return;
     if (requests_.empty() && may_take()) {
       take(message);
@@ -132,7 +132,7 @@ class SessionStreamCall final : public PushCall {
     request_bytes_ += message.size();
     (void)hold();
   }
-  void on_half_close() override {
+  void on_requests_end() override {
     if (!is_open()) return;
     half_closed_ = true;
     end_if_answered();
@@ -141,12 +141,20 @@ class SessionStreamCall final : public PushCall {
     if (is_open() && hold()) take_waiting();
   }
   void on_response(v1::SessionResponse&& response) override {
+    // The client observes again on its next stream, and is refused there.
+    if (response.has_leadership() && !response.has_error() &&
+        !check_caller().need_read_name(response.leadership().name()).allows()) {
+      fail(ErrorId::kLeaderChanged);
+      return;
+    }
     if (response.has_kept() && keep_alives_ > 0) --keep_alives_;
     push(response.SerializeAsString());
     if (is_open()) take_waiting();
   }
 
  protected:
+  // A stream that began without access control ends once, so that its client logs in and attaches its sessions again.
+  bool may_go_on() override { return began_with_access_control_ || !rules().enabled(); }
   size_t waiting_bytes() const override { return request_bytes_; }
   void on_closed() override {
     requests_.clear();
@@ -186,6 +194,7 @@ class SessionStreamCall final : public PushCall {
   std::deque<std::string> requests_;  // that wait
   size_t request_bytes_ = 0;
   size_t keep_alives_ = 0;  // without an answer
+  const bool began_with_access_control_ = rules().enabled();
   bool half_closed_ = false;
   bool is_taking_ = false;
 };
@@ -195,7 +204,7 @@ class FeedCall : public PushCall {
  public:
   using PushCall::PushCall;
 
-  void on_message(ByteView message) override {
+  void on_admitted(ByteView message) override {
     if (!is_open() || std::exchange(asked_, true)) return;
     v1::SessionRequest request;
     if (!to_request(message, request)) {
@@ -204,7 +213,7 @@ class FeedCall : public PushCall {
       host().request(*stream(), request);
     }
   }
-  void on_half_close() override {
+  void on_requests_end() override {
     if (is_open() && !asked_) fail(GrpcCode::kUnimplemented, "the call ended without a request");
   }
   void on_response(v1::SessionResponse&& response) override {
@@ -271,6 +280,8 @@ class SessionCall : public UnaryCall, public SessionsHost::Listener {
     } else if (response.has_ended()) {
       ended(response);
     } else if (!is_introduced_ && response.has_attached()) {
+      // If the session was unknown here when the call was admitted, a read round has shown whose it is.
+      if (const access::Check check = check_again(); !check.allows()) return deny(check);
       is_introduced_ = true;
       host_.request(*stream_, request_);
     } else {
@@ -296,6 +307,8 @@ class SessionCall : public UnaryCall, public SessionsHost::Listener {
     return false;
   }
   [[nodiscard]] v1::SessionRequest& request() { return request_; }
+  // Whether the caller has shown the session's secret.
+  [[nodiscard]] bool is_introduced() const { return is_introduced_; }
   void ask_as(const v1::SessionIdentity& identity) {
     request_.set_session(identity.session());
     request_.set_sequence(identity.sequence());
@@ -320,7 +333,7 @@ class SessionCall : public UnaryCall, public SessionsHost::Listener {
 
  private:
   [[nodiscard]] bool open_stream() {
-    stream_ = host_.open(*this);
+    stream_ = host_.open(*this, this);
     if (!stream_) fail(overloaded("too many streams speak for sessions here"));
     return stream_.has_value();
   }
@@ -598,11 +611,13 @@ class TakeCall final : public SessionCall, public Timed {
   void stop_consuming() {
     if (std::exchange(is_stopping_, true)) return;
     const std::string record = layers::consumer_record_key(LeaseId(request().session()));
-    if (context().keyspace().record(record) == nullptr && !is_hung_up_) {
-      answer(taken_.SerializeAsString());
-    } else {
-      write({.kind = keyspace::CommandKind::kInternal}, layers::CommandBuilder().erase_record(record).build());
+    if (!is_introduced() || (context().keyspace().record(record) == nullptr && !is_hung_up_)) {
+      if (!is_hung_up_) answer(taken_.SerializeAsString());
+      return;
     }
+    const std::string command = layers::CommandBuilder().erase_record(record).build();
+    propose(context().gate().admit_unchecked(context().keyspace(), {.canonical = command}),
+            {.kind = keyspace::CommandKind::kInternal}, command);
   }
 
   v1::TasksTaken taken_;

@@ -5,9 +5,11 @@
 #include <google/protobuf/descriptor.h>
 
 #include "api/limits.h"
+#include "api/needs.h"
 #include "api/status.h"
 #include "base/assert.h"
 #include "base/mark.h"
+#include "keyspace/clearance.h"
 #include "keyspace/limits.h"
 
 namespace conclave::api {
@@ -83,13 +85,13 @@ void SessionsHost::deliver() {
   delivering_ = false;
 }
 
-std::optional<SessionsHost::StreamId> SessionsHost::open(Listener& listener) {
+std::optional<SessionsHost::StreamId> SessionsHost::open(Listener& listener, Call* call) {
   if (streams_.size() >= kSessionStreamsMax) {
     REACHED(session_streams_refused);
     return std::nullopt;
   }
   const StreamId stream = sessions_.open_stream();
-  streams_.emplace(stream, Stream{.listener = &listener});
+  streams_.emplace(stream, Stream{.listener = &listener, .call = call});
   return stream;
 }
 
@@ -227,13 +229,29 @@ layers::Ticket SessionsHost::redeem(node::Ticket ticket) {
 void SessionsHost::write(layers::Ticket ticket, const keyspace::CommandHeader& header, ByteView body) {
   // What a leader decides was asked for by nobody, and uses what was let in before.
   const bool is_decision = header.term.value() != 0;
-  const std::expected<Permit, ErrorId> permit = is_decision ? Permit::of_cluster() : context_.admit(header.kind, body);
-  if (!permit) {
-    const NotDone why = not_done(permit.error());
+  // Everything else that comes this way closes a session or withdraws a claim.
+  Gate& gate = context_.gate();
+  propose(ticket,
+          is_decision ? gate.admit_decision()
+                      : gate.admit_unchecked(context_.keyspace(), {.kind = header.kind, .canonical = body}),
+          header, body);
+}
+
+void SessionsHost::write_checked(StreamId stream, layers::Ticket ticket, const keyspace::CommandHeader& header,
+                                 ByteView body) {
+  access::Check check = check_caller(stream);
+  propose(ticket, context_.gate().admit(context_.keyspace(), check, {.kind = header.kind, .canonical = body}), header,
+          body);
+}
+
+void SessionsHost::propose(layers::Ticket ticket, const Gate::Admission& admission,
+                           const keyspace::CommandHeader& header, ByteView body) {
+  if (!admission) {
+    const NotDone why = not_done(admission.error());
     enter([this, ticket, why](Instant now) { sessions_.on_write_refused(now, ticket, why); });
     return;
   }
-  context_.write(issue(ticket, Asked::What::kWrite), *permit, header, body);
+  context_.write(issue(ticket, Asked::What::kWrite), *admission, header, body);
 }
 
 void SessionsHost::read(layers::Ticket ticket) {
@@ -275,6 +293,52 @@ void SessionsHost::on_refused(node::Ticket ticket, ErrorId error) {
   });
 }
 
+// ---- Access control ----
+
+Call* SessionsHost::call_of(StreamId stream) const {
+  const auto found = streams_.find(stream);
+  return found == streams_.end() ? nullptr : found->second.call;
+}
+
+access::Check SessionsHost::check_caller(StreamId stream) {
+  if (!context_.gate().rules().enabled()) return {};
+  if (Call* const call = call_of(stream)) return call->check_caller();
+  Caller nobody;
+  return context_.gate().check(context_.keyspace(), nobody);
+}
+
+std::optional<layers::Refusal> SessionsHost::check_access(StreamId stream, const v1::SessionRequest& request,
+                                                          bool is_proven) {
+  access::Check check = check_caller(stream);
+  add_needs(check, request);
+  if (!check.allows()) {
+    if (Call* const call = call_of(stream); call != nullptr && is_proven) call->record_denial(check);
+    return denial_of(check.error());
+  }
+  // A request that names a session comes here only after its secret was shown.
+  if (check.rights() != nullptr && request.session() != 0) {
+    adoptions_.offer(SessionId(static_cast<uint64_t>(request.session())), check.rights()->user);
+  }
+  return std::nullopt;
+}
+
+bool SessionsHost::may_renew(StreamId stream, SessionId session) {
+  const access::Rules& rules = context_.gate().rules();
+  if (!rules.enabled()) return true;
+  const access::UserId owner = keyspace::user_of_session(context_.keyspace().tables(), session);
+  if (owner != 0) return rules.rights(owner) != nullptr;
+  if (const access::Rights* const rights = check_caller(stream).rights()) adoptions_.offer(session, rights->user);
+  return true;
+}
+
+bool SessionsHost::may_work(SessionId session, ByteView name) {
+  const access::Rules& rules = context_.gate().rules();
+  if (!rules.enabled()) return true;
+  const keyspace::Tables& tables = context_.keyspace().tables();
+  access::Check check(tables, rules.rights(keyspace::user_of_session(tables, session)));
+  return check.need_read_name(name).need_write_name(name).allows();
+}
+
 // ---- The rest of the world ----
 
 const keyspace::View& SessionsHost::view() const {
@@ -290,6 +354,13 @@ std::string SessionsHost::hash_of(ByteView secret) const {
 }
 
 void SessionsHost::send(StreamId stream, v1::SessionResponse&& response) {
+  // A worker that lost its right still learns which items it has to give back, but not their values.
+  if (response.has_items() && !check_caller(stream).need_read_name(response.items().pool()).allows()) {
+    for (v1::OwnedItem& item : *response.mutable_items()->mutable_yours()) {
+      item.clear_value();
+      item.set_large(true);
+    }
+  }
   outbox_.emplace_back(stream, std::move(response));
 }
 

@@ -14,7 +14,9 @@
 #include <utility>
 #include <vector>
 
+#include "api/call.h"
 #include "api/context.h"
+#include "api/session_adoptions.h"
 #include "conclave/v1/session.pb.h"
 #include "keyspace/interface.h"
 #include "layers/sessions.h"
@@ -38,8 +40,8 @@ class SessionsHost final : public layers::SessionsWorld, public Waiter, public R
   ~SessionsHost() override;
 
   // ---- Streams: layers/sessions.h. Answers may come before these return; to a listener that is being told, after ----
-  // Nothing if there are too many.
-  [[nodiscard]] std::optional<StreamId> open(Listener& listener);
+  // Nothing if there are too many. Access is checked for the caller of `call`; without one the stream is nobody's.
+  [[nodiscard]] std::optional<StreamId> open(Listener& listener, Call* call = nullptr);
   void close(StreamId stream);
   void request(StreamId stream, const v1::SessionRequest& request);
   void introduce(StreamId stream, const v1::SessionIdentity& identity);
@@ -54,6 +56,7 @@ class SessionsHost final : public layers::SessionsWorld, public Waiter, public R
 
   // ---- The state and time, told by Service ----
   void on_entry();  // after each, after its answer
+  void on_access_changed() { sessions_.on_access_changed(); }
   void on_state_replaced() { replaced_ = true; }
   void on_role_changed() override { follow_role(); }
   void turn_end(Instant now);
@@ -75,6 +78,12 @@ class SessionsHost final : public layers::SessionsWorld, public Waiter, public R
   void keep_alive(layers::Ticket ticket, std::vector<LeaseId> leases) override;
   [[nodiscard]] std::string hash_of(ByteView secret) const override;
   void send(StreamId stream, v1::SessionResponse&& response) override;
+  [[nodiscard]] std::optional<layers::Refusal> check_access(StreamId stream, const v1::SessionRequest& request,
+                                                            bool is_proven) override;
+  void write_checked(StreamId stream, layers::Ticket ticket, const keyspace::CommandHeader& header,
+                     ByteView body) override;
+  [[nodiscard]] bool may_renew(StreamId stream, SessionId session) override;
+  [[nodiscard]] bool may_work(SessionId session, ByteView name) override;
 
   // ---- For metrics ----
   [[nodiscard]] const layers::Sessions& sessions() const { return sessions_; }
@@ -89,6 +98,7 @@ class SessionsHost final : public layers::SessionsWorld, public Waiter, public R
   };
   struct Stream {
     Listener* listener = nullptr;
+    Call* call = nullptr;
     // Requests without an answer, by session and sequence. Opening, attaching and closing have sequence zero, and are
     // answered one after the other.
     std::multimap<std::pair<int64_t, uint64_t>, v1::SessionRequest::WhatCase> waiting;
@@ -99,6 +109,10 @@ class SessionsHost final : public layers::SessionsWorld, public Waiter, public R
   void enter(Step step);
   void deliver();
   void follow_role();
+  [[nodiscard]] Call* call_of(StreamId stream) const;
+  [[nodiscard]] access::Check check_caller(StreamId stream);
+  void propose(layers::Ticket ticket, const Gate::Admission& admission, const keyspace::CommandHeader& header,
+               ByteView body);
   node::Ticket issue(layers::Ticket ticket, Asked::What what);
   [[nodiscard]] layers::Ticket redeem(node::Ticket ticket);
   [[nodiscard]] bool note_request(Stream& stream, const v1::SessionRequest& request);
@@ -107,6 +121,7 @@ class SessionsHost final : public layers::SessionsWorld, public Waiter, public R
   void count(v1::SessionRequest::WhatCase operation, std::string_view outcome);
 
   Context& context_;
+  SessionAdoptions adoptions_{context_};
   layers::Sessions sessions_;
   mutable std::optional<keyspace::KeyspaceView> view_;  // of the keyspace as it stands, made anew each time
   std::unordered_map<node::Ticket, Asked> asked_;       // never walked but to end

@@ -25,7 +25,7 @@ class SnapshotCall final : public StreamCall, public Job, public StateUser {
   SnapshotCall(Context& context, net::ServerCall& wire)
       : StreamCall(context, wire, Method::kSnapshot), patience_(context, [this] { fail(ErrorId::kTimeout); }) {}
 
-  void on_message(ByteView) override {
+  void on_admitted(ByteView) override {
     if (!is_open() || std::exchange(asked_, true)) return;
     if (context().metrics().snapshots_open >= kSnapshotsMax) {
       REACHED(snapshot_streams_refused);
@@ -38,7 +38,7 @@ class SnapshotCall final : public StreamCall, public Job, public StateUser {
     context().start_job(*this);
     patience_.begin();
   }
-  void on_half_close() override {
+  void on_requests_end() override {
     if (is_open() && !asked_) fail(GrpcCode::kUnimplemented, "the call ended without a request");
   }
   void on_refused(node::Ticket, ErrorId) override {}

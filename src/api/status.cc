@@ -90,10 +90,31 @@ v1::Error session_error(keyspace::ErrorId error) {
     case ErrorId::kLeaderChanged:
       return session_error(GrpcCode::kUnavailable, kNoQuorumReason,
                            "this server took over a newer state meanwhile; nothing was done: ask again");
+    case ErrorId::kPermissionDenied:
+    case ErrorId::kUserEmpty:
+    case ErrorId::kInvalidAuthToken:
+    case ErrorId::kAuthOldRevision: {
+      const layers::Refusal denial = denial_of(error);
+      return session_error(denial.code, denial.reason, denial.message);
+    }
     case ErrorId::kMalformed:
       return session_error(GrpcCode::kInvalidArgument, kInvalidRequestReason, "the bytes are not of such a request");
     default:
       return session_error(keyspace::grpc_code(error), kInvalidRequestReason, keyspace::error_text(error));
+  }
+}
+
+layers::Refusal denial_of(keyspace::ErrorId error) {
+  using enum keyspace::GrpcCode;
+  switch (error) {
+    case keyspace::ErrorId::kPermissionDenied:
+      return {kPermissionDenied, "PERMISSION_DENIED", "the user does not have the permission that this needs"};
+    case keyspace::ErrorId::kUserEmpty:
+      return {kUnauthenticated, "UNAUTHENTICATED", "access control is enabled, and the call names no user"};
+    case keyspace::ErrorId::kAuthOldRevision:
+      return {kUnauthenticated, "UNAUTHENTICATED", "users or roles changed during the call: log in and ask again"};
+    default:
+      return {kUnauthenticated, "UNAUTHENTICATED", "the token or password is not valid: log in again"};
   }
 }
 

@@ -6,6 +6,7 @@
 
 #include "conclave/v1/session.pb.h"
 #include "keyspace/errors.h"
+#include "layers/sessions_world.h"
 #include "net/grpc.h"
 #include "node/replica.h"
 
@@ -22,6 +23,8 @@ namespace conclave::api {
 // What conclave.v1 says where the keyspace or the replica refused; and of a write whose outcome is not known.
 [[nodiscard]] v1::Error session_error(keyspace::ErrorId error);
 [[nodiscard]] v1::Error unknown_outcome();
+// How conclave.v1 words the error of an access check.
+[[nodiscard]] layers::Refusal denial_of(keyspace::ErrorId error);
 
 // Reasons of session.proto that are given here too.
 inline constexpr std::string_view kNoQuorumReason = "NO_QUORUM";

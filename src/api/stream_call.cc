@@ -11,10 +11,35 @@ constexpr int kElectionTimeoutsWithoutLeader = 3;
 }  // namespace
 
 StreamCall::StreamCall(Context& context, net::ServerCall& wire, Method method) : Call(context, wire, method) {
+  context.rules_listeners().add(*this);
   requires_leader_ = requires_leader();
   if (!requires_leader_) return;
   context.role_listeners().add(*this);
   end_unless_led();
+}
+
+void StreamCall::on_rules_changed() {
+  if (may_go_on()) return;
+  REACHED(access_stream_ended);
+  fail(keyspace::ErrorId::kLeaderChanged);
+}
+
+void StreamCall::on_caller_checked() {
+  const bool has_token = caller().kind == Caller::Kind::kLogin || caller().kind == Caller::Kind::kToken;
+  if (!has_token || std::exchange(has_asked_to_settle_, true)) return;
+  settling_.ticket = context().issue(settling_);
+  context().read(settling_.ticket);
+}
+
+void StreamCall::Settling::on_ready(node::Ticket) {
+  ticket = 0;
+  if (call_.check_caller().rights() != nullptr) call_.caller().kind = Caller::Kind::kSettled;
+}
+
+// The next request tries again.
+void StreamCall::Settling::on_refused(node::Ticket, keyspace::ErrorId) {
+  ticket = 0;
+  call_.has_asked_to_settle_ = false;
 }
 
 void StreamCall::on_role_changed() {
@@ -43,6 +68,8 @@ void ReaderPatience::on_time(Instant) {
 }
 
 void StreamCall::on_closed() {
+  context().rules_listeners().remove(*this);
+  context().forget(std::exchange(settling_.ticket, 0));
   if (!requires_leader_) return;
   context().role_listeners().remove(*this);
   context().stop_timer(*this);

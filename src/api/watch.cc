@@ -4,6 +4,9 @@
 #include <optional>
 #include <utility>
 
+#include <fmt/format.h>
+
+#include "api/needs.h"
 #include "api/stream_call.h"
 #include "base/mark.h"
 #include "etcd/rpc.pb.h"
@@ -25,6 +28,14 @@ bool is_end_by_compaction(ByteView body) {
   return false;
 }
 
+// As Go prints a status. etcd's clients compare the whole text to learn that they have to log in again.
+std::string cancel_reason_of(ErrorId denial) {
+  const std::string_view code = denial == ErrorId::kPermissionDenied   ? "PermissionDenied"
+                                : denial == ErrorId::kInvalidAuthToken ? "Unauthenticated"
+                                                                       : "InvalidArgument";
+  return fmt::format("rpc error: code = {} desc = {}", code, keyspace::error_text(denial));
+}
+
 class WatchCall final : public StreamCall, public StreamOwner, public StateUser {
  public:
   WatchCall(Context& context, net::ServerCall& wire)
@@ -36,23 +47,11 @@ class WatchCall final : public StreamCall, public StreamOwner, public StateUser 
     context.state_users().add(*this);
   }
 
-  void on_message(ByteView message) override {
-    if (!is_open()) return;
-    if (waiting_.empty() && takes_requests()) {
-      take(message);
-      return;
-    }
-    if (!is_open()) return;
-    waiting_bytes_ += message.size();
-    if (waiting_.size() >= kWatchRequestsWaitingMax || waiting_bytes_ > kWatchRequestBytesWaitingMax) {
-      REACHED(watch_requests_refused);
-      fail(ErrorId::kTooManyRequests);
-      return;
-    }
-    waiting_.emplace_back(message);
-  }
+  void on_admitted(ByteView message) override { receive(message, ErrorId::kNone); }
+  // Only that watch is refused, and the stream goes on.
+  void on_denied(ErrorId error) override { receive({}, error); }
   // It goes on watching.
-  void on_half_close() override {}
+  void on_requests_end() override {}
   void on_drained() override {
     if (is_open()) context().streams().wake(*this);
   }
@@ -74,6 +73,14 @@ class WatchCall final : public StreamCall, public StreamOwner, public StateUser 
   }
 
  protected:
+  // The requests that wait were admitted by the old rules.
+  bool may_go_on() override {
+    access::Check check = check_caller();
+    if (check.allows_everything()) return true;
+    stream_->each_range([&check](const keyspace::KeyRange& range) { check.need_read(range); });
+    for (const Request& request : waiting_) add_needs(check, Method::kWatch, request.message);
+    return check.allows();
+  }
   void on_closed() override {
     context().streams().remove(*stream_);
     context().state_users().remove(*this);
@@ -99,6 +106,26 @@ class WatchCall final : public StreamCall, public StreamOwner, public StateUser 
    private:
     WatchCall& call_;
   };
+  struct Request {
+    std::string message;
+    ErrorId denial = ErrorId::kNone;
+  };
+
+  void receive(ByteView message, ErrorId denial) {
+    if (waiting_.empty() && takes_requests()) {
+      take(message, denial);
+      return;
+    }
+    if (!is_open()) return;
+    waiting_bytes_ += message.size();
+    if (waiting_.size() >= kWatchRequestsWaitingMax || waiting_bytes_ > kWatchRequestBytesWaitingMax) {
+      REACHED(watch_requests_refused);
+      fail(ErrorId::kTooManyRequests);
+      return;
+    }
+    waiting_.push_back({.message = std::string(message), .denial = denial});
+  }
+
   bool send_on(uint32_t& units) {
     keyspace::WatchResponse response;
     while (wire().queued_bytes() < kStreamBytesQueuedMax) {
@@ -125,10 +152,10 @@ class WatchCall final : public StreamCall, public StreamOwner, public StateUser 
   }
   void take_waiting() {
     while (is_open() && !waiting_.empty() && takes_requests()) {
-      const std::string message = std::move(waiting_.front());
+      const Request request = std::move(waiting_.front());
       waiting_.pop_front();
-      waiting_bytes_ -= message.size();
-      take(message);
+      waiting_bytes_ -= request.message.size();
+      take(request.message, request.denial);
     }
   }
 
@@ -141,7 +168,8 @@ class WatchCall final : public StreamCall, public StreamOwner, public StateUser 
     }
   }
 
-  void take(ByteView message) {
+  void take(ByteView message, ErrorId denial) {
+    if (denial != ErrorId::kNone) return stream_->refuse(cancel_reason_of(denial));
     etcdserverpb::WatchRequest request;
     if (!request.ParseFromArray(message.data(), static_cast<int>(message.size()))) {
       fail(ErrorId::kMalformed);
@@ -185,7 +213,7 @@ class WatchCall final : public StreamCall, public StreamOwner, public StateUser 
   Progress progress_;
   ReaderPatience patience_;
   node::Ticket catching_up_ = 0;
-  std::deque<std::string> waiting_;
+  std::deque<Request> waiting_;
   size_t waiting_bytes_ = 0;
 };
 
@@ -193,10 +221,10 @@ class WatchCall final : public StreamCall, public StreamOwner, public StateUser 
 class RefusedWatchCall final : public StreamCall {
  public:
   RefusedWatchCall(Context& context, net::ServerCall& wire) : StreamCall(context, wire, Method::kWatch) {}
-  void on_message(ByteView) override {
+  void on_admitted(ByteView) override {
     if (is_open()) fail(ErrorId::kTooManyRequests);
   }
-  void on_half_close() override {
+  void on_requests_end() override {
     if (is_open()) fail(ErrorId::kTooManyRequests);
   }
   void on_refused(node::Ticket, ErrorId) override {}

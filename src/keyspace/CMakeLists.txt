@@ -1,5 +1,5 @@
 conclave_library(conclave_keyspace
-  SOURCES command.cc compare.cc conflicts.cc errors.cc execution.cc history_budget.cc interface.cc internal_command.cc key_tree.cc keyspace.cc
+  SOURCES clearance.cc command.cc compare.cc conflicts.cc errors.cc execution.cc history_budget.cc interface.cc internal_command.cc key_set.cc key_tree.cc keyspace.cc
     pool.cc range_read.cc requests.cc snapshot.cc store.cc tables.cc txn_read.cc validate.cc watch_hub.cc
     watch_registry.cc watch_stream.cc wire.cc
   DEPENDS conclave_base conclave_proto)

@@ -10,7 +10,10 @@ constexpr uint8_t kHasOrigin = 1;
 constexpr uint8_t kHasSession = 2;
 constexpr uint8_t kHasTerm = 4;
 constexpr uint8_t kHasLease = 8;
-constexpr uint8_t kFlagsKnown = 15;
+constexpr uint8_t kHasRules = 16;
+constexpr uint8_t kHasUser = 32;
+constexpr uint8_t kHasLeaseKeys = 64;
+constexpr uint8_t kFlagsKnown = 127;
 constexpr uint8_t kKindReserved = 8;
 
 }  // namespace
@@ -22,6 +25,9 @@ void encode_header(const CommandHeader& header, std::string& out) {
   if (header.session.is_set()) flags |= kHasSession;
   if (header.term != Term()) flags |= kHasTerm;
   if (header.lease.is_set()) flags |= kHasLease;
+  if (header.rules != 0) flags |= kHasRules;
+  if (header.user != 0) flags |= kHasUser;
+  if (header.lease_keys) flags |= kHasLeaseKeys;
   writer.fixed(kVersion);
   writer.fixed(static_cast<uint8_t>(header.kind));
   writer.fixed(flags);
@@ -40,6 +46,9 @@ void encode_header(const CommandHeader& header, std::string& out) {
     writer.varint(static_cast<uint64_t>(header.lease.value()));
     writer.varint(static_cast<uint64_t>(header.ttl_ms));
   }
+  if (flags & kHasRules) writer.varint(header.rules);
+  if (flags & kHasUser) writer.varint(header.user);
+  if (header.lease_keys) writer.sized(*header.lease_keys);
 }
 
 SharedBytes encode_command(const CommandHeader& header, ByteView body) {
@@ -84,6 +93,15 @@ bool decode_command(ByteView bytes, Command& out) {
     header.ttl_ms = static_cast<int64_t>(reader.varint());
     if (!header.lease.is_set() || header.ttl_ms < 0 || header.ttl_ms > kLeaseTtlMsMax) reader.reject();
   }
+  if (flags & kHasRules) {
+    header.rules = reader.varint();
+    if (header.rules == 0) reader.reject();
+  }
+  if (flags & kHasUser) {
+    header.user = reader.varint();
+    if (header.user == 0) reader.reject();
+  }
+  if (flags & kHasLeaseKeys) header.lease_keys = reader.sized();
   out.body = reader.rest();
   return reader.ok();
 }

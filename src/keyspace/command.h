@@ -4,10 +4,12 @@
 //
 //   u8 version = 1, u8 kind, u8 flags, then what the flags announce, each a varint:
 //     origin: node, boot, request | session: id, incarnation, sequence | term | lease: id as two's complement, ttl ms
+//     | rules | user | lease keys: sized
 //   then the body up to the end.
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 
 #include "base/bytes.h"
@@ -28,6 +30,9 @@ enum class CommandKind : uint8_t {
   kInternal = 10,    // internal_command.h
 };
 
+// As CommandHeader::rules: the command needs no permission, so it takes effect whatever the rules are.
+inline constexpr uint64_t kAnyRules = UINT64_MAX;
+
 struct CommandHeader {
   CommandKind kind = CommandKind::kPut;
   // Who waits for the answer: the server, its life, its number for the request. Apply hands it back and reads no
@@ -44,6 +49,13 @@ struct CommandHeader {
   // Of kLeaseGrant: chosen by the proposer, never by apply.
   LeaseId lease;
   int64_t ttl_ms = 0;
+  // Access control (clearance.h); all unset until it is first enabled. A command with an origin has no effect unless
+  // `rules` is the number in the state.
+  uint64_t rules = 0;
+  // The caller, if the command opens a session or has `lease_keys`.
+  uint64_t user = 0;
+  // An encoded KeySet: the command has no effect unless the keys of all leases that it names lie within it.
+  std::optional<ByteView> lease_keys;
   friend bool operator==(const CommandHeader&, const CommandHeader&) = default;
 };
 
@@ -54,7 +66,7 @@ struct Command {
 
 void encode_header(const CommandHeader& header, std::string& out);
 [[nodiscard]] SharedBytes encode_command(const CommandHeader& header, ByteView body);
-// False if the bytes are no command of a version known here. `out.body` is a view into `bytes`.
+// False if the bytes are no command of a version known here. `out` holds views into `bytes`.
 [[nodiscard]] bool decode_command(ByteView bytes, Command& out);
 
 }  // namespace conclave::keyspace

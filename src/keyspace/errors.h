@@ -114,7 +114,17 @@ enum class GrpcCode : uint8_t {
   /* Of a command that took effect. */                                                                               \
   X(kAnswerTooLarge, kOutOfRange, "APPLIED_BUT_ANSWER_TOO_LARGE")                                                    \
   X(kReservedKeys, kPermissionDenied,                                                                                \
-    "keys below /.conclave/ are written by the services they belong to, and by nobody else")
+    "keys below /.conclave/ are written by the services they belong to, and by nobody else")                         \
+  /* Access control; the first two are etcd's. */                                                                    \
+  X(kNoPasswordUser, kUnknown, "auth: authentication failed, password was given for no password user")               \
+  X(kPasswordTooLong, kUnknown, "bcrypt: password length exceeds 72 bytes")                                          \
+  X(kPasswordInvalid, kInvalidArgument, "a password cannot contain a zero byte")                                     \
+  X(kPasswordEmpty, kInvalidArgument, "the password is empty, and an empty password never logs in")                  \
+  X(kPasswordHashInvalid, kInvalidArgument, "hashedPassword is not a bcrypt hash of cost 4 to 14 in base64")         \
+  X(kAuthNameTooLong, kInvalidArgument, "the name of a user or role has at most 256 bytes")                          \
+  X(kTooManyUsers, kFailedPrecondition, "a cluster has at most 10,000 users")                                        \
+  X(kTooManyRoles, kFailedPrecondition, "a cluster has at most 10,000 roles, and a user at most 1,000")              \
+  X(kTooManyPermissions, kFailedPrecondition, "a role has at most 1,000 permissions, of 1 MiB together")
 
 enum class ErrorId : uint8_t {
 #define X(identifier, code, text) identifier,

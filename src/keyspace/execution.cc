@@ -1,9 +1,11 @@
 #include "keyspace/execution.h"
 
 #include <algorithm>
+#include <set>
 
 #include "base/assert.h"
 #include "base/mark.h"
+#include "keyspace/clearance.h"
 #include "keyspace/compare.h"
 #include "keyspace/validate.h"
 #include "keyspace/wire.h"
@@ -38,6 +40,7 @@ void Execution::begin(LogIndex index, Term term, const SharedBytes& command) {
   }
   header_ = decoded.header;
   reply_.header = decoded.header;
+  reply_.header.lease_keys.reset();  // the reply outlives the command's bytes
   answers_ = !answer_options_.origin.is_set() ||
              (header_.origin == answer_options_.origin && header_.boot == answer_options_.boot);
   answer_too_large_ = false;
@@ -72,7 +75,29 @@ ErrorId Execution::prepare(Term term) {
     ErrorId error = prepare_session(session);
     if (error != ErrorId::kNone) return error;
   }
-  return prepare_body();
+  // Commands without an origin are the replica's own, such as expiries, and need no permission.
+  if (header_.origin.is_set() && header_.rules != tables_.rules() && header_.rules != kAnyRules) {
+    REACHED(access_rules_changed_before_apply);
+    return ErrorId::kAuthOldRevision;
+  }
+  const ErrorId error = prepare_body();
+  return error == ErrorId::kNone && header_.lease_keys ? confirm_leases() : error;
+}
+
+// A lease may have gained keys since the command was checked, or been unknown to the server that checked it.
+ErrorId Execution::confirm_leases() const {
+  std::set<LeaseId> leases;
+  for (const PutRequest& put : program_.puts) leases.emplace(put.lease);
+  if (header_.kind == CommandKind::kLeaseRevoke) leases.insert(internal_.operations.front().lease);
+  if (leases.empty()) return ErrorId::kNone;
+  const std::optional<KeySet> keys = KeySet::decode(*header_.lease_keys);
+  if (!keys) return ErrorId::kMalformed;
+  for (const LeaseId lease : leases) {
+    if (may_use_lease(tables_, lease, header_.user, *keys)) continue;
+    REACHED(access_lease_changed_before_apply);
+    return ErrorId::kAuthOldRevision;
+  }
+  return ErrorId::kNone;
 }
 
 ErrorId Execution::prepare_session(const Session*& session) const {
@@ -167,6 +192,11 @@ ErrorId Execution::prepare_body() {
       std::copy(open.secret_hash.begin(), open.secret_hash.end(), session.secret_hash.begin());
       session.description = std::string(open.description);
       tables_.open_session(std::move(session));
+      if (header_.user != 0) {
+        std::string key = session_user_key(open.session);
+        tables_.put_record(key, encode_number_record(header_.user), open.lease, reply_.index);
+        effects_.records.push_back({.key = std::move(key)});
+      }
       return ErrorId::kNone;
     }
     case CommandKind::kInternal:
@@ -224,6 +254,7 @@ void Execution::finish(ErrorId error) {
   reply_.revision = Revision(store_.visible());
   if (error != ErrorId::kNone) {
     reply_.body.clear();
+    if (error == ErrorId::kAuthOldRevision && answers_) reply_.body.assign(request_);
     if (header_.session.is_set() && error != ErrorId::kPastTerm) {
       // Refusals are not remembered, but a newer incarnation was seen.
       Session* session = tables_.session(header_.session);
@@ -626,6 +657,10 @@ bool Execution::operate_internal(uint32_t& units) {
         break;
       }
       case InternalOperation::Kind::kDelete:
+        if (operation.lease.is_set() && operation.range_end.empty()) {
+          const Version* const head = store_.live_head(operation.key);
+          if (head == nullptr || head->lease() != operation.lease.value()) break;
+        }
         if (!delete_range(KeyRange::of(operation.key, operation.range_end), false, units)) return false;
         break;
       case InternalOperation::Kind::kRecordPut:

@@ -29,7 +29,7 @@ struct Reply {
   ErrorId error = ErrorId::kNone;  // nothing was changed, unless kAnswerTooLarge
   Revision revision;               // of the keyspace after the command: for the response's header
   // The response message of etcd's API without field 1, its header, which the API puts in front. Empty if nobody here
-  // waits for it (AnswerOptions).
+  // waits for it (AnswerOptions). With kAuthOldRevision it is the command's own body, to be checked and proposed again.
   std::string body;
   uint32_t failed_guard = 0;  // with kGuardFailed: which, from 0
 };
@@ -79,6 +79,7 @@ class Execution {
   [[nodiscard]] ErrorId prepare(Term term);
   [[nodiscard]] ErrorId prepare_session(const Session*& session) const;
   [[nodiscard]] ErrorId prepare_body();
+  [[nodiscard]] ErrorId confirm_leases() const;
   void finish(ErrorId error);
   void publish();
 

@@ -47,7 +47,7 @@ struct Guard {
 struct InternalOperation {
   enum class Kind : uint8_t {
     kPut = 1,           // key, value, lease; ignore_value keeps the value (and, like any put, the create revision)
-    kDelete = 2,        // keys of [key, range_end)
+    kDelete = 2,        // keys of [key, range_end); a single key with a lease only if it hangs on that lease
     kRecordPut = 3,     // system record key := value, hanging on lease if set
     kRecordDelete = 4,  // system record key
     kLeaseGrant = 5,    // lease, milliseconds

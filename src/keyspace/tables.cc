@@ -4,6 +4,7 @@
 
 #include "base/assert.h"
 #include "base/mark.h"
+#include "keyspace/clearance.h"
 #include "keyspace/digest.h"
 
 namespace conclave::keyspace {
@@ -187,6 +188,7 @@ void Tables::put_record(ByteView name, ByteView value, LeaseId lease, LogIndex i
   record.value.assign(value);
   record.lease = lease;
   record.written_at = index;
+  if (key == kRulesRecord) rules_ = lease.is_set() ? 0 : decode_number_record(value);
   after_change(TableKind::kRecord, key);
 }
 
@@ -199,6 +201,7 @@ void Tables::erase_record(ByteView name) {
   if (lease != leases_.end()) lease->second.records.erase(key);
   record_bytes_ -= key.size() + at->second.value.size();
   records_.erase(at);
+  if (key == kRulesRecord) rules_ = 0;
   after_change(TableKind::kRecord, key);
 }
 

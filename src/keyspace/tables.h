@@ -121,6 +121,8 @@ class Tables {
   [[nodiscard]] const std::map<std::string, Record, std::less<>>& records() const { return records_; }
   // Their keys and values, together.
   [[nodiscard]] uint64_t record_bytes() const { return record_bytes_; }
+  // The number in kRulesRecord (clearance.h), kept at hand because every command is compared with it.
+  [[nodiscard]] uint64_t rules() const { return rules_; }
   [[nodiscard]] bool is_visible(const Lease& lease) const { return committed_ ? !lease.ending : !lease.starting; }
 
   // Changes by the command being applied, from begin to the end of its cleaning up.
@@ -165,6 +167,7 @@ class Tables {
   std::map<SessionId, Session> sessions_;
   std::map<std::string, Record, std::less<>> records_;
   uint64_t record_bytes_ = 0;
+  uint64_t rules_ = 0;
   bool committed_ = true;
   uint64_t digest_ = 0;
   std::vector<TableShadow*> shadows_;

@@ -64,6 +64,10 @@ class WatchStream {
   // In the middle of a large revision: the past is kept for it.
   [[nodiscard]] bool holds_history() const { return streaming_ > 0; }
   [[nodiscard]] size_t watchers() const { return watchers_.size(); }
+  template <class Visit>
+  void each_range(Visit visit) const {
+    for (const auto& [id, watcher] : watchers_) visit(watcher->range());
+  }
 
  private:
   friend class WatchHub;

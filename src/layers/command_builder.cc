@@ -100,8 +100,8 @@ CommandBuilder& CommandBuilder::move(ByteView key, LeaseId lease) {
       {.kind = static_cast<uint8_t>(InternalOperation::Kind::kPut), .ignore_value = true, .key = key, .lease = lease});
   return *this;
 }
-CommandBuilder& CommandBuilder::erase(ByteView key) {
-  operate({.kind = static_cast<uint8_t>(InternalOperation::Kind::kDelete), .key = key});
+CommandBuilder& CommandBuilder::erase(ByteView key, LeaseId lease) {
+  operate({.kind = static_cast<uint8_t>(InternalOperation::Kind::kDelete), .key = key, .lease = lease});
   return *this;
 }
 CommandBuilder& CommandBuilder::put_record(ByteView key, ByteView value, LeaseId lease) {

@@ -28,7 +28,8 @@ class CommandBuilder {
   CommandBuilder& put(ByteView key, ByteView value, LeaseId lease);
   // Moves it to another lease and keeps all else, its create revision too.
   CommandBuilder& move(ByteView key, LeaseId lease);
-  CommandBuilder& erase(ByteView key);
+  // With a lease, from feature level 5 on: the key stays unless it hangs on that lease.
+  CommandBuilder& erase(ByteView key, LeaseId lease = {});
   CommandBuilder& put_record(ByteView key, ByteView value, LeaseId lease);
   CommandBuilder& erase_record(ByteView key);
   CommandBuilder& grant(LeaseId lease, int64_t ttl_ms);

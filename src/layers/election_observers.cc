@@ -57,6 +57,15 @@ void ElectionObservers::begin(const Request& request) {
   Speakers::Stream* const stream = speakers_.find(request.stream);
   if (stream == nullptr) return;
   --stream->requests_under_way;
+  v1::SessionRequest asked;
+  asked.mutable_observe()->set_name(request.name);
+  if (const std::optional<Refusal> denial = world_.check_access(request.stream, asked, true)) {
+    v1::SessionResponse refused = speakers_.response(request.session, 0);
+    set_error(refused, *denial);
+    refused.mutable_leadership()->set_name(request.name);
+    speakers_.send(request.stream, std::move(refused));
+    return;
+  }
   const auto [observed, is_new] = observed_.try_emplace(request.name);
   if (is_new) watch_.want(request.name);
   of_streams_[request.stream].insert({request.session, request.name});

@@ -93,7 +93,7 @@ Plan EndTermOperation::plan(const Asking& asking) {
   const Revision token(token_of(asking.request));
   CommandBuilder command;
   command.if_created(key, token);
-  erase_claim(command, view, key);
+  erase_claim(command, view, asking.session, name);
   const keyspace::Session* known = view.session(asking.session);
   if (known != nullptr && known->was_applied(asking.sequence)) return command;
   const Line line = line_of(view, name);

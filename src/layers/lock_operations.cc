@@ -163,7 +163,7 @@ Plan ReleaseOperation::plan(const Asking& asking) {
   const std::string key = claim_key(asking.names.front(), lease_of(asking.session));
   CommandBuilder command;
   command.if_created(key, Revision(asking.request.release().token()));
-  erase_claim(command, world_.view(), key);
+  erase_claim(command, world_.view(), asking.session, asking.names.front());
   return command;
 }
 

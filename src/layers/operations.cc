@@ -157,15 +157,21 @@ void Operations::run(Instant now, SessionId session, uint64_t sequence) {
     unsettled_.emplace_back(session, sequence);
     return;
   }
+  if (const std::optional<Refusal> denial = world_.check_access(entry->stream, *entry->request, entry->is_proven)) {
+    if (entry->is_proven) {
+      refuse_by_look(now, session, sequence, *entry, *denial);
+    } else {
+      prove(session, sequence, *entry);
+    }
+    return;
+  }
   const Plan plan = entry->kind->plan(asking_of(session, sequence, *entry));
   if (const auto* command = std::get_if<CommandBuilder>(&plan)) {
     write(session, sequence, *entry, Stage::kWrite, *command);
   } else if (const auto* refusal = std::get_if<Refusal>(&plan)) {
     refuse_by_look(now, session, sequence, *entry, *refusal);
   } else if (std::holds_alternative<ProveFirst>(plan)) {
-    entry->stage = Stage::kProve;
-    const Ticket ticket = entry->ticket = await(session, sequence);
-    world_.read(ticket);
+    prove(session, sequence, *entry);
   } else if (std::holds_alternative<LookLater>(plan)) {
     entry->stage = Stage::kSettle;
     unsettled_.emplace_back(session, sequence);
@@ -180,6 +186,12 @@ void Operations::run(Instant now, SessionId session, uint64_t sequence) {
       run(at, session, sequence);
     });
   }
+}
+
+void Operations::prove(SessionId session, uint64_t sequence, Entry& entry) {
+  entry.stage = Stage::kProve;
+  const Ticket ticket = entry.ticket = await(session, sequence);
+  world_.read(ticket);
 }
 
 void Operations::park(Instant now, SessionId session, uint64_t sequence, Entry& entry, const Parked& parked) {
@@ -247,12 +259,12 @@ void Operations::write(SessionId session, uint64_t sequence, Entry& entry, Stage
   entry.stage = stage;
   entry.incarnation = speakers_.incarnation_of(session);
   const Ticket ticket = entry.ticket = await(session, sequence);
-  world_.write(ticket,
-               {.kind = CommandKind::kInternal,
-                .session = session,
-                .incarnation = entry.incarnation,
-                .sequence = as_sequence == 0 ? sequence : as_sequence},
-               command.build());
+  world_.write_checked(entry.stream, ticket,
+                       {.kind = CommandKind::kInternal,
+                        .session = session,
+                        .incarnation = entry.incarnation,
+                        .sequence = as_sequence == 0 ? sequence : as_sequence},
+                       command.build());
 }
 
 // A refusal that no entry of the log says: told at once, or, of what may be under way elsewhere, once it cannot happen.
@@ -383,6 +395,9 @@ void Operations::on_refused_entry(Instant now, SessionId session, uint64_t seque
     fail_cancelled(now, session, sequence);
   } else if (entry.is_withdrawn && entry.kind->stands_in_line()) {
     take_back(now, session, sequence, true);
+  } else if (error == ErrorId::kAuthOldRevision) {
+    entry.is_proven = true;  // the state includes an entry that was proposed after the request arrived
+    run(now, session, sequence);
   } else if (error == ErrorId::kStaleIncarnation && speakers_.incarnation_of(session) > entry.incarnation) {
     // Another stream took over here while it was under way, and asked for it again.
     REACHED(session_operation_again);

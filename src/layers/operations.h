@@ -148,6 +148,7 @@ class Operations {
   [[nodiscard]] Asking asking_of(SessionId session, uint64_t sequence, const Entry& entry) const;
   [[nodiscard]] bool others_under_way(SessionId session, uint64_t sequence) const;
   void run(Instant now, SessionId session, uint64_t sequence);
+  void prove(SessionId session, uint64_t sequence, Entry& entry);
   void run_cancel(Instant now, SessionId session, uint64_t sequence, Entry& entry);
   void run_cancels_of(Instant now, SessionId session, uint64_t target);
   void erase_in_line(SessionId session, uint64_t sequence, Entry& entry);

@@ -78,6 +78,7 @@ void Pools::on_record(Instant now, const keyspace::View& view, ByteView key) {
     pool.planner.remove_worker(worker);
     return;
   }
+  if (!may_work_(record->lease, name->pool)) decoded.capacity = 0;
   pool.planner.set_worker(now, worker,
                           {.lease = record->lease,
                            .record_at = record->written_at,

@@ -23,6 +23,7 @@
 #include "base/types.h"
 #include "keyspace/interface.h"
 #include "layers/decided.h"
+#include "layers/may_work.h"
 #include "layers/planner.h"
 #include "layers/pool_records.h"
 
@@ -34,6 +35,8 @@ inline constexpr size_t kPoolsMax = 1000;
 
 class Pools {
  public:
+  explicit Pools(MayWork may_work = anybody_may_work) : may_work_(std::move(may_work)) {}
+
   // ---- The index ----
   // From nothing; some keys at a time, and entries may be applied between.
   void begin_rebuild();
@@ -104,6 +107,7 @@ class Pools {
   uint64_t last_number_ = 0;
   std::deque<Changed> lost_;  // first: that a session expired is known of these now, and not afterwards
   std::deque<Changed> changed_;
+  MayWork may_work_;
   Term term_;
   std::set<std::string> to_decide_;  // pools of which something changed
   std::set<std::pair<Instant, std::string>> due_;

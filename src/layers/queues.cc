@@ -93,6 +93,7 @@ void Queues::on_record(const keyspace::View& view, ByteView key) {
     Consumer& consumer = consumers_[*lease];
     ConsumerRecord decoded;
     if (record == nullptr || !decode(record->value, decoded)) decoded = {.capacity = 0};
+    std::erase_if(decoded.queues, [&](const std::string& queue) { return !may_work_(*lease, queue); });
     set_record(*lease, consumer, std::move(decoded));
     consumer.record_at = record == nullptr ? LogIndex() : record->written_at;
     settle(*lease);

@@ -23,6 +23,7 @@
 #include "base/types.h"
 #include "keyspace/interface.h"
 #include "layers/decided.h"
+#include "layers/may_work.h"
 #include "layers/queue_records.h"
 #include "layers/revision_times.h"
 
@@ -32,6 +33,8 @@ class CommandBuilder;
 
 class Queues {
  public:
+  explicit Queues(MayWork may_work = anybody_may_work) : may_work_(std::move(may_work)) {}
+
   // ---- The index ----
   // From nothing; some keys at a time, and entries may be applied between.
   void begin_rebuild();
@@ -148,6 +151,7 @@ class Queues {
   std::set<std::pair<std::string, std::string>> left_;  // queues and tasks of which more is there than should be
   RevisionTimes times_;
 
+  MayWork may_work_;
   Term term_;
   std::set<std::string> to_decide_;  // queues with new tasks or room
   bool is_under_way_ = false;

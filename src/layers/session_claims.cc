@@ -4,13 +4,18 @@
 
 #include "base/assert.h"
 #include "base/mark.h"
+#include "keyspace/clearance.h"
 #include "layers/listing.h"
 #include "layers/recipe.h"
 #include "layers/session_members.h"
 
 namespace conclave::layers {
-void erase_claim(CommandBuilder& command, const keyspace::View& view, const std::string& key) {
-  command.erase(key);
+void erase_claim(CommandBuilder& command, const keyspace::View& view, SessionId session, ByteView name) {
+  const std::string key = claim_key(name, lease_of(session));
+  // Giving back needs no permission, and clients choose the numbers of their sessions. Without the lease, session
+  // 0x8f3a could delete anybody's key emails/8f3a by cancelling a claim on emails.
+  const bool has_access_control = view.record(keyspace::kRulesRecord) != nullptr;
+  command.erase(key, has_access_control ? lease_of(session) : LeaseId());
   for (const std::string& record : {claim_record_key(key), request_record_key(key)}) {
     if (view.record(record) != nullptr) command.erase_record(record);
   }
@@ -131,7 +136,7 @@ void SessionClaims::erase(SessionId session, const v1::Cancel& cancel, CommandBu
     return;
   }
   for (const std::string& name : cancel.names()) {
-    erase_claim(command, world_.view(), claim_key(name, lease_of(session)));
+    erase_claim(command, world_.view(), session, name);
     // A candidate may be bound or elected while this is under way, or become one again: either goes.
     command.erase_record(candidate_record_key(name, session));
   }
@@ -181,7 +186,7 @@ class SessionClaims::Remnant final : public Remains {
       for (const auto& [create, claim] : before) command.if_created(claim, create);
     }
     for (const auto& [name, create] : standing_) command.if_created(claim_key(name, lease_of(session_)), create);
-    for (const auto& [name, create] : standing_) erase_claim(command, view, claim_key(name, lease_of(session_)));
+    for (const auto& [name, create] : standing_) erase_claim(command, view, session_, name);
     return command;
   }
 

@@ -131,6 +131,6 @@ class SessionClaims final : public InLine {
 };
 
 // The claim, and the records that say something of it.
-void erase_claim(CommandBuilder& command, const keyspace::View& view, const std::string& key);
+void erase_claim(CommandBuilder& command, const keyspace::View& view, SessionId session, ByteView name);
 
 }  // namespace conclave::layers

@@ -38,6 +38,11 @@ void SessionKeeper::keep(StreamId id, const v1::KeepSessions& request) {
       }
     }
   }
+  std::erase_if(message.to_ask, [&](SessionId session) {
+    if (world_.may_renew(id, session)) return false;
+    message.answer.add_failed(lease_of(session).value());
+    return true;
+  });
   message.waiting = message.to_ask.size();
   if (message.waiting == 0) {
     finish(number);

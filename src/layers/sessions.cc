@@ -8,6 +8,7 @@
 
 #include "base/assert.h"
 #include "base/mark.h"
+#include "keyspace/clearance.h"
 #include "keyspace/errors.h"
 #include "keyspace/wire.h"
 #include "layers/asked.h"
@@ -29,6 +30,7 @@
 #include "layers/session_keeper.h"
 #include "layers/session_members.h"
 #include "layers/speakers.h"
+#include "layers/worker_review.h"
 
 namespace conclave::layers {
 namespace {
@@ -53,6 +55,9 @@ SessionId session_of(int64_t number) {
 }
 Refusal invalid(std::string_view why) {
   return {kInvalidArgument, "INVALID_REQUEST", why};
+}
+MayWork may_work_in(SessionsWorld& world) {
+  return [&world](LeaseId lease, ByteView name) { return world.may_work(layers::session_of(lease), name); };
 }
 Decided decided_by(const Answer& answer) {
   if (answer.what != Answer::What::kApplied) return Decided::kPutOff;
@@ -82,6 +87,7 @@ class Sessions::Impl {
   [[nodiscard]] SessionKeeper& keeper() { return keeper_; }
   [[nodiscard]] Speakers& speakers() { return speakers_; }
   [[nodiscard]] Operations& operations() { return operations_; }
+  [[nodiscard]] WorkerReview& review() { return review_; }
   [[nodiscard]] const SessionClaims& claims() const { return claims_; }
   [[nodiscard]] const Pools& pools() const { return pools_; }
   [[nodiscard]] const Queues& queues() const { return queues_; }
@@ -99,11 +105,13 @@ class Sessions::Impl {
   };
 
   void open(StreamId stream, const v1::SessionRequest& request);
+  void propose_open(StreamId stream, SessionId session, const std::string& body, bool is_proven);
   void on_opened(StreamId stream, SessionId session, const Answer& answer);
   void attach(StreamId stream, SessionId session, const v1::AttachSession& request);
   void ask(Attachment attachment);
   void begin_attachment(Instant now, const Attachment& attachment);
   void finish_attachment(const Attachment& attachment);
+  [[nodiscard]] bool check_user(StreamId stream, SessionId session);
   [[nodiscard]] bool speak_for(StreamId stream, SessionId session, uint64_t incarnation);
   void close(StreamId stream, SessionId session);
   void detach(StreamId stream, SessionId session);
@@ -132,8 +140,9 @@ class Sessions::Impl {
   Operations operations_;
   Elections elections_{watch_};
   ElectionObservers observers_;
-  Pools pools_;
-  Queues queues_;
+  Pools pools_{may_work_in(world_)};
+  Queues queues_{may_work_in(world_)};
+  WorkerReview review_{pools_, queues_};
 
   std::deque<Attachment> unsettled_;  // those that wait for a state to look at
   std::set<std::pair<Instant, std::string>> elections_again_;
@@ -274,16 +283,38 @@ void Sessions::Impl::open(StreamId id, const v1::SessionRequest& request) {
                                          .secret_hash = hash,
                                          .description = open.description()},
                    body);
+  propose_open(id, session, body, false);
+}
+
+// The caller is checked again after a read round if it was refused, and after the entry if the rules changed before it.
+void Sessions::Impl::propose_open(StreamId id, SessionId session, const std::string& body, bool is_proven) {
+  v1::SessionRequest request;
+  request.mutable_open();
+  const std::optional<Refusal> denial = world_.check_access(id, request, is_proven);
+  if (denial && is_proven) {
+    speakers_.refuse(id, session, 0, *denial);
+    return;
+  }
   ++speakers_.find(id)->requests_under_way;
-  const Ticket ticket =
-      asked_.add([this, id, session](Instant, Ticket, const Answer& answer) { on_opened(id, session, answer); });
-  world_.write(ticket, {.kind = CommandKind::kSessionOpen}, body);
+  const Ticket ticket = asked_.add([this, id, session, body](Instant, Ticket, const Answer& answer) {
+    Speakers::Stream* const stream = speakers_.find(id);
+    if (stream == nullptr) return;
+    --stream->requests_under_way;
+    const bool rules_changed = answer.reply != nullptr && answer.reply->error == ErrorId::kAuthOldRevision;
+    if (answer.what == Answer::What::kReady || rules_changed) {
+      propose_open(id, session, body, true);
+    } else {
+      on_opened(id, session, answer);
+    }
+  });
+  if (denial) {
+    world_.read(ticket);
+  } else {
+    world_.write_checked(id, ticket, {.kind = CommandKind::kSessionOpen}, body);
+  }
 }
 
 void Sessions::Impl::on_opened(StreamId id, SessionId session, const Answer& answer) {
-  Speakers::Stream* const stream = speakers_.find(id);
-  if (stream == nullptr) return;
-  --stream->requests_under_way;
   if (answer.what != Answer::What::kApplied) {
     const bool is_known = answer.what == Answer::What::kRefused;
     speakers_.refuse(id, session, 0, refusal_of(is_known ? std::optional(answer.reason) : std::nullopt));
@@ -304,7 +335,7 @@ void Sessions::Impl::on_opened(StreamId id, SessionId session, const Answer& ans
   const std::optional<keyspace::LeaseInfo> lease = world_.view().lease(lease_of(session));
   // A repeated one finds a session that has done something meanwhile.
   const uint64_t incarnation = known == nullptr ? 1 : std::max<uint64_t>(1, known->incarnation);
-  if (!speak_for(id, session, incarnation)) return;
+  if (!check_user(id, session) || !speak_for(id, session, incarnation)) return;
   v1::SessionResponse out = speakers_.response(session, 0);
   out.mutable_opened()->set_ttl_ms(lease ? lease->ttl_ms : 0);
   speakers_.send(id, std::move(out));
@@ -382,6 +413,8 @@ void Sessions::Impl::begin_attachment(Instant now, const Attachment& attachment)
     speakers_.refuse(stream, session, 0, {kUnauthenticated, "WRONG_SECRET", "that is not the session's secret"});
     return;
   }
+  // A single call is checked by what it asks, since giving back needs only the secret.
+  if (attachment.lists && !check_user(stream, session)) return;
   const v1::Place& place = attachment.asked.place();
   if (place.index() > view.index().value() || place.revision() > view.revision().value()) {
     REACHED(session_place_unknown);
@@ -424,6 +457,16 @@ void Sessions::Impl::finish_attachment(const Attachment& attachment) {
   if (!attachment.lists) return;
   claims_.tell_requests(session);
   items_.list(session);
+}
+
+// False if the session is another user's; the stream has then been told so.
+bool Sessions::Impl::check_user(StreamId stream, SessionId session) {
+  v1::SessionRequest request;
+  request.set_session(lease_of(session).value());
+  request.mutable_attach();
+  const std::optional<Refusal> denial = world_.check_access(stream, request, true);
+  if (denial) speakers_.refuse(stream, session, 0, *denial);
+  return !denial;
 }
 
 // False: it must not, which was said.
@@ -552,6 +595,9 @@ void Sessions::Impl::on_applied(Instant now, const keyspace::Applied& applied) {
       claims_.on_candidate_record(candidate, name);
     } else if (change.key.starts_with(kRequestRecords) && !change.deleted) {
       claims_.on_request_record(change.key);
+    } else if (change.key.starts_with(keyspace::kSessionUserRecords)) {
+      const keyspace::Record* const user = world_.view().record(change.key);
+      if (user != nullptr) review_.review_session(now, world_.view(), user->lease);
     } else if (change.key.starts_with(kWorkerRecords)) {
       pools_.on_record(now, world_.view(), change.key);
     } else {
@@ -629,7 +675,7 @@ void Sessions::Impl::decide_elections() {
 }
 
 void Sessions::Impl::decide_pools(Instant now) {
-  if (!world_.is_settled()) return;
+  if (!world_.is_settled() || review_.is_running()) return;
   while (std::optional<Pools::Decision> decision = pools_.decide(now, world_.view())) {
     const Ticket ticket =
         asked_.add([this, pool = decision->pool, number = decision->number](Instant at, Ticket, const Answer& answer) {
@@ -640,7 +686,7 @@ void Sessions::Impl::decide_pools(Instant now) {
 }
 
 void Sessions::Impl::decide_queues(Instant now) {
-  if (!world_.is_settled()) return;
+  if (!world_.is_settled() || review_.is_running()) return;
   const std::optional<Queues::Decision> decision = queues_.decide(now, world_.view());
   if (!decision) return;
   const Ticket ticket = asked_.add([this, number = decision->number](Instant at, Ticket, const Answer& answer) {
@@ -676,7 +722,8 @@ bool Sessions::Impl::has_work() const {
   if (!world_.is_settled()) return false;
   return claims_.has_work() || members_.has_work() || elections_.is_rebuilding() || elections_.has_decisions() ||
          operations_.has_unsettled() || observers_.has_unsettled() || !unsettled_.empty() || items_.has_work() ||
-         pools_.has_work() || pools_.has_decisions() || queues_.has_work() || queues_.has_decisions();
+         pools_.has_work() || pools_.has_decisions() || queues_.has_work() || queues_.has_decisions() ||
+         review_.is_running();
 }
 
 void Sessions::Impl::work(Instant now) {
@@ -687,6 +734,7 @@ void Sessions::Impl::work(Instant now) {
   claims_.work(now, options_.rechecks_per_turn);
   members_.work(options_.rechecks_per_turn);
   items_.work();
+  if (review_.is_running()) review_.work(now, world_.view(), options_.pool_keys_per_turn);
   if (pools_.has_work()) pools_.work(now, world_.view(), options_.pool_keys_per_turn);
   if (queues_.has_work()) queues_.work(world_.view(), options_.pool_keys_per_turn);
   decide_elections();
@@ -747,6 +795,9 @@ void Sessions::on_keep_alive_refused(Ticket ticket) {
 }
 void Sessions::on_applied(Instant now, const keyspace::Applied& applied) {
   impl_->on_applied(now, applied);
+}
+void Sessions::on_access_changed() {
+  impl_->review().begin();
 }
 void Sessions::on_state_replaced(Instant) {
   impl_->on_state_replaced();

@@ -81,6 +81,8 @@ class Sessions {
   // ---- The state ----
   // After each entry, after its on_written.
   void on_applied(Instant now, const keyspace::Applied& applied);
+  // The answers of SessionsWorld::may_work may have changed. Called before that entry's on_applied.
+  void on_access_changed();
   // Another state took the place of the one before; all that streams speak for is attached again.
   void on_state_replaced(Instant now);
   // This server leads in `term`, and has applied the term's first entry; zero: it does not.

@@ -2,7 +2,9 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "base/bytes.h"
@@ -20,6 +22,13 @@ enum class NotDone : uint8_t {
   kNoQuorum,    // no leader in time
   kOverloaded,  // a queue is full
   kNoSpace,     // of memory's quota or the disk
+};
+
+// Why something is not done, for a client.
+struct Refusal {
+  keyspace::GrpcCode code = keyspace::GrpcCode::kOk;
+  std::string_view reason;
+  std::string_view message;
 };
 
 // Each ticket is answered once, by the function of Sessions named for it, possibly before the call returns.
@@ -41,6 +50,21 @@ class SessionsWorld {
   [[nodiscard]] virtual std::string hash_of(ByteView secret) const = 0;
   // To a stream that is open. Must not call back.
   virtual void send(StreamId stream, v1::SessionResponse&& response) = 0;
+
+  // ---- Access control, by the state as it is. The defaults allow everything. ----
+  // Why the stream's caller may not ask this. A client hears of a refusal only if the state `is_proven` to be no older
+  // than its request; the host records those.
+  [[nodiscard]] virtual std::optional<Refusal> check_access(StreamId, const v1::SessionRequest&, bool /*is_proven*/) {
+    return std::nullopt;
+  }
+  // Like write(), but the entry has no effect, with kAuthOldRevision, if a right was taken away in the meantime.
+  virtual void write_checked(StreamId, Ticket ticket, const keyspace::CommandHeader& header, ByteView body) {
+    write(ticket, header, body);
+  }
+  // False once the session's user is deleted.
+  [[nodiscard]] virtual bool may_renew(StreamId, SessionId) { return true; }
+  // Whether the session may be given items of this pool, or tasks of this queue.
+  [[nodiscard]] virtual bool may_work(SessionId, ByteView /*name*/) { return true; }
 };
 
 }  // namespace conclave::layers

@@ -18,12 +18,6 @@
 
 namespace conclave::layers {
 
-// Why something is not done, for a client.
-struct Refusal {
-  keyspace::GrpcCode code = keyspace::GrpcCode::kOk;
-  std::string_view reason;
-  std::string_view message;
-};
 // Nothing: whether it was done is not known.
 [[nodiscard]] Refusal refusal_of(std::optional<NotDone> reason);
 void set_error(v1::SessionResponse& response, const Refusal& refusal);

@@ -19,7 +19,8 @@ namespace conclave::node {
 // 2: claims that let others hold a lock, too (layers/shared_line.h).
 // 3: pools: records of workers, and keys of who owns an item (layers/pool_records.h).
 // 4: queues: records of consumers, and of tasks that failed or are not due (layers/queue_records.h).
-inline constexpr uint64_t kFeatureLevelMax = 4;
+// 5: access control: records of users and roles (access/records.h), and what apply confirms (keyspace/clearance.h).
+inline constexpr uint64_t kFeatureLevelMax = 5;
 
 inline constexpr std::string_view kFeatureLevelRecord = "feature-level";
 

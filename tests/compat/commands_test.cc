@@ -74,7 +74,7 @@ TEST(Commands, BodiesOfOurOwnAreReadAsTheyWereMeant) {
 // Apply refuses it without effect, the same on every server.
 TEST(Commands, ALaterVersionAKindAndAFlagNotKnownAreRefused) {
   for (const auto& [name, bytes] : read_golden_text(kCommands)) {
-    for (const auto& [at, value] : {std::pair<size_t, char>{0, 2}, {1, 8}, {1, 11}, {2, 16}}) {
+    for (const auto& [at, value] : {std::pair<size_t, char>{0, 2}, {1, 8}, {1, 11}, {2, '\x80'}}) {
       std::string changed = bytes;
       changed[at] = value;
       keyspace::Command command;

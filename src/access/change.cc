@@ -1,0 +1,161 @@
+#include "access/change.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "keyspace/clearance.h"
+
+namespace conclave::access {
+
+using keyspace::ErrorId;
+
+ErrorId Change::enable() {
+  const Rights* const root = rules_.rights(kRoot);
+  if (root == nullptr) return ErrorId::kRootUserMissing;
+  if (!root->is_root) return ErrorId::kRootRoleMissing;
+  state_.enabled = true;
+  takes_away_ = true;
+  return ErrorId::kNone;
+}
+
+// etcd counts disabling as a revision, but not enabling.
+ErrorId Change::disable() {
+  if (std::exchange(state_.enabled, false)) ++state_.revision;
+  return ErrorId::kNone;
+}
+
+ErrorId Change::initialise(User root) {
+  root.roles.emplace(kRoot, state_.root_role);
+  if (rules_.role(kRoot) == nullptr) write(role_key(kRoot), encode(Role{.id = state_.root_role}));
+  state_.enabled = true;
+  takes_away_ = true;
+  return add_user(kRoot, std::move(root));
+}
+
+// ---- Users ----
+
+ErrorId Change::add_user(std::string_view name, User user) {
+  if (name.empty()) return ErrorId::kUserEmpty;
+  if (name.size() > kNameBytesMax) return ErrorId::kAuthNameTooLong;
+  if (rules_.user(name) != nullptr) return ErrorId::kUserExists;
+  if (rules_.users().size() >= kUsersMax) return ErrorId::kTooManyUsers;
+  user.since = state_.revision;
+  return write(user_key(name), encode(user));
+}
+
+ErrorId Change::delete_user(std::string_view name) {
+  if (state_.enabled && name == kRoot) return ErrorId::kInvalidAuthManagement;
+  if (rules_.user(name) == nullptr) return ErrorId::kUserNotFound;
+  takes_away_ = true;
+  return write(user_key(name), {});
+}
+
+ErrorId Change::sign_out(std::string_view name, const std::optional<std::string>& password_hash) {
+  std::optional<User> user = find_user(name);
+  if (!user) return ErrorId::kUserNotFound;
+  if (password_hash && !user->no_password) user->password_hash = *password_hash;
+  user->since = state_.revision;
+  takes_away_ = true;
+  return write(user_key(name), encode(*user));
+}
+
+ErrorId Change::grant_role(std::string_view name, const std::string& role) {
+  std::optional<User> user = find_user(name);
+  if (!user) return ErrorId::kUserNotFound;
+  const std::optional<uint64_t> id = rules_.role_id(role);
+  if (!id) return ErrorId::kRoleNotFound;
+  if (!user->roles.emplace(role, *id).second) return ErrorId::kNone;
+  if (user->roles.size() > kRolesPerUserMax) return ErrorId::kTooManyRoles;
+  return write(user_key(name), encode(*user));
+}
+
+ErrorId Change::revoke_role(std::string_view name, const std::string& role) {
+  if (state_.enabled && name == kRoot && role == kRoot) return ErrorId::kInvalidAuthManagement;
+  std::optional<User> user = find_user(name);
+  if (!user) return ErrorId::kUserNotFound;
+  if (user->roles.erase(role) == 0) return ErrorId::kRoleNotGranted;
+  takes_away_ = true;
+  return write(user_key(name), encode(*user));
+}
+
+std::optional<User> Change::find_user(std::string_view name) const {
+  const User* const found = rules_.user(name);
+  if (found == nullptr) return std::nullopt;
+  User user = *found;
+  std::erase_if(user.roles, [this](const auto& role) { return rules_.role_id(role.first) != role.second; });
+  return user;
+}
+
+// ---- Roles ----
+
+ErrorId Change::add_role(std::string_view name) {
+  if (name.empty()) return ErrorId::kRoleEmpty;
+  if (name.size() > kNameBytesMax) return ErrorId::kAuthNameTooLong;
+  if (rules_.role(name) != nullptr) return ErrorId::kRoleExists;
+  if (rules_.roles().size() >= kRolesMax) return ErrorId::kTooManyRoles;
+  return write(role_key(name), encode(Role{.id = name == kRoot ? state_.root_role : state_.revision}));
+}
+
+ErrorId Change::delete_role(std::string_view name) {
+  if (state_.enabled && name == kRoot) return ErrorId::kInvalidAuthManagement;
+  if (rules_.role(name) == nullptr) return ErrorId::kRoleNotFound;
+  if (name == kRoot) state_.root_role = state_.revision;
+  takes_away_ = true;
+  return write(role_key(name), {});
+}
+
+ErrorId Change::grant_permission(std::string_view name, const Permission& permission) {
+  const keyspace::KeyRange range = permission.range();
+  if (range.begin.empty() || !range.contains(range.begin)) return ErrorId::kInvalidAuthManagement;
+  const Role* const found = rules_.role(name);
+  if (found == nullptr) return ErrorId::kRoleNotFound;
+  Role role = *found;
+  const auto same_key = std::ranges::equal_range(role.permissions, permission.key, {}, &Permission::key);
+  const auto same_range = std::ranges::find(same_key, permission.range_end, &Permission::range_end);
+  if (same_range == same_key.end()) {
+    role.permissions.insert(same_range, permission);
+  } else {
+    // The new type replaces the old one, so granting READ takes WRITE away.
+    takes_away_ = same_range->type != permission.type && permission.type != Permission::Type::kReadWrite;
+    same_range->type = permission.type;
+  }
+  std::string value = encode(role);
+  if (role.permissions.size() > kPermissionsMax || value.size() > kRoleBytesMax) return ErrorId::kTooManyPermissions;
+  return write(role_key(name), std::move(value));
+}
+
+ErrorId Change::revoke_permission(std::string_view name, ByteView key, ByteView range_end) {
+  const Role* const found = rules_.role(name);
+  if (found == nullptr) return ErrorId::kRoleNotFound;
+  Role role = *found;
+  const auto is_meant = [&](const Permission& each) { return each.key == key && each.range_end == range_end; };
+  if (std::erase_if(role.permissions, is_meant) == 0) return ErrorId::kPermissionNotGranted;
+  takes_away_ = true;
+  return write(role_key(name), encode(role));
+}
+
+// ---- The command ----
+
+ErrorId Change::write(const std::string& key, std::string value) {
+  records_[key] = std::move(value);
+  ++state_.revision;
+  return ErrorId::kNone;
+}
+
+keyspace::InternalCommand Change::command() {
+  using Kind = keyspace::InternalOperation::Kind;
+  records_[std::string(kStateRecord)] = encode(state_);
+  if (takes_away_ && state_.enabled) {
+    records_[std::string(keyspace::kRulesRecord)] = keyspace::encode_number_record(rules_.number() + 1);
+  }
+  keyspace::InternalCommand out;
+  out.guards.push_back(
+      {.kind = keyspace::Guard::Kind::kRecordAt, .key = kStateRecord, .number = rules_.changed_at().value()});
+  for (const auto& [key, value] : records_) {
+    out.operations.push_back(
+        {.kind = value.empty() ? Kind::kRecordDelete : Kind::kRecordPut, .key = key, .value = value});
+  }
+  return out;
+}
+
+}  // namespace conclave::access

@@ -1,0 +1,55 @@
+// Plans one change of users or roles as a guarded internal command, with etcd's errors. Call one of the functions that
+// return an ErrorId; if it returns kNone, propose command(). If the guard fails, another change came first: plan again.
+#pragma once
+
+#include <map>
+#include <optional>
+#include <string>
+#include <string_view>
+
+#include "access/rules.h"
+#include "keyspace/errors.h"
+#include "keyspace/internal_command.h"
+
+namespace conclave::access {
+
+class Change {
+ public:
+  using ErrorId = keyspace::ErrorId;
+  explicit Change(const Rules& rules) : rules_(rules), state_(rules.state()) {}
+
+  [[nodiscard]] ErrorId enable();
+  [[nodiscard]] ErrorId disable();
+  // Adds the user root with the role root, and enables.
+  [[nodiscard]] ErrorId initialise(User root);
+
+  [[nodiscard]] ErrorId add_user(std::string_view name, User user);
+  [[nodiscard]] ErrorId delete_user(std::string_view name);
+  // Revokes the user's tokens, and sets a new password if a hash is given.
+  [[nodiscard]] ErrorId sign_out(std::string_view name, const std::optional<std::string>& password_hash = {});
+  [[nodiscard]] ErrorId grant_role(std::string_view name, const std::string& role);
+  [[nodiscard]] ErrorId revoke_role(std::string_view name, const std::string& role);
+
+  [[nodiscard]] ErrorId add_role(std::string_view name);
+  [[nodiscard]] ErrorId delete_role(std::string_view name);
+  [[nodiscard]] ErrorId grant_permission(std::string_view name, const Permission& permission);
+  [[nodiscard]] ErrorId revoke_permission(std::string_view name, ByteView key, ByteView range_end);
+
+  // The state is already as it was asked to be.
+  [[nodiscard]] bool is_empty() const { return state_ == rules_.state(); }
+  // Views this object.
+  [[nodiscard]] keyspace::InternalCommand command();
+
+ private:
+  // A copy without the roles that were deleted since they were granted.
+  [[nodiscard]] std::optional<User> find_user(std::string_view name) const;
+  // An empty value deletes the record.
+  ErrorId write(const std::string& key, std::string value);
+
+  const Rules& rules_;
+  State state_;
+  bool takes_away_ = false;  // commands that were checked before must not take effect after it
+  std::map<std::string, std::string> records_;
+};
+
+}  // namespace conclave::access

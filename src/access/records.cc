@@ -1,0 +1,103 @@
+#include "access/records.h"
+
+namespace conclave::access {
+namespace {
+
+constexpr uint8_t kVersion = 1;
+
+ByteReader begin_reading(ByteView bytes) {
+  ByteReader reader(bytes);
+  if (reader.fixed<uint8_t>() != kVersion) reader.reject();
+  return reader;
+}
+
+uint64_t read_up_to(ByteReader& reader, uint64_t most) {
+  const uint64_t number = reader.varint();
+  if (number <= most) return number;
+  reader.reject();
+  return 0;
+}
+
+}  // namespace
+
+std::string user_key(std::string_view name) {
+  return std::string(kUserRecords).append(name);
+}
+
+std::string role_key(std::string_view name) {
+  return std::string(kRoleRecords).append(name);
+}
+
+std::string encode(const State& state) {
+  std::string bytes(1, kVersion);
+  ByteWriter writer(bytes);
+  writer.varint(state.enabled ? 1 : 0);
+  writer.varint(state.revision);
+  writer.varint(state.root_role);
+  return bytes;
+}
+
+bool decode(ByteView bytes, State& out) {
+  ByteReader reader = begin_reading(bytes);
+  out.enabled = read_up_to(reader, 1) == 1;
+  out.revision = reader.varint();
+  out.root_role = reader.varint();
+  return reader.finished();
+}
+
+std::string encode(const User& user) {
+  std::string bytes(1, kVersion);
+  ByteWriter writer(bytes);
+  writer.varint(user.id);
+  writer.varint(user.since);
+  writer.varint(user.no_password ? 1 : 0);
+  writer.sized(user.password_hash);
+  writer.varint(user.roles.size());
+  for (const auto& [name, id] : user.roles) {
+    writer.sized(name);
+    writer.varint(id);
+  }
+  return bytes;
+}
+
+bool decode(ByteView bytes, User& out) {
+  ByteReader reader = begin_reading(bytes);
+  out.id = reader.varint();
+  out.since = reader.varint();
+  out.no_password = read_up_to(reader, 1) == 1;
+  out.password_hash = reader.sized();
+  out.roles.clear();
+  for (uint64_t left = read_up_to(reader, kRolesPerUserMax); left > 0; --left) {
+    const ByteView name = reader.sized();
+    out.roles.emplace(name, reader.varint());
+  }
+  return reader.finished() && out.id > kLocalUser;
+}
+
+std::string encode(const Role& role) {
+  std::string bytes(1, kVersion);
+  ByteWriter writer(bytes);
+  writer.varint(role.id);
+  writer.varint(role.permissions.size());
+  for (const Permission& permission : role.permissions) {
+    writer.varint(static_cast<uint8_t>(permission.type));
+    writer.sized(permission.key);
+    writer.sized(permission.range_end);
+  }
+  return bytes;
+}
+
+bool decode(ByteView bytes, Role& out) {
+  ByteReader reader = begin_reading(bytes);
+  out.id = reader.varint();
+  out.permissions.resize(read_up_to(reader, kPermissionsMax));
+  for (Permission& permission : out.permissions) {
+    const uint64_t type = read_up_to(reader, static_cast<uint8_t>(Permission::Type::kReadWrite));
+    permission.type = static_cast<Permission::Type>(type);
+    permission.key = reader.sized();
+    permission.range_end = reader.sized();
+  }
+  return reader.finished();
+}
+
+}  // namespace conclave::access

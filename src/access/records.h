@@ -1,0 +1,86 @@
+// The system records of users and roles; clients never see them as keys. docs/internals/access.md gives their bytes.
+// The records that the state machine reads itself are in keyspace/clearance.h.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "base/bytes.h"
+#include "keyspace/requests.h"
+
+namespace conclave::access {
+
+// From this feature level on, every server checks access (node/features.h).
+inline constexpr uint64_t kAccessLevel = 5;
+
+inline constexpr size_t kUsersMax = 10'000;
+inline constexpr size_t kRolesMax = 10'000;
+inline constexpr size_t kNameBytesMax = 256;
+// A user or role is one record, and must fit into one entry of the log.
+inline constexpr size_t kRolesPerUserMax = 1000;
+inline constexpr size_t kPermissionsMax = 1000;
+inline constexpr size_t kRoleBytesMax = size_t{1} << 20;
+
+inline constexpr std::string_view kStateRecord = "auth/state";
+inline constexpr std::string_view kUserRecords = "auth/user/";
+inline constexpr std::string_view kRoleRecords = "auth/role/";
+
+// The name of the user that must exist, and of the role that allows everything.
+inline constexpr std::string_view kRoot = "root";
+
+// Chosen at random, so that a token never fits another user, not even after a backup was restored. Zero is nobody.
+using UserId = uint64_t;
+// The caller on the admin socket, who is root without being a user.
+inline constexpr UserId kLocalUser = 1;
+
+// Every change writes this record and is guarded by it, so changes happen one at a time.
+struct State {
+  bool enabled = false;
+  uint64_t revision = 1;  // etcd's authRevision
+  // The id of the role root, which can be granted without having been added.
+  uint64_t root_role = 0;
+  friend bool operator==(const State&, const State&) = default;
+};
+
+struct User {
+  UserId id = 0;
+  // The revision of the last new password or sign-out. A token is valid only if it names this one.
+  uint64_t since = 0;
+  bool no_password = false;  // the user is identified by a certificate only
+  std::string password_hash;
+  // Names with ids. An entry counts only while the role has that id, so deleting a role rewrites no user.
+  std::map<std::string, uint64_t, std::less<>> roles;
+  friend bool operator==(const User&, const User&) = default;
+};
+
+struct Permission {
+  enum class Type : uint8_t { kRead = 0, kWrite = 1, kReadWrite = 2 };  // etcd's numbers
+  Type type = Type::kRead;
+  std::string key;
+  std::string range_end;
+  [[nodiscard]] bool reads() const { return type != Type::kWrite; }
+  [[nodiscard]] bool writes() const { return type != Type::kRead; }
+  [[nodiscard]] keyspace::KeyRange range() const { return keyspace::KeyRange::of(key, range_end); }
+  friend bool operator==(const Permission&, const Permission&) = default;
+};
+
+struct Role {
+  uint64_t id = 0;
+  std::vector<Permission> permissions;  // in the order of their keys
+  friend bool operator==(const Role&, const Role&) = default;
+};
+
+[[nodiscard]] std::string user_key(std::string_view name);
+[[nodiscard]] std::string role_key(std::string_view name);
+
+[[nodiscard]] std::string encode(const State& state);
+[[nodiscard]] std::string encode(const User& user);
+[[nodiscard]] std::string encode(const Role& role);
+[[nodiscard]] bool decode(ByteView bytes, State& out);
+[[nodiscard]] bool decode(ByteView bytes, User& out);
+[[nodiscard]] bool decode(ByteView bytes, Role& out);
+
+}  // namespace conclave::access

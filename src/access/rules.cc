@@ -1,0 +1,86 @@
+#include "access/rules.h"
+
+#include <utility>
+
+#include "keyspace/clearance.h"
+
+namespace conclave::access {
+
+void Rules::load(const keyspace::Tables& tables) {
+  *this = Rules();
+  const auto& records = tables.records();
+  for (const std::string_view prefix : {kStateRecord, kUserRecords, kRoleRecords}) {
+    for (auto at = records.lower_bound(prefix); at != records.end() && at->first.starts_with(prefix); ++at) {
+      on_record(tables, at->first);
+    }
+  }
+}
+
+// A record that cannot be decoded grants nothing.
+bool Rules::on_record(const keyspace::Tables& tables, ByteView key) {
+  if (key != kStateRecord && !key.starts_with(kUserRecords) && !key.starts_with(kRoleRecords)) return false;
+  const keyspace::Record* const record = tables.visible_record(key);
+  const ByteView value = record == nullptr ? ByteView() : record->value;
+  if (key == kStateRecord) {
+    if (!decode(value, state_)) state_ = {.enabled = record != nullptr};
+    changed_at_ = record == nullptr ? LogIndex() : record->written_at;
+    number_ = tables.rules();
+  } else if (key.starts_with(kUserRecords)) {
+    const std::string name(key.substr(kUserRecords.size()));
+    if (const auto before = users_.extract(name)) names_.erase(before.mapped().id);
+    if (User decoded; decode(value, decoded)) {
+      names_[decoded.id] = name;
+      users_[name] = std::move(decoded);
+    }
+  } else {
+    const std::string name(key.substr(kRoleRecords.size()));
+    if (!decode(value, roles_[name])) roles_.erase(name);
+  }
+  rights_.clear();
+  return true;
+}
+
+const User* Rules::user(std::string_view name) const {
+  const auto found = users_.find(name);
+  return found == users_.end() ? nullptr : &found->second;
+}
+
+const Role* Rules::role(std::string_view name) const {
+  const auto found = roles_.find(name);
+  return found == roles_.end() ? nullptr : &found->second;
+}
+
+std::optional<uint64_t> Rules::role_id(std::string_view name) const {
+  if (name == kRoot) return state_.root_role;
+  const Role* const found = role(name);
+  return found == nullptr ? std::nullopt : std::optional(found->id);
+}
+
+const Rights* Rules::rights(UserId id) const {
+  if (const auto known = rights_.find(id); known != rights_.end()) return &known->second;
+  if (id == kLocalUser) return &(rights_[id] = {.name = std::string(kRoot), .user = id, .is_root = true});
+  const auto name = names_.find(id);
+  if (name == names_.end()) return nullptr;
+  const User& record = users_.at(name->second);
+  Rights& all = rights_[id] = {.name = name->second, .user = id, .since = record.since};
+  for (const auto& [granted, granted_id] : record.roles) {
+    if (role_id(granted) != granted_id) continue;
+    all.roles.push_back(granted);
+    if (granted == kRoot) {
+      all.is_root = true;
+      continue;
+    }
+    for (const Permission& permission : roles_.at(granted).permissions) {
+      if (permission.reads()) all.readable.add(permission.range());
+      if (permission.writes()) all.writable.add(permission.range());
+    }
+  }
+  return &all;
+}
+
+const Rights* Rules::rights(std::string_view name) const {
+  const User* const found = user(name);
+  return found == nullptr ? nullptr : rights(found->id);
+}
+
+}  // namespace conclave::access

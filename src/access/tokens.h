@@ -1,0 +1,34 @@
+// Tokens are signed with Ed25519. The public key is a system record, so any server verifies a token from its own state.
+// The private key stays in the memory of the server that made it, so no log or backup lets anybody sign.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+
+#include "access/records.h"
+#include "base/types.h"
+
+namespace conclave::access {
+
+// Any random bytes of this size are a private key.
+inline constexpr size_t kPrivateKeyBytes = 32;
+
+struct TokenClaims {
+  LeaseId key;  // a key's id is that of the lease on which its record hangs
+  UserId user = 0;
+  uint64_t since = 0;
+  friend bool operator==(const TokenClaims&, const TokenClaims&) = default;
+};
+
+[[nodiscard]] std::string token_key_record(LeaseId key);
+// The value of that record.
+[[nodiscard]] std::string public_key_of(ByteView private_key);
+
+[[nodiscard]] std::string sign_token(const TokenClaims& claims, ByteView private_key);
+// What a token claims, which means nothing until verify_token() has accepted it.
+[[nodiscard]] std::optional<TokenClaims> parse_token(std::string_view token);
+[[nodiscard]] bool verify_token(std::string_view token, ByteView public_key);
+
+}  // namespace conclave::access

@@ -1,0 +1,187 @@
+#include "api/auth_change.h"
+
+#include <algorithm>
+#include <optional>
+#include <string>
+
+#include "access/base64.h"
+#include "access/change.h"
+#include "access/passwords.h"
+#include "api/logins.h"
+#include "base/assert.h"
+#include "conclave/v1/auth.pb.h"
+#include "etcd/rpc.pb.h"
+
+namespace conclave::api {
+namespace {
+
+namespace pb = etcdserverpb;
+using access::Change;
+using keyspace::ErrorId;
+
+// A cluster that has just begun reaches its feature level in a moment.
+constexpr Duration kLevelPatience = std::chrono::seconds(2);
+constexpr Duration kLevelPoll = std::chrono::milliseconds(50);
+
+// Hashes the new password if there is one, waits for a read round, and then plans and proposes the change, again if
+// another change came first.
+class ChangeCall : public UnaryCall, public Timed {
+ public:
+  using UnaryCall::UnaryCall;
+  void on_time(Instant) final { ready(); }
+
+ protected:
+  [[nodiscard]] virtual ErrorId plan(Change& change) = 0;
+
+  // Each of these goes on with the change.
+  void hash_password(const std::string& password) {
+    if (const ErrorId error = access::validate_password(password); error != ErrorId::kNone) return fail(error);
+    if (password.empty()) return method() == Method::kAuthInit ? fail(ErrorId::kPasswordEmpty) : read();
+    hashing_ = context().logins().hash(password, [this](const std::string& hash) {
+      hash_ = hash;
+      read();
+    });
+    if (!hashing_) fail(ErrorId::kTooManyRequests);
+  }
+  void take_hash(const std::string& base64) {
+    hash_ = access::from_base64(base64).value_or("");
+    if (!access::is_password_hash(hash_)) return fail(ErrorId::kPasswordHashInvalid);
+    read();
+  }
+
+  [[nodiscard]] ErrorId plan(Change& change, const pb::AuthEnableRequest&) { return change.enable(); }
+  [[nodiscard]] ErrorId plan(Change& change, const pb::AuthDisableRequest&) { return change.disable(); }
+  [[nodiscard]] ErrorId plan(Change& change, const v1::InitAuth&) { return change.initialise(new_user(false)); }
+  [[nodiscard]] ErrorId plan(Change& change, const pb::AuthUserAddRequest& request) {
+    return change.add_user(request.name(), new_user(request.options().no_password()));
+  }
+  [[nodiscard]] ErrorId plan(Change& change, const pb::AuthUserDeleteRequest& request) {
+    return change.delete_user(request.name());
+  }
+  [[nodiscard]] ErrorId plan(Change& change, const pb::AuthUserChangePasswordRequest& request) {
+    return change.sign_out(request.name(), hash_);
+  }
+  [[nodiscard]] ErrorId plan(Change& change, const v1::SignOutUser& request) { return change.sign_out(request.name()); }
+  [[nodiscard]] ErrorId plan(Change& change, const pb::AuthUserGrantRoleRequest& request) {
+    return change.grant_role(request.user(), request.role());
+  }
+  [[nodiscard]] ErrorId plan(Change& change, const pb::AuthUserRevokeRoleRequest& request) {
+    return change.revoke_role(request.name(), request.role());
+  }
+  [[nodiscard]] ErrorId plan(Change& change, const pb::AuthRoleAddRequest& request) {
+    return change.add_role(request.name());
+  }
+  [[nodiscard]] ErrorId plan(Change& change, const pb::AuthRoleDeleteRequest& request) {
+    return change.delete_role(request.role());
+  }
+  [[nodiscard]] ErrorId plan(Change& change, const pb::AuthRoleGrantPermissionRequest& request) {
+    if (!request.has_perm()) return ErrorId::kPermissionNotGiven;
+    const authpb::Permission& asked = request.perm();
+    if (!authpb::Permission::Type_IsValid(asked.permtype())) return ErrorId::kUnknownEnum;
+    return change.grant_permission(request.name(), {.type = static_cast<access::Permission::Type>(asked.permtype()),
+                                                    .key = asked.key(),
+                                                    .range_end = asked.range_end()});
+  }
+  [[nodiscard]] ErrorId plan(Change& change, const pb::AuthRoleRevokePermissionRequest& request) {
+    return change.revoke_permission(request.role(), request.key(), request.range_end());
+  }
+
+ private:
+  void ready() final {
+    Change change(rules());
+    if (const ErrorId error = plan(change); error != ErrorId::kNone) {
+      fail(error);
+    } else if (change.is_empty()) {
+      succeed();
+    } else if (context().replica().feature_level() >= access::kAccessLevel) {
+      write_as_root(change.command());
+    } else if (level_polls_++ < kLevelPatience / kLevelPoll) {
+      context().set_timer(*this, context().now() + kLevelPoll);
+    } else {
+      // A server that does not check must never be in a cluster that has users.
+      fail(ErrorId::kNotCapable);
+    }
+  }
+  void applied(const keyspace::Reply& reply) final {
+    if (reply.error == ErrorId::kGuardFailed) return ready();
+    if (reply.error != ErrorId::kNone) return fail(reply.error);
+    succeed();
+  }
+  void on_closed() final {
+    if (hashing_) context().logins().cancel(*hashing_);
+    context().stop_timer(*this);
+    UnaryCall::on_closed();
+  }
+  void succeed() { answer(is_native(method()) ? std::string() : context().response()); }
+
+  [[nodiscard]] access::User new_user(bool no_password) {
+    const auto random = load_le<access::UserId>(context().secret_bytes(sizeof(access::UserId)).data());
+    return {.id = std::max(random, access::kLocalUser + 1),
+            .no_password = no_password,
+            .password_hash = no_password ? "" : hash_};
+  }
+
+  std::string hash_;
+  std::optional<Logins::WaitId> hashing_;
+  int level_polls_ = 0;
+};
+
+template <class Request>
+class ChangeCallOf final : public ChangeCall {
+ public:
+  using ChangeCall::ChangeCall;
+
+ private:
+  void on_request(ByteView message) override {
+    if (!parse(message, request_)) return;
+    if constexpr (requires { request_.hashedpassword(); }) {
+      if (request_.password().empty() && !request_.hashedpassword().empty())
+        return take_hash(request_.hashedpassword());
+    }
+    if constexpr (requires { request_.password(); }) {
+      hash_password(request_.password());
+    } else {
+      read();
+    }
+  }
+  ErrorId plan(Change& change) override { return ChangeCall::plan(change, request_); }
+
+  Request request_;
+};
+
+}  // namespace
+
+std::unique_ptr<net::CallHandler> make_auth_change_call(Context& context, net::ServerCall& wire, Method method) {
+  switch (method) {
+    case Method::kAuthEnable:
+      return std::make_unique<ChangeCallOf<pb::AuthEnableRequest>>(context, wire, method);
+    case Method::kAuthDisable:
+      return std::make_unique<ChangeCallOf<pb::AuthDisableRequest>>(context, wire, method);
+    case Method::kAuthInit:
+      return std::make_unique<ChangeCallOf<v1::InitAuth>>(context, wire, method);
+    case Method::kAuthSignOut:
+      return std::make_unique<ChangeCallOf<v1::SignOutUser>>(context, wire, method);
+    case Method::kUserAdd:
+      return std::make_unique<ChangeCallOf<pb::AuthUserAddRequest>>(context, wire, method);
+    case Method::kUserDelete:
+      return std::make_unique<ChangeCallOf<pb::AuthUserDeleteRequest>>(context, wire, method);
+    case Method::kUserChangePassword:
+      return std::make_unique<ChangeCallOf<pb::AuthUserChangePasswordRequest>>(context, wire, method);
+    case Method::kUserGrantRole:
+      return std::make_unique<ChangeCallOf<pb::AuthUserGrantRoleRequest>>(context, wire, method);
+    case Method::kUserRevokeRole:
+      return std::make_unique<ChangeCallOf<pb::AuthUserRevokeRoleRequest>>(context, wire, method);
+    case Method::kRoleAdd:
+      return std::make_unique<ChangeCallOf<pb::AuthRoleAddRequest>>(context, wire, method);
+    case Method::kRoleDelete:
+      return std::make_unique<ChangeCallOf<pb::AuthRoleDeleteRequest>>(context, wire, method);
+    case Method::kRoleGrantPermission:
+      return std::make_unique<ChangeCallOf<pb::AuthRoleGrantPermissionRequest>>(context, wire, method);
+    case Method::kRoleRevokePermission:
+      return std::make_unique<ChangeCallOf<pb::AuthRoleRevokePermissionRequest>>(context, wire, method);
+    default:
+      UNREACHABLE();
+  }
+}
+
+}  // namespace conclave::api

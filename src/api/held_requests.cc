@@ -1,0 +1,96 @@
+#include "api/held_requests.h"
+
+#include <utility>
+
+#include "base/mark.h"
+
+namespace conclave::api {
+
+using keyspace::ErrorId;
+
+void Call::HeldRequests::add(ByteView message) {
+  if (requests_.size() >= kHeldRequestsMax || call_.context().held_request_bytes() > kHeldRequestBytesMax) {
+    call_.fail_before_handling(ErrorId::kTooManyRequests);
+    return;
+  }
+  bytes_ += message.size();
+  call_.context().held_request_bytes() += message.size();
+  requests_.emplace_back(message);
+  run();
+}
+
+void Call::HeldRequests::close() {
+  Context& context = call_.context();
+  context.forget(std::exchange(round_, 0));
+  context.logins().cancel(std::exchange(password_check_, 0));
+  context.held_request_bytes() -= std::exchange(bytes_, 0);
+  requests_.clear();
+}
+
+void Call::HeldRequests::run() {
+  while (!requests_.empty() && round_ == 0 && password_check_ == 0) {
+    if (call_.has_unverified_password()) {
+      verify_password();
+      continue;
+    }
+    const access::Check check = call_.check_access(requests_.front());
+    if (!check.allows() && proven_ == 0) return prove();
+    const std::string message = std::move(requests_.front());
+    requests_.pop_front();
+    bytes_ -= message.size();
+    call_.context().held_request_bytes() -= message.size();
+    if (proven_ > 0) --proven_;
+    if (check.allows()) {
+      call_.admit(message, check);
+    } else {
+      call_.deny(check);
+    }
+  }
+  if (call_.is_open() && requests_.empty() && std::exchange(is_half_closed_, false)) call_.on_requests_end();
+}
+
+void Call::HeldRequests::prove() {
+  REACHED(access_refusal_waits_for_round);
+  Context& context = call_.context();
+  if (!context.has_leader() && call_.requires_leader()) return call_.fail_before_handling(ErrorId::kNoLeader);
+  proven_ = requests_.size();
+  round_ = context.issue(*this);
+  context.read(round_);
+}
+
+void Call::HeldRequests::on_ready(node::Ticket) {
+  round_ = 0;
+  run();
+}
+
+void Call::HeldRequests::on_refused(node::Ticket, ErrorId error) {
+  round_ = 0;
+  call_.fail_before_handling(error);
+}
+
+// Without a leader the state here has to do: that is when an operator most needs to ask for the cluster's status.
+void Call::HeldRequests::verify_password() {
+  Context& context = call_.context();
+  const Login login{.user = call_.caller_.name, .password = call_.caller_.secret, .client = call_.wire().client()};
+  if (context.logins().is_remembered(login)) {
+    on_password_checked(context.gate().rules().user(login.user)->password_hash);
+  } else if (context.logins().refuses(login)) {
+    call_.fail_before_handling(ErrorId::kTooManyRequests);
+  } else if (proven_ == 0 && context.has_leader()) {
+    prove();
+  } else {
+    password_check_ = context.logins().verify(login, [this](const std::string& hash) {
+      password_check_ = 0;
+      on_password_checked(hash);
+      run();
+    });
+  }
+}
+
+void Call::HeldRequests::on_password_checked(const std::string& hash) {
+  const access::User* const user = call_.conclude_login(call_.caller_.name, hash);
+  call_.caller_ = user == nullptr ? Caller{.kind = Caller::Kind::kInvalid}
+                                  : Caller{.kind = Caller::Kind::kLogin, .user = user->id, .since = user->since};
+}
+
+}  // namespace conclave::api

@@ -1,0 +1,43 @@
+// The requests of a call that could not be admitted at once. A request that this server's state refuses waits for a
+// read round, since the right may have been granted a moment ago through another server. A request with a password
+// waits until that is verified. Later requests of the call wait behind it, in order.
+#pragma once
+
+#include <deque>
+#include <string>
+
+#include "api/call.h"
+#include "api/logins.h"
+
+namespace conclave::api {
+
+class Call::HeldRequests final : public Waiter {
+ public:
+  explicit HeldRequests(Call& call) : call_(call) {}
+
+  [[nodiscard]] bool empty() const { return requests_.empty(); }
+  void add(ByteView message);
+  // Passed on after the last request.
+  void half_close() { is_half_closed_ = true; }
+  // The call has ended.
+  void close();
+
+  void on_ready(node::Ticket ticket) override;
+  void on_refused(node::Ticket ticket, keyspace::ErrorId error) override;
+
+ private:
+  void run();
+  void prove();
+  void verify_password();
+  void on_password_checked(const std::string& hash);
+
+  Call& call_;
+  std::deque<std::string> requests_;
+  size_t bytes_ = 0;
+  size_t proven_ = 0;  // the first so many arrived before the last round began
+  node::Ticket round_ = 0;
+  Logins::WaitId password_check_ = 0;
+  bool is_half_closed_ = false;
+};
+
+}  // namespace conclave::api

@@ -1,0 +1,210 @@
+#include "api/logins.h"
+
+#include <algorithm>
+#include <memory>
+
+#include "access/passwords.h"
+
+namespace conclave::api {
+namespace {
+
+using std::chrono::seconds;
+
+// At most 15 wrong passwords are tried in a second, however cheap a hash is.
+constexpr Duration kGuessInterval = Duration(seconds(1)) / 15;
+constexpr Duration kDelayFirst = seconds(1);
+constexpr Duration kDelayMax = seconds(30);
+// A source without a wrong password for so long begins anew.
+constexpr Duration kPenaltyForgotten = std::chrono::minutes(10);
+
+// Different passwords that wait. Equal logins share one attempt.
+constexpr size_t kAttemptsPerSourceMax = 4;
+constexpr size_t kAttemptsPerHostMax = 256;
+constexpr size_t kAttemptsMax = 4096;
+constexpr size_t kWaitersPerAttemptMax = 16'384;
+constexpr size_t kPenaltiesMax = 65'536;
+constexpr size_t kRememberedHostsMax = 262'144;
+constexpr size_t kFingerprintKeyBytes = 32;
+// New passwords queue as if they came from a host of this name.
+constexpr std::string_view kNewPasswords = "(new passwords)";
+
+}  // namespace
+
+Logins::Attempt Logins::attempt_of(const Login& login) {
+  if (fingerprint_key_.empty()) {
+    fingerprint_key_ = context_.secret_bytes(kFingerprintKeyBytes);
+    decoy_hash_ =
+        access::make_hash_setting(context_.options().access.password_cost, context_.secret_bytes(access::kSaltBytes));
+  }
+  const access::User* const user = context_.gate().rules().user(login.user);
+  // Longer names and passwords are wrong anyway, and are not kept whole.
+  constexpr size_t kKept = access::kNameBytesMax + 1;
+  Attempt attempt{.source = {login.client.substr(0, login.client.rfind(':')), login.user.substr(0, kKept)},
+                  .password = login.password.substr(0, kKept),
+                  .hash = user == nullptr || user->password_hash.empty() ? decoy_hash_ : user->password_hash};
+  attempt.fingerprint = access::login_fingerprint(fingerprint_key_, attempt.hash, attempt.password);
+  return attempt;
+}
+
+bool Logins::matches_remembered(const Attempt& attempt) const {
+  const auto found = remembered_.find(attempt.source.second);
+  return found != remembered_.end() && found->second.fingerprint == attempt.fingerprint;
+}
+
+// An immediate yes would tell a guesser, at any rate of guesses, which one was right. So a host that has tried other
+// passwords gets it only if it has given the right one before.
+bool Logins::is_remembered(const Login& login) {
+  const Attempt attempt = attempt_of(login);
+  if (!matches_remembered(attempt)) return false;
+  const auto& [host, user] = attempt.source;
+  if (remembered_.at(user).hosts.contains(host)) return true;
+  if (due_at(attempt) > context_.now() || attempts_of(attempt.source) > 0) return false;
+  remember(attempt);
+  return true;
+}
+
+bool Logins::refuses(const Login& login) {
+  const Attempt attempt = attempt_of(login);
+  if (const Attempt* const same = find_same(attempt); same != nullptr) {
+    if (same->waiters.size() < kWaitersPerAttemptMax) return false;
+  } else if (const auto queue = queues_.find(attempt.source.first);
+             queued_ < kAttemptsMax && (queue == queues_.end() || queue->second.size() < kAttemptsPerHostMax) &&
+             attempts_of(attempt.source) < kAttemptsPerSourceMax) {
+    return false;
+  }
+  // Something must keep is_remembered() from answering this source's next guess.
+  if (attempts_of(attempt.source) == 0) {
+    Penalty& penalty = penalty_of(attempt.source);
+    penalty.until = std::max(penalty.until, context_.now() + kDelayFirst);
+  }
+  ++context_.metrics().logins_throttled;
+  return true;
+}
+
+Logins::WaitId Logins::verify(const Login& login, Done done) {
+  return enqueue(attempt_of(login), std::move(done));
+}
+
+std::optional<Logins::WaitId> Logins::hash(const std::string& password, Done done) {
+  const Source source(kNewPasswords, "");
+  if (attempts_of(source) >= kAttemptsPerHostMax) return std::nullopt;
+  const std::string salt = context_.secret_bytes(access::kSaltBytes);
+  return enqueue({.source = source,
+                  .password = password,
+                  .hash = access::make_hash_setting(context_.options().access.password_cost, salt)},
+                 std::move(done));
+}
+
+// ---- The queues ----
+
+Logins::Attempt* Logins::find_same(const Attempt& attempt) {
+  const auto queue = queues_.find(attempt.source.first);
+  if (queue == queues_.end() || attempt.fingerprint.empty()) return nullptr;
+  const auto found = std::ranges::find_if(queue->second, [&](const Attempt& other) {
+    return other.fingerprint == attempt.fingerprint && other.source == attempt.source;
+  });
+  return found == queue->second.end() ? nullptr : &*found;
+}
+
+size_t Logins::attempts_of(const Source& source) const {
+  const auto queue = queues_.find(source.first);
+  return queue == queues_.end() ? 0 : std::ranges::count(queue->second, source, &Attempt::source);
+}
+
+Logins::WaitId Logins::enqueue(Attempt attempt, Done done) {
+  Attempt* queued = find_same(attempt);
+  if (queued == nullptr) {
+    std::list<Attempt>& queue = queues_[attempt.source.first];
+    queued = &queue.emplace_back(std::move(attempt));
+    ++queued_;
+    context_.set_timer(*this, next_start_);
+  }
+  queued->waiters.push_back(++last_wait_);
+  waiting_.emplace(last_wait_, std::move(done));
+  return last_wait_;
+}
+
+Instant Logins::due_at(const Attempt& attempt) const {
+  const auto penalty = penalties_.find(attempt.source);
+  return penalty == penalties_.end() ? Instant() : penalty->second.until;
+}
+
+// Starts the first attempt that is due at the next host that has one.
+void Logins::on_time(Instant now) {
+  if (is_running_) return;
+  Instant earliest = kNever;
+  auto queue = queues_.upper_bound(last_host_);
+  for (size_t left = queues_.size(); left > 0; --left, ++queue) {
+    if (queue == queues_.end()) queue = queues_.begin();
+    for (auto attempt = queue->second.begin(); attempt != queue->second.end(); ++attempt) {
+      earliest = std::min(earliest, due_at(*attempt));
+      if (earliest <= now) return start(now, attempt);
+    }
+  }
+  if (earliest != kNever) context_.set_timer(*this, earliest);
+}
+
+void Logins::start(Instant now, std::list<Attempt>::iterator attempt) {
+  last_host_ = attempt->source.first;
+  is_running_ = true;
+  next_start_ = now;
+  if (matches_remembered(*attempt)) return finish(attempt, std::string(attempt->hash));
+  const auto hash = std::make_shared<std::string>(attempt->hash);
+  auto work = [hash, password = attempt->password, is_new = attempt->fingerprint.empty()] {
+    if (is_new) {
+      *hash = access::hash_password(password, *hash);
+    } else if (!access::verify_password(password, *hash)) {
+      hash->clear();
+    }
+  };
+  if (const auto& run = context_.options().access.run_in_background) {
+    run(std::move(work), [this, attempt, hash] { finish(attempt, *hash); });
+  } else {
+    work();
+    finish(attempt, *hash);
+  }
+}
+
+void Logins::finish(std::list<Attempt>::iterator attempt, const std::string& hash) {
+  const Attempt done = std::move(*attempt);
+  const auto queue = queues_.find(done.source.first);
+  queue->second.erase(attempt);
+  if (queue->second.empty()) queues_.erase(queue);
+  --queued_;
+  is_running_ = false;
+  if (hash.empty()) {
+    Penalty& penalty = penalty_of(done.source);
+    penalty.delay = std::clamp(2 * penalty.delay, kDelayFirst, kDelayMax);
+    penalty.until = context_.now() + penalty.delay;
+    next_start_ += kGuessInterval;
+  } else if (!done.fingerprint.empty()) {
+    remember(done);
+    penalties_.erase(done.source);
+  }
+  if (queued_ > 0) context_.set_timer(*this, next_start_);
+  for (const WaitId id : done.waiters) {
+    if (const auto waiter = waiting_.extract(id)) waiter.mapped()(hash);
+  }
+}
+
+// ---- What is kept of earlier attempts ----
+
+void Logins::remember(const Attempt& attempt) {
+  if (++remembered_hosts_ > kRememberedHostsMax) {
+    remembered_.clear();
+    remembered_hosts_ = 1;
+  }
+  Remembered& known = remembered_[attempt.source.second];
+  if (known.fingerprint != attempt.fingerprint) known = {.fingerprint = attempt.fingerprint};
+  known.hosts.insert(attempt.source.first);
+}
+
+Logins::Penalty& Logins::penalty_of(const Source& source) {
+  // A guesser who fills the table to get rid of its penalty pays 65,536 requests for one guess.
+  if (penalties_.size() >= kPenaltiesMax) penalties_.clear();
+  Penalty& penalty = penalties_[source];
+  if (penalty.until + kPenaltyForgotten < context_.now()) penalty = {};
+  return penalty;
+}
+
+}  // namespace conclave::api

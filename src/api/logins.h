@@ -1,0 +1,94 @@
+// Verifies and hashes passwords, one at a time and off the loop, and limits how fast they can be guessed.
+//
+// A verified login is remembered as an HMAC, so that a thousand clients that return after a failover cost no bcrypt.
+// Addresses take turns, so a flood from one delays the others little. After a wrong password, the next attempt of that
+// user from that address waits. No account is ever locked.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <list>
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "api/context.h"
+
+namespace conclave::api {
+
+struct Login {
+  std::string user;
+  std::string password;
+  std::string client;  // HOST:PORT
+};
+
+class Logins final : public Timed {
+ public:
+  using WaitId = uint64_t;
+  // Gets the hash that the password matched, which may no longer be the user's; it is empty if the password was wrong.
+  using Done = std::function<void(const std::string& hash)>;
+
+  explicit Logins(Context& context) : context_(context) {}
+
+  // Whether the password is known to be right without waiting.
+  [[nodiscard]] bool is_remembered(const Login& login);
+  // Whether too many attempts wait for this one to be taken. A yes counts as a failed attempt.
+  [[nodiscard]] bool refuses(const Login& login);
+  // For a login that is neither remembered nor refused. `done` is called in a later step.
+  [[nodiscard]] WaitId verify(const Login& login, Done done);
+  // Hashes a new password. Nothing if too many wait.
+  [[nodiscard]] std::optional<WaitId> hash(const std::string& password, Done done);
+  // The attempt itself goes on, or a guesser could avoid its delay by hanging up.
+  void cancel(WaitId id) { waiting_.erase(id); }
+
+  void on_time(Instant now) override;
+
+ private:
+  using Source = std::pair<std::string, std::string>;  // host and user
+  struct Attempt {
+    Source source;
+    std::string password;
+    std::string hash;         // to verify against, or the setting of a new one
+    std::string fingerprint;  // empty: the password is to be hashed
+    std::vector<WaitId> waiters;
+  };
+  struct Penalty {
+    Duration delay{};
+    Instant until{};
+  };
+  struct Remembered {
+    std::string fingerprint;
+    std::set<std::string> hosts;  // that have given this password
+  };
+
+  [[nodiscard]] Attempt attempt_of(const Login& login);
+  [[nodiscard]] Attempt* find_same(const Attempt& attempt);
+  [[nodiscard]] size_t attempts_of(const Source& source) const;
+  [[nodiscard]] bool matches_remembered(const Attempt& attempt) const;
+  [[nodiscard]] Instant due_at(const Attempt& attempt) const;
+  WaitId enqueue(Attempt attempt, Done done);
+  void start(Instant now, std::list<Attempt>::iterator attempt);
+  void finish(std::list<Attempt>::iterator attempt, const std::string& hash);
+  void remember(const Attempt& attempt);
+  Penalty& penalty_of(const Source& source);
+
+  Context& context_;
+  std::string fingerprint_key_;                       // made on first use
+  std::string decoy_hash_;                            // makes an unknown user take as long as a wrong password
+  std::map<std::string, std::list<Attempt>> queues_;  // by host; the running attempt stays in its queue
+  size_t queued_ = 0;
+  std::string last_host_;
+  bool is_running_ = false;
+  Instant next_start_{};
+  std::map<WaitId, Done> waiting_;
+  WaitId last_wait_ = 0;
+  std::map<Source, Penalty> penalties_;
+  std::map<std::string, Remembered> remembered_;  // by user
+  size_t remembered_hosts_ = 0;
+};
+
+}  // namespace conclave::api

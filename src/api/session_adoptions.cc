@@ -1,0 +1,26 @@
+#include "api/session_adoptions.h"
+
+#include "base/mark.h"
+#include "keyspace/clearance.h"
+#include "layers/command_builder.h"
+#include "layers/recipe.h"
+
+namespace conclave::api {
+
+SessionAdoptions::~SessionAdoptions() {
+  for (const auto& [ticket, session] : writes_) context_.forget(ticket);
+}
+
+void SessionAdoptions::offer(SessionId session, access::UserId user) {
+  const std::string key = keyspace::session_user_key(session);
+  if (context_.keyspace().record(key) != nullptr || !sessions_.insert(session).second) return;
+  REACHED(access_session_adopted);
+  layers::CommandBuilder command;
+  command.if_record_at(key, LogIndex())
+      .put_record(key, keyspace::encode_number_record(user), layers::lease_of(session));
+  const node::Ticket ticket = context_.issue(*this);
+  writes_.emplace(ticket, session);
+  context_.write(ticket, context_.gate().admit_decision(), {.kind = keyspace::CommandKind::kInternal}, command.build());
+}
+
+}  // namespace conclave::api

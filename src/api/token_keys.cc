@@ -1,0 +1,69 @@
+#include "api/token_keys.h"
+
+#include <utility>
+
+#include "access/tokens.h"
+#include "layers/command_builder.h"
+
+namespace conclave::api {
+namespace {
+
+constexpr Duration kSigningTime = std::chrono::hours(24);
+constexpr Duration kKeyTtl = std::chrono::hours(48);
+constexpr Duration kRenewalInterval = std::chrono::hours(1);
+
+}  // namespace
+
+std::optional<std::string> TokenKeys::sign(const access::User& user) {
+  const bool is_published = context_.keyspace().record(access::token_key_record(key_)) != nullptr;
+  if (!is_published || context_.now() >= signs_until_) return std::nullopt;
+  return access::sign_token({.key = key_, .user = user.id, .since = user.since}, private_key_);
+}
+
+TokenKeys::WaitId TokenKeys::await_key(std::function<void(keyspace::ErrorId)> done) {
+  waiting_.emplace(++last_wait_, std::move(done));
+  context_.request_turn();
+  return last_wait_;
+}
+
+void TokenKeys::turn_end(Instant now) {
+  if (!waiting_.empty() && publishing_ == 0) publish(now);
+  VerifiedTokens& tokens = context_.gate().tokens();
+  if (std::vector<LeaseId> used = tokens.take_used_keys(); !used.empty()) {
+    context_.keep_alive(context_.issue(*this), std::move(used));
+  }
+  // The tokens that are still in use are verified again, and that renews their keys.
+  if (now >= next_renewals_) {
+    tokens.clear();
+    next_renewals_ = now + kRenewalInterval;
+  }
+}
+
+void TokenKeys::publish(Instant now) {
+  key_ = context_.choose_lease();
+  private_key_ = context_.secret_bytes(access::kPrivateKeyBytes);
+  signs_until_ = now + kSigningTime;
+  layers::CommandBuilder command;
+  command.grant(key_, to_milliseconds(kKeyTtl))
+      .put_record(access::token_key_record(key_), access::public_key_of(private_key_), key_);
+  publishing_ = context_.issue(*this);
+  context_.write(publishing_, Permit::of_cluster(), {.kind = keyspace::CommandKind::kInternal}, command.build());
+}
+
+void TokenKeys::on_applied(node::Ticket, const keyspace::Reply& reply) {
+  on_published(reply.error);
+}
+
+// A renewal that failed is tried again in an hour, long before the key expires.
+void TokenKeys::on_refused(node::Ticket ticket, keyspace::ErrorId error) {
+  if (ticket == publishing_) on_published(error);
+}
+
+void TokenKeys::on_published(keyspace::ErrorId error) {
+  publishing_ = 0;
+  for (const WaitId last = last_wait_; !waiting_.empty() && waiting_.begin()->first <= last;) {
+    waiting_.extract(waiting_.begin()).mapped()(error);
+  }
+}
+
+}  // namespace conclave::api

@@ -1,0 +1,45 @@
+// This server's key for signing tokens, and the renewal of all keys whose tokens are used here. A key signs for a day.
+// Its public half hangs on a lease of two days that every use extends, because some clients log in only once.
+#pragma once
+
+#include <functional>
+#include <map>
+#include <optional>
+#include <string>
+
+#include "api/context.h"
+
+namespace conclave::api {
+
+class TokenKeys final : public Waiter {
+ public:
+  using WaitId = uint64_t;
+  explicit TokenKeys(Context& context) : context_(context) {}
+
+  // Nothing if there is no current key: then wait for one.
+  [[nodiscard]] std::optional<std::string> sign(const access::User& user);
+  // `done` is called in a later step, with the reason if no key could be published.
+  [[nodiscard]] WaitId await_key(std::function<void(keyspace::ErrorId)> done);
+  void cancel(WaitId id) { waiting_.erase(id); }
+
+  void turn_end(Instant now);
+
+  void on_applied(node::Ticket ticket, const keyspace::Reply& reply) override;
+  void on_kept_alive(node::Ticket, std::span<const int64_t>) override {}
+  void on_refused(node::Ticket ticket, keyspace::ErrorId error) override;
+
+ private:
+  void publish(Instant now);
+  void on_published(keyspace::ErrorId error);
+
+  Context& context_;
+  LeaseId key_;
+  std::string private_key_;
+  Instant signs_until_{};
+  node::Ticket publishing_ = 0;
+  std::map<WaitId, std::function<void(keyspace::ErrorId)>> waiting_;
+  WaitId last_wait_ = 0;
+  Instant next_renewals_{};
+};
+
+}  // namespace conclave::api

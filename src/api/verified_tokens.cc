@@ -1,0 +1,40 @@
+#include "api/verified_tokens.h"
+
+namespace conclave::api {
+namespace {
+
+// All logins of one user with one key give the same token, so this is room for every user at every server, twice.
+constexpr size_t kTokensMax = 2 * 7 * access::kUsersMax;
+
+Caller login_of(const access::TokenClaims& claims) {
+  return {.kind = Caller::Kind::kLogin, .user = claims.user, .since = claims.since};
+}
+
+}  // namespace
+
+Caller VerifiedTokens::caller_of(std::string_view token) const {
+  const auto found = claims_.find(token);
+  if (found != claims_.end()) return login_of(found->second);
+  return {.kind = Caller::Kind::kToken, .secret = std::string(token)};
+}
+
+void VerifiedTokens::verify(const keyspace::Keyspace& keyspace, Caller& caller) {
+  const std::optional<access::TokenClaims> claims = access::parse_token(caller.secret);
+  const keyspace::Record* const key = claims ? keyspace.record(access::token_key_record(claims->key)) : nullptr;
+  if (claims && key == nullptr) return;
+  if (!claims || !(claims_.contains(caller.secret) || access::verify_token(caller.secret, key->value))) {
+    caller = {.kind = Caller::Kind::kInvalid};
+    return;
+  }
+  if (claims_.size() >= kTokensMax) claims_.clear();
+  claims_.emplace(std::move(caller.secret), *claims);
+  if (used_keys_.insert(claims->key).second) newly_used_keys_.push_back(claims->key);
+  caller = login_of(*claims);
+}
+
+void VerifiedTokens::clear() {
+  claims_.clear();
+  used_keys_.clear();
+}
+
+}  // namespace conclave::api

@@ -1,0 +1,38 @@
+// The tokens whose signatures this server has verified. A signature costs as much as twenty calls, so it is verified
+// once. Whether the token's user still exists, or was signed out, is checked on every call.
+#pragma once
+
+#include <set>
+#include <string>
+#include <string_view>
+#include <unordered_map>
+#include <utility>
+#include <vector>
+
+#include "access/tokens.h"
+#include "api/caller.h"
+#include "keyspace/keyspace.h"
+
+namespace conclave::api {
+
+class VerifiedTokens {
+ public:
+  // kLogin if the token is in the table, otherwise kToken.
+  [[nodiscard]] Caller caller_of(std::string_view token) const;
+  // Makes kLogin or kInvalid of a kToken. It stays one if its key is unknown here, since this server may lag.
+  void verify(const keyspace::Keyspace& keyspace, Caller& caller);
+  void clear();
+  // The keys of verified tokens, each once after each clear().
+  [[nodiscard]] std::vector<LeaseId> take_used_keys() { return std::exchange(newly_used_keys_, {}); }
+
+ private:
+  struct Hash {
+    using is_transparent = void;
+    size_t operator()(std::string_view token) const { return std::hash<std::string_view>()(token); }
+  };
+  std::unordered_map<std::string, access::TokenClaims, Hash, std::equal_to<>> claims_;
+  std::set<LeaseId> used_keys_;
+  std::vector<LeaseId> newly_used_keys_;
+};
+
+}  // namespace conclave::api

@@ -1,0 +1,43 @@
+// The half of access control that runs at apply (docs/internals/access.md). The server that proposed a command checked
+// it against users and roles, and wrote into its header what that check relied on. The state machine confirms that this
+// still holds. It compares numbers and ranges, and knows no roles or passwords.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <string_view>
+
+#include "base/bytes.h"
+#include "base/types.h"
+#include "keyspace/key_set.h"
+#include "keyspace/tables.h"
+
+namespace conclave::keyspace {
+
+// Holds a number that grows when access control is enabled and whenever a right is taken away after that.
+inline constexpr std::string_view kRulesRecord = "auth/rules";
+// Each hangs on the lease of a session and holds the number of the session's user.
+inline constexpr std::string_view kSessionUserRecords = "auth/session/";
+// Each hangs on a lease of its own and holds a public key for tokens.
+inline constexpr std::string_view kTokenKeyRecords = "auth/key/";
+
+[[nodiscard]] std::string encode_number_record(uint64_t number);
+// Zero if the value is malformed.
+[[nodiscard]] uint64_t decode_number_record(ByteView value);
+
+[[nodiscard]] std::string session_user_key(SessionId session);
+// Zero if the session does not exist or was opened without a user.
+[[nodiscard]] uint64_t user_of_session(const Tables& tables, SessionId session);
+
+// Whether the cluster granted the lease to itself, as the timer of a token key or of a delayed task.
+[[nodiscard]] bool is_cluster_lease(const Lease& lease);
+
+// Whether all keys of the lease lie in `keys`. The ranges that cover them are added to `used`, which may be null. It
+// takes one look-up a range, however many keys the lease has.
+[[nodiscard]] bool covers_lease(const KeySet& keys, const Lease& lease, KeySet* used = nullptr);
+// Whether a user other than root, whose permissions reach `keys`, may use the lease. A missing lease passes, so that
+// the caller hears that it was not found.
+[[nodiscard]] bool may_use_lease(const Tables& tables, LeaseId id, uint64_t user, const KeySet& keys,
+                                 KeySet* used = nullptr);
+
+}  // namespace conclave::keyspace

@@ -1,0 +1,19 @@
+// Access control as pools and queues see it: a worker without the right counts as one without room.
+#pragma once
+
+#include <functional>
+
+#include "base/bytes.h"
+#include "base/types.h"
+
+namespace conclave::layers {
+
+// Whether the session of this lease may be given items of the pool, or tasks of the queue, called `name`. It is asked
+// whenever the worker's record is read.
+using MayWork = std::function<bool(LeaseId lease, ByteView name)>;
+
+inline bool anybody_may_work(LeaseId, ByteView) {
+  return true;
+}
+
+}  // namespace conclave::layers
