@@ -230,7 +230,8 @@ void add_options(CLI::App& verb, StartOptions& options) {
   duration("--watch-progress-notify-interval", server.watch_progress_interval,
            "how often watches that ask for it are told how far they are; Kubernetes wants 5s; 0s: never");
   verb.add_flag("--insecure-plaintext", server.insecure_plaintext,
-                "listen beyond loopback without TLS: anybody who reaches the port may read and write everything");
+                "listen beyond loopback without TLS: anybody who reaches the port may read and write everything unless "
+                "access control is enabled, and passwords are not encrypted");
   add_config(verb);
 }
 

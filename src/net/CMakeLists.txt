@@ -14,7 +14,8 @@ target_link_libraries(conclave_net PUBLIC ${NGHTTP2} Threads::Threads
                       PRIVATE OpenSSL::SSL OpenSSL::Crypto ZLIB::ZLIB)
 conclave_test(net_test
   SOURCES address_test.cc alarm_test.cc connections_test.cc dial_test.cc frame_memory_test.cc grpc_framing_test.cc
-          gzip_test.cc http1_test.cc http2_hostile_test.cc http2_request_test.cc keep_alive_test.cc loop_test.cc
+          gzip_test.cc http1_test.cc http2_hostile_test.cc http2_request_test.cc identity_test.cc
+          keep_alive_test.cc loop_test.cc
           page_guard_test.cc peer_links_test.cc request_fields_test.cc server_test.cc tls_links_test.cc tls_test.cc
   DEPENDS conclave_net
   PRECOMPILES gtest/gtest.h net/server.h)

@@ -59,6 +59,18 @@ TEST(RequestFields, ValuesHaveNoControlCharacters) {
   }
 }
 
+TEST(RequestFields, EveryByteOfALongValueIsChecked) {
+  for (size_t size = 1; size <= 50; ++size) {
+    for (size_t at = 0; at < size; ++at) {
+      for (const char c : {'\0', '\x1f', '\x7f', '\t', ' ', '\x80', '\xff'}) {
+        std::string value(size, 'v');
+        value[at] = c;
+        ASSERT_EQ(is_good("token", value), c != '\0' && c != '\x1f' && c != '\x7f') << at << " of " << size;
+      }
+    }
+  }
+}
+
 TEST(RequestFields, WhatSpeaksOfAConnectionIsRefused) {
   for (const std::string_view name : {"connection", "keep-alive", "proxy-connection", "transfer-encoding", "upgrade"}) {
     EXPECT_FALSE(is_good(name, "x")) << name;

@@ -28,6 +28,10 @@ std::string PeerBook::name_of(NodeId id) const {
   return record ? record->name() : std::string();
 }
 
+bool PeerBook::has_name(std::string_view name) const {
+  return name == name_ || std::ranges::count(wanted(), name, &net::PeerAddress::name) > 0;
+}
+
 const JoinEntry* PeerBook::join_entry_of(NodeId id) const {
   const std::string name = name_of(id);
   const auto found = std::ranges::find_if(servers_, [&](const JoinEntry& entry) {

@@ -33,6 +33,8 @@ class PeerBook {
   [[nodiscard]] bool is_known(NodeId id) const;
   // As it has published it; empty if it has not.
   [[nodiscard]] std::string name_of(NodeId id) const;
+  // Whether this server, or one that it links to, has this name.
+  [[nodiscard]] bool has_name(std::string_view name) const;
   // While a snapshot is being loaded what is applied is older than any configuration still known.
   [[nodiscard]] const Membership& applied_membership() const;
 

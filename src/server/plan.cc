@@ -87,7 +87,7 @@ Result<Plan> plan_start(const ServerOptions& options) {
     return fail(
         ErrorCode::kInvalidArgument,
         "listening beyond loopback without TLS needs --insecure-plaintext: anybody who reaches the port may read "
-        "and write everything");
+        "and write everything unless access control is enabled, and passwords are not encrypted");
   }
   return plan;
 }

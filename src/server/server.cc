@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <atomic>
 #include <cstdlib>
+#include <functional>
 #include <optional>
 #include <utility>
 
@@ -16,6 +17,9 @@
 #include "env/posix/random.h"
 #include "net/peer_links.h"
 #include "net/server.h"
+#include "server/admin_socket.h"
+#include "server/audit.h"
+#include "server/background_thread.h"
 #include "server/bootstrap.h"
 #include "server/build.h"
 #include "server/certificates.h"
@@ -29,6 +33,7 @@
 #include "server/identity.h"
 #include "server/introduction.h"
 #include "server/log.h"
+#include "server/open_ports.h"
 #include "server/peer_book.h"
 #include "server/plan.h"
 #include "server/process.h"
@@ -184,7 +189,6 @@ class Wired final : public Server, private env::NetworkReceiver, private node::R
   [[nodiscard]] std::vector<std::string> client_urls() const;
   // By which web pages may name this server.
   [[nodiscard]] std::vector<std::string> page_hosts() const;
-  void tell_who_may_command() const;
   // Where the others reach this server.
   [[nodiscard]] net::Address own_address() const;
   [[nodiscard]] std::string why_nothing_began(const std::string& said_by) const;
@@ -243,7 +247,9 @@ class Wired final : public Server, private env::NetworkReceiver, private node::R
   api::AskStatus ask_status_;
   std::unique_ptr<node::Replica> replica_;
   std::unique_ptr<api::Service> service_;
+  BackgroundThread background_{loop_};
   std::unique_ptr<net::Server> server_;
+  AdminSocket admin_socket_;
   OpsService ops_service_{*this};
   std::unique_ptr<net::Server> ops_server_;  // null: not wanted
   std::atomic<int> stops_{0};
@@ -444,9 +450,13 @@ Status Wired::listen(const Tls& tls) {
                                                    .on_tls_refused = note_refused("peer")}));
   descriptors_max_ = raise_descriptor_limit();
   connections_max_ = connections_max_of(descriptors_max_);
+  const auto is_member_name = [this](std::string_view name) {
+    return options_.peer_tls != net::TlsFiles() && peers_.has_name(name);
+  };
   ASSIGN_OR_RETURN(server_, net::Server::listen(loop_, *this,
                                                 {.address = options_.client_listen.host,
                                                  .port = options_.client_listen.port,
+                                                 .is_member_name = is_member_name,
                                                  .connections_max = connections_max_,
                                                  .keep_alive = options_.keep_alive,
                                                  .page_hosts = page_hosts(),
@@ -502,6 +512,7 @@ Status Wired::open() {
   RETURN_IF_ERROR(hold_ports());
   RETURN_IF_ERROR(open_data());
   RETURN_IF_ERROR(listen(tls));
+  admin_socket_.open(loop_, *this, options_.data);
   if (plan_.is_guessed) {
     log_warning("peer_url_guessed",
                 "--peer-listen names every address of this machine: servers that are added later are told a guess. Say "
@@ -510,7 +521,7 @@ Status Wired::open() {
   }
   loop_.add_turn_end([this](Instant now) { end_turn(now); });
   loop_.set_deadline([this] { return next_deadline(); });
-  tell_who_may_command();
+  warn_of_open_ports(options_, plan_);
   certificates_.tell(clock_.wall_milliseconds() / 1000, false);
   loop_.call_at(loop_.now() + kCertificateCheck, [this] { tell_certificates(); });
   loop_.post([this] {
@@ -585,13 +596,9 @@ void Wired::start_replica(node::FoundReplica found) {
   api.build_version = build_version();
   api.build_commit = build_commit();
   api.status = ask_status_;
-  api.decided = [](const api::Decision& decision) {
-    log_warning(decision.event, "somebody has ended what was another's",
-                {{"name", decision.name},
-                 {"token", decision.token == 0 ? "" : fmt::format("{}", decision.token)},
-                 {"reason", decision.reason},
-                 {"caller", decision.caller}});
-  };
+  api.decided = log_decision;
+  api.access.audit = log_audit;
+  api.access.run_in_background = std::bind_front(&BackgroundThread::run, &background_);
   api.disk = [this] { return disk_metrics(); };
   api.network = [this] { return network_metrics(); };
   api.process = [this] {
@@ -640,24 +647,6 @@ std::vector<std::string> Wired::page_hosts() const {
     if (address) hosts.push_back(address->host);
   }
   return hosts;
-}
-
-// There are no users and passwords: who reaches a port and is let in may do everything. Said at each start, since the
-// network around a server changes without it.
-void Wired::tell_who_may_command() const {
-  const auto tell = [](std::string_view port, std::string_view who) {
-    log_warning("open_to_all", fmt::format("{} may read and write everything", who), {{"port", std::string(port)}});
-  };
-  if (!is_loopback(options_.client_listen.host)) {
-    if (options_.client_tls == net::TlsFiles()) {
-      tell("client", "clients need no certificate, and whoever reaches --client-listen");
-    } else if (options_.client_tls.ca.empty()) {
-      tell("client", "without --client-ca clients need no certificate, and whoever reaches --client-listen");
-    }
-  }
-  if (!is_loopback(plan_.peer_listen.host) && options_.peer_tls == net::TlsFiles()) {
-    tell("peer", "other servers need no certificate, and whoever reaches --peer-listen");
-  }
 }
 
 // ---- A new cluster, or a new disk ----
@@ -990,6 +979,7 @@ void Wired::end_turn(Instant now) {
     work_at_leisure();
   }
   server_->flush();
+  admin_socket_.flush();
   if (ops_server_) ops_server_->flush();
 }
 
@@ -1094,8 +1084,9 @@ void Wired::on_outdated(uint64_t level) {
 
 std::unique_ptr<net::CallHandler> Wired::open(net::ServerCall& call) {
   if (call.path() == kInitPath) return std::make_unique<Init>(*this, call);
-  if (call.path() == api::kClusterStatusPath) return api::make_cluster_status_call(call, ask_status_);
   if (service_ != nullptr) return service_->open(call);
+  // A server without data knows no users, and its operator needs to see what it waits for.
+  if (call.path() == api::kClusterStatusPath) return api::make_cluster_status_call(call, ask_status_);
   const std::string why = is_added_ ? "this server waits for a leader to reach it: add it with `conclave member add`"
                           : lost_   ? "this server lost its data and waits to be re-admitted"
                                     : "the cluster has not begun: run `conclave init` once";
@@ -1140,6 +1131,7 @@ void Wired::stop() {
   loop_.post([this] {
     log_info("ending", "hands leadership over, finishes what is in flight");
     server_->drain();
+    admin_socket_.drain();
     if (replica_ != nullptr) replica_->retire(loop_.now());
     hand_over(loop_.now() + kHandOverMax);
   });
@@ -1185,12 +1177,13 @@ void Wired::hand_over(Instant give_up) {
     return;
   }
   server_->hang_up();
+  admin_socket_.hang_up();
   end_with_connections(now + kHangUpMax);
 }
 
 void Wired::end_with_connections(Instant give_up) {
   const Instant now = loop_.now();
-  if (server_->connections() == 0 || now >= give_up) {
+  if (server_->connections() + admin_socket_.connections() == 0 || now >= give_up) {
     loop_.stop();
     return;
   }

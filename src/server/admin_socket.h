@@ -1,0 +1,36 @@
+// AdminSocket: the client API on the Unix socket `admin` in the data directory. Its callers count as root, which is the
+// way back in when root's password is lost. Only root and the server's own user can connect, and both could replace the
+// server's files anyway. On the loop's thread.
+#pragma once
+
+#include <memory>
+#include <string>
+
+#include "net/loop.h"
+#include "net/server.h"
+
+namespace conclave::server {
+
+class AdminSocket {
+ public:
+  // The directory must be locked. A failure is only logged, because a server must start on a full disk, and on a file
+  // system that has no sockets.
+  void open(net::Loop& loop, net::Service& service, const std::string& directory);
+
+  // These are net::Server's, and do nothing without a socket. drain() and the destructor remove the file.
+  void flush() {
+    if (server_) server_->flush();
+  }
+  void drain() {
+    if (server_) server_->drain();
+  }
+  void hang_up() {
+    if (server_) server_->hang_up();
+  }
+  [[nodiscard]] size_t connections() const { return server_ ? server_->connections() : 0; }
+
+ private:
+  std::unique_ptr<net::Server> server_;
+};
+
+}  // namespace conclave::server

@@ -1,0 +1,60 @@
+#include "server/audit.h"
+
+#include <fmt/format.h>
+
+#include "server/log.h"
+
+namespace conclave::server {
+namespace {
+
+// A key may have over a MiB, and a caller without any permission must not be able to fill the log with it.
+constexpr size_t kTextBytesMax = 1024;
+constexpr size_t kCharacterBytesMax = 4;
+
+// Zero if the bytes do not begin with a character of UTF-8.
+size_t first_character_size(ByteView bytes) {
+  for (size_t size = 1; size <= kCharacterBytesMax; ++size) {
+    if (is_utf8(bytes.substr(0, size))) return size;
+  }
+  return 0;
+}
+
+}  // namespace
+
+std::string audit_text(ByteView bytes) {
+  std::string text;
+  for (ByteView rest = bytes.substr(0, kTextBytesMax); !rest.empty();) {
+    if (const size_t size = first_character_size(rest); size > 0 && rest.front() != '\\') {
+      text += rest.substr(0, size);
+      rest.remove_prefix(size);
+    } else {
+      text += fmt::format("\\x{:02x}", static_cast<unsigned char>(rest.front()));
+      rest.remove_prefix(1);
+    }
+  }
+  if (bytes.size() > kTextBytesMax) text += "...";
+  return text;
+}
+
+void log_audit(const api::AuditEvent& event) {
+  const LogFields fields = {{"user", audit_text(event.user)},
+                            {"address", event.address},
+                            {"call", std::string(event.call)},
+                            {"range", audit_text(event.range)},
+                            {"verdict", std::string(event.verdict)}};
+  if (event.verdict == "done" || event.verdict == "failed") {
+    log_info("audit", "a call was allowed", fields);
+  } else {
+    log_warning("audit", "a call was refused", fields);
+  }
+}
+
+void log_decision(const api::Decision& decision) {
+  log_warning(decision.event, "somebody has ended what was another's",
+              {{"name", decision.name},
+               {"token", decision.token == 0 ? "" : fmt::format("{}", decision.token)},
+               {"reason", decision.reason},
+               {"caller", decision.caller}});
+}
+
+}  // namespace conclave::server

@@ -1,0 +1,67 @@
+#include "server/background_thread.h"
+
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include <utility>
+
+namespace conclave::server {
+namespace {
+
+// Leaves the thread a quarter of a processor that the loop wants too. With much less, logins would time out on a busy
+// machine.
+constexpr int kAddedNiceness = 5;
+
+void lower_own_priority() {
+  // On Linux each thread has its own niceness.
+  const auto thread = static_cast<id_t>(::gettid());
+  (void)::setpriority(PRIO_PROCESS, thread, ::getpriority(PRIO_PROCESS, thread) + kAddedNiceness);
+}
+
+std::function<void()> take_first(std::deque<std::function<void()>>& calls) {
+  std::function<void()> first = std::move(calls.front());
+  calls.pop_front();
+  return first;
+}
+
+}  // namespace
+
+BackgroundThread::~BackgroundThread() {
+  if (!thread_.joinable()) return;
+  {
+    const std::lock_guard lock(mutex_);
+    ending_ = true;
+  }
+  wake_.notify_one();
+  thread_.join();
+}
+
+void BackgroundThread::run(std::function<void()> work, std::function<void()> done) {
+  completions_->push_back(std::move(done));
+  {
+    const std::lock_guard lock(mutex_);
+    work_.push_back(std::move(work));
+  }
+  if (!thread_.joinable()) thread_ = std::thread([this] { serve(); });
+  wake_.notify_one();
+}
+
+std::function<void()> BackgroundThread::wait_for_work() {
+  std::unique_lock lock(mutex_);
+  wake_.wait(lock, [this] { return ending_ || !work_.empty(); });
+  return ending_ ? nullptr : take_first(work_);
+}
+
+void BackgroundThread::serve() noexcept {
+  lower_own_priority();
+  while (std::function<void()> work = wait_for_work()) {
+    work();
+    // Dropped first, so that whatever it shares with `done` is destroyed on the loop.
+    work = nullptr;
+    loop_.post([weak = std::weak_ptr<Calls>(completions_)] {
+      if (const auto completions = weak.lock()) take_first (*completions)();
+    });
+  }
+}
+
+}  // namespace conclave::server

@@ -1,0 +1,45 @@
+// BackgroundThread: runs jobs that are too long for the loop, such as hashing a password, in order and at a lower
+// priority. It is created, used and destroyed on the loop's thread. The thread starts with the first job, so a cluster
+// without users has none.
+#pragma once
+
+#include <condition_variable>
+#include <deque>
+#include <functional>
+#include <memory>
+#include <mutex>
+#include <thread>
+
+#include "net/loop.h"
+
+namespace conclave::server {
+
+class BackgroundThread {
+ public:
+  explicit BackgroundThread(net::Loop& loop) : loop_(loop) {}
+  BackgroundThread(const BackgroundThread&) = delete;
+  BackgroundThread& operator=(const BackgroundThread&) = delete;
+  // Waits for the job that is running and drops the others. No `done` is called afterwards.
+  ~BackgroundThread();
+
+  // Runs `work` on the thread, and then `done` on the loop. The caller limits how many jobs wait.
+  void run(std::function<void()> work, std::function<void()> done);
+
+ private:
+  using Calls = std::deque<std::function<void()>>;
+
+  void serve() noexcept;
+  // Returns null when the thread is to end.
+  [[nodiscard]] std::function<void()> wait_for_work();
+
+  net::Loop& loop_;
+  // Only the loop uses these. What is posted to it holds them weakly, so they end with this object.
+  const std::shared_ptr<Calls> completions_ = std::make_shared<Calls>();
+  std::mutex mutex_;
+  std::condition_variable wake_;
+  Calls work_;           // guarded by mutex_
+  bool ending_ = false;  // guarded by mutex_
+  std::thread thread_;
+};
+
+}  // namespace conclave::server
