@@ -14,6 +14,7 @@ add_subdirectory(client)
 add_subdirectory(web)
 add_subdirectory(start)
 add_subdirectory(oncall)
+add_subdirectory(access)
 
 # A client's session against the server's own sessions, without a network between.
 conclave_test(session_core_test

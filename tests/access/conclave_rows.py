@@ -1,0 +1,224 @@
+"""The rows for what etcd does not have, each with who is allowed."""
+import grpc
+from cells import OK, SECRET, STRANGERS, USERS, Row
+
+
+def anybody(_caller, _scope):
+    return True
+
+
+def any_user(caller, _scope):
+    return caller not in STRANGERS
+
+
+def root(caller, _scope):
+    return caller == "root"
+
+
+def owner(caller, scope):
+    return caller == "root" or (caller in USERS and scope == "own")
+
+
+def needs(kind):
+    return lambda caller, scope: caller == "root" or (scope == "own" and USERS.get(caller) in (kind, "READWRITE"))
+
+
+READ, WRITE, BOTH = needs("READ"), needs("WRITE"), needs("READWRITE")
+# The outcome of a list that leaves out what the caller may not see. It counts as a refusal.
+HIDDEN = "hidden"
+CODES = {code.value[0]: code.name for code in grpc.StatusCode}
+
+
+def pool(cell, name=None):
+    name = name or cell.name
+    cell.root.call("v1.Pools/Create", name=name)
+    cell.afterwards("v1.Pools/Delete", name=name)
+    return name
+
+
+def new_pool(cell):
+    cell.afterwards("v1.Pools/Delete", name=cell.name)
+    return cell.name
+
+
+def queue(cell, name=None):
+    name = name or cell.name
+    cell.afterwards("KV/DeleteRange", key=f"{name}/t".encode())
+    cell.afterwards("v1.Queues/Delete", name=name)
+    return name
+
+
+def served_queue(cell):
+    name = queue(cell)
+    cell.root.call("v1.Queues/Consume", identity=cell.session("root"), consume={"queues": [name], "capacity": 1, "worker": "w"})
+    return name
+
+
+def held_lock(cell):
+    held = cell.root.call("v1.Locks/Acquire", identity=cell.session("root"), acquire={"names": [cell.name]})
+    return {"name": cell.name, "token": held.claims[0].token}
+
+
+def named(cell):
+    return {"name": cell.name}
+
+
+def with_token(cell):
+    return {"name": cell.name, "token": 1}
+
+
+def member(cell):
+    return {"group": cell.name, "member": "a"}
+
+
+def task(cell):
+    return {"queue": cell.name, "task": "t", "token": 1}
+
+
+def owned(cell):
+    return {**cell.session(cell.owner), "sequence": 0}
+
+
+def outcome_of(answer):
+    return f"{CODES[answer.error.code]}: {answer.error.reason}" if answer.HasField("error") else OK
+
+
+def in_stream(cell, requests):
+    """Sends each request after the answer to the one before, until one fails."""
+    with cell.client.stream("v1.Sessions/Session") as (send, answers):
+        for request in requests:
+            send(request)
+            answer = next(a for a in answers if a.HasField("error") or a.sequence == request.get("sequence", 0))
+            if answer.HasField("error"):
+                break
+    return outcome_of(answer)
+
+
+def attached(cell, user, *requests):
+    session = cell.session(user)["session"]
+    return [{"session": session, **request} for request in ({"attach": {"secret": SECRET, "incarnation": 2}}, *requests)]
+
+
+def opening(cell):
+    request = cell.new_session()
+    return [{"session": request["session"], "open": request}]
+
+
+def row(allows, method, request=None, variant="", ask=None):
+    return Row(method, request or {}, variant, ask, allows)
+
+
+def stream_row(allows, variant, requests):
+    return row(allows, "v1.Sessions/Session", requests, variant, in_stream)
+
+
+def unary_row(allows, method, field, make, variant=""):
+    return row(allows, method, lambda c: {field: make(c), "identity": c.session(c.user)}, variant)
+
+
+def operation(allows, method, field, make, variant=""):
+    """An operation of the caller's session, as a unary call and in the stream. Only its user can attach the session."""
+    def requests(cell):
+        return attached(cell, cell.user, {"sequence": 1, field: make(cell)})
+    return [unary_row(allows, method, field, make, variant),
+            stream_row(any_user if allows is anybody else allows, f"{field} {variant}", requests)]
+
+
+def list_row(allows, method, create, field, key):
+    def ask(cell, created):
+        return OK if created in [getattr(item, key) for item in getattr(cell.client.call(method), field)] else HIDDEN
+    return row(allows, method, create, ask=ask)
+
+
+def events(cell, request):
+    return outcome_of(cell.client.first("v1.Sessions/Events", **request))
+
+
+# These requests of the stream have no row, because they concern only sessions that the stream has attached.
+UNCHECKED_IN_STREAM = {"keep_alive", "detach", "stop_observing"}
+
+ROWS = [
+    row(anybody, "grpc.reflection.v1.ServerReflection/ServerReflectionInfo", {"list_services": "*"}),
+    row(anybody, "grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo", {"list_services": "*"}),
+
+    row(anybody, "v1.Cluster/Init"),
+    row(root, "v1.Cluster/AddMember", lambda c: {"name": "n1", "address": c.peer, "learner": True}),
+    row(root, "v1.Cluster/ReplaceMember", lambda c: {"old_id": 12345, "name": "n2", "address": c.peer}),
+    row(any_user, "v1.Cluster/GetSettings"),
+    row(root, "v1.Cluster/ChangeSettings", {"settings": {"clock_lease_reads": False}}),
+    row(any_user, "v1.Cluster/Status"),
+
+    row(root, "v1.Auth/Init", {"password": "another"}),
+    row(root, "v1.Auth/SignOut", {"name": "absent"}),
+    row(owner, "v1.Auth/Explain", lambda c: {"user": c.owner, "key": c.key, "read": True}),
+
+    row(any_user, "v1.Sessions/Open", lambda c: c.new_session()),
+    row(owner, "v1.Sessions/KeepAlive", lambda c: {"identity": owned(c)}),
+    row(owner, "v1.Sessions/Close", owned),
+    row(owner, "v1.Sessions/Events", owned, ask=events),
+    row(owner, "v1.Sessions/Describe", lambda c: {"session": owned(c)["session"]}),
+    row(owner, "v1.Sessions/Kill", lambda c: {"session": owned(c)["session"], "reason": "a test"}),
+    list_row(owner, "v1.Sessions/List", lambda c: owned(c)["session"], "sessions", "session"),
+    stream_row(any_user, "open", opening),
+    stream_row(owner, "attach", lambda c: attached(c, c.owner)),
+    stream_row(owner, "close", lambda c: attached(c, c.owner, {"close": {}})),
+    stream_row(any_user, "cancel", lambda c: attached(c, c.user, {"sequence": 2, "cancel": {"operation": 1, "names": [c.name]}})),
+    stream_row(READ, "observe", lambda c: attached(c, c.user, {"observe": named(c)})),
+
+    row(owner, "Lease/LeaseRevoke", lambda c: {"ID": owned(c)["session"]}, "of a session"),
+    row(owner, "Lease/LeaseKeepAlive", lambda c: {"ID": owned(c)["session"]}, "of a session"),
+    row(WRITE, "KV/Put", lambda c: {"key": b"own/k", "lease": owned(c)["session"]}, "on a session"),
+    row(READ, "KV/Range", lambda c: {"key": f"/.conclave/owned/{c.name}/m".encode()}, "of a reserved key"),
+
+    *operation(BOTH, "v1.Locks/Acquire", "acquire", lambda c: {"names": [c.name]}),
+    *operation(BOTH, "v1.Locks/Acquire", "acquire", lambda c: {"names": ["no-workers", c.name]}, "of two names"),
+    row(BOTH, "v1.Locks/Acquire", lambda c: {"identity": c.session(c.owner), "acquire": {"names": ["own"]}}, "by whose session"),
+    *operation(anybody, "v1.Locks/Release", "release", with_token),
+    row(READ, "v1.Locks/Validate", with_token),
+    row(READ, "v1.Locks/Describe", named),
+    row(READ, "v1.Locks/List", lambda c: {"prefix": f"{c.name}/"}),
+    row(root, "v1.Locks/List", variant="of all"),
+    row(WRITE, "v1.Locks/ForceRelease", lambda c: {**held_lock(c), "reason": "a test", "now": True}),
+    row(WRITE, "v1.Locks/RequestRelease", held_lock),
+
+    *operation(BOTH, "v1.Elections/Campaign", "campaign", named),
+    *operation(BOTH, "v1.Elections/Proclaim", "proclaim", with_token),
+    *operation(anybody, "v1.Elections/Resign", "resign", with_token),
+    *operation(BOTH, "v1.Elections/Transfer", "transfer", lambda c: {**with_token(c), "to": 1}),
+    row(READ, "v1.Elections/Leader", named),
+    row(READ, "v1.Elections/Observe", named),
+    row(READ, "v1.Elections/Describe", named),
+    row(READ, "v1.Elections/List", lambda c: {"prefix": f"{c.name}/"}),
+    row(root, "v1.Elections/List", variant="of all"),
+
+    *operation(WRITE, "v1.Groups/Join", "join", member),
+    *operation(WRITE, "v1.Groups/Update", "update", member),
+    *operation(anybody, "v1.Groups/Leave", "leave", member),
+    row(READ, "v1.Groups/View", lambda c: {"group": c.name}),
+    row(READ, "v1.Groups/Watch", lambda c: {"group": c.name}),
+
+    *operation(BOTH, "v1.Pools/Serve", "serve", lambda c: {"pool": pool(c), "worker": "w"}),
+    *operation(root, "v1.Pools/Serve", "serve", lambda c: {"pool": pool(c, "no-workers"), "worker": "w"}, "without POOL.workers/"),
+    *operation(anybody, "v1.Pools/StopServing", "stop_serving", lambda c: {"pool": c.name, "worker": "w"}),
+    *operation(anybody, "v1.Pools/GiveBack", "give_back", lambda c: {"pool": c.name, "item": "i", "token": 1}),
+    row(WRITE, "v1.Pools/Create", lambda c: {"name": new_pool(c)}),
+    row(WRITE, "v1.Pools/Delete", lambda c: {"name": pool(c)}),
+    row(READ, "v1.Pools/Describe", lambda c: {"name": pool(c)}),
+    list_row(READ, "v1.Pools/List", pool, "pools", "name"),
+    row(READ, "v1.Pools/Items", lambda c: {"pool": pool(c)}),
+    row(WRITE, "v1.Pools/Move", lambda c: {"pool": pool(c), "item": "i", "to": "w"}),
+    row(WRITE, "v1.Pools/Drain", lambda c: {"pool": pool(c), "worker": "w"}),
+
+    *operation(BOTH, "v1.Queues/Consume", "consume",
+               lambda c: {"queues": [queue(c, "no-workers"), queue(c)], "capacity": 1, "worker": "w"}),
+    *operation(anybody, "v1.Queues/Consume", "consume", lambda c: {"queues": [queue(c)], "worker": "w"}, "with capacity 0"),
+    *operation(anybody, "v1.Queues/Done", "done", task),
+    *operation(anybody, "v1.Queues/Failed", "failed", task),
+    *operation(WRITE, "v1.Queues/Enqueue", "enqueue", lambda c: {"queue": queue(c), "task": "t"}),
+    unary_row(BOTH, "v1.Queues/Take", "take", lambda c: {"queues": [queue(c)], "count": 1, "worker": "w", "up_to_ms": 1}),
+    row(READ, "v1.Queues/Describe", lambda c: {"name": served_queue(c)}),
+    list_row(READ, "v1.Queues/List", served_queue, "queues", "name"),
+    row(READ, "v1.Queues/Tasks", lambda c: {"queue": served_queue(c)}),
+    row(WRITE, "v1.Queues/Retry", lambda c: {"queue": served_queue(c)}),
+    row(WRITE, "v1.Queues/Delete", named),
+]
