@@ -21,6 +21,7 @@ conclave_library(conclave_sim_node
   SOURCES candidate_check.cc claim_history.cc group_check.cc group_watcher.cc leader_check.cc lease_lateness.cc lock_check.cc lock_clients.cc node_check.cc
     node_cluster.cc node_server.cc node_suite.cc operator_check.cc pool_check.cc pool_worker.cc queue_check.cc queue_worker.cc layers_check.cc layers_suite.cc session_call.cc
     session_clients.cc session_link.cc session_operator.cc session_owner.cc session_process.cc upkeep_suite.cc
+    service_host.cc access_check.cc access_clients.cc access_cluster.cc access_operator.cc access_requests.cc access_rules.cc access_suite.cc
   DEPENDS conclave_sim_raft conclave_api conclave_node conclave_layers conclave_session_core conclave_proto
   PRECOMPILES sim/node_cluster.h)
 
@@ -53,6 +54,7 @@ if(CONCLAVE_SANITIZE)
   set(layers_range --seeds 1-10 --seconds 30)
   set(focus_range --seeds 1-5 --seconds 30)
   set(hostile_range --seeds 1-10 --seconds 30)
+  set(access_range --seeds 1-3 --seconds 20)
   set(graphs_range --seeds 1-300)
 else()
   set(raft_range --seeds 1-60 --seconds 60 --coverage)
@@ -61,6 +63,7 @@ else()
   set(layers_range --seeds 1-60 --seconds 60 --coverage)
   set(focus_range --seeds 1-20 --seconds 60)
   set(hostile_range --seeds 1-60 --seconds 30)
+  set(access_range --seeds 1-24 --seconds 20 --coverage)
   set(graphs_range)
 endif()
 
@@ -93,12 +96,16 @@ add_test(NAME simulate.layers.calm COMMAND simulate layers --seeds 1-2 --seconds
 add_test(NAME simulate.layers.twice COMMAND simulate layers --seeds 1-4 --seconds 30 --twice --jobs 2)
 add_test(NAME simulate.layers.corpus
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/corpus_test.sh $<TARGET_FILE:simulate> layers ${CMAKE_CURRENT_SOURCE_DIR}/corpus/layers.txt)
+# Access control: the whole API against an oracle, while the rules change.
+add_test(NAME simulate.access COMMAND simulate access ${access_range} --jobs 2)
+add_test(NAME simulate.access.twice COMMAND simulate access --seeds 1-2 --seconds 15 --twice --jobs 2)
 # Where no server reaches a quorum nobody can lead: demanding a leader there must fail.
 add_test(NAME simulate.raft.graphs.can_fail COMMAND simulate raft-graphs --seeds 1-8 --set demand-always=1)
 # One seed that must fail, and be reported.
 add_test(NAME simulate.canary COMMAND simulate canary --seeds 1-2 --seconds 10)
 set_tests_properties(simulate.raft.graphs.can_fail simulate.canary PROPERTIES WILL_FAIL TRUE)
 set_tests_properties(simulate.node simulate.node.damage simulate.node.upkeep simulate.node.calm simulate.node.twice simulate.node.corpus simulate.layers simulate.locks simulate.groups simulate.pools simulate.queues simulate.layers.calm simulate.layers.twice simulate.layers.corpus simulate.raft simulate.raft.twice simulate.raft.hostile simulate.raft.corpus simulate.raft.graphs
+  simulate.access simulate.access.twice
   PROPERTIES TIMEOUT 900 PROCESSORS 2)
 
 # A disk for enumerating crashes; by itself, so that tests of small rooms need nothing else of the simulator.

@@ -109,7 +109,9 @@ void NodeCheck::note_applied(uint64_t server, Instant now, const Entry& entry, k
                       .changed = revision > effects.revision_before.value() || !effects.records.empty() ||
                                  !effects.leases_started.empty() || !effects.leases_ended.empty(),
                       .leases_started = effects.leases_started,
-                      .body = std::string(command.body)};
+                      .body = std::string(command.body),
+                      .index = entry.index,
+                      .error = keyspace.reply().error};
   for (const keyspace::RecordChange& change : effects.records) {
     const keyspace::Record* record = change.deleted ? nullptr : view.record(change.key);
     commanded.records.push_back(

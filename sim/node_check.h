@@ -117,6 +117,8 @@ class NodeCheck {
     std::vector<LeaseId> leases_started;
     std::string body;
     std::vector<RecordChange> records;
+    LogIndex index;
+    keyspace::ErrorId error = keyspace::ErrorId::kNone;
   };
   // Hears of the one history as it grows: of an entry first what it was, then its events, then the leases it ended.
   class Observer {

@@ -10,6 +10,7 @@
 #include "keyspace/interface.h"
 #include "keyspace/internal_command.h"
 #include "raft/describe.h"
+#include "sim/service_host.h"
 
 namespace conclave::sim {
 namespace {
@@ -46,6 +47,8 @@ NodeServer::NodeServer(World& world, NodeCheck& check, const NodeKnobs& knobs, s
 
 NodeServer::~NodeServer() {
   if (says_all) say("ends: " + describe());
+  dead_ = true;  // calls that are cancelled below must not plan another turn
+  service_.reset();
   for (Watch& watch : watches_) watch.sink->on_watch_lost();
   for (const auto& [stream, sink] : session_sinks_) sink->on_stream_lost();
   for (const std::shared_ptr<GroupCall>& call : group_calls_) call->end();
@@ -147,12 +150,15 @@ void NodeServer::begin(node::FoundReplica found) {
   }
   node::ReplicaWorld& world = *this;
   replica_ = std::make_unique<node::Replica>(options, std::move(found.recovered), std::move(found.keyspace), world);
-  replica_->set_clients(*this);
-  context_ = std::make_unique<api::Context>(
-      api::ServiceOptions{.cluster = kNodeCluster, .self = id_, .seed = options.raft.seed}, *replica_,
-      world_.machine(node_).clock);
-  sessions_ = std::make_unique<api::SessionsHost>(*context_, knobs_.sessions);
-  groups_ = std::make_unique<api::GroupFeeds>(*context_);
+  const api::ServiceOptions service{.cluster = kNodeCluster, .self = id_, .seed = options.raft.seed};
+  if (knobs_.whole_service) {
+    service_ = std::make_unique<ServiceHost>(world_, check_, node_, *replica_, service, [this] { plan_turn(); });
+  } else {
+    replica_->set_clients(*this);
+    context_ = std::make_unique<api::Context>(service, *replica_, world_.machine(node_).clock);
+    sessions_ = std::make_unique<api::SessionsHost>(*context_, knobs_.sessions);
+    groups_ = std::make_unique<api::GroupFeeds>(*context_);
+  }
   world_.network().attach(node_, *this, world_.machine(node_).gate);
   replica_->start(now());
   turn();
@@ -178,18 +184,26 @@ void NodeServer::turn() {
     check_.note_state(id_.value(), replica_->applied(), replica_->keyspace().digest());
   }
   check_.note_status(id_.value(), replica_->raft().status());
-  sessions_->turn_end(now());
-  bool more = sessions_->has_work();
-  work_disk();
-  send_watches();
-  serve_groups();
-  more = (!group_calls_.empty() && context_->has_work()) || more;
+  bool more = serve_clients();
   more = replica_->has_work() || more;
   if (!replica_->keyspace().is_busy()) more = replica_->keyspace().run_background() || more;
   if (replica_->keyspace().watches().has_ready()) more = true;
   for (const Watch& watch : watches_) more |= watch.asked;
   if (more) plan_turn(kFullTurn);
   arm();
+}
+
+bool NodeServer::serve_clients() {
+  if (service_ != nullptr) {
+    work_disk();
+    return service_->turn_end(now());
+  }
+  sessions_->turn_end(now());
+  const bool more = sessions_->has_work();
+  work_disk();
+  send_watches();
+  serve_groups();
+  return (!group_calls_.empty() && context_->has_work()) || more;
 }
 
 void NodeServer::arm() {
@@ -208,6 +222,7 @@ void NodeServer::arm() {
 }
 
 Instant NodeServer::next_deadline() const {
+  if (service_ != nullptr) return std::min(replica_->next_deadline(), service_->next_deadline());
   const Instant next = std::min(replica_->next_deadline(), sessions_->next_deadline());
   return group_calls_.empty() ? next : std::min(next, context_->next_deadline());
 }

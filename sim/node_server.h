@@ -23,6 +23,8 @@
 
 namespace conclave::sim {
 
+class ServiceHost;
+
 inline constexpr GroupId kNodeGroup{1};
 inline constexpr ClusterId kNodeCluster{77};
 
@@ -92,6 +94,8 @@ struct NodeKnobs {
   uint64_t newer_build_from_boot =
       1;                    // that knows all feature levels, not only the first; never exchanged for the older one
   std::vector<bool> spare;  // machines outside the first configuration
+  // Servers run the whole api::Service. Clients then call NodeServer::service(), and none of the other entry points.
+  bool whole_service = false;
 };
 
 class NodeServer final : public env::NetworkReceiver, private node::ReplicaWorld, private node::ReplicaClients {
@@ -153,6 +157,8 @@ class NodeServer final : public env::NetworkReceiver, private node::ReplicaWorld
 
   // Null until it started.
   [[nodiscard]] node::Replica* replica() { return replica_.get(); }
+  // Null until it started, and without NodeKnobs::whole_service.
+  [[nodiscard]] ServiceHost* service() { return service_.get(); }
   [[nodiscard]] bool is_dead() const { return dead_; }
   [[nodiscard]] std::string describe() const;
   // Says starts, and what was found on the disk, to stderr; set for the whole process.
@@ -211,6 +217,8 @@ class NodeServer final : public env::NetworkReceiver, private node::ReplicaWorld
   void begin(node::FoundReplica found);
   void plan_turn(Duration after = {});
   void turn();
+  // Returns whether work is left for another turn.
+  [[nodiscard]] bool serve_clients();
   void arm();
   [[nodiscard]] Instant next_deadline() const;
   void work_disk();
@@ -253,6 +261,7 @@ class NodeServer final : public env::NetworkReceiver, private node::ReplicaWorld
   std::map<layers::StreamId, std::shared_ptr<SessionSink>> session_sinks_;
   std::unique_ptr<api::GroupFeeds> groups_;
   std::vector<std::shared_ptr<GroupCall>> group_calls_;
+  std::unique_ptr<ServiceHost> service_;  // takes the place of the context, sessions and groups
 
   bool turn_planned_ = false;
   EventHandle deadline_event_;

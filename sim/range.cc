@@ -339,6 +339,9 @@ Summary sum_up(const RangeOptions& options, const std::map<uint64_t, RunResult>&
     if (expected && !waived && sum.marks[i] == 0)
       sum.uncovered.push_back(fmt::format("mark {} was never reached", marks[i]->name));
   }
+  for (const std::string& name : options.suite->expected_counts) {
+    if (sum.counts[name] == 0) sum.uncovered.push_back(fmt::format("'{}' was never counted", name));
+  }
   if (sum.invalid > 0) sum.uncovered.push_back(fmt::format("{} runs with too few operations to count", sum.invalid));
   return sum;
 }

@@ -81,6 +81,8 @@ struct Suite {
   std::vector<std::string> mark_files;
   // Marks that only a long range must hit (kLongRange seeds or more).
   std::vector<std::string> rare_marks;
+  // Names in RunResult::counts whose sums must be above zero.
+  std::vector<std::string> expected_counts;
   // Runs without enough load count as invalid.
   bool demands_load = false;
   // The range of seeds if none is given, from 1.

@@ -1,0 +1,248 @@
+#include "sim/access_check.h"
+
+#include <algorithm>
+#include <cstdio>
+#include <set>
+#include <utility>
+
+#include "access/passwords.h"
+#include "base/assert.h"
+#include "keyspace/clearance.h"
+#include "sim/node_server.h"
+
+namespace conclave::sim {
+
+using keyspace::CommandKind;
+
+AccessCheck::AccessCheck(NodeCheck& check, RunResult& result) : check_(check), result_(result), history_(1) {
+  check.add_observer(*this);
+}
+
+std::span<const AccessCheck::Version> AccessCheck::since(LogIndex index) const {
+  return {std::prev(std::ranges::upper_bound(history_, index, {}, &Version::index)), history_.end()};
+}
+
+const AccessCheck::Owner* AccessCheck::other_owner(const Caller& caller, int64_t session) const {
+  if (session == 0 || !rules().enabled || rules().is_root(caller)) return nullptr;
+  const auto owner = owners_.find(keyspace::session_user_key(SessionId(static_cast<uint64_t>(session))));
+  const AccessRules::User* user = rules().user_of(caller);
+  return owner == owners_.end() || (user != nullptr && user->id == owner->second.user) ? nullptr : &owner->second;
+}
+
+bool AccessCheck::allows(const Caller& caller, const Needs& needs) const {
+  // An adoption is no change of the rules. It justifies a refusal, but a server that has not applied it yet may still
+  // serve another user who knows the secret and has the right to the keys.
+  if (const Owner* owner = other_owner(caller, needs.session); owner != nullptr && !owner->has_adopted) return false;
+  Needs all = needs;
+  for (const auto& [key, lease] : lease_of_) {
+    if (std::ranges::count(needs.leases_read, lease) > 0) all.reads.push_back({.key = key});
+    if (std::ranges::count(needs.leases_written, lease) > 0) all.writes.push_back({.key = key});
+  }
+  return rules().allows(caller, all);
+}
+
+void AccessCheck::violate(const Call& call, std::string_view what) {
+  check_.violate(
+      fmt::format("{} with {} {}. It needs {}, and began at index {} on server {}, which was at {}. "
+                  "The rules at index {}, unchanged since {}: {}",
+                  call.request.path, describe(call.request.caller), what, describe(call.request.needs), call.begun,
+                  call.server, call.begun_at_server, index_, history_.back().index, describe(rules())));
+}
+
+// --- Calls.
+
+std::string AccessCheck::entry_name(const keyspace::CommandHeader& header, const std::string& body) {
+  if (header.session.value() != 0) return fmt::format("session {} {}", header.session, header.sequence);
+  return fmt::format("{} {}", static_cast<int>(header.kind), body);
+}
+
+std::shared_ptr<AccessCheck::Call> AccessCheck::begin(AccessRequest request, NodeId server, LogIndex applied) {
+  auto call = std::make_shared<Call>(
+      Call{.request = std::move(request), .server = server, .begun = index_, .begun_at_server = applied});
+  if (!call->request.entry.empty()) {
+    std::shared_ptr<Call>& writer = writers_[{server, call->request.entry}];
+    if (writer != nullptr && writer->outcome == AccessOutcome::kUnknown) return nullptr;
+    writer = call;
+  }
+  open_.push_back(call);
+  return call;
+}
+
+void AccessCheck::sample(Call& call) const {
+  (allows(call.request.caller, call.request.needs) ? call.was_allowed : call.was_forbidden) = true;
+  if (other_owner(call.request.caller, call.request.needs.session) != nullptr) call.was_forbidden = true;
+}
+
+void AccessCheck::end(const std::shared_ptr<Call>& call, AccessOutcome outcome) {
+  if (std::erase(open_, call) == 0) return;
+  const AccessRequest& request = call->request;
+  call->outcome = outcome;
+  sample(*call);
+  if (request.is_serializable) {
+    for (const Version& version : since(call->begun_at_server)) {
+      if (version.rules.allows(request.caller, request.needs)) call->was_allowed = true;
+    }
+  }
+  const std::string method =
+      request.is_made ? "changes of the rules" : request.path.substr(request.path.rfind('.') + 1);
+  if (outcome == AccessOutcome::kRefused) {
+    ++result_.counts["refused: " + method];
+    if (!call->was_forbidden) violate(*call, "was refused, although every state during the call allowed it");
+    if (call->took_effect) violate(*call, "was refused after it took effect");
+  } else if (outcome == AccessOutcome::kAllowed) {
+    ++result_.counts[rules().enabled ? "allowed: " + method : "allowed while access control was disabled"];
+    if (!call->was_allowed) violate(*call, "succeeded, although no state during the call allowed it");
+    if (!request.entry.empty() && !call->took_effect) violate(*call, "succeeded without an entry");
+    if (request.is_made && std::ranges::none_of(since(call->begun), request.is_made, &Version::rules)) {
+      violate(*call, "succeeded, but the rules never showed the change");
+    }
+  }
+}
+
+void AccessCheck::note_watched(const Call& watch, int64_t revision, LogIndex applied) {
+  ++result_.counts["events judged"];
+  const auto entry = index_of_.find(revision);
+  if (entry == index_of_.end()) {
+    violate(watch, "got an event that is not in the history");
+    return;
+  }
+  // A stream outlives its token, but not the user for whom the token was valid while the stream was open.
+  Caller caller = watch.request.caller;
+  std::optional<uint64_t> user_id;
+  const LogIndex first = since(entry->second).front().index;
+  for (const Version& version : since(watch.begun_at_server)) {
+    if (version.index > applied) break;
+    if (const AccessRules::User* user = version.rules.find(caller.token_user)) {
+      if (user->generation == caller.token_generation) user_id = user->id;
+      if (user->id == user_id) caller.token_generation = user->generation;
+    }
+    if (version.index >= first && version.rules.allows(caller, watch.request.needs)) return;
+  }
+  violate(watch, fmt::format("got an event of index {} without the right to it", entry->second));
+}
+
+std::optional<uint64_t> AccessCheck::note_login(const Call& call, const std::string& name,
+                                                const std::string& password) {
+  std::set<uint64_t> generations;
+  for (const Version& version : since(call.begun)) {
+    const AccessRules::User* user = version.rules.find(name);
+    if (user != nullptr && user->password == password) generations.insert(user->generation);
+  }
+  if (generations.empty())
+    violate(call, fmt::format("logged {} in with a password that was wrong during the call", name));
+  if (generations.size() != 1) return std::nullopt;
+  return *generations.begin();
+}
+
+// --- The history.
+
+void AccessCheck::on_command(const NodeCheck::Commanded& command) {
+  // All that is known here is still the state right before the entry.
+  for (const std::shared_ptr<Call>& call : open_) sample(*call);
+  judge_entry(command);
+  index_ = command.index;
+  for (const NodeCheck::RecordChange& change : command.records) take_record(change, command.header.kind);
+  if (history_.back().index != index_) return;
+  if (NodeServer::is_verbose()) std::fputs(fmt::format("rules at {}: {}\n", index_, describe(rules())).c_str(), stderr);
+  if (rules_changed_) rules_changed_();
+}
+
+void AccessCheck::judge_entry(const NodeCheck::Commanded& command) {
+  const CommandKind kind = command.header.kind;
+  if (command.error == keyspace::ErrorId::kAuthOldRevision) ++result_.counts["entries stopped at apply"];
+  const auto writer = writers_.find({command.header.origin, entry_name(command.header, command.body)});
+  if (writer == writers_.end()) {
+    if (kind == CommandKind::kPut || kind == CommandKind::kDeleteRange || kind == CommandKind::kTxn) {
+      check_.violate(fmt::format("entry {} is a write that no client asked for", command.index));
+    }
+    return;
+  }
+  Call& call = *writer->second;
+  // A session's entry that changes nothing may only use up the sequence of a refused operation.
+  const bool is_answer = command.error == keyspace::ErrorId::kNone && kind != CommandKind::kInternal;
+  if (++call.entries > 1 && kind != CommandKind::kInternal) ++result_.counts["writes proposed again"];
+  if (!command.changed && !is_answer) return;
+  ++result_.counts["entries judged"];
+  if (std::exchange(call.took_effect, true)) violate(call, "took effect twice");
+  if (call.outcome == AccessOutcome::kRefused) violate(call, "took effect after it was refused");
+  if (!allows(call.request.caller, call.request.needs)) {
+    violate(call, "took effect, although the state before its entry forbade it");
+  }
+}
+
+void AccessCheck::on_event(int64_t revision, const NodeCheck::Event& event) {
+  index_of_[revision] = index_;
+  if (event.lease.is_set()) {
+    lease_of_[event.key] = event.lease.value();
+  } else {
+    lease_of_.erase(event.key);
+  }
+}
+
+AccessRules& AccessCheck::next_rules() {
+  if (history_.back().index != index_) history_.push_back({.index = index_, .rules = rules()});
+  return history_.back().rules;
+}
+
+void AccessCheck::take_record(const NodeCheck::RecordChange& change, CommandKind kind) {
+  if (change.key == access::kStateRecord) {
+    access::State state;
+    ASSERT(access::decode(change.value, state));
+    next_rules().enabled = state.enabled;
+  } else if (change.key.starts_with(access::kRoleRecords)) {
+    take_role(change.key.substr(access::kRoleRecords.size()), change);
+  } else if (change.key.starts_with(access::kUserRecords)) {
+    take_user(change.key.substr(access::kUserRecords.size()), change);
+  } else if (change.key.starts_with(keyspace::kSessionUserRecords) && change.is_put) {
+    const Owner owner{.user = keyspace::decode_number_record(change.value),
+                      .has_adopted = kind != CommandKind::kSessionOpen};
+    if (!owners_.emplace(change.key, owner).second) check_.violate(change.key + " was given a second user");
+  }
+}
+
+void AccessCheck::take_role(const std::string& name, const NodeCheck::RecordChange& change) {
+  AccessRules& next = next_rules();
+  next.roles.erase(name);
+  if (!change.is_put) {
+    role_ids_.erase(name);
+    for (auto& [user_name, user] : next.users) user.roles.erase(name);
+    return;
+  }
+  access::Role record;
+  ASSERT(access::decode(change.value, record));
+  role_ids_[name] = record.id;
+  std::vector<AccessRules::Permission>& permissions = next.roles[name];
+  for (const access::Permission& each : record.permissions) {
+    permissions.push_back(
+        {.keys = {.key = each.key, .end = each.range_end}, .read = each.reads(), .write = each.writes()});
+  }
+}
+
+void AccessCheck::take_user(const std::string& name, const NodeCheck::RecordChange& change) {
+  if (!change.is_put) {
+    next_rules().users.erase(name);
+    return;
+  }
+  access::User record;
+  ASSERT(access::decode(change.value, record));
+  const access::User before = std::exchange(user_records_[name], record);
+  AccessRules::User& user = next_rules().users[name];
+  user.id = record.id;
+  user.roles.clear();
+  for (const auto& [role, id] : record.roles) {
+    if (role_ids_.contains(role) && role_ids_.at(role) == id) user.roles.insert(role);
+  }
+  const bool has_new_password = record.password_hash != before.password_hash;
+  if (has_new_password || record.since != before.since) user.generation = index_.value();
+  if (!has_new_password) return;
+  const auto password = std::find_if(passwords_.rbegin(), passwords_.rend(), [&](const std::string& each) {
+    return access::verify_password(each, record.password_hash);
+  });
+  if (password == passwords_.rend()) {
+    check_.violate(name + " has a password that nobody set");
+  } else {
+    user.password = *password;
+  }
+}
+
+}  // namespace conclave::sim

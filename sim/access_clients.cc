@@ -1,0 +1,253 @@
+#include "sim/access_clients.h"
+
+#include <utility>
+
+#include "conclave/v1/session.pb.h"
+#include "etcd/rpc.pb.h"
+
+namespace conclave::sim {
+namespace {
+
+using std::chrono::milliseconds;
+using std::chrono::seconds;
+using Answer = AccessCluster::Answer;
+
+constexpr const char* kSecret = "the secret of every session";
+constexpr uint64_t kOperationsPerSession = 8;
+constexpr size_t kChangesOpenMax = 4;
+// How many requests are drawn in search of one that the old and the new rules judge differently.
+constexpr int kProbesDrawn = 16;
+
+void identify(v1::SessionIdentity& identity, int64_t session, uint64_t sequence) {
+  identity.set_session(session);
+  identity.set_secret(kSecret);
+  identity.set_incarnation(1);
+  identity.set_sequence(sequence);
+}
+
+}  // namespace
+
+AccessClients::AccessClients(AccessCluster& cluster)
+    : cluster_(cluster),
+      oracle_(cluster.oracle()),
+      random_(cluster.generator("access.clients")),
+      requests_(oracle_, cluster.generator("access.requests")),
+      operator_(oracle_, cluster.generator("access.operator")) {}
+
+void AccessClients::start() {
+  oracle_.on_rules_changed([this] { cluster_.after({}, [this] { probe_lagging_servers(); }); });
+  repeat(milliseconds(70), &AccessClients::operate);
+  repeat(seconds(10), &AccessClients::transfer);
+  repeat(milliseconds(100), &AccessClients::renew_token);
+  repeat(milliseconds(7), &AccessClients::use_keys);
+  repeat(milliseconds(150), &AccessClients::grant_lease);
+  repeat(milliseconds(100), &AccessClients::watch);
+  repeat(milliseconds(300), &AccessClients::open_session);
+}
+
+void AccessClients::repeat(Duration mean, void (AccessClients::*act)()) {
+  cluster_.after(random_.exponential(mean), [this, mean, act] {
+    if (has_stopped_) return;
+    (this->*act)();
+    repeat(mean, act);
+  });
+}
+
+// --- Credentials.
+
+Caller AccessClients::draw_caller(const std::string& user) {
+  const std::vector<Caller>& tokens = tokens_[user];
+  const uint64_t percent = random_.below(100);
+  if (percent < 2) return {};
+  if (percent < 5) return {.shown = {.certificate = random_.coin() ? user : "root", .is_member = true}};
+  if (percent < 8) return {.shown = {.certificate = "root"}};
+  if (percent < 40 || tokens.empty()) return {.shown = {.certificate = user}};
+  Caller caller = percent < 45 ? tokens[random_.below(tokens.size())] : tokens.back();
+  if (percent >= 98) {
+    // The last characters are spared, because an encoding may leave some of their bits unused.
+    char& character = caller.shown.token[random_.below(caller.shown.token.size() - 3)];
+    character = character == '0' ? '1' : '0';
+    caller.token_user.clear();
+  }
+  caller.shown.as_bearer = random_.chance(1, 4);
+  // A token decides, good or bad, even if a certificate comes with it.
+  if (random_.chance(1, 4)) caller.shown.certificate = "root";
+  return caller;
+}
+
+void AccessClients::renew_token() {
+  const std::string name = draw_user(random_);
+  const AccessRules::User* user = oracle_.rules().find(name);
+  const std::vector<Caller>& tokens = tokens_[name];
+  if (user == nullptr || (!tokens.empty() && tokens.back().token_generation == user->generation)) return;
+  // The last password may be outdated, while a server still remembers the login with it.
+  std::string& password = last_passwords_[name];
+  if (password.empty() || random_.chance(2, 3)) password = user->password;
+  log_in(cluster_.pick_server(), name, password);
+}
+
+void AccessClients::log_in(size_t node, const std::string& name, const std::string& password) {
+  etcdserverpb::AuthenticateRequest message;
+  message.set_name(name);
+  message.set_password(password);
+  AccessRequest request{
+      .path = "/etcdserverpb.Auth/Authenticate", .message = message.SerializeAsString(), .needs = {.nothing = true}};
+  cluster_.call(node, std::move(request), [this, name, password](const Answer& answer) {
+    etcdserverpb::AuthenticateResponse response;
+    if (answer.outcome != AccessOutcome::kAllowed || !response.ParseFromString(answer.message)) return;
+    if (const auto generation = oracle_.note_login(*answer.call, name, password)) {
+      tokens_[name].push_back(
+          {.shown = {.token = response.token()}, .token_user = name, .token_generation = *generation});
+    }
+  });
+}
+
+// --- The rules, keys and leases.
+
+void AccessClients::operate() {
+  if (changes_open_ >= kChangesOpenMax) return;
+  AccessRequest request = operator_.draw();
+  if (random_.coin()) request.caller = random_.chance(1, 4) ? draw_caller() : Caller{.shown = {.certificate = "root"}};
+  ++changes_open_;
+  cluster_.call(std::move(request), [this](const Answer&) { --changes_open_; });
+}
+
+void AccessClients::use_keys() {
+  AccessRequest request = requests_.draw(draw_caller());
+  const size_t node = cluster_.pick_server();
+  if (!request.needs.leases_written.empty() && random_.chance(1, 4)) {
+    cluster_.call(node, requests_.put_on_lease({.shown = {.is_local = true}}, request.needs.leases_written.front()));
+  }
+  cluster_.call(node, std::move(request));
+}
+
+void AccessClients::grant_lease() {
+  const int64_t lease = ++leases_;
+  cluster_.call(AccessRequests::grant(draw_caller(), lease), [this, lease](const Answer& answer) {
+    if (answer.outcome == AccessOutcome::kAllowed) requests_.add_lease(lease);
+  });
+}
+
+void AccessClients::watch() {
+  cluster_.watch(cluster_.pick_server(), requests_.watch(draw_caller()), seconds(3));
+}
+
+void AccessClients::probe_lagging_servers() {
+  for (size_t node = 0; node < cluster_.size(); ++node) {
+    if (!cluster_.is_up(node)) continue;
+    const AccessRules& old = oracle_.rules_at(cluster_.applied(node));
+    if (&old == &oracle_.rules()) continue;
+    for (int drawn = 0; drawn < kProbesDrawn; ++drawn) {
+      const Caller caller = draw_caller();
+      const bool watches = random_.chance(1, 8);
+      AccessRequest request = watches ? requests_.watch(caller) : requests_.draw(caller);
+      if (old.allows(caller, request.needs) == oracle_.rules().allows(caller, request.needs)) continue;
+      cluster_.count("calls aimed at a server with outdated rules");
+      if (watches) {
+        cluster_.watch(node, std::move(request), seconds(3));
+      } else {
+        cluster_.call(node, std::move(request));
+      }
+      break;
+    }
+  }
+}
+
+// --- Sessions. Each takes and releases a few locks, and is then left to expire.
+
+void AccessClients::open_session() {
+  const Session session{.id = ++leases_, .user = draw_user(random_)};
+  v1::OpenSession message;
+  message.set_session(session.id);
+  message.set_secret(kSecret);
+  message.set_ttl_ms(3000);
+  AccessRequest request{.path = "/conclave.v1.Sessions/Open",
+                        .message = message.SerializeAsString(),
+                        .caller = draw_caller(session.user)};
+  cluster_.call(std::move(request), [this, session](const Answer& answer) {
+    if (answer.outcome == AccessOutcome::kAllowed) acquire(session);
+  });
+}
+
+void AccessClients::acquire(Session session) {
+  if (++session.sequence > kOperationsPerSession) return;
+  AccessRequest request{.path = "/conclave.v1.Locks/Acquire",
+                        .caller = random_.chance(1, 4) ? draw_caller() : draw_caller(session.user)};
+  std::string name;
+  for (int attempts = random_.coin() ? 1 : 4; attempts > 0; --attempts) {
+    name = draw_folder(random_);
+    request.needs = {.reads = {keys_below(name)}, .writes = {keys_below(name)}};
+    if (oracle_.allows(request.caller, request.needs)) break;
+  }
+  // A lock of its own below the folder is always free.
+  name += fmt::format("/lock{}", session.id);
+  request.needs = {.reads = {keys_below(name)}, .writes = {keys_below(name)}, .session = session.id};
+  v1::AcquireRequest message;
+  identify(*message.mutable_identity(), session.id, session.sequence);
+  message.mutable_acquire()->add_names(name);
+  message.mutable_acquire()->set_try_(true);
+  request.message = message.SerializeAsString();
+  request.entry = AccessCheck::entry_name(
+      {.session = SessionId(static_cast<uint64_t>(session.id)), .sequence = session.sequence}, {});
+  cluster_.call(std::move(request), [this, session, name](const Answer& answer) {
+    // A call that is given up is withdrawn by its server, which the oracle does not follow.
+    if (answer.outcome == AccessOutcome::kUnknown) return;
+    v1::LocksHeld held;
+    const int64_t token = held.ParseFromString(answer.message) && held.claims_size() == 1 ? held.claims(0).token() : 0;
+    cluster_.after(random_.exponential(milliseconds(200)), [this, session, name, token] {
+      if (token == 0) {
+        acquire(session);
+      } else {
+        release(session, name, token);
+      }
+    });
+  });
+}
+
+void AccessClients::release(Session session, const std::string& name, int64_t token) {
+  v1::ReleaseRequest message;
+  identify(*message.mutable_identity(), session.id, ++session.sequence);
+  message.mutable_release()->set_name(name);
+  message.mutable_release()->set_token(token);
+  AccessRequest request{.path = "/conclave.v1.Locks/Release",
+                        .message = message.SerializeAsString(),
+                        .caller = random_.coin() ? draw_caller(session.user) : draw_caller(),
+                        .needs = {.nothing = true}};
+  const bool has_right = oracle_.allows(request.caller, {.writes = {keys_below(name)}});
+  cluster_.call(std::move(request), [this, session, has_right](const Answer& answer) {
+    if (answer.outcome != AccessOutcome::kAllowed) return;
+    if (!has_right) cluster_.count("locks released without a right to them");
+    acquire(session);
+  });
+}
+
+// --- The end.
+
+void AccessClients::begin_liveness() {
+  has_stopped_ = true;
+  for (size_t node = 0; node < cluster_.size(); ++node) {
+    unproven_.insert(node);
+    prove_live(node);
+  }
+}
+
+void AccessClients::prove_live(size_t node) {
+  const std::vector<Caller>& tokens = tokens_["root"];
+  const Caller caller = tokens.empty() ? Caller() : tokens.back();
+  cluster_.call(node, requests_.put_on_lease(caller, 0), [this, node](const Answer& answer) {
+    if (answer.outcome == AccessOutcome::kAllowed) {
+      unproven_.erase(node);
+      return;
+    }
+    const AccessRules::User* root = oracle_.rules().find("root");
+    if (answer.outcome == AccessOutcome::kRefused && root != nullptr) log_in(node, "root", root->password);
+    cluster_.after(milliseconds(200), [this, node] { prove_live(node); });
+  });
+}
+
+std::string AccessClients::why_not_done() const {
+  if (unproven_.empty()) return {};
+  return fmt::format("root cannot log in and write through server {}", SimNetwork::id_of(*unproven_.begin()));
+}
+
+}  // namespace conclave::sim

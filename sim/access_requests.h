@@ -1,0 +1,64 @@
+// AccessRequests: draws the requests of etcd's API for suite access, each with what it needs. Most parts of a request
+// are drawn so that its caller may do them. A forbidden request then usually lacks a single right, and any one check
+// that the product forgets lets it through.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <vector>
+
+#include "base/random.h"
+#include "sim/access_check.h"
+
+namespace etcdserverpb {
+class DeleteRangeRequest;
+class PutRequest;
+class RangeRequest;
+class RequestOp;
+class TxnRequest;
+}  // namespace etcdserverpb
+
+namespace conclave::sim {
+
+// Keys lie in a few folders, whose names are also those of the locks.
+[[nodiscard]] std::string draw_folder(Random& random);
+[[nodiscard]] KeySpan keys_below(const std::string& folder);
+// One key, part of a folder, a folder, several folders, or everything from a key on.
+[[nodiscard]] KeySpan draw_span(Random& random);
+
+class AccessRequests {
+ public:
+  AccessRequests(const AccessCheck& oracle, Random random) : oracle_(oracle), random_(random) {}
+
+  // Any unary request about keys or leases.
+  [[nodiscard]] AccessRequest draw(const Caller& caller);
+  [[nodiscard]] AccessRequest watch(const Caller& caller);
+  [[nodiscard]] AccessRequest put_on_lease(const Caller& caller, int64_t lease);
+  [[nodiscard]] static AccessRequest grant(const Caller& caller, int64_t lease);
+  // Later requests name the newest of these leases.
+  void add_lease(int64_t lease) { leases_.push_back(lease); }
+
+ private:
+  enum class Use : uint8_t { kRead, kPut, kDelete };
+
+  // These add what they draw to the needs of the request.
+  [[nodiscard]] KeySpan draw_keys(AccessRequest& request, Use use);
+  void fill(AccessRequest& request, etcdserverpb::RangeRequest& range);
+  void fill(AccessRequest& request, etcdserverpb::PutRequest& put);
+  void fill(AccessRequest& request, etcdserverpb::DeleteRangeRequest& erase);
+  void fill(AccessRequest& request, etcdserverpb::TxnRequest& txn, int depth = 0);
+  void fill(AccessRequest& request, etcdserverpb::RequestOp& operation, int depth);
+
+  template <class Message>
+  [[nodiscard]] AccessRequest draw_write(const Caller& caller, const std::string& method, keyspace::CommandKind kind);
+  [[nodiscard]] AccessRequest draw_read(const Caller& caller);
+  [[nodiscard]] AccessRequest draw_lease_request(const Caller& caller);
+  [[nodiscard]] int64_t draw_lease();
+
+  const AccessCheck& oracle_;
+  Random random_;
+  std::vector<int64_t> leases_;
+  uint64_t values_ = 0;
+};
+
+}  // namespace conclave::sim

@@ -1,0 +1,73 @@
+// The rules of access control, written a second time and naively for the oracle of suite access. Nothing here uses the
+// product's checks.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "sim/service_host.h"
+
+namespace conclave::sim {
+
+// As in etcd's requests: an empty end means one key, and "\0" means every key from `key` on.
+struct KeySpan {
+  std::string key;
+  std::string end;
+  [[nodiscard]] bool contains(const std::string& other) const;
+  friend bool operator==(const KeySpan&, const KeySpan&) = default;
+};
+
+struct Caller {
+  Credentials shown;
+  // The user that the token was issued to; empty if it is forged.
+  std::string token_user;
+  uint64_t token_generation = 0;
+};
+
+// What a call needs beyond a valid user.
+struct Needs {
+  std::vector<KeySpan> reads;
+  std::vector<KeySpan> writes;
+  // The right to all keys that are on these leases.
+  std::vector<int64_t> leases_read;
+  std::vector<int64_t> leases_written;
+  int64_t session = 0;  // the caller must be its user, if it has one
+  bool root = false;
+  bool nothing = false;  // not even a user
+};
+
+struct AccessRules {
+  struct Permission {
+    KeySpan keys;
+    bool read = false;
+    bool write = false;
+    friend bool operator==(const Permission&, const Permission&) = default;
+  };
+  struct User {
+    uint64_t id = 0;
+    std::string password;
+    // A token is valid while this stays the same. It never repeats, even for a new user of the same name.
+    uint64_t generation = 0;
+    std::set<std::string> roles;
+  };
+
+  bool enabled = false;
+  std::map<std::string, User> users;
+  std::map<std::string, std::vector<Permission>> roles;
+
+  // Both return null if there is no such user.
+  [[nodiscard]] const User* find(const std::string& name) const;
+  [[nodiscard]] const User* user_of(const Caller& caller) const;
+  [[nodiscard]] bool is_root(const Caller& caller) const;
+  // Ignores leases and sessions, which the rules do not know.
+  [[nodiscard]] bool allows(const Caller& caller, const Needs& needs) const;
+};
+
+[[nodiscard]] std::string describe(const Caller& caller);
+[[nodiscard]] std::string describe(const Needs& needs);
+[[nodiscard]] std::string describe(const AccessRules& rules);
+
+}  // namespace conclave::sim

@@ -1,0 +1,87 @@
+#include "sim/access_suite.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "sim/access_clients.h"
+#include "sim/node_suite.h"
+
+namespace conclave::sim {
+namespace {
+
+NodeKnobs draw_access_knobs(const SwarmParameters& parameters) {
+  NodeKnobs knobs = draw_node_knobs(parameters);
+  knobs.whole_service = true;
+  knobs.newer_build_from_boot = 1;
+  // With the smallest queues most calls would be turned away before access control has a say.
+  knobs.replica.writes_pending_max = std::max<size_t>(knobs.replica.writes_pending_max, 32);
+  knobs.replica.reads_pending_max = std::max<size_t>(knobs.replica.reads_pending_max, 32);
+  knobs.replica.raft.uncommitted_bytes_max = std::max<size_t>(knobs.replica.raft.uncommitted_bytes_max, 8192);
+  return knobs;
+}
+
+RunResult run_access(RunContext& context) {
+  const SwarmLimits limits{
+      .nodes_min = 3, .nodes_max = 5, .allowed = SwarmLimits::everything().allowed, .unbounded_percent = 0};
+  const SwarmParameters parameters = context.setting("calm", 0) != 0
+                                         ? calm_swarm(context.seed, context.setting("nodes", 3))
+                                         : draw_swarm(context.seed, limits);
+  RunResult result;
+  result.parameters = describe(parameters);
+  NodeServer::set_verbose(context.verbose);
+  World world(parameters, *context.decisions);
+  AccessCluster cluster(world, draw_access_knobs(parameters), result);
+  AccessClients clients(cluster);
+  Nemesis nemesis(world);
+  cluster.install();
+  clients.start();
+  const TwoPhases phases{
+      .safety = context.time,
+      .liveness_max = std::chrono::seconds(300),
+      .violation = [&] { return cluster.check().violation(); },
+      .on_healed = [&](const std::vector<bool>&) { clients.begin_liveness(); },
+      .has_converged = [&] { return clients.why_not_done().empty(); },
+      .excuse = [&] { return clients.why_not_done(); },
+      .choose_core = [&] { return std::vector<bool>(world.size(), true); },
+      .is_over = [&] { return cluster.check().has_silent_loss(); },
+  };
+  run_two_phases(world, nemesis, phases, result);
+  result.loaded = std::min(result.simulated, context.time);
+  // Servers are counted when they stop.
+  for (size_t node = 0; node < world.size(); ++node) world.crash(node, CrashMode::kPowerLoss);
+  return result;
+}
+
+}  // namespace
+
+void add_access_suite() {
+  Suite suite{.name = "access",
+              .description = "the whole API under users, roles and permissions that change all the time",
+              .run = &run_access};
+  suite.expected_counts = {"allowed: KV/Txn",
+                           "refused: KV/Txn",
+                           "allowed: KV/Range",
+                           "refused: KV/Range",
+                           "allowed: Lease/LeaseRevoke",
+                           "refused: Lease/LeaseRevoke",
+                           "allowed: Locks/Acquire",
+                           "refused: Locks/Acquire",
+                           "allowed: Watch/Watch",
+                           "refused: Watch/Watch",
+                           "allowed: changes of the rules",
+                           "refused: changes of the rules",
+                           "allowed: Auth/Authenticate",
+                           "calls aimed at a server with outdated rules",
+                           "entries judged",
+                           "entries stopped at apply",
+                           "events judged",
+                           "locks released without a right to them",
+                           "snapshots installed",
+                           "watches ended by their server",
+                           "writes proposed again"};
+  suite.mark_files = {"src/api/held_requests.cc", "src/api/session_adoptions.cc"};
+  suite.last_seed = 40;
+  add_suite(std::move(suite));
+}
+
+}  // namespace conclave::sim
