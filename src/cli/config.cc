@@ -122,9 +122,9 @@ std::optional<std::string> own_environment(const std::string& name) {
 std::vector<std::string> misspelt_variables(CLI::App& verb) {
   constexpr std::string_view kPrefix = "CONCLAVE_";
   // Of the other verbs, and what `conclave lock` tells its command.
-  std::vector<std::string> known = {"CONCLAVE_CONFIG",   "CONCLAVE_ENDPOINTS", "CONCLAVE_CACERT",
-                                    "CONCLAVE_CERT",     "CONCLAVE_KEY",       "CONCLAVE_TOKEN",
-                                    "CONCLAVE_RESOURCE", "CONCLAVE_SESSION",   "CONCLAVE_DEADLINE_MS"};
+  std::vector<std::string> known = {
+      "CONCLAVE_CONFIG", "CONCLAVE_ENDPOINTS", "CONCLAVE_CACERT",  "CONCLAVE_CERT",        "CONCLAVE_KEY",
+      "CONCLAVE_TOKEN",  "CONCLAVE_RESOURCE",  "CONCLAVE_SESSION", "CONCLAVE_DEADLINE_MS", "CONCLAVE_USER"};
   for (const CLI::Option* option : configurable(verb)) known.push_back(name_in_environment(name_in_file(*option)));
   std::vector<std::string> lines;
   for (char** entry = environ; *entry != nullptr; ++entry) {

@@ -1,6 +1,8 @@
 """The rows for what etcd does not have, each with who is allowed."""
+import contextlib
+
 import grpc
-from cells import OK, SECRET, STRANGERS, USERS, Row
+from cells import OK, SECRET, STRANGERS, USERS, Row, cluster
 
 
 def anybody(_caller, _scope):
@@ -29,16 +31,20 @@ HIDDEN = "hidden"
 CODES = {code.value[0]: code.name for code in grpc.StatusCode}
 
 
-def pool(cell, name=None):
-    name = name or cell.name
-    cell.root.call("v1.Pools/Create", name=name)
-    cell.afterwards("v1.Pools/Delete", name=name)
+def new_pool(cell, name):
+    def delete():
+        with contextlib.suppress(grpc.RpcError):  # it may be gone, or never have been created
+            cell.root.call("v1.Pools/Delete", name=name)
+        # The leader finishes a deletion after the answer, and the next cell needs the name.
+        cluster.wait_until("the pool is gone", lambda: not cell.root.call("v1.Pools/List").pools, pause=0.002)
+    cell.callback(delete)
     return name
 
 
-def new_pool(cell):
-    cell.afterwards("v1.Pools/Delete", name=cell.name)
-    return cell.name
+def pool(cell, name=None):
+    name = new_pool(cell, name or cell.name)
+    cell.root.call("v1.Pools/Create", name=name)
+    return name
 
 
 def queue(cell, name=None):
@@ -52,6 +58,12 @@ def served_queue(cell):
     name = queue(cell)
     cell.root.call("v1.Queues/Consume", identity=cell.session("root"), consume={"queues": [name], "capacity": 1, "worker": "w"})
     return name
+
+
+def take(cell):
+    name = queue(cell)
+    cell.root.call("KV/Put", key=f"{name}/t".encode())
+    return {"queues": [name], "count": 1, "worker": "w", "up_to_ms": 60_000}
 
 
 def held_lock(cell):
@@ -201,7 +213,7 @@ ROWS = [
     *operation(root, "v1.Pools/Serve", "serve", lambda c: {"pool": pool(c, "no-workers"), "worker": "w"}, "without POOL.workers/"),
     *operation(anybody, "v1.Pools/StopServing", "stop_serving", lambda c: {"pool": c.name, "worker": "w"}),
     *operation(anybody, "v1.Pools/GiveBack", "give_back", lambda c: {"pool": c.name, "item": "i", "token": 1}),
-    row(WRITE, "v1.Pools/Create", lambda c: {"name": new_pool(c)}),
+    row(WRITE, "v1.Pools/Create", lambda c: {"name": new_pool(c, c.name)}),
     row(WRITE, "v1.Pools/Delete", lambda c: {"name": pool(c)}),
     row(READ, "v1.Pools/Describe", lambda c: {"name": pool(c)}),
     list_row(READ, "v1.Pools/List", pool, "pools", "name"),
@@ -215,7 +227,7 @@ ROWS = [
     *operation(anybody, "v1.Queues/Done", "done", task),
     *operation(anybody, "v1.Queues/Failed", "failed", task),
     *operation(WRITE, "v1.Queues/Enqueue", "enqueue", lambda c: {"queue": queue(c), "task": "t"}),
-    unary_row(BOTH, "v1.Queues/Take", "take", lambda c: {"queues": [queue(c)], "count": 1, "worker": "w", "up_to_ms": 1}),
+    unary_row(BOTH, "v1.Queues/Take", "take", take),
     row(READ, "v1.Queues/Describe", lambda c: {"name": served_queue(c)}),
     list_row(READ, "v1.Queues/List", served_queue, "queues", "name"),
     row(READ, "v1.Queues/Tasks", lambda c: {"queue": served_queue(c)}),

@@ -150,4 +150,12 @@ ROWS = [
 # Where Conclave differs on purpose: regular expressions for "TITLE, CALLER, SCOPE", for etcd's outcome and for Conclave's.
 # An entry that no cell needs fails the test.
 DIFFERENCES = [
+    # AuthStatus needs no user, so Conclave does not look at the token.
+    (r"^Auth/AuthStatus, (bad-token|deleted),", r"invalid auth token$", r"^OK$"),
+    # etcd ends a refused Observe as if all were well. Conclave says why, as both do for the other calls of this service.
+    (r"/Observe, nobody,", r"^no answer$", r"^UNKNOWN: etcdserver: user name is empty$"),
+    (r"/Observe, (bad-token|deleted),", r"^no answer$", r"^UNKNOWN: etcdserver: invalid auth token$"),
+    (r"/Observe, (no-role|read|write|both|certificate),", r"^no answer$", r"^UNKNOWN: etcdserver: permission denied$"),
+    # This is no matter of access: etcd answers OK although there is no downgrade to cancel.
+    (r"^Maintenance/Downgrade, (disabled|root),", r"^OK$", r"no inflight downgrade job$"),
 ]

@@ -64,9 +64,9 @@ class Served(unittest.TestCase):
         return raised.exception.details()
 
     def logged(self, **fields):
-        """Waits for a line with these fields. Every line must be JSON in UTF-8."""
+        """Waits for a line with these fields. Apart from the greeting for people, lines must be JSON in UTF-8."""
         def find():
-            lines = [json.loads(line.decode()) for line in self.server.log.read_bytes().splitlines()]
+            lines = [json.loads(line.decode()) for line in self.server.log.read_bytes().splitlines() if line.startswith(b"{")]
             return next((line for line in lines if fields.items() <= line.items()), None)
         return cluster.wait_until(f"a line with {fields}", find)
 
@@ -181,10 +181,10 @@ class Records(Served):
     def test_audit_lines(self):
         root = self.login("root")
         root.call("Auth/RoleAdd", name="web")
-        line = self.logged(event="audit", user="root", call="/etcdserverpb.Auth/RoleAdd", range="web", verdict="done")
+        line = self.logged(event="audit", user="root", call="/etcdserverpb.Auth/RoleAdd", range='name: "web"', verdict="done")
         self.assertRegex(line["address"], r"^127\.0\.0\.1:\d+$")
         self.refusal(root, "Auth/RoleAdd", name="web")
-        self.logged(event="audit", range="web", verdict="failed")
+        self.logged(event="audit", range='name: "web"', verdict="failed")
 
         self.refusal(self.login("ann"), "KV/Put", key=b'other/\xff\n"')
         line = self.logged(event="audit", level="warning", user="ann", call="/etcdserverpb.KV/Put", verdict="denied")
