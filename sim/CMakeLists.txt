@@ -63,7 +63,7 @@ else()
   set(layers_range --seeds 1-60 --seconds 60 --coverage)
   set(focus_range --seeds 1-20 --seconds 60)
   set(hostile_range --seeds 1-60 --seconds 30)
-  set(access_range --seeds 1-24 --seconds 20 --coverage)
+  set(access_range --seeds 1-20 --seconds 20 --coverage)
   set(graphs_range)
 endif()
 

@@ -16,7 +16,7 @@ constexpr const char* kSecret = "the secret of every session";
 constexpr uint64_t kOperationsPerSession = 8;
 constexpr size_t kChangesOpenMax = 4;
 // How many requests are drawn in search of one that the old and the new rules judge differently.
-constexpr int kProbesDrawn = 16;
+constexpr int kProbesDrawn = 32;
 
 void identify(v1::SessionIdentity& identity, int64_t session, uint64_t sequence) {
   identity.set_session(session);
@@ -36,7 +36,7 @@ AccessClients::AccessClients(AccessCluster& cluster)
 
 void AccessClients::start() {
   oracle_.on_rules_changed([this] { cluster_.after({}, [this] { probe_lagging_servers(); }); });
-  repeat(milliseconds(70), &AccessClients::operate);
+  repeat(milliseconds(55), &AccessClients::operate);
   repeat(seconds(10), &AccessClients::transfer);
   repeat(milliseconds(100), &AccessClients::renew_token);
   repeat(milliseconds(7), &AccessClients::use_keys);

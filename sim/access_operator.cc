@@ -80,9 +80,9 @@ AccessRequest AccessOperator::change_user(const std::string& name) {
   };
   if (user == nullptr) return set_password("UserAdd", etcdserverpb::AuthUserAddRequest());
   const uint64_t percent = random_.below(100);
-  if (percent < 70 || user->roles.empty()) return change_roles_of(name);
-  if (percent < 82) return set_password("UserChangePassword", etcdserverpb::AuthUserChangePasswordRequest());
-  if (percent < 94) {
+  if (percent < 62 || user->roles.empty()) return change_roles_of(name);
+  if (percent < 86) return set_password("UserChangePassword", etcdserverpb::AuthUserChangePasswordRequest());
+  if (percent < 95) {
     v1::SignOutUser message;
     message.set_name(name);
     return change("/conclave.v1.Auth/SignOut", message, [name, before = user->generation](const AccessRules& rules) {
@@ -140,7 +140,7 @@ AccessRequest AccessOperator::change_permissions_of(const std::string& name) {
                   [name, permission](const AccessRules& rules) { return !has_permission(rules, name, permission); });
   }
   // A grant over the same keys replaces the permission, so it can take a right away too.
-  const bool replaces = held.size() > 1 && random_.chance(1, 3);
+  const bool replaces = held.size() > 1 && random_.coin();
   const auto type = static_cast<authpb::Permission::Type>(random_.below(3));
   const AccessRules::Permission permission{
       .keys = replaces ? held[random_.below(held.size())].keys : draw_span(random_),

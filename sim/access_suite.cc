@@ -17,15 +17,25 @@ NodeKnobs draw_access_knobs(const SwarmParameters& parameters) {
   knobs.replica.writes_pending_max = std::max<size_t>(knobs.replica.writes_pending_max, 32);
   knobs.replica.reads_pending_max = std::max<size_t>(knobs.replica.reads_pending_max, 32);
   knobs.replica.raft.uncommitted_bytes_max = std::max<size_t>(knobs.replica.raft.uncommitted_bytes_max, 8192);
+  knobs.replica.snapshot_log_bytes = std::min<uint64_t>(knobs.replica.snapshot_log_bytes, 16'384);
   return knobs;
+}
+
+// The nemesis seldom keeps a server down for so long that it learns the rules from a snapshot, so each run does it
+// once.
+void plan_absence(World& world, Duration time) {
+  const size_t node = world.parameters().seed % world.size();
+  world.scheduler().schedule(world.now() + time / 2, [&world, node] {
+    if (world.is_running(node)) world.request_crash(node, CrashMode::kPowerLoss, std::chrono::seconds(4));
+  });
 }
 
 RunResult run_access(RunContext& context) {
   const SwarmLimits limits{
       .nodes_min = 3, .nodes_max = 5, .allowed = SwarmLimits::everything().allowed, .unbounded_percent = 0};
-  const SwarmParameters parameters = context.setting("calm", 0) != 0
-                                         ? calm_swarm(context.seed, context.setting("nodes", 3))
-                                         : draw_swarm(context.seed, limits);
+  const bool calm = context.setting("calm", 0) != 0;
+  const SwarmParameters parameters =
+      calm ? calm_swarm(context.seed, context.setting("nodes", 3)) : draw_swarm(context.seed, limits);
   RunResult result;
   result.parameters = describe(parameters);
   NodeServer::set_verbose(context.verbose);
@@ -35,6 +45,7 @@ RunResult run_access(RunContext& context) {
   Nemesis nemesis(world);
   cluster.install();
   clients.start();
+  if (!calm) plan_absence(world, context.time);
   const TwoPhases phases{
       .safety = context.time,
       .liveness_max = std::chrono::seconds(300),
