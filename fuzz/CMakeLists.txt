@@ -17,6 +17,9 @@ if(TARGET conclave_keyspace_model)
   endforeach()
 endif()
 
+# Users, roles and tokens.
+conclave_fuzz(fuzz_access SOURCES fuzz_access.cc DEPENDS conclave_access)
+
 # Sessions, and what layers keep.
 if(TARGET conclave_layers AND TARGET conclave_node)
   conclave_fuzz(fuzz_layers_sessions SOURCES fuzz_layers_sessions.cc DEPENDS conclave_layers conclave_node)

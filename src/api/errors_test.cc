@@ -1,9 +1,7 @@
 // Each error of etcd's table that can occur here: what brings it about, and its code and exact text. Those that cannot:
 //
-// - What needs users and roles, which nobody has yet: authentication failed; invalid auth management; revision of auth
-//   store is old; root user does not have root role; user name already exists; role name already exists; role is not
-//   granted to the user; permission is not granted to the role; permission denied; invalid auth token.
-// - invalid client api version, not capable: no version of a client is refused, nothing waits for a version.
+// - The errors that need access control to be enabled are in access_test.cc, logins_test.cc and tests/access.
+// - invalid client api version: no version of a client is refused.
 // - cluster ID mismatch: members of another cluster are turned away between servers, where no client hears of it.
 // - cluster version not found during downgrade: a server does not start without one. cluster has a downgrade job in
 //   progress: none ever begins.
@@ -15,9 +13,8 @@
 //   since this server does not know.
 #include <set>
 
-#include <google/protobuf/text_format.h>
-
 #include "api/testing/cluster.h"
+#include "api/testing/requests.h"
 #include "base/node_id.h"
 #include "conclave/v1/cluster.pb.h"
 #include "etcd/election.pb.h"
@@ -43,14 +40,7 @@ std::string repeat(const std::string& text, int times) {
 
 // A request of its method's type.
 std::string encode(const std::string& path, const std::string& text) {
-  std::string name = path.substr(1);
-  std::ranges::replace(name, '/', '.');
-  const auto* method = google::protobuf::DescriptorPool::generated_pool()->FindMethodByName(name);
-  EXPECT_NE(method, nullptr) << name;
-  const std::unique_ptr<google::protobuf::Message> message(
-      google::protobuf::MessageFactory::generated_factory()->GetPrototype(method->input_type())->New());
-  EXPECT_TRUE(google::protobuf::TextFormat::ParseFromString(text, message.get())) << text;
-  return message->SerializeAsString();
+  return testing::encode_request(method_of(path).value(), text);
 }
 
 // Keys a and b at revisions 2, 3 and 4, compacted at 3; lease 7.
@@ -74,6 +64,22 @@ class ErrorsTest : public ::testing::Test {
   }
   Cluster cluster_;
 };
+
+TEST_F(ErrorsTest, OfUsersAndRolesThatExist) {
+  const Row rows[] = {
+      {"Auth/UserAdd", "name: 'root' password: 'p'", "OK"},
+      {"Auth/UserAdd", "name: 'root' password: 'p'", "9 etcdserver: user name already exists"},
+      {"Auth/AuthEnable", "", "9 etcdserver: root user does not have root role"},
+      {"Auth/RoleAdd", "name: 'web'", "OK"},
+      {"Auth/RoleAdd", "name: 'web'", "9 etcdserver: role name already exists"},
+      {"Auth/RoleAdd", "name: '" + std::string(257, 'r') + "'", "3 the name of a user or role has at most 256 bytes"},
+      {"Auth/UserRevokeRole", "name: 'root' role: 'web'", "9 etcdserver: role is not granted to the user"},
+      {"Auth/RoleRevokePermission", "role: 'web' key: 'a'", "9 etcdserver: permission is not granted to the role"},
+      {"Auth/RoleGrantPermission", "name: 'web' perm { key: 'b' range_end: 'a' }",
+       "3 etcdserver: invalid auth management"},
+  };
+  for (const Row& row : rows) EXPECT_EQ(outcome(row.method, row.request), row.outcome) << row.method;
+}
 
 TEST_F(ErrorsTest, EachOfTheTable) {
   const std::string put = "request_put { key: 'k' }";
@@ -156,8 +162,6 @@ TEST_F(ErrorsTest, EachOfTheTable) {
       {"Maintenance/Downgrade", "action: CANCEL", "9 etcdserver: no inflight downgrade job"},
       {"Auth/AuthEnable", "", "9 etcdserver: root user does not exist"},
       {"Auth/Authenticate", "name: 'u' password: 'p'", "9 etcdserver: authentication is not enabled"},
-      {"Auth/UserAdd", "name: 'u' password: 'p'", "9 etcdserver: authentication is not enabled"},
-      {"Auth/RoleAdd", "name: 'r'", "9 etcdserver: authentication is not enabled"},
       {"Auth/UserGet", "name: 'u'", "9 etcdserver: user name not found"},
       {"Auth/UserDelete", "name: 'u'", "9 etcdserver: user name not found"},
       {"Auth/UserChangePassword", "name: 'u'", "9 etcdserver: user name not found"},
@@ -165,7 +169,7 @@ TEST_F(ErrorsTest, EachOfTheTable) {
       {"Auth/UserRevokeRole", "name: 'u' role: 'r'", "9 etcdserver: user name not found"},
       {"Auth/RoleGet", "role: 'r'", "9 etcdserver: role name not found"},
       {"Auth/RoleDelete", "role: 'r'", "9 etcdserver: role name not found"},
-      {"Auth/RoleGrantPermission", "name: 'r' perm { }", "9 etcdserver: role name not found"},
+      {"Auth/RoleGrantPermission", "name: 'r' perm { key: 'a' }", "9 etcdserver: role name not found"},
       {"Auth/RoleRevokePermission", "role: 'r'", "9 etcdserver: role name not found"},
       {"Auth/AuthStatus", "", "OK"},
       {"Auth/AuthDisable", "", "OK"},

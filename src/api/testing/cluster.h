@@ -10,6 +10,7 @@
 #include <string>
 #include <vector>
 
+#include <fmt/format.h>
 #include <gtest/gtest.h>
 
 #include "api/service.h"
@@ -89,6 +90,7 @@ class FakeCall final : public net::ServerCall {
     status = ended;
   }
   [[nodiscard]] size_t queued_bytes() const override { return queued_; }
+  [[nodiscard]] std::string client() const override { return address; }
 
   [[nodiscard]] bool ended() const { return status.has_value(); }
   [[nodiscard]] bool ok() const { return status && status->ok(); }
@@ -108,6 +110,7 @@ class FakeCall final : public net::ServerCall {
     return message;
   }
 
+  std::string address;
   std::vector<std::string> sent;
   std::optional<net::GrpcStatus> status;
   bool cancelled = false;
@@ -149,9 +152,10 @@ class Cluster {
 
   static constexpr GroupId kGroup{3};
   static constexpr ClusterId kCluster{0xc1};
-  DiskMetrics disk;        // of all servers
-  NetworkMetrics network;  // likewise
-  ProcessMetrics process;  // likewise
+  DiskMetrics disk;                // of all servers
+  NetworkMetrics network;          // likewise
+  ProcessMetrics process;          // likewise
+  std::vector<std::string> audit;  // likewise: "user|call|range|verdict"
 
   Cluster() : Cluster(Options{}) {}
   explicit Cluster(const Options& options) {
@@ -159,6 +163,9 @@ class Cluster {
     for (uint64_t id = 1; id <= options.servers; ++id) ids.emplace_back(id);
     Membership membership = Membership::of_voters(ids);
     if (options.has_learner) membership.set({.id = ids.back(), .role = MemberRole::kLearner});
+    const auto record = [this](const AuditEvent& event) {
+      audit.push_back(fmt::format("{}|{}|{}|{}", event.user, event.call, event.range, event.verdict));
+    };
     for (const NodeId id : ids) {
       Server& server = servers_[id.value()];
       server.cluster = this;
@@ -181,7 +188,8 @@ class Cluster {
                                                    .disk = [this] { return disk; },
                                                    .network = [this] { return network; },
                                                    .process = [this] { return process; },
-                                                   .watch_progress_interval = options.watch_progress_interval},
+                                                   .watch_progress_interval = options.watch_progress_interval,
+                                                   .access = {.password_cost = 4, .audit = record}},
                                     *server.replica, clock);
       server.replica->set_clients(*server.service);
       server.replica->start(clock.instant);

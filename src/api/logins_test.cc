@@ -1,0 +1,115 @@
+#include <algorithm>
+
+#include "access/base64.h"
+#include "access/passwords.h"
+#include "access/tokens.h"
+#include "api/testing/access.h"
+
+namespace conclave::api {
+namespace {
+
+using namespace std::chrono_literals;
+using testing::FakeCall;
+
+const std::string kWrong = "3 etcdserver: authentication failed, invalid user ID or password";
+const std::string kTooMany = "8 etcdserver: too many requests";
+
+class LoginsTest : public testing::AccessFixture {
+ protected:
+  LoginsTest() : AccessFixture({.servers = 1}) { enable(); }
+
+  std::string put_by_basic(const std::string& credentials) {
+    const auto put = cluster_.call("/etcdserverpb.KV/Put", testing::encode_request(kPut, "key: 'a/1'"), at_,
+                                   {{"authorization", "Basic " + access::to_base64(credentials)}});
+    cluster_.advance(5s);
+    return put->outcome();
+  }
+  // Skips the heartbeats in between.
+  void pass(std::chrono::hours hours) {
+    for (; hours > 0h; --hours) {
+      cluster_.clock.instant += 1h;
+      cluster_.advance(1s);
+    }
+  }
+};
+
+TEST_F(LoginsTest, TheDelayAfterAWrongPasswordDoublesUpToThirtySeconds) {
+  EXPECT_EQ(authenticate("ann", "guess")->outcome(), kWrong);
+  for (const auto delay : {1s, 2s, 4s, 8s, 16s, 30s, 30s}) {
+    const auto guess = authenticate("ann", "guess");
+    cluster_.advance(delay - 100ms);
+    EXPECT_EQ(guess->outcome(), "open");
+    cluster_.advance(100ms);
+    EXPECT_EQ(guess->outcome(), kWrong);
+  }
+  EXPECT_EQ(authenticate("ann", "ann")->outcome(), "OK") << "a remembered login never waits";
+}
+
+TEST_F(LoginsTest, AGuesserCannotTellTheRightPasswordByAQuickAnswer) {
+  address_ = "192.0.2.66:1";
+  for (int i = 0; i < 10; ++i) authenticate("ann", fmt::format("guess {}", i));
+  EXPECT_EQ(authenticate("ann", "another guess")->outcome(), kTooMany);
+  EXPECT_EQ(authenticate("ann", "ann")->outcome(), kTooMany);
+  address_ = "192.0.2.2:1";
+  EXPECT_EQ(authenticate("ann", "ann")->outcome(), "OK") << "the account is not locked";
+}
+
+TEST_F(LoginsTest, AFloodGetsFifteenGuessesASecondAndOtherHostsTheirTurn) {
+  must("root", kUserAdd, "name: 'eve' password: 'eve'");
+  address_ = "192.0.2.66:1";
+  std::vector<std::unique_ptr<FakeCall>> guesses(100);
+  for (size_t i = 0; i < guesses.size(); ++i)
+    guesses[i] = send("", kAuthenticate, fmt::format("name: 'u{}' password: 'p'", i));
+  cluster_.advance(990ms);
+  EXPECT_EQ(std::ranges::count_if(guesses, &FakeCall::ended), 15);
+  address_ = "192.0.2.2:1";
+  const auto first = authenticate("eve", "eve");
+  cluster_.advance(100ms);
+  EXPECT_EQ(first->outcome(), "OK");
+}
+
+TEST_F(LoginsTest, AnOldPasswordIsNotRemembered) {
+  must("root", kUserChangePassword, "name: 'ann' password: 'new'");
+  EXPECT_EQ(outcome("ann", kPut, "key: 'a/1'"), testing::kInvalidToken);
+  EXPECT_EQ(authenticate("ann", "ann")->outcome(), kWrong);
+  EXPECT_EQ(put_by_basic("ann:ann"), testing::kInvalidToken);
+  EXPECT_EQ(put_by_basic("ann:new"), "OK");
+  EXPECT_EQ(put_by_basic("bob:bob"), testing::kDenied);
+}
+
+TEST_F(LoginsTest, PasswordsThatCannotWorkAreRefused) {
+  EXPECT_EQ(outcome("root", kUserAdd, "name: 'u' password: '" + std::string(73, 'p') + "'"),
+            "2 bcrypt: password length exceeds 72 bytes");
+  EXPECT_EQ(outcome("root", kUserAdd, "name: 'u' password: 'a\\0b'"), "3 a password cannot contain a zero byte");
+  EXPECT_TRUE(outcome("root", kUserAdd, "name: 'u' hashedPassword: 'YQ=='").starts_with("3 hashedPassword is not"));
+  EXPECT_TRUE(outcome("root", kAuthInit, "").starts_with("3 the password is empty"));
+  must("root", kUserAdd, "name: 'u'");
+  EXPECT_EQ(authenticate("u", "")->outcome(), kWrong);
+}
+
+TEST_F(LoginsTest, AHashFromElsewhereLogsIn) {
+  const std::string hash = access::hash_password("moved", access::make_hash_setting(5, std::string(16, 's')));
+  must("root", kUserAdd, fmt::format("name: 'u' hashedPassword: '{}'", access::to_base64(hash)));
+  EXPECT_EQ(authenticate("u", "moved")->outcome(), "OK");
+}
+
+TEST_F(LoginsTest, ATokenLastsWhileItIsUsed) {
+  const std::string first = tokens_["ann"];
+  for (int day = 0; day < 4; ++day) {
+    pass(24h);
+    must("ann", kPut, "key: 'a/1'");
+  }
+  log_in("ann");
+  EXPECT_NE(tokens_["ann"], first) << "a new key signs by now";
+  pass(50h);
+  EXPECT_EQ(outcome("bob", kPut, "key: 'b/1'"), testing::kInvalidToken);
+}
+
+TEST_F(LoginsTest, UsersCanNeitherSeeNorRevokeTheLeaseOfAKey) {
+  const LeaseId key = access::parse_token(tokens_["ann"]).value().key;
+  EXPECT_EQ(outcome("ann", kLeaseRevoke, fmt::format("ID: {}", key.value())), testing::kDenied);
+  EXPECT_EQ(call("ann", kLeaseLeases, "")->answer<etcdserverpb::LeaseLeasesResponse>().leases_size(), 0);
+}
+
+}  // namespace
+}  // namespace conclave::api

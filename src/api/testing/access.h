@@ -1,0 +1,78 @@
+// For tests of access control: three servers with the users root, ann and bob, whose passwords are their names. ann may
+// read and write below a/, and bob below b/. Access control is disabled until enable().
+#pragma once
+
+#include <map>
+#include <memory>
+#include <string>
+
+#include <fmt/format.h>
+
+#include "api/testing/cluster.h"
+#include "api/testing/requests.h"
+
+namespace conclave::api::testing {
+
+inline const std::string kDenied = "7 etcdserver: permission denied";
+inline const std::string kInvalidToken = "16 etcdserver: invalid auth token";
+
+class AccessFixture : public ::testing::Test {
+ protected:
+  using enum Method;
+
+  explicit AccessFixture(const Cluster::Options& options = {.servers = 3}) : cluster_(options), at_(cluster_.elect()) {
+    for (const std::string user : {"ann", "bob"}) {
+      must("", kUserAdd, fmt::format("name: '{0}' password: '{0}'", user));
+      must("", kRoleAdd, fmt::format("name: '{}'", user));
+      must("", kUserGrantRole, fmt::format("user: '{0}' role: '{0}'", user));
+      grant(user, user.substr(0, 1));
+    }
+  }
+  void enable() {
+    must("", kAuthInit, "password: 'root'");
+    for (const char* user : {"root", "ann", "bob"}) log_in(user);
+  }
+  std::unique_ptr<FakeCall> authenticate(const std::string& user, const std::string& password) {
+    return call("", kAuthenticate, fmt::format("name: '{}' password: '{}'", user, password));
+  }
+  void log_in(const std::string& user) {
+    tokens_[user] = authenticate(user, user)->answer<etcdserverpb::AuthenticateResponse>().token();
+  }
+  // These are about the keys below NAME/.
+  void grant(const std::string& role, const std::string& name, const std::string& type = "READWRITE") {
+    must("root", kRoleGrantPermission,
+         fmt::format("name: '{0}' perm {{ permType: {2} key: '{1}/' range_end: '{1}0' }}", role, name, type));
+  }
+  void revoke(const std::string& role, const std::string& name) {
+    must("root", kRoleRevokePermission, fmt::format("role: '{0}' key: '{1}/' range_end: '{1}0'", role, name));
+  }
+
+  // Sends the request to server at_, and lets no turn pass.
+  std::unique_ptr<FakeCall> send(const std::string& user, Method method, const std::string& request) {
+    auto sent = cluster_.open(std::string(path_of(method)), at_, {{"token", tokens_[user]}});
+    sent->address = address_;
+    sent->say(encode_request(method, request));
+    return sent;
+  }
+  std::unique_ptr<FakeCall> call(const std::string& user, Method method, const std::string& request) {
+    auto sent = send(user, method, request);
+    cluster_.advance(milliseconds(1));
+    return sent;
+  }
+  std::string outcome(const std::string& user, Method method, const std::string& request) {
+    return call(user, method, request)->outcome();
+  }
+  void must(const std::string& user, Method method, const std::string& request) {
+    EXPECT_EQ(outcome(user, method, request), "OK") << path_of(method) << " " << request;
+  }
+  bool exists(const std::string& key) {
+    return keyspace::KeyspaceView(cluster_.keyspace(cluster_.leader())).get(key).has_value();
+  }
+
+  Cluster cluster_;
+  uint64_t at_;
+  std::string address_ = "192.0.2.1:1000";
+  std::map<std::string, std::string> tokens_;
+};
+
+}  // namespace conclave::api::testing

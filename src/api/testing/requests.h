@@ -1,0 +1,21 @@
+// For tests of the API: requests written in protobuf's text format.
+#pragma once
+
+#include <memory>
+#include <string>
+
+#include <google/protobuf/text_format.h>
+#include <gtest/gtest.h>
+
+#include "api/methods.h"
+
+namespace conclave::api::testing {
+
+inline std::string encode_request(Method method, const std::string& text) {
+  const std::unique_ptr<google::protobuf::Message> message(
+      google::protobuf::MessageFactory::generated_factory()->GetPrototype(descriptor_of(method)->input_type())->New());
+  EXPECT_TRUE(google::protobuf::TextFormat::ParseFromString(text, message.get())) << text;
+  return message->SerializeAsString();
+}
+
+}  // namespace conclave::api::testing
