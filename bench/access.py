@@ -209,29 +209,37 @@ def sink() -> Iterator[int]:
         yield listener.getsockname()[1]
 
 
+def restart(servers: cluster.Cluster) -> None:
+    """Drops the guesses that still wait to be hashed, which would otherwise slow down the quiet side."""
+    for server in servers.servers:
+        server.kill()
+    for server in servers.servers:
+        server.start()
+    servers.wait_healthy()
+    for server in servers.servers:
+        log_in(server, USER)
+
+
 def measure_guessing(servers: cluster.Cluster, rounds: int, seconds: float) -> Figures:
     guesser = Guesser()
     floods: list[Figures] = []
     quiets: list[Figures] = []
-
-    def is_idle() -> bool:
-        before = cpu_seconds(servers)
-        time.sleep(0.1)
-        return cpu_seconds(servers) - before < 0.02
+    outcomes = {"wrong": 0, "throttled": 0}
 
     def p99_us(ports: list[int], cpu_share_min: float, runs: list[Figures]) -> float:
-        cluster.wait_until("the servers have hashed the passwords of the round before", is_idle, limit=120)
+        restart(servers)
         with concurrent.futures.ThreadPoolExecutor(1) as pool:
             load = pool.submit(run_load, servers, "put", seconds, "--clients", "3", "--user", USER)
             runs.append(guesser.run(ports, load.done, cpu_share_min))
-            return load.result()["p99_ms"] * 1000
+        for outcome in outcomes:
+            outcomes[outcome] += counted(servers, f'conclave_auth_logins_total.outcome="{outcome}"')
+        return load.result()["p99_ms"] * 1000
 
     def quiet() -> float:
         with sink() as port:
             return p99_us([port], floods[-1]["cpu_share"], quiets)
 
     figures = alternate(rounds, lambda: p99_us([server.client_port for server in servers.servers], 0, floods), quiet)
-    outcomes = {outcome: counted(servers, f'conclave_auth_logins_total.outcome="{outcome}"') for outcome in ("wrong", "throttled")}
     return {**figures, "target_ratio": 1.2, "sent": sum(run["sent"] for run in floods), **outcomes,
             "guesses_per_second": statistics.median(run["per_second"] for run in floods),
             "generator_cpu_ratio": statistics.median(a["cpu_share"] / b["cpu_share"] for a, b in zip(floods, quiets, strict=True))}
@@ -242,7 +250,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--conclave", default=str(ROOT / "build/release/conclave"), help="the conclave binary")
     parser.add_argument("--rounds", type=int, default=9, help="how often both sides are measured")
-    parser.add_argument("--seconds", type=float, default=2, help="the length of one side of a round")
+    parser.add_argument("--seconds", type=float, default=1.5, help="the length of one side of a round")
     parser.add_argument("--only", nargs="+", choices=parts, default=parts, help="measure only these")
     parser.add_argument("--json", action="store_true", help="end with the figures as one line of JSON")
     options = parser.parse_args()
