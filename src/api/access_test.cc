@@ -256,9 +256,11 @@ TEST_F(AccessTest, TheAuditTrailNamesChangesAndRefusalsButNoSecrets) {
   must("ann", kPut, "key: 'a/1' value: 'confidential'");
   EXPECT_EQ(outcome("ann", kPut, "key: 'b/1' value: 'confidential'"), kDenied);
   EXPECT_FALSE(authenticate("confidential", "ann")->ok());
+  send("root", kRoleDelete, "role: 'bob'")->cancel();
   EXPECT_EQ(cluster_.audit, (std::vector<std::string>{"root|/etcdserverpb.Auth/UserChangePassword|name: \"bob\"|done",
                                                       "ann|/etcdserverpb.KV/Put|write b/1|denied",
-                                                      "|/etcdserverpb.Auth/Authenticate||wrong_password"}));
+                                                      "|/etcdserverpb.Auth/Authenticate||wrong_password",
+                                                      "root|/etcdserverpb.Auth/RoleDelete|role: \"bob\"|unknown"}));
 }
 
 TEST(AccessLevel, NoUserIsAddedWhileAServerWouldNotCheck) {

@@ -12,6 +12,8 @@ namespace conclave::api {
 namespace {
 
 constexpr std::string_view kMinRevisionHeader = "conclave-min-revision";
+// A change whose client hung up, or that timed out, may still take effect.
+constexpr std::string_view kUnknownVerdict = "unknown";
 
 }  // namespace
 
@@ -32,6 +34,7 @@ void Call::on_cancel() {
   --context_.metrics().calls_open;
   on_cancelled();
   wire_ = nullptr;
+  if (audit_) audit_->verdict = kUnknownVerdict;
   close(false);
 }
 
@@ -40,13 +43,15 @@ void Call::finish(const net::GrpcStatus& status) {
   context_.metrics().count(method_, status.code, context_.now() - began_);
   --context_.metrics().calls_open;
   std::exchange(wire_, nullptr)->finish(status);
+  if (audit_ && status.code == static_cast<uint32_t>(keyspace::GrpcCode::kUnavailable))
+    audit_->verdict = kUnknownVerdict;
   close(status.ok());
 }
 
 void Call::close(bool succeeded) {
   if (held_) held_->close();
   if (audit_) {
-    audit_->verdict = succeeded ? "done" : "failed";
+    if (audit_->verdict.empty()) audit_->verdict = succeeded ? "done" : "failed";
     context_.audit().record(*audit_);
   }
   on_closed();

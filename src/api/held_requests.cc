@@ -5,18 +5,26 @@
 #include "base/mark.h"
 
 namespace conclave::api {
+namespace {
 
 using keyspace::ErrorId;
 
+size_t memory_of(ByteView message) {
+  return sizeof(std::string) + message.size();
+}
+
+}  // namespace
+
+// The limits are applied last, so that a flood of strangers does not shut out a password that is remembered.
 void Call::HeldRequests::add(ByteView message) {
-  if (requests_.size() >= kHeldRequestsMax || call_.context().held_request_bytes() > kHeldRequestBytesMax) {
-    call_.fail_before_handling(ErrorId::kTooManyRequests);
-    return;
-  }
-  bytes_ += message.size();
-  call_.context().held_request_bytes() += message.size();
+  size_t& bytes_of_all = call_.context().held_request_bytes();
+  bytes_ += memory_of(message);
+  bytes_of_all += memory_of(message);
   requests_.emplace_back(message);
   run();
+  if (requests_.size() > kHeldRequestsMax || (!requests_.empty() && bytes_of_all > kHeldRequestBytesMax)) {
+    call_.fail_before_handling(ErrorId::kTooManyRequests);
+  }
 }
 
 void Call::HeldRequests::close() {
@@ -37,8 +45,8 @@ void Call::HeldRequests::run() {
     if (!check.allows() && proven_ == 0) return prove();
     const std::string message = std::move(requests_.front());
     requests_.pop_front();
-    bytes_ -= message.size();
-    call_.context().held_request_bytes() -= message.size();
+    bytes_ -= memory_of(message);
+    call_.context().held_request_bytes() -= memory_of(message);
     if (proven_ > 0) --proven_;
     if (check.allows()) {
       call_.admit(message, check);

@@ -36,7 +36,7 @@ struct AuditEvent {
   std::string address;    // HOST:PORT
   std::string_view call;  // the method's path
   std::string range;      // the keys, user, role or member that the call was about; may be empty
-  // "done" or "failed" for what was allowed; "denied", "unauthenticated" or "wrong_password" for what was not.
+  // "done", "failed" or "unknown" if the call was allowed; otherwise "denied", "unauthenticated" or "wrong_password".
   std::string_view verdict;
 };
 
