@@ -86,8 +86,8 @@ class Queues(conclave_cli.Cli):
         self.assertIn("NO_QUEUE", self.cli("queue", "status", self.queue, code=FALSE).stderr)
 
     def test_a_transaction_puts_a_task_and_another_ends_it_with_its_result(self):
-        self.txn({"success": [{"request_put": {"key": b64(f"{self.queue}/8f3a"), "value": b64("to ann")}},
-                              {"request_put": {"key": b64(f"{self.queue}-orders/1"), "value": b64("an order")}}]})
+        subprocess.run(["etcdctl", "--endpoints", self.cluster.endpoints, "txn"], capture_output=True, text=True, check=True,
+                       input=f'\nput {self.queue}/8f3a "to ann"\nput {self.queue}-orders/1 "an order"\n\n\n', timeout=LIMIT)
         worker = self.work("sh", "-c", 'echo "$CONCLAVE_TOKEN"; exec sleep 1000')
         token = worker.stdout.readline().strip()
 
