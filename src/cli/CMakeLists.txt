@@ -1,6 +1,6 @@
 # What the verbs are made of, apart from the binary so that it can be tested.
 conclave_library(conclave_cli
-  SOURCES child.cc children.cc common.cc config.cc durations.cc endpoints.cc failure.cc family.cc files.cc guardian.cc histogram.cc json.cc nearest.cc prefix.cc
+  SOURCES child.cc children.cc common.cc config.cc durations.cc endpoints.cc failure.cc family.cc files.cc guardian.cc histogram.cc json.cc nearest.cc password.cc prefix.cc
           table.cc wakeups.cc watch_feed.cc with_client.cc
   DEPENDS conclave_base conclave_client conclave_env conclave_net conclave_proto CLI11::CLI11 Threads::Threads)
 conclave_test(cli_test
@@ -13,7 +13,7 @@ if(CONCLAVE_TESTS)
   set_tests_properties(cli_test.in_a_terminal PROPERTIES TIMEOUT 60)
 endif()
 conclave_binary(conclave
-  SOURCES bench.cc bench_loads.cc bench_queue.cc bench_sessions.cc cert.cc group.cc init.cc inspect.cc kv.cc lock.cc main.cc member.cc pool.cc queue.cc recover.cc setting.cc snapshot.cc start.cc
+  SOURCES access.cc bench.cc bench_loads.cc bench_queue.cc bench_sessions.cc cert.cc group.cc init.cc inspect.cc kv.cc lock.cc main.cc member.cc pool.cc queue.cc recover.cc setting.cc snapshot.cc start.cc
           status.cc
   DEPENDS conclave_cli conclave_server conclave_wal conclave_allocator
   PRECOMPILES cli/common.h)

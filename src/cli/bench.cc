@@ -10,6 +10,7 @@
 #include "cli/common.h"
 #include "cli/json.h"
 #include "cli/verbs.h"
+#include "etcd/rpc.pb.h"
 
 namespace conclave::cli {
 namespace {
@@ -67,12 +68,36 @@ int run(const BenchOptions& options, bool json, std::unique_ptr<BenchLoad> (*mak
       });
     });
   });
+  loop.add_turn_end([&](Instant) {
+    if (world.meter().refusal) loop.stop();
+  });
   loop.run();
+  if (const auto& refusal = world.meter().refusal) return report(*refusal);
   if (!prepared) {
     return report({kUnavailable, fmt::format("the load could not be prepared: {}", world.meter().first_error), ""});
   }
   print(options, world.meter(), json);
   return world.meter().operations == 0 ? kUnavailable : kOk;
+}
+
+// Logs in once, so that the load sends a token as client libraries do. Without a user, finds out whether one is needed.
+std::expected<std::string, Failure> token_for(std::vector<Endpoint> servers, Duration timeout) {
+  const auto credentials = servers.front().credentials;
+  for (Endpoint& server : servers) server.credentials = nullptr;
+  Endpoints endpoints(std::move(servers));
+  if (!credentials) {
+    const Answer answer = endpoints.call("/etcdserverpb.Maintenance/Status", {}, Repeat::kHarmless, timeout);
+    if (client::is_unauthenticated(answer.status)) return std::unexpected(endpoints.as_told(answer));
+    return "";
+  }
+  etcdserverpb::AuthenticateRequest request;
+  request.set_name(credentials->user);
+  request.set_password(credentials->password);
+  const auto answer = endpoints.ask<etcdserverpb::AuthenticateResponse>("/etcdserverpb.Auth/Authenticate", request,
+                                                                        Repeat::kHarmless, timeout);
+  if (answer) return answer->token();
+  if (answer.error().message.ends_with("authentication is not enabled")) return "";
+  return std::unexpected(answer.error());
 }
 
 struct Arguments {
@@ -86,12 +111,17 @@ struct Arguments {
 void BenchMeter::failed(const net::GrpcStatus& status) {
   if (first_error.empty()) first_error = fmt::format("{} (gRPC code {})", status.message, status.code);
   if (measuring) ++errors;
+  // The loads with sessions reword the message, so there only the code tells.
+  constexpr uint32_t kPermissionDenied = 7;
+  if (!refusal && (client::is_access_refusal(status) || status.code == kPermissionDenied))
+    refusal = access_failure(client::reason_of(status), status.message);
 }
 
 BenchWorld::BenchWorld(const BenchOptions& options) : options_(options) {
   for (size_t i = 0; i < options_.connections; ++i) {
     const Endpoint& endpoint = options_.endpoints[i % options_.endpoints.size()];
     channels_.push_back(net::Channel::make(loop_, endpoint.host, endpoint.port, endpoint.tls));
+    channels_.back()->set_metadata("token", options_.token);
   }
 }
 
@@ -153,6 +183,12 @@ void add_bench(CLI::App& app, int& exit_code) {
         exit_code = report({kUsage, "--for must be more than nothing", ""});
         return;
       }
+      const auto token = token_for(given.endpoints, arguments->common.timeout);
+      if (!token) {
+        exit_code = report(token.error());
+        return;
+      }
+      given.token = *token;
       exit_code = run(given, arguments->json, make);
     });
     return added;

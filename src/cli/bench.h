@@ -17,6 +17,7 @@ namespace conclave::cli {
 
 struct BenchOptions {
   std::vector<Endpoint> endpoints;
+  std::string token;  // empty without access control
   std::string workload;
   size_t clients = 16;
   size_t connections = 16;
@@ -33,6 +34,7 @@ struct BenchMeter {
   Histogram latency;
   uint64_t operations = 0;
   uint64_t errors = 0;
+  std::optional<Failure> refusal;  // by access control; it ends the load
   std::string first_error;
   bool measuring = false;
 

@@ -1,10 +1,12 @@
 #include "cli/common.h"
 
+#include <algorithm>
 #include <cstdlib>
 
 #include <CLI/CLI.hpp>
 
 #include "cli/durations.h"
+#include "cli/password.h"
 
 namespace conclave::cli {
 
@@ -23,10 +25,30 @@ CLI::Option* add_duration(CLI::App& verb, const std::string& name, Duration& tar
 
 namespace {
 
+constexpr std::string_view kPasswordSources =
+    "a password is read from the terminal, --password-file or CONCLAVE_PASSWORD, because `ps` shows command lines";
+
 std::string typed_or(const std::string& typed, const char* variable) {
   if (!typed.empty()) return typed;
   const char* const value = std::getenv(variable);  // NOLINT(concurrency-mt-unsafe): nobody sets any
   return value == nullptr ? "" : value;
+}
+
+Result<std::string> password_of(const std::string& user, const Common& common) {
+  if (!common.password_file.empty()) return read_password_file(common.password_file);
+  if (!take_password_variable().empty()) return take_password_variable();
+  if (has_terminal()) return prompt_for_password(fmt::format("Password of {}: ", visible(user)));
+  return fail(ErrorCode::kIo, "user '{}' needs a password: give --password-file or set CONCLAVE_PASSWORD", user);
+}
+
+Result<std::shared_ptr<const net::Credentials>> load_credentials(const Common& common) {
+  std::string user = typed_or(common.user, "CONCLAVE_USER");
+  if (user.contains(':')) return fail(ErrorCode::kIo, "CONCLAVE_USER takes only a name: {}", kPasswordSources);
+  if (user.empty() && !common.password_file.empty())
+    return fail(ErrorCode::kIo, "--password-file is for logging in, and needs --user or CONCLAVE_USER");
+  if (user.empty()) return nullptr;
+  ASSIGN_OR_RETURN(std::string password, password_of(user, common));
+  return std::make_shared<const net::Credentials>(net::Credentials{std::move(user), std::move(password)});
 }
 
 }  // namespace
@@ -49,6 +71,23 @@ void add_common(CLI::App& verb, Common& common) {
   verb.add_option("--cert", common.tls.certificate, "TLS: the certificate to show (default CONCLAVE_CERT)")
       ->type_name("FILE");
   verb.add_option("--key", common.tls.key, "TLS: its key (default CONCLAVE_KEY)")->type_name("FILE");
+  verb.add_option_function<std::string>(
+          "--user",
+          [&common](const std::string& value) {
+            if (value.contains(':'))
+              throw CLI::ValidationError("--user takes only a name", std::string(kPasswordSources));
+            common.user = value;
+          },
+          "the user to log in as (default CONCLAVE_USER)")
+      ->type_name("NAME");
+  verb.add_option("--password-file", common.password_file,
+                  "the password of --user; - is the standard input (default CONCLAVE_PASSWORD, or the terminal)")
+      ->type_name("FILE");
+  // etcdctl has this flag. If it were unknown here, the error would repeat the password.
+  verb.add_option_function<std::string>(
+          "--password",
+          [](const std::string&) { throw CLI::ValidationError("--password", std::string(kPasswordSources)); })
+      ->group("");
 }
 
 net::TlsFiles tls_files(const Common& common) {
@@ -68,6 +107,13 @@ Result<std::vector<Endpoint>> load_endpoints(const Common& common) {
   if (!endpoints && common.endpoints.empty() && !parse_endpoints(list)) {
     return fail(endpoints.error().code, "CONCLAVE_ENDPOINTS: {}", endpoints.error().message);
   }
+  // The local socket needs no password: it is the way back in when the password is lost.
+  const auto is_local = [](const Endpoint& endpoint) { return endpoint.host.starts_with("unix:"); };
+  if (!endpoints || std::ranges::all_of(*endpoints, is_local)) return endpoints;
+  if (!common.credentials) {
+    ASSIGN_OR_RETURN(common.credentials, load_credentials(common));
+  }
+  for (Endpoint& endpoint : *endpoints) endpoint.credentials = common.credentials;
   return endpoints;
 }
 

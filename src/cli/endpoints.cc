@@ -6,6 +6,8 @@
 
 #include <fmt/format.h>
 
+#include "cli/json.h"
+
 namespace conclave::cli {
 namespace {
 
@@ -54,8 +56,21 @@ std::string cause_in(const std::optional<v1::StatusResponse>& view) {
   return "";
 }
 
+Failure access_failure(std::string_view reason, std::string message) {
+  return {
+      kPermission, std::move(message),
+      reason == client::kUnauthenticatedReason
+          ? "Access control is enabled: give --user NAME (or CONCLAVE_USER) and that user's password."
+          : "`conclave user get USER` shows a user's roles, and `conclave auth why USER ACTION KEY` what they allow."};
+}
+
 Endpoints::Endpoints(std::vector<Endpoint> endpoints)
-    : endpoints_(std::move(endpoints)), io_(client::Io::start(endpoints_, Duration::zero())) {}
+    : endpoints_(std::move(endpoints)), io_(client::Io::start(endpoints_, Duration::zero())) {
+  if (endpoints_.empty() || !endpoints_.front().credentials) return;
+  // A login needs a quorum, and operators need these commands most when there is none.
+  const net::Credentials& credentials = *endpoints_.front().credentials;
+  on_loop([&] { calls().authorize_with("Basic " + base64(credentials.user + ":" + credentials.password)); });
+}
 
 Endpoints::~Endpoints() {
   io_->close();
@@ -89,6 +104,7 @@ Answer Endpoints::call(std::string_view path, std::string_view request, Repeat r
 
 std::optional<v1::StatusResponse> Endpoints::view(Duration timeout) {
   const Instant end = clock_.now() + timeout;
+  view_refusal_.reset();
   size_t first = 0;
   on_loop([&] { first = calls().preferred(); });
   std::optional<v1::StatusResponse> best;
@@ -99,6 +115,10 @@ std::optional<v1::StatusResponse> Endpoints::view(Duration timeout) {
       const Duration left = std::min<Duration>(end - clock_.now(), size() == 1 ? timeout : kViewPatience);
       if (left <= Duration::zero()) return best ? best : before;
       const Answer answer = call_at((first + i) % size(), kClusterStatusPath, {}, left);
+      if (client::is_access_refusal(answer.status)) {
+        view_refusal_ = as_told(answer);
+        return best;
+      }
       v1::StatusResponse view;
       if (!answer.status.ok() || !view.ParseFromString(answer.message)) continue;
       if (view.is_leaders_view()) return view;
@@ -124,6 +144,7 @@ Failure Endpoints::failure_of(const Answer& answer) {
 Failure Endpoints::as_told(const Answer& answer) const {
   const std::string text = fmt::format("{}: {}", endpoints_[answer.endpoint].text(), answer.status.message);
   if (answer.may_have_happened) return outcome_unknown(text);
+  if (client::is_access_refusal(answer.status)) return access_failure(client::reason_of(answer.status), text);
   if (answer.status.message.find("does not speak TLS") != std::string::npos) {
     return {kUnavailable, text, "That port speaks plain HTTP: leave out https://, --cacert and --cert."};
   }

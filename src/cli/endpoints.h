@@ -33,6 +33,9 @@ using Answer = client::Calls::Answer;
 // Where the whole cluster is at fault, in one line; otherwise empty.
 [[nodiscard]] std::string cause_in(const std::optional<v1::StatusResponse>& view);
 
+// Exit code 77, with a hint that fits the reason, which is UNAUTHENTICATED or PERMISSION_DENIED.
+[[nodiscard]] Failure access_failure(std::string_view reason, std::string message);
+
 // Made and used by one thread, besides the loop's own.
 class Endpoints {
  public:
@@ -66,6 +69,8 @@ class Endpoints {
   // As its leader sees it, from whichever server says so; without a leader, as one of its servers does. Nothing: none
   // answers, or not in these words.
   [[nodiscard]] std::optional<v1::StatusResponse> view(Duration timeout);
+  // Set if access control refused the last view().
+  [[nodiscard]] const std::optional<Failure>& view_refusal() const { return view_refusal_; }
   [[nodiscard]] Failure unreadable_answer(size_t endpoint) const;
   [[nodiscard]] env::Clock& clock() { return clock_; }
 
@@ -79,6 +84,7 @@ class Endpoints {
   const std::vector<Endpoint> endpoints_;
   env::PosixClock clock_;
   const std::shared_ptr<client::Io> io_;
+  std::optional<Failure> view_refusal_;
 };
 
 }  // namespace conclave::cli

@@ -206,6 +206,7 @@ class Joined {
 
   std::optional<int> join() {
     if (!session_ && !open_session()) {
+      if (refusal_) return give_up(*refusal_);
       if (child_ || boot_now() < reach_until_) return {};
       return report({kUnavailable, failure_, ""});
     }
@@ -233,12 +234,16 @@ class Joined {
       std::fflush(stdout);
       return {};
     }
-    if (answer.error().kind == ErrorKind::kRejected) {
-      if (!child_) return report_of(answer.error());
-      narrate(fmt::format("'{}' cannot join: {}", arguments_.member, answer.error().message));
-      is_out_ = true;
-    }
+    if (answer.error().kind == ErrorKind::kRejected) return give_up(answer.error());
     if (answer.error().kind == ErrorKind::kLost) session_.reset();
+    return {};
+  }
+
+  // A command that already runs goes on outside the group.
+  std::optional<int> give_up(const client::Error& error) {
+    if (!child_) return report_of(error);
+    narrate(fmt::format("'{}' cannot join: {}", arguments_.member, error.message));
+    is_out_ = true;
     return {};
   }
 
@@ -252,6 +257,10 @@ class Joined {
       session_.emplace(std::move(*opened));
       is_told_ = false;
       return true;
+    }
+    if (client::is_access_refusal(opened.error().reason)) {
+      refusal_ = opened.error();
+      return false;
     }
     failure_ = opened.error().message;
     if (!std::exchange(is_told_, true)) narrate(fmt::format("waiting for the cluster: {}", failure_));
@@ -286,6 +295,7 @@ class Joined {
   bool is_out_ = false;  // for good
   bool is_told_ = false;
   std::string failure_;
+  std::optional<client::Error> refusal_;
 };
 
 int run_join(const Arguments& arguments) {

@@ -193,6 +193,9 @@ std::expected<void, Failure> Lock::open_session() {
       is_there_ = true;
       return {};
     }
+    if (client::is_access_refusal(opened.error().reason)) {
+      return std::unexpected(access_failure(opened.error().reason, opened.error().message));
+    }
     if (opened.error().kind == ErrorKind::kRejected)
       return std::unexpected(Failure{kFalse, opened.error().message, ""});
     if (now() >= (is_there_ ? limit_ : reach_until_)) {
@@ -258,6 +261,7 @@ std::expected<client::Hold, Failure> Lock::acquire() {
       return std::unexpected(Failure{static_cast<ExitCode>(arguments_.not_acquired_code),
                                      fmt::format("'{}' is held by somebody else{}", arguments_.name, holder()), ""});
     }
+    if (client::is_access_refusal(error.reason)) return std::unexpected(access_failure(error.reason, error.message));
     if (error.kind == ErrorKind::kRejected) {
       return std::unexpected(Failure{error.reason == "INVALID_NAME" ? kUsage : kFalse, error.message, ""});
     }
@@ -400,14 +404,8 @@ int run(const Arguments& arguments) {
     guardian.emplace(std::move(*started));
   }
   const Wakeups wakeups;
-  const net::TlsFiles tls = tls_files(arguments.common);
   // Behind the guardian: it has a thread.
-  auto client =
-      client::Client::open({.endpoints = endpoint_list(arguments.common),
-                            .ca = tls.ca,
-                            .certificate = tls.certificate,
-                            .key = tls.key,
-                            .request_timeout = milliseconds_of(std::min(arguments.common.timeout, kOpenTry))});
+  auto client = client::Client::open(client_options(arguments.common, std::min(arguments.common.timeout, kOpenTry)));
   if (!client) return report({kUsage, client.error().message, ""});
   return Lock(arguments, times, std::move(files), std::move(*endpoints), std::move(*client), wakeups,
               guardian ? &*guardian : nullptr)

@@ -18,6 +18,7 @@
 
 #include "cli/failure.h"
 #include "cli/nearest.h"
+#include "cli/password.h"
 #include "cli/verbs.h"
 #include "server/build.h"
 
@@ -77,6 +78,22 @@ void suggest_verb(const CLI::App& top, std::span<char*> words) {
   }
 }
 
+// The flags that say how to reach the cluster belong to each verb, but people also type them first, as with etcdctl.
+void move_flags_behind_verb(std::span<char*> words) {
+  constexpr std::string_view kFlags[] = {"--endpoints", "--timeout", "--cacert",   "--cert",
+                                         "--key",       "--user",    "--password", "--password-file"};
+  size_t verb = 0;
+  while (verb < words.size()) {
+    const std::string_view word = words[verb];
+    if (std::ranges::count(kFlags, word.substr(0, word.find('='))) == 0) break;
+    verb += word.contains('=') ? 1U : 2U;
+  }
+  if (verb >= words.size()) return;
+  size_t end = verb;
+  while (end < std::min(words.size(), verb + 2) && words[end][0] != '-') ++end;
+  std::rotate(words.data(), words.data() + verb, words.data() + end);
+}
+
 // Output is buffered: often only now it turns out that the disk behind it is full.
 int end_output(int exit_code) {
   const int error = std::fflush(stdout) == 0 ? 0 : errno;
@@ -90,6 +107,8 @@ int end_output(int exit_code) {
 
 int main(int argc, char** argv) {
   open_standard_streams();
+  conclave::cli::take_password_variable();
+  if (argc > 1) move_flags_behind_verb(std::span(argv + 1, static_cast<size_t>(argc - 1)));
   CLI::App app("Conclave: locks, leader election, sessions and etcd's key-value API over a replicated log.",
                "conclave");
   app.set_version_flag("--version", "conclave " + conclave::server::build_text());
@@ -101,6 +120,7 @@ int main(int argc, char** argv) {
   conclave::cli::add_member(app, exit_code);
   conclave::cli::add_leader(app, exit_code);
   conclave::cli::add_setting(app, exit_code);
+  conclave::cli::add_access(app, exit_code);
   // The library would take arguments apart that look like a list: [ -d / ].
   std::vector<std::string> command;
   const std::string_view first = argc > 1 ? argv[1] : "";

@@ -285,6 +285,7 @@ int transfer(Endpoints& endpoints, const Arguments& arguments) {
     if (member.id() != leader.id || member.clienturls().empty()) continue;
     auto found = load_endpoints(member.clienturls(0), tls_files(arguments.common));
     if (!found) return report(usage_failure(found.error()));
+    found->front().credentials = arguments.common.credentials;
     Endpoints at_leader(std::move(*found));
     return move_to(at_leader, 0, targets, arguments);
   }

@@ -1,5 +1,6 @@
 // `conclave pool`: work that is spread over workers. `serve` is a worker itself: one process for each item it is given.
 #include <algorithm>
+#include <atomic>
 #include <deque>
 #include <map>
 #include <memory>
@@ -84,20 +85,26 @@ class Server {
                                                        return false;
                                                      },
                                                  .lost = [this](const client::WorkItem& item) { add('!', item); },
-                                                 .told = [](const std::string& text) { narrate(text); }});
+                                                 .told = [](const std::string& text) { narrate(text); },
+                                                 .on_error =
+                                                     [this](const client::Error&) {
+                                                       is_refused_ = true;
+                                                       wakeups_.notify();
+                                                     }});
     if (!worker) return report_of_pool(worker.error());
     while (true) {
       take_news(*worker);
       reap(*worker);
       const Instant next = children_.keep_time(boot_now(), Instant(worker->deadline().time_since_epoch()));
       if (is_leaving_ && children_.count() == 0 && worker->items() == 0) break;
+      if (is_refused_ && children_.count() == 0) break;
       if (!guardian_.is_there()) break;
       // Items that were given back are counted for a moment longer, and nobody tells when that is over.
       const Wakeup wakeup = wakeups_.wait(is_leaving_ ? std::min(next, boot_now() + kLookAgain) : next);
       if (is_ending_signal(wakeup.signal)) leave(*worker);
     }
     guardian_.order({});
-    return kOk;
+    return is_refused_ ? kPermission : kOk;
   }
 
  private:
@@ -180,6 +187,7 @@ class Server {
   Children children_;                                // by item
   std::map<std::string, client::WorkItem> waiting_;  // given again before the process of before had ended
   bool is_leaving_ = false;
+  std::atomic<bool> is_refused_ = false;
   std::mutex mutex_;
   std::deque<News> news_;  // under the mutex
 };

@@ -2,6 +2,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <atomic>
 #include <map>
 #include <memory>
 #include <optional>
@@ -108,7 +109,12 @@ class Work {
                                                        .capacity = arguments_.capacity,
                                                        .ttl = milliseconds_of(arguments_.ttl),
                                                        .changed = [this] { wakeups_.notify(); },
-                                                       .told = [](const std::string& text) { narrate(text); }});
+                                                       .told = [](const std::string& text) { narrate(text); },
+                                                       .on_error =
+                                                           [this](const client::Error&) {
+                                                             is_refused_ = true;
+                                                             wakeups_.notify();
+                                                           }});
     if (!consumer) return report_of_queue(consumer.error());
     while (true) {
       while (const auto task = consumer->take(0ms)) start(*consumer, *task);
@@ -116,12 +122,13 @@ class Work {
       end_lost(*consumer);
       const Instant next = children_.keep_time(boot_now(), Instant(consumer->deadline().time_since_epoch()));
       if (is_leaving_ && children_.count() == 0) break;
+      if (is_refused_ && children_.count() == 0) break;
       if (!guardian_.is_there()) break;
       const Wakeup wakeup = wakeups_.wait(is_leaving_ ? std::min(next, boot_now() + kLookAgain) : next);
       if (is_ending_signal(wakeup.signal)) leave(*consumer);
     }
     guardian_.order({});
-    return kOk;
+    return is_refused_ ? kPermission : kOk;
   }
 
  private:
@@ -196,6 +203,7 @@ class Work {
   Children children_;  // by queue and task
   std::map<std::string, client::Task> tasks_;
   bool is_leaving_ = false;
+  std::atomic<bool> is_refused_ = false;
 };
 
 int run_work(const Arguments& arguments) {

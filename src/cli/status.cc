@@ -218,6 +218,7 @@ int run(const Arguments& arguments) {
   if (!parsed) return report(usage_failure(parsed.error()));
   Endpoints endpoints(std::move(*parsed));
   const std::optional<v1::StatusResponse> view = endpoints.view(arguments.common.timeout);
+  if (const auto& refusal = endpoints.view_refusal(); refusal && !view) return report(*refusal);
   // A table for people needs no more than the view; what each endpoint says of itself is for programs.
   if (view && !arguments.json) {
     print_view(*view, endpoints.clock().wall_milliseconds() / 1000);

@@ -27,8 +27,14 @@ WatchFeed::~WatchFeed() {
 
 void WatchFeed::open() {
   call_ = endpoints_.calls().channel(endpoint_).open(
-      "/etcdserverpb.Watch/Watch", {.on_message = [this](ByteView message) { on_message(message); },
-                                    .on_finished = [this](const net::GrpcStatus&) { reopen_later(); }});
+      "/etcdserverpb.Watch/Watch",
+      {.on_message = [this](ByteView message) { on_message(message); },
+       .on_finished =
+           [this](const net::GrpcStatus& status) {
+             if (!client::is_access_refusal(status)) return reopen_later();
+             if (!std::exchange(ended_, true))
+               events_.on_failed(access_failure(client::reason_of(status), status.message));
+           }});
   etcdserverpb::WatchRequest request;
   *request.mutable_create_request() = request_;
   call_->send(request.SerializeAsString());
@@ -61,6 +67,9 @@ void WatchFeed::on_message(ByteView message) {
   }
   // Ended by the server for another reason, such as a lost leader: another one goes on.
   if (response.canceled()) {
+    if (client::is_access_refusal(net::GrpcStatus{.code = 0, .message = response.cancel_reason()})) {
+      return failed(kPermission, response.cancel_reason());
+    }
     if (response.watch_id() == -1) return failed(kUsage, response.cancel_reason());
     return reopen_later();
   }

@@ -10,10 +10,22 @@ Instant boot_now() {
 }
 
 int report_of(const client::Error& error, const std::string& hint) {
+  if (client::is_access_refusal(error.reason)) return report(access_failure(error.reason, error.message));
   ExitCode code = kUnavailable;
   if (error.kind == client::ErrorKind::kRejected) code = error.reason.starts_with("INVALID") ? kUsage : kFalse;
   if (error.kind == client::ErrorKind::kOutcomeUnknown) code = kOutcomeUnknown;
   return report({code, error.message, hint});
+}
+
+client::ClientOptions client_options(const Common& common, Duration request_timeout) {
+  const net::TlsFiles tls = tls_files(common);
+  return {.endpoints = endpoint_list(common),
+          .ca = tls.ca,
+          .certificate = tls.certificate,
+          .key = tls.key,
+          .request_timeout = milliseconds_of(request_timeout),
+          .user = common.credentials ? common.credentials->user : "",
+          .password = common.credentials ? common.credentials->password : ""};
 }
 
 std::string without_slashes(std::string_view typed) {

@@ -22,17 +22,15 @@ int report_of(const client::Error& error, const std::string& hint = {});
 // Groups, pools and queues are often typed as the directories that they look like.
 [[nodiscard]] std::string without_slashes(std::string_view typed);
 
+// Call load_endpoints() first, which reads the password.
+[[nodiscard]] client::ClientOptions client_options(const Common& common, Duration request_timeout);
+
 // The exit code, which is that of `use`.
 template <class Use>
 int with_client(const Common& common, Duration request_timeout, Use use) {
   const auto endpoints = load_endpoints(common);
   if (!endpoints) return report(usage_failure(endpoints.error()));
-  const net::TlsFiles tls = tls_files(common);
-  auto client = client::Client::open({.endpoints = endpoint_list(common),
-                                      .ca = tls.ca,
-                                      .certificate = tls.certificate,
-                                      .key = tls.key,
-                                      .request_timeout = milliseconds_of(request_timeout)});
+  auto client = client::Client::open(client_options(common, request_timeout));
   if (!client) return report({kUsage, client.error().message, ""});
   return use(*client);
 }

@@ -23,6 +23,8 @@ enum GrpcCode : uint32_t {
 };
 
 constexpr std::string_view kStatusPath = "/etcdserverpb.Maintenance/Status";
+constexpr std::string_view kLoginPath = "/etcdserverpb.Auth/Authenticate";
+constexpr std::string_view kAccessControlOff = "etcdserver: authentication is not enabled";
 constexpr std::string_view kNoLeader = "etcdserver: no leader";
 // A change of members that would leave no quorum.
 constexpr std::string_view kUnhealthy = "etcdserver: unhealthy cluster";
@@ -65,6 +67,8 @@ bool has_no_leader(std::string_view status) {
 }  // namespace
 
 std::string reason_of(const net::GrpcStatus& status) {
+  if (is_unauthenticated(status)) return std::string(kUnauthenticatedReason);
+  if (is_permission_denied(status)) return std::string(kPermissionDeniedReason);
   const size_t end = status.message.find_first_not_of("ABCDEFGHIJKLMNOPQRSTUVWXYZ_");
   if (end != 0 && status.message.size() > 2) {
     const std::string word = status.message.substr(0, end);
@@ -82,7 +86,9 @@ struct Calls::Call {
   Duration attempt_max{};
   Duration pause = kPauseFirst;
   size_t endpoint = 0;
-  size_t tried = 0;  // in this round
+  size_t tried = 0;     // in this round
+  std::string token{};  // sent with the last attempt
+  bool was_refused = false;
   Answer last;
   Answered answered;
 };
@@ -90,6 +96,7 @@ struct Calls::Call {
 Calls::Calls(net::Loop& loop, std::vector<net::Endpoint> endpoints) : loop_(loop), endpoints_(std::move(endpoints)) {
   for (const net::Endpoint& endpoint : endpoints_) {
     channels_.push_back(net::Channel::make(loop_, endpoint.host, endpoint.port, endpoint.tls));
+    if (endpoint.credentials) credentials_ = endpoint.credentials;
   }
 }
 
@@ -106,28 +113,29 @@ void Calls::finish(const std::shared_ptr<Call>& call, Answer answer) {
 }
 
 void Calls::call(std::string_view path, std::string request, Repeat repeat, Duration timeout, Done done) {
-  begin(path, std::move(request), repeat, timeout, true, [this, done = std::move(done)](Answer answer) mutable {
-    if (is_shut_) return done(std::unexpected(client_closed()));
-    if (answer.status.ok()) return done(std::move(answer.message));
-    Error error{ErrorKind::kNotApplied, answer.status.code == kResourceExhausted ? "OVERLOADED" : "NO_SERVER",
-                fmt::format("{}: {}", endpoints_[answer.endpoint].text(), answer.status.message)};
-    if (answer.may_have_happened) {
-      error.kind = ErrorKind::kOutcomeUnknown;
-      error.reason = "UNKNOWN_OUTCOME";
-    } else if (is_decided(answer.status)) {
-      error.kind = ErrorKind::kRejected;
-      error.reason = reason_of(answer.status);
-    }
-    done(std::unexpected(std::move(error)));
-  });
+  begin(path, std::move(request), repeat, timeout, true, preferred_,
+        [this, done = std::move(done)](Answer answer) mutable {
+          if (is_shut_) return done(std::unexpected(client_closed()));
+          if (answer.status.ok()) return done(std::move(answer.message));
+          Error error{ErrorKind::kNotApplied, answer.status.code == kResourceExhausted ? "OVERLOADED" : "NO_SERVER",
+                      fmt::format("{}: {}", endpoints_[answer.endpoint].text(), answer.status.message)};
+          if (answer.may_have_happened) {
+            error.kind = ErrorKind::kOutcomeUnknown;
+            error.reason = "UNKNOWN_OUTCOME";
+          } else if (is_decided(answer.status)) {
+            error.kind = ErrorKind::kRejected;
+            error.reason = reason_of(answer.status);
+          }
+          done(std::unexpected(std::move(error)));
+        });
 }
 
 void Calls::ask_now(std::string_view path, std::string request, Repeat repeat, Duration timeout, Answered answered) {
-  begin(path, std::move(request), repeat, timeout, false, std::move(answered));
+  begin(path, std::move(request), repeat, timeout, false, preferred_, std::move(answered));
 }
 
 void Calls::begin(std::string_view path, std::string request, Repeat repeat, Duration timeout, bool waits,
-                  Answered answered) {
+                  size_t endpoint, Answered answered) {
   const auto call = std::make_shared<Call>(Call{
       .path = std::string(path),
       .request = std::move(request),
@@ -135,25 +143,76 @@ void Calls::begin(std::string_view path, std::string request, Repeat repeat, Dur
       .waits = waits,
       .end = loop_.now() + timeout,
       .attempt_max = endpoints_.size() == 1 ? timeout : std::max(kAttemptMin, timeout / 2),
-      .endpoint = preferred_,
+      .endpoint = endpoint,
       .last = {.status = {kUnavailable, "the time given was over before a server was asked"},
                .message = {},
-               .endpoint = preferred_},
+               .endpoint = endpoint},
       .answered = std::move(answered),
   });
   calls_.insert(call);
   attempt(call);
 }
 
+void Calls::log_in(size_t endpoint, Duration timeout, Answered answered) {
+  etcdserverpb::AuthenticateRequest request;
+  request.set_name(credentials_->user);
+  request.set_password(credentials_->password);
+  begin(kLoginPath, request.SerializeAsString(), Repeat::kHarmless, timeout, true, endpoint,
+        [this, answered = std::move(answered)](Answer answer) mutable {
+          if (is_shut_) return;
+          etcdserverpb::AuthenticateResponse response;
+          is_access_control_off_ = answer.status.message == kAccessControlOff;
+          if (is_access_control_off_) {
+            answer.status = {};
+          } else if (answer.status.ok() && response.ParseFromString(answer.message) && !response.token().empty()) {
+            set_token(response.token());
+          } else if (answer.status.ok()) {
+            answer.status = {kInternal, "the answer to a login contains no token"};
+          }
+          answered(std::move(answer));
+        });
+}
+
+void Calls::log_in_for(const std::shared_ptr<Call>& call) {
+  log_in(call->endpoint, call->end - loop_.now(), [this, call](Answer answer) {
+    if (!answer.status.ok()) return finish(call, std::move(answer));
+    call->endpoint = answer.endpoint;
+    attempt(call);
+  });
+}
+
+void Calls::set_token(std::string token) {
+  token_ = std::move(token);
+  for (const auto& channel : channels_) channel->set_metadata("token", token_);
+}
+
+bool Calls::may_login_help(const net::GrpcStatus& status, const std::string& token) const {
+  // Without a token, the server may have taken the name in the client's certificate for the user.
+  return can_log_in() && (is_unauthenticated(status) || (token.empty() && is_permission_denied(status)));
+}
+
+void Calls::forget_token(const std::string& refused) {
+  is_access_control_off_ = false;
+  if (token_ == refused) set_token({});
+}
+
+void Calls::authorize_with(const std::string& header) {
+  credentials_ = nullptr;
+  for (const auto& channel : channels_) channel->set_metadata("authorization", header);
+}
+
 void Calls::attempt(const std::shared_ptr<Call>& call) {
   if (!calls_.contains(call)) return;
   const Duration left = std::min(call->end - loop_.now(), call->attempt_max);
   if (left <= Duration::zero()) return finish(call, std::move(call->last));
+  if (needs_login() && call->path != kLoginPath) return log_in_for(call);
   net::Channel& channel = *channels_[call->endpoint];
   const bool may_lead = channel.is_connected() && call->last.status.message != kNoLeader;
   if (call->repeat == Repeat::kHarmless || may_lead) return ask(call);
   // A change is sent on a connection that stands: one that cannot be made has certainly changed nothing.
   channel.call(kStatusPath, {}, left, [this, call](const net::GrpcStatus& status, ByteView response) {
+    // A second attempt with a wrong password would only lengthen the delay that follows it.
+    if (is_wrong_password(status)) return on_answer(call, status, response);
     const bool is_cut_off = status.ok() && has_no_leader(response);
     if (!is_cut_off && (status.ok() || is_decided(status))) return ask(call);
     call->last = {.status = is_cut_off ? net::GrpcStatus{kUnavailable, std::string(kNoLeader)} : status,
@@ -166,6 +225,7 @@ void Calls::attempt(const std::shared_ptr<Call>& call) {
 void Calls::ask(const std::shared_ptr<Call>& call) {
   const Duration left = call->end - loop_.now();
   if (left <= Duration::zero()) return finish(call, std::move(call->last));
+  call->token = token_;
   channels_[call->endpoint]->call(
       call->path, call->request, call->repeat == Repeat::kChange ? left : std::min(left, call->attempt_max),
       [this, call](const net::GrpcStatus& status, ByteView response) { on_answer(call, status, response); });
@@ -173,6 +233,11 @@ void Calls::ask(const std::shared_ptr<Call>& call) {
 
 void Calls::on_answer(const std::shared_ptr<Call>& call, const net::GrpcStatus& status, std::string_view response) {
   Answer answer{.status = status, .message = std::string(response), .endpoint = call->endpoint};
+  if (call->path != kLoginPath && may_login_help(status, call->token) && !std::exchange(call->was_refused, true)) {
+    // A refused call has changed nothing, so even a write may be repeated.
+    forget_token(call->token);
+    return attempt(call);
+  }
   if (status.ok() || is_decided(status)) {
     preferred_ = call->endpoint;
     return finish(call, std::move(answer));

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "base/time.h"
+#include "client/refusals.h"
 #include "conclave/error.h"
 #include "net/client.h"
 #include "net/endpoint.h"
@@ -58,10 +59,25 @@ class Calls {
   // What is under way ends, its outcome unknown.
   void shut();
 
+  // ---- Access control. Calls log in by themselves; the owners of streams use these. ----
+  [[nodiscard]] bool can_log_in() const { return credentials_ != nullptr; }
+  [[nodiscard]] bool needs_login() const { return can_log_in() && token_.empty() && !is_access_control_off_; }
+  // Asks `endpoint` first. The answer is also OK if access control is off; there is no token then.
+  void log_in(size_t endpoint, Duration timeout, Answered answered);
+  [[nodiscard]] const std::string& token() const { return token_; }
+  // Whether a login could help a call that was sent with `token` and ended with `status`.
+  [[nodiscard]] bool may_login_help(const net::GrpcStatus& status, const std::string& token) const;
+  // Keeps a token that is newer than the refused one.
+  void forget_token(const std::string& refused);
+  // Sends this `authorization` header with every call instead of logging in.
+  void authorize_with(const std::string& header);
+
  private:
   struct Call;
-  void begin(std::string_view path, std::string request, Repeat repeat, Duration timeout, bool waits,
+  void begin(std::string_view path, std::string request, Repeat repeat, Duration timeout, bool waits, size_t endpoint,
              Answered answered);
+  void set_token(std::string token);
+  void log_in_for(const std::shared_ptr<Call>& call);
   void attempt(const std::shared_ptr<Call>& call);
   void ask(const std::shared_ptr<Call>& call);
   void on_answer(const std::shared_ptr<Call>& call, const net::GrpcStatus& status, std::string_view response);
@@ -71,6 +87,9 @@ class Calls {
   net::Loop& loop_;
   const std::vector<net::Endpoint> endpoints_;
   std::vector<std::unique_ptr<net::Channel>> channels_;
+  std::shared_ptr<const net::Credentials> credentials_;
+  std::string token_;
+  bool is_access_control_off_ = false;  // according to the last login
   size_t preferred_ = 0;
   bool is_shut_ = false;
   std::unordered_set<std::shared_ptr<Call>> calls_;

@@ -52,11 +52,18 @@ BootClock::time_point BootClock::now() noexcept {
 }
 
 std::expected<Client, Error> Client::open(const ClientOptions& options) {
-  const auto endpoints = net::load_endpoints(
-      options.endpoints, {.certificate = options.certificate, .key = options.key, .ca = options.ca});
+  auto endpoints = net::load_endpoints(options.endpoints,
+                                       {.certificate = options.certificate, .key = options.key, .ca = options.ca});
   if (!endpoints) return std::unexpected(Error{ErrorKind::kRejected, "INVALID_OPTIONS", endpoints.error().message});
   if (options.request_timeout <= 0ms) {
     return std::unexpected(Error{ErrorKind::kRejected, "INVALID_OPTIONS", "request_timeout must be more than nothing"});
+  }
+  if (options.user.empty() != options.password.empty()) {
+    return std::unexpected(Error{ErrorKind::kRejected, "INVALID_OPTIONS", "user and password must be given together"});
+  }
+  if (!options.user.empty()) {
+    const auto credentials = std::make_shared<const net::Credentials>(net::Credentials{options.user, options.password});
+    for (net::Endpoint& endpoint : *endpoints) endpoint.credentials = credentials;
   }
   return Client(Io::start(*endpoints, bounded(options.request_timeout)));
 }

@@ -19,7 +19,8 @@ class Consumer::State final : public WorkingSession {
       : WorkingSession(std::move(io),
                        {.ttl = options.ttl,
                         .description = fmt::format("worker {} of {}", options.name, fmt::join(queues, ", ")),
-                        .told = options.told}),
+                        .told = options.told,
+                        .on_error = options.on_error}),
         queues_(std::move(queues)),
         options_(std::move(options)) {}
 
@@ -97,7 +98,8 @@ class Consumer::State final : public WorkingSession {
       return start();
     }
     if (ended.outcome != Outcome::kRejected) return;  // its session's end it is told by itself
-    if (is_starting()) return fail_to_start(error_of(ended));
+    if (is_starting() || (is_access_refusal(ended.reason) && options_.capacity > 0))
+      return fail_to_start(error_of(ended));
     tell(fmt::format("taking nothing: {}", ended.message));
     ask_again_later();
   }

@@ -51,7 +51,20 @@ void GroupWatch::State::tell(const GroupChange& change) {
   if (live_) told_(change);
 }
 
+void GroupWatch::State::log_in() {
+  call_.reset();
+  io_->calls().log_in(endpoint_, io_->request_timeout(), [self = shared_from_this()](const Calls::Answer& answer) {
+    if (!self->io_->group_watches().contains(self)) return;
+    if (is_wrong_password(answer.status)) return self->fail(answer.status);
+    if (!answer.status.ok()) return self->open_later();
+    self->endpoint_ = answer.endpoint;
+    self->open();
+  });
+}
+
 void GroupWatch::State::open() {
+  if (io_->calls().needs_login()) return log_in();
+  token_ = io_->calls().token();
   whole_.reset();
   call_ = io_->calls().channel(endpoint_).open(
       kPath, {.on_message = [this](ByteView message) { on_message(message); },
@@ -72,7 +85,16 @@ void GroupWatch::State::open_later() {
 }
 
 void GroupWatch::State::on_finished(const net::GrpcStatus& status) {
-  if (status.code != kInvalidArgument && status.code != kUnimplemented) return open_later();
+  if (io_->calls().may_login_help(status, token_) && !std::exchange(was_refused_, true)) {
+    io_->calls().forget_token(token_);
+    return open_later();
+  }
+  if (status.code != kInvalidArgument && status.code != kUnimplemented && !is_access_refusal(status))
+    return open_later();
+  fail(status);
+}
+
+void GroupWatch::State::fail(const net::GrpcStatus& status) {
   const std::lock_guard lock(mutex_);
   if (live_ && options_.on_error) options_.on_error({ErrorKind::kRejected, reason_of(status), status.message});
 }
@@ -80,6 +102,7 @@ void GroupWatch::State::on_finished(const net::GrpcStatus& status) {
 void GroupWatch::State::on_message(ByteView message) {
   v1::GroupChange change;
   if (timer_ != 0 || !change.ParseFromArray(message.data(), static_cast<int>(message.size()))) return open_later();
+  was_refused_ = false;
   if (change.whole()) whole_.emplace(GroupChange{.whole = true});
   GroupChange told;
   GroupChange& into = whole_ ? *whole_ : told;

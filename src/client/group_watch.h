@@ -38,6 +38,8 @@ class GroupWatch::State : public std::enable_shared_from_this<State> {
 
  private:
   void open_later();
+  void log_in();
+  void fail(const net::GrpcStatus& status);
   void on_message(ByteView message);
   void on_finished(const net::GrpcStatus& status);
   void tell(const GroupChange& change);
@@ -53,6 +55,8 @@ class GroupWatch::State : public std::enable_shared_from_this<State> {
   int64_t number_ = 0;
   std::optional<GroupChange> whole_;  // of which not all parts are here
   std::unique_ptr<net::ClientCall> call_;
+  std::string token_;         // sent with the stream
+  bool was_refused_ = false;  // since the last message
   net::TimerId timer_ = 0;
 };
 

@@ -11,8 +11,8 @@ namespace conclave::client {
 
 Io::Io(const std::vector<net::Endpoint>& endpoints, Duration request_timeout, uint64_t seed)
     : request_timeout_(request_timeout),
-      sessions_(loop_, endpoints, seed),
       calls_(loop_, endpoints),
+      sessions_(loop_, calls_, endpoints, seed),
       // A turn is all that is wanted: what is due is looked at, at its end.
       alarm_(loop_, [] {}) {
   loop_.add_turn_end([this](Instant now) { turn_end(now); });

@@ -58,8 +58,8 @@ class Io : public std::enable_shared_from_this<Io> {
   const Duration request_timeout_;
   env::PosixClock clock_;
   net::Loop loop_{clock_};
-  LiveSessions sessions_;
   Calls calls_;
+  LiveSessions sessions_;
   std::set<std::shared_ptr<GroupWatch::State>> group_watches_;
   net::Alarm alarm_;
   std::mutex mutex_;

@@ -16,6 +16,8 @@ constexpr std::string_view kSessionPath = "/conclave.v1.Sessions/Session";
 constexpr Duration kPatienceMax = 5s;
 // A round trip to the other side of the world and some; a shorter one gives up servers that live.
 constexpr Duration kPatienceMin = 200ms;
+// Checking a password is slow on purpose, however short the TTL is.
+constexpr Duration kLoginTimeoutMin = 4s;
 constexpr Duration kProbeInterval = 10s;
 // While there are servers that were not tried, the next one comes at once but for this, so that not all clients of a
 // server that died come in the same millisecond.
@@ -28,8 +30,9 @@ constexpr size_t kUnansweredMax = 1024;
 
 }  // namespace
 
-Link::Link(net::Loop& loop, std::vector<net::Endpoint> endpoints, uint64_t seed, LinkEvents& events)
+Link::Link(net::Loop& loop, Calls& calls, std::vector<net::Endpoint> endpoints, uint64_t seed, LinkEvents& events)
     : loop_(loop),
+      calls_(calls),
       endpoints_(std::move(endpoints)),
       events_(events),
       random_(seed),
@@ -98,9 +101,52 @@ void Link::tick(Instant now) {
   if (!call_ && now >= connect_at_) connect(now);
 }
 
+void Link::log_in() {
+  if (std::exchange(is_logging_in_, true)) return;
+  last_failure_ = fmt::format("{}: the login was not answered", endpoints_[endpoint_].text());
+  calls_.log_in(endpoint_, std::max(2 * patience_, kLoginTimeoutMin),
+                [this](const Calls::Answer& answer) { on_login(answer); });
+}
+
+void Link::on_login(const Calls::Answer& answer) {
+  is_logging_in_ = false;
+  last_failure_ =
+      answer.status.ok() ? "" : fmt::format("{}: {}", endpoints_[answer.endpoint].text(), answer.status.message);
+  login_refusal_ = is_wrong_password(answer.status) ? last_failure_ : "";
+  if (!wanted_) return;
+  // A stream keeps the identity that it began with, so a new token needs a new stream.
+  if (call_ && !awaits_login_ && token_ == calls_.token()) return;
+  is_login_conclusive_ = !login_refusal_.empty() || (awaits_login_ && !calls_.token().empty());
+  has_tried_login_ = true;
+  broken_ = true;
+  connect_at_ = loop_.now();
+}
+
+bool Link::repeats_after_login(Instant now, v1::SessionResponse& response) {
+  if (!calls_.may_login_help({.code = 0, .message = response.error().reason()}, token_)) return false;
+  if (!login_refusal_.empty()) response.mutable_error()->set_message(login_refusal_);
+  if (now < refusals_final_until_) return false;
+  calls_.forget_token(token_);
+  log_in();
+  // The refusal of an operation is final for its sequence; the login helps the next one.
+  if (response.sequence() != 0) return false;
+  awaits_login_ = true;
+  return true;
+}
+
 void Link::connect(Instant now) {
+  if (calls_.can_log_in() && calls_.token().empty() && !has_tried_login_ && !is_logging_in_) {
+    // The wait is short, because a session from before access control was enabled can attach without a token.
+    connect_at_ = now + patience_ / 2;
+    return log_in();
+  }
+  has_tried_login_ = false;
+  awaits_login_ = false;
+  refusals_final_until_ = std::exchange(is_login_conclusive_, false) ? now + patience_ : Instant{};
+  token_ = calls_.token();
   const net::Endpoint& endpoint = endpoints_[endpoint_];
   channel_ = net::Channel::make(loop_, endpoint.host, endpoint.port, endpoint.tls);
+  channel_->set_metadata("token", token_);
   opened_at_ = now;
   heard_at_ = kNever;
   unrenewed_since_ = kNever;
@@ -137,6 +183,7 @@ void Link::on_message(ByteView message) {
   }
   if (broken_) return;
   heard_at_ = now;
+  if (response.has_error() && repeats_after_login(now, response)) return;
   if (response.has_opened() || response.has_attached()) failures_ = 0;
   if (response.has_kept()) {
     on_kept(now, response.kept());

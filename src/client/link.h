@@ -15,6 +15,7 @@
 
 #include "base/random.h"
 #include "base/time.h"
+#include "client/calls.h"
 #include "client/session_core.h"
 #include "net/client.h"
 #include "net/endpoint.h"
@@ -33,7 +34,7 @@ class LinkEvents {
 
 class Link {
  public:
-  Link(net::Loop& loop, std::vector<net::Endpoint> endpoints, uint64_t seed, LinkEvents& events);
+  Link(net::Loop& loop, Calls& calls, std::vector<net::Endpoint> endpoints, uint64_t seed, LinkEvents& events);
   Link(const Link&) = delete;
   Link& operator=(const Link&) = delete;
   ~Link();
@@ -66,6 +67,10 @@ class Link {
     std::vector<int64_t> sessions;
   };
 
+  void log_in();
+  void on_login(const Calls::Answer& answer);
+  // Returns true if the refused request will be repeated on a new stream after a login.
+  [[nodiscard]] bool repeats_after_login(Instant now, v1::SessionResponse& response);
   void connect(Instant now);
   void disconnect(Instant now);
   void on_message(ByteView message);
@@ -73,6 +78,7 @@ class Link {
   [[nodiscard]] Instant given_up_at() const;
 
   net::Loop& loop_;
+  Calls& calls_;  // logs in and keeps the token
   const std::vector<net::Endpoint> endpoints_;
   LinkEvents& events_;
   Random random_;
@@ -83,7 +89,15 @@ class Link {
   size_t failures_ = 0;   // streams in a row of which nothing came
   std::string last_failure_;
 
+  bool is_logging_in_ = false;
+  bool has_tried_login_ = false;      // for the next stream
+  bool is_login_conclusive_ = false;  // another login would not help the next stream
+  std::string login_refusal_;         // empty unless the last login had a wrong password
+
   // Of the stream.
+  std::string token_;
+  bool awaits_login_ = false;  // a refusal was held back from its session
+  Instant refusals_final_until_{};
   std::unique_ptr<net::Channel> channel_;
   std::unique_ptr<net::ClientCall> call_;
   bool broken_ = false;  // it ended; done in tick()

@@ -70,6 +70,7 @@ struct LiveSessions::Live {
   std::map<std::string, std::weak_ptr<HeldState>> held;
   std::map<std::string, Observed> observed;
   Opened opened;
+  std::string refusal;   // why access control refused it
   bool is_open = false;  // was safe once
   std::move_only_function<void(bool)> closed;
   net::TimerId timer = 0;  // of open and close
@@ -88,6 +89,11 @@ void Observation::State::tell(const Leader& leader) {
   seen_(without);
 }
 
+void Observation::State::refuse(const Error& error) {
+  const std::lock_guard lock(mutex_);
+  if (std::exchange(live_, false) && options_.on_error) options_.on_error(error);
+}
+
 void Observation::State::end() {
   const std::lock_guard lock(mutex_);
   live_ = false;
@@ -98,8 +104,8 @@ bool Observation::State::is_live() {
   return live_;
 }
 
-LiveSessions::LiveSessions(net::Loop& loop, std::vector<net::Endpoint> endpoints, uint64_t seed)
-    : loop_(loop), link_(loop, std::move(endpoints), seed, *this) {}
+LiveSessions::LiveSessions(net::Loop& loop, Calls& calls, std::vector<net::Endpoint> endpoints, uint64_t seed)
+    : loop_(loop), link_(loop, calls, std::move(endpoints), seed, *this) {}
 
 LiveSessions::~LiveSessions() = default;
 
@@ -474,6 +480,16 @@ void LiveSessions::on_leader(Live& live, const LeaderSeen& seen) {
   }
 }
 
+void LiveSessions::refuse_observers(Live& live, const std::string& name, const v1::Error& error) {
+  const auto observed = live.observed.extract(name);
+  if (observed.empty()) return;
+  live.core.stop_observing(loop_.now(), name);
+  settle(live);
+  for (const auto& each : observed.mapped().by) {
+    if (const auto observer = each.lock()) observer->refuse({ErrorKind::kRejected, error.reason(), error.message()});
+  }
+}
+
 void LiveSessions::on_state(Live& live, const StateChanged& changed) {
   {
     const std::lock_guard lock(live.view->mutex);
@@ -501,7 +517,8 @@ void LiveSessions::on_state(Live& live, const StateChanged& changed) {
       if (live.opened) {
         loop_.cancel(std::exchange(live.timer, 0));
         std::exchange(live.opened, nullptr)(std::unexpected(Error{
-            ErrorKind::kRejected, changed.reason, fmt::format("the session was not opened: {}", changed.reason)}));
+            ErrorKind::kRejected, changed.reason,
+            fmt::format("the session was not opened: {}", live.refusal.empty() ? changed.reason : live.refusal)}));
       }
       // What waits for its end is told by the core; then there is nothing more to speak of.
       remove(live.id);
@@ -566,6 +583,10 @@ void LiveSessions::on_disconnected(Instant now) {
 void LiveSessions::on_response(Instant now, const v1::SessionResponse& response) {
   Live* const live = find_known_as(response.session());
   if (live == nullptr) return;
+  if (response.sequence() == 0 && is_access_refusal(response.error().reason())) {
+    if (response.has_leadership()) return refuse_observers(*live, response.leadership().name(), response.error());
+    live->refusal = response.error().message();
+  }
   live->core.on_response(now, response);
   settle(*live);
 }

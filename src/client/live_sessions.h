@@ -22,13 +22,18 @@ class Observation::State {
  public:
   State(std::shared_ptr<Io> io, int64_t session, std::string name, std::function<void(const Leader&)> seen,
         ObserveOptions options)
-      : io_(std::move(io)), session_(session), name_(std::move(name)), seen_(std::move(seen)), options_(options) {}
+      : io_(std::move(io)),
+        session_(session),
+        name_(std::move(name)),
+        seen_(std::move(seen)),
+        options_(std::move(options)) {}
   [[nodiscard]] const std::string& name() const { return name_; }
   [[nodiscard]] int64_t session() const { return session_; }
   [[nodiscard]] Io& io() const { return *io_; }
   [[nodiscard]] bool wants_candidates() const { return options_.candidates; }
   // The client's thread. While it runs, end() waits.
   void tell(const Leader& leader);
+  void refuse(const Error& error);
   void end();
   [[nodiscard]] bool is_live();
 
@@ -47,7 +52,7 @@ class LiveSessions final : public LinkEvents {
   using Opened = std::move_only_function<void(std::expected<void, Error>)>;
   using Ended = std::move_only_function<void(OperationEnded&&)>;
 
-  LiveSessions(net::Loop& loop, std::vector<net::Endpoint> endpoints, uint64_t seed);
+  LiveSessions(net::Loop& loop, Calls& calls, std::vector<net::Endpoint> endpoints, uint64_t seed);
   LiveSessions(const LiveSessions&) = delete;
   LiveSessions& operator=(const LiveSessions&) = delete;
   ~LiveSessions() override;
@@ -106,6 +111,7 @@ class LiveSessions final : public LinkEvents {
   void hand_on(Live& live, std::vector<SessionEvent> events);
   void on_lost(Live& live, const ClaimLost& lost);
   void on_leader(Live& live, const LeaderSeen& seen);
+  void refuse_observers(Live& live, const std::string& name, const v1::Error& error);
   void on_state(Live& live, const StateChanged& changed);
   void end_all(Live& live, HeldState::Over how, const std::string& reason, const std::string& message);
   void publish(Live& live);

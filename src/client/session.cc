@@ -175,8 +175,8 @@ void Session::campaign(std::string name, std::string value, CampaignOptions opti
 }
 
 Observation Session::observe(std::string name, std::function<void(const Leader& leader)> seen, ObserveOptions options) {
-  const auto state =
-      std::make_shared<Observation::State>(handle_->io, handle_->id, std::move(name), std::move(seen), options);
+  const auto state = std::make_shared<Observation::State>(handle_->io, handle_->id, std::move(name), std::move(seen),
+                                                          std::move(options));
   handle_->io->post([id = handle_->id, weak = std::weak_ptr(state)](Io& io) { io.sessions().observe(id, weak); });
   return Observation(state);
 }

@@ -26,7 +26,8 @@ class Worker::State final : public WorkingSession {
   State(std::shared_ptr<Io> io, std::string pool, WorkerOptions options)
       : WorkingSession(std::move(io), {.ttl = options.ttl,
                                        .description = fmt::format("worker {} of {}", options.name, pool),
-                                       .told = options.told}),
+                                       .told = options.told,
+                                       .on_error = options.on_error}),
         pool_(std::move(pool)),
         options_(std::move(options)) {}
 
@@ -94,8 +95,13 @@ class Worker::State final : public WorkingSession {
     if (is_starting() && ended.outcome == Outcome::kRejected) return fail_to_start(error_of(ended));
     // Its session's end, and that it was replaced, it is told by themselves.
     if (ended.outcome != Outcome::kRejected || ended.reason == "NOT_MEMBER") return;
+    if (is_access_refusal(ended.reason) && !is_worker_) return fail_to_start(error_of(ended));
     tell(fmt::format("not serving '{}': {}", pool_, ended.message));
-    ask_again_later();
+    if (!is_access_refusal(ended.reason)) return ask_again_later();
+    // The cluster itself drains a worker that has lost its permission.
+    const std::lock_guard lock(mutex_);
+    is_drained_ = drains;
+    changed_.notify_all();
   }
 
   void take(const SessionEvent& event) override {

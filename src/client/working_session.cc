@@ -72,6 +72,7 @@ void WorkingSession::do_next(std::move_only_function<void()> what) {
 void WorkingSession::run() {
   while (!is_over_) {
     if (!session_ && BootClock::now() >= open_at_) open();
+    if (is_over_) break;
     std::move_only_function<void()> what;
     {
       std::unique_lock lock(mutex_);
@@ -162,6 +163,10 @@ void WorkingSession::start() {
 
 void WorkingSession::fail_to_start(Error error) {
   is_over_ = true;
+  if (!started_ && is_access_refusal(error.reason)) {
+    tell(fmt::format("giving up: {}", error.message));
+    if (options_.on_error) options_.on_error(error);
+  }
   if (started_) std::exchange(started_, std::nullopt)->give(std::unexpected(std::move(error)));
 }
 

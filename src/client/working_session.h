@@ -33,6 +33,7 @@ class WorkingSession : public std::enable_shared_from_this<WorkingSession> {
     std::chrono::milliseconds ttl{};
     std::string description;
     std::function<void(const std::string& text)> told;  // for people
+    std::function<void(const Error& error)> on_error;
   };
   WorkingSession(std::shared_ptr<Io> io, Options options);
   WorkingSession(const WorkingSession&) = delete;

@@ -56,6 +56,12 @@ class TcpChannel final : public Channel {
     return connection().open(path, std::move(events));
   }
 
+  void set_metadata(std::string name, std::string value) override {
+    metadata_name_ = std::move(name);
+    metadata_value_ = std::move(value);
+    if (connection_) connection_->set_metadata(metadata_name_, metadata_value_);
+  }
+
   [[nodiscard]] bool is_connected() const override { return connection_ && connection_->is_connected(); }
 
  private:
@@ -68,7 +74,10 @@ class TcpChannel final : public Channel {
       if (!connection_->is_dead()) retired_.push_back(std::move(connection_));
       connection_ = nullptr;
     }
-    if (!connection_) connection_ = Http2Client::connect(loop_, host_, port_, tls_);
+    if (!connection_) {
+      connection_ = Http2Client::connect(loop_, host_, port_, tls_);
+      connection_->set_metadata(metadata_name_, metadata_value_);
+    }
     return *connection_;
   }
 
@@ -76,6 +85,8 @@ class TcpChannel final : public Channel {
   const std::string host_;
   const uint16_t port_;
   const std::shared_ptr<const TlsContext> tls_;
+  std::string metadata_name_;
+  std::string metadata_value_;
   std::shared_ptr<Http2Client> connection_;
   std::vector<std::shared_ptr<Http2Client>> retired_;
   const std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);

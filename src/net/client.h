@@ -52,6 +52,8 @@ class Channel {
                     std::move_only_function<void(const GrpcStatus&, ByteView response)> done) = 0;
   // Any shape of streams.
   [[nodiscard]] virtual std::unique_ptr<ClientCall> open(std::string_view path, ClientCallEvents events) = 0;
+  // Sets the one header of metadata that is sent with all later calls. An empty value sends none.
+  virtual void set_metadata(std::string name, std::string value) = 0;
   [[nodiscard]] virtual bool is_connected() const = 0;
 };
 

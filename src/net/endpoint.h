@@ -13,11 +13,17 @@
 
 namespace conclave::net {
 
+struct Credentials {
+  std::string user;
+  std::string password;
+};
+
 struct Endpoint {
   std::string host;
   uint16_t port = 0;
-  std::optional<bool> wants_tls;          // by https:// or http:// before it
-  std::shared_ptr<const TlsContext> tls;  // null: plain
+  std::optional<bool> wants_tls;                     // by https:// or http:// before it
+  std::shared_ptr<const TlsContext> tls;             // null: plain
+  std::shared_ptr<const Credentials> credentials{};  // null: calls name no user
   [[nodiscard]] std::string text() const;
 };
 

@@ -174,6 +174,10 @@ class Session final : public Http2Client, public TcpEvents, public std::enable_s
   [[nodiscard]] size_t calls() const override { return calls_; }
   void call(std::string_view path, std::string_view request, Duration timeout, Done done) override;
   [[nodiscard]] std::unique_ptr<ClientCall> open(std::string_view path, ClientCallEvents events) override;
+  void set_metadata(const std::string& name, const std::string& value) override {
+    metadata_name_ = name;
+    metadata_value_ = value;
+  }
   void abandon() override;
 
   void on_connected() override;
@@ -199,6 +203,8 @@ class Session final : public Http2Client, public TcpEvents, public std::enable_s
 
   Loop& loop_;
   const std::string authority_;
+  std::string metadata_name_;
+  std::string metadata_value_;
   nghttp2_session* session_ = nullptr;
   std::unique_ptr<TcpSocket> socket_;
   Stream* streams_ = nullptr;
@@ -514,6 +520,7 @@ void Session::start(std::unique_ptr<Stream> stream, std::string_view path, Durat
                                        constant("content-type", "application/grpc"),
                                        constant("te", "trailers")};
   size_t count = 6;
+  if (!metadata_value_.empty()) headers[count++] = header(metadata_name_, metadata_value_, NGHTTP2_NV_FLAG_NONE);
   std::string timeout_text;
   if (timeout > Duration::zero()) {
     timeout_text = format_grpc_timeout(timeout);

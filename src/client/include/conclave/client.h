@@ -30,6 +30,10 @@ struct ClientOptions {
   std::string key{};
   // Of what is no operation of a session: opening one, closing one, keys and values, what operators ask.
   std::chrono::milliseconds request_timeout{5000};
+  // For access control; give both or neither. The client logs in when it needs to, and works while access control is
+  // off.
+  std::string user{};
+  std::string password{};
 };
 
 struct ElectOptions {

@@ -1,6 +1,8 @@
 // Elections: candidacies, terms, and who leads. See Session::campaign(), Client::elect(), Session::observe().
 #pragma once
 
+#include <functional>
+
 #include "conclave/held.h"
 
 namespace conclave::client {
@@ -41,6 +43,8 @@ struct Candidate {
 
 struct ObserveOptions {
   bool candidates = false;  // also who waits to be elected
+  // Called on the client's thread when access control refuses the observation. Nothing is seen afterwards.
+  std::function<void(const Error& error)> on_error{};
 };
 
 struct Leader {

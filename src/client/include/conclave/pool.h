@@ -49,6 +49,8 @@ struct WorkerOptions {
   std::function<void(const WorkItem& item)> lost{};
   // For people: what it waits for, and why it has nothing.
   std::function<void(const std::string& text)> told{};
+  // Called when the worker ends after a successful start because the cluster refuses its user. It owns nothing by then.
+  std::function<void(const Error& error)> on_error{};
 };
 
 // Serves a pool for as long as it lives, with sessions of its own: where one is lost, with the next. At its end all

@@ -44,6 +44,9 @@ struct ConsumerOptions {
   std::function<void()> changed{};
   // For people: what it waits for.
   std::function<void(const std::string& text)> told{};
+  // Called when the consumer ends after a successful start because the cluster refuses its user. It owns nothing by
+  // then.
+  std::function<void(const Error& error)> on_error{};
 };
 
 // Takes tasks for as long as it lives, with sessions of its own: where one is lost, with the next. At its end others
