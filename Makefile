@@ -52,6 +52,7 @@ hostile: build
 sim: build
 	build/release/simulate --seeds $(SEEDS) --seconds $(SECONDS_SIMULATED) --jobs $(JOBS)
 	build/release/simulate layers --seeds $(SEEDS) --seconds $(SECONDS_SIMULATED) --jobs $(JOBS)
+	build/release/simulate access --seeds $(SEEDS) --seconds $(SECONDS_SIMULATED) --jobs $(JOBS)
 
 ## make soak      a million damaged logs, tens of millions of keyspace steps, then fresh seeds: make soak FOR=45m
 soak: build
