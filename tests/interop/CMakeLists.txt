@@ -50,6 +50,19 @@ interop_driven(go go_test.py ARGUMENTS --build ${CMAKE_BINARY_DIR}/interop
   WITHOUT_TLS_ALONE lease-keepalive lease-expiry mutex-of-the-dead leader-session)
 interop_driven(node node_test.py ARGUMENTS --build ${CMAKE_BINARY_DIR}/interop/node WITHOUT_TLS_ALONE leases)
 
+foreach(suite Verbs Fleet Recovery Secrets)
+  add_test(NAME interop.access.${suite}
+    COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/access_test.py --conclave $<TARGET_FILE:conclave> ${suite})
+  list(APPEND interop_tests interop.access.${suite})
+endforeach()
+foreach(suite Etcdctl Python Go Node)
+  add_test(NAME interop.access.${suite}
+    COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/access_clients_test.py --conclave $<TARGET_FILE:conclave> ${suite})
+  list(APPEND interop_tests interop.access.${suite})
+endforeach()
+set_tests_properties(interop.access.Go PROPERTIES RESOURCE_LOCK interop_go)
+set_tests_properties(interop.access.Node PROPERTIES RESOURCE_LOCK interop_node SKIP_REGULAR_EXPRESSION "skipped=1")
+
 # gRPC's own C++ library as a peer: only where it is installed, and without the sanitizers, which it is not built with.
 find_package(gRPC CONFIG QUIET)
 find_program(GRPC_CPP_PLUGIN grpc_cpp_plugin)
