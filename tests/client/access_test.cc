@@ -108,6 +108,8 @@ TEST_F(AccessOnAServerTest, ObserversAndCandidatesLearnOfARevokedRole) {
   revoke.set_name("app");
   revoke.set_role("root");
   administer("/etcdserverpb.Auth/UserRevokeRole", revoke);
+  // The server checks an observer again when it has something to send.
+  ASSERT_TRUE(open("root", "secret").elect("e", "v", {}, [](Term&) { return Next::kEnd; }));
   ASSERT_EQ(reason.wait_for(30s), std::future_status::ready);
   EXPECT_EQ(reason.get(), "PERMISSION_DENIED");
   EXPECT_EQ(refusal_of(client.elect("e", "v", {}, [](Term&) { return Next::kEnd; })), "PERMISSION_DENIED");
