@@ -120,7 +120,6 @@ int main(int argc, char** argv) {
   conclave::cli::add_member(app, exit_code);
   conclave::cli::add_leader(app, exit_code);
   conclave::cli::add_setting(app, exit_code);
-  conclave::cli::add_access(app, exit_code);
   // The library would take arguments apart that look like a list: [ -d / ].
   std::vector<std::string> command;
   const std::string_view first = argc > 1 ? argv[1] : "";
@@ -136,6 +135,7 @@ int main(int argc, char** argv) {
   conclave::cli::add_pool(app, exit_code, command);
   conclave::cli::add_queue(app, exit_code, std::move(command));
   conclave::cli::add_kv(app, exit_code);
+  conclave::cli::add_access(app, exit_code);  // after kv, so that a bare `get` suggests `kv get`
   conclave::cli::add_bench(app, exit_code);
   conclave::cli::add_cert(app, exit_code);
   conclave::cli::add_inspect(app, exit_code);
