@@ -233,6 +233,15 @@ TEST_F(AccessTest, AConsumerWithoutTheRightGetsNoTaskUntilItIsBack) {
   EXPECT_EQ(owner_of("a/2"), "w");
 }
 
+TEST_F(AccessTest, ATakeIsRefusedHoweverShortItsWait) {
+  enable();
+  open_session("ann", 5);
+  const auto take = send("ann", kQueuesTake, operation(5, "take { queues: 'b' up_to_ms: 1 }"));
+  cluster_.clock.instant += 2ms;
+  cluster_.settle();
+  EXPECT_TRUE(take->outcome().starts_with("7 PERMISSION_DENIED")) << take->outcome();
+}
+
 TEST_F(AccessTest, AWorkerWithoutTheRightIsAskedForItsItems) {
   enable();
   grant("ann", "a.workers", "WRITE");

@@ -558,7 +558,10 @@ class TakeCall final : public SessionCall, public Timed {
  public:
   using SessionCall::SessionCall;
 
-  void on_time(Instant) override { stop_consuming(); }
+  void on_time(Instant) override {
+    is_time_over_ = true;
+    stop_if_done();
+  }
 
  protected:
   void on_request(ByteView message) override {
@@ -584,8 +587,7 @@ class TakeCall final : public SessionCall, public Timed {
       *taken.mutable_task() = task;
     }
     if (items.whole() && !items.more()) listed_.insert(items.pool());
-    const bool is_known = listed_.size() == static_cast<size_t>(request().consume().queues_size());
-    if (is_known && taken_.tasks_size() > 0) stop_consuming();
+    stop_if_done();
   }
   void applied(const keyspace::Reply&) override { answer(taken_.SerializeAsString()); }
   void refused(ErrorId error) override {
@@ -599,7 +601,7 @@ class TakeCall final : public SessionCall, public Timed {
   }
   void on_cancelled() override {
     is_hung_up_ = true;
-    stop_consuming();
+    if (is_introduced()) stop_consuming();
   }
   void on_closed() override {
     context().stop_timer(*this);
@@ -607,12 +609,17 @@ class TakeCall final : public SessionCall, public Timed {
   }
 
  private:
+  // Not before the queues were listed: until then the request may still be refused, or take effect after the answer.
+  void stop_if_done() {
+    const bool is_known = !listed_.empty() && listed_.size() == static_cast<size_t>(request().consume().queues_size());
+    if (is_known && (is_time_over_ || taken_.tasks_size() > 0)) stop_consuming();
+  }
   // The command that handed a task to the session has ended its record already.
   void stop_consuming() {
     if (std::exchange(is_stopping_, true)) return;
     const std::string record = layers::consumer_record_key(LeaseId(request().session()));
-    if (!is_introduced() || (context().keyspace().record(record) == nullptr && !is_hung_up_)) {
-      if (!is_hung_up_) answer(taken_.SerializeAsString());
+    if (context().keyspace().record(record) == nullptr && !is_hung_up_) {
+      answer(taken_.SerializeAsString());
       return;
     }
     const std::string command = layers::CommandBuilder().erase_record(record).build();
@@ -622,6 +629,7 @@ class TakeCall final : public SessionCall, public Timed {
 
   v1::TasksTaken taken_;
   std::set<std::string> listed_;  // queues
+  bool is_time_over_ = false;
   bool is_stopping_ = false;
   bool is_hung_up_ = false;
 };
