@@ -17,6 +17,13 @@ constexpr Duration kDelayMax = seconds(30);
 // A source without a wrong password for so long begins anew.
 constexpr Duration kPenaltyForgotten = std::chrono::minutes(10);
 
+// A host that gives a wrong password while so many more of its attempts wait is trying name after name. All its
+// attempts then pause, which leaves the processor to others.
+constexpr size_t kFloodAttempts = 16;
+constexpr Duration kFloodPause = seconds(2);
+// The user under which such a pause is kept. It is not UTF-8, so no user has this name.
+constexpr std::string_view kAnyUser = "\xff";
+
 // Different passwords that wait. Equal logins share one attempt.
 constexpr size_t kAttemptsPerSourceMax = 4;
 constexpr size_t kAttemptsPerHostMax = 256;
@@ -125,8 +132,11 @@ Logins::WaitId Logins::enqueue(Attempt attempt, Done done) {
 }
 
 Instant Logins::due_at(const Attempt& attempt) const {
-  const auto penalty = penalties_.find(attempt.source);
-  return penalty == penalties_.end() ? Instant() : penalty->second.until;
+  const auto until = [this](const Source& source) {
+    const auto penalty = penalties_.find(source);
+    return penalty == penalties_.end() ? Instant() : penalty->second.until;
+  };
+  return std::max(until(attempt.source), until(Source(attempt.source.first, kAnyUser)));
 }
 
 // Starts the first attempt that is due at the next host that has one.
@@ -169,6 +179,13 @@ void Logins::finish(std::list<Attempt>::iterator attempt, const std::string& has
   const Attempt done = std::move(*attempt);
   const auto queue = queues_.find(done.source.first);
   queue->second.erase(attempt);
+  if (hash.empty() && queue->second.size() >= kFloodAttempts) {
+    penalty_of(Source(done.source.first, kAnyUser)).until = context_.now() + kFloodPause;
+    // Otherwise a flood that has ended would hold up its host for minutes.
+    queued_ -= std::erase_if(queue->second, [this](const Attempt& other) {
+      return std::ranges::none_of(other.waiters, [this](WaitId id) { return waiting_.contains(id); });
+    });
+  }
   if (queue->second.empty()) queues_.erase(queue);
   --queued_;
   is_running_ = false;

@@ -54,18 +54,30 @@ TEST_F(LoginsTest, AGuesserCannotTellTheRightPasswordByAQuickAnswer) {
   EXPECT_EQ(authenticate("ann", "ann")->outcome(), "OK") << "the account is not locked";
 }
 
-TEST_F(LoginsTest, AFloodGetsFifteenGuessesASecondAndOtherHostsTheirTurn) {
-  must("root", kUserAdd, "name: 'eve' password: 'eve'");
-  address_ = "192.0.2.66:1";
+TEST_F(LoginsTest, AllHostsTogetherGetFifteenGuessesASecond) {
   std::vector<std::unique_ptr<FakeCall>> guesses(100);
-  for (size_t i = 0; i < guesses.size(); ++i)
-    guesses[i] = send("", kAuthenticate, fmt::format("name: 'u{}' password: 'p'", i));
+  for (size_t i = 0; i < guesses.size(); ++i) {
+    address_ = fmt::format("198.51.100.{}:1", i);
+    guesses[i] = send("", kAuthenticate, "name: 'ann' password: 'guess'");
+  }
   cluster_.advance(990ms);
   EXPECT_EQ(std::ranges::count_if(guesses, &FakeCall::ended), 15);
+}
+
+TEST_F(LoginsTest, AFloodOfNamesHoldsUpOnlyItsOwnHostAndOnlyWhileItLasts) {
+  for (const char* user : {"eve", "joe"}) must("root", kUserAdd, fmt::format("name: '{0}' password: '{0}'", user));
+  std::vector<std::unique_ptr<FakeCall>> guesses(100);
+  for (size_t i = 0; i < guesses.size(); ++i) {
+    guesses[i] = send("", kAuthenticate, fmt::format("name: 'u{}' password: 'guess'", i));
+  }
+  cluster_.advance(3s);
+  EXPECT_EQ(std::ranges::count_if(guesses, &FakeCall::ended), 2);
+  const auto same_host = authenticate("joe", "joe");
   address_ = "192.0.2.2:1";
-  const auto first = authenticate("eve", "eve");
-  cluster_.advance(100ms);
-  EXPECT_EQ(first->outcome(), "OK");
+  EXPECT_EQ(authenticate("eve", "eve")->outcome(), "OK");
+  guesses.clear();
+  cluster_.advance(4s);
+  EXPECT_EQ(same_host->outcome(), "OK");
 }
 
 TEST_F(LoginsTest, AnOldPasswordIsNotRemembered) {
