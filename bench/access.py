@@ -169,7 +169,7 @@ class Guesser:
         return len(payload).to_bytes(3) + bytes([kind, flags]) + stream.to_bytes(4) + payload
 
     def guess(self, stream: int) -> bytes:
-        # A new name each time is the worst case: no delay applies, so the servers hash as much as they allow themselves.
+        # A new name each time is the worst case: no user is delayed, so the servers hash as much as they allow themselves.
         name = f"guess{next(self.names)}".encode()
         message = bytes([0x0a, len(name)]) + name + b"\x12\x05wrong"
         return (self.frame(self.HEADERS, self.END_HEADERS, stream, self.FIELDS)
