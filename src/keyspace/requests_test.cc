@@ -172,7 +172,7 @@ TEST(Command, HeaderRoundTrip) {
   other[0] = 2;  // a version of the future
   EXPECT_FALSE(decode_command(other, decoded));
   other[0] = 1;
-  other[2] = 16;  // a flag of the future
+  other[2] = '\x80';  // a flag of the future
   EXPECT_FALSE(decode_command(other, decoded));
 }
 
