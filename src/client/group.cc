@@ -79,9 +79,10 @@ GroupWatch Client::watch_group(std::string group, std::function<void(const Group
 
 std::expected<GroupView, Error> Client::wait_members(const std::string& group, size_t members,
                                                      const WaitOptions& options) {
-  return Gathering(io_, group).wait(options, [members](const Gathering::Seen& seen) {
+  const auto goal = [members](const Gathering::Seen& seen) {
     return members == 0 ? seen.there.empty() : seen.there.size() >= members;
-  });
+  };
+  return Gathering(io_, group, goal).wait_for_goal(options);
 }
 
 GroupWatch::GroupWatch(std::shared_ptr<State> state) : state_(std::move(state)) {}
@@ -101,11 +102,17 @@ Barrier::~Barrier() = default;
 
 std::expected<Barrier, Error> Barrier::enter(Session& session, const std::string& group, const std::string& member,
                                              size_t members, const WaitOptions& options) {
+  const auto all_are_in = [member, members, own = session.id()](const Gathering::Seen& seen) {
+    const auto self = seen.there.find(member);
+    return seen.there.size() >= members && self != seen.there.end() && self->second.session == own;
+  };
+  // The watch begins before the join: the others may pass, and one of them be lost, right after it.
+  auto gathering = std::make_unique<Gathering>(session.handle_->io, group, all_are_in);
+  const auto watching = gathering->wait(options, [](const Gathering::Seen&) { return true; });
+  if (!watching) return std::unexpected(watching.error());
   auto joined = session.join(group, member, "", {.timeout = options.timeout, .cancel = options.cancel});
   if (!joined) return std::unexpected(std::move(joined).error());
-  auto gathering = std::make_unique<Gathering>(session.handle_->io, group);
-  const auto view =
-      gathering->wait(options, [members](const Gathering::Seen& seen) { return seen.there.size() >= members; });
+  const auto view = gathering->wait_for_goal(options);
   if (!view) return std::unexpected(view.error());
   std::vector<std::string> names;
   for (const Member& each : view->members) names.push_back(each.name);
@@ -115,7 +122,7 @@ std::expected<Barrier, Error> Barrier::enter(Session& session, const std::string
 std::expected<std::vector<std::string>, Error> Barrier::finish(const WaitOptions& options) {
   if (auto said = membership_.update(std::string(kDone)); !said) return std::unexpected(std::move(said).error());
   std::vector<std::string> lost;
-  const auto view = gathering_->wait(options, [&](const Gathering::Seen& seen) {
+  const auto all_done = gathering_->wait(options, [&](const Gathering::Seen& seen) {
     lost.clear();
     for (const std::string& name : members_) {
       const auto there = seen.there.find(name);
@@ -129,7 +136,7 @@ std::expected<std::vector<std::string>, Error> Barrier::finish(const WaitOptions
     }
     return true;
   });
-  if (!view) return std::unexpected(view.error());
+  if (!all_done) return std::unexpected(all_done.error());
   return lost;
 }
 

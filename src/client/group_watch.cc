@@ -120,27 +120,40 @@ void GroupWatch::State::on_message(ByteView message) {
 
 void Gathering::State::take(const GroupChange& change) {
   const std::lock_guard lock(mutex);
-  seen.number = change.number;
   if (change.whole) {
     for (auto& [name, member] : std::exchange(seen.there, {})) seen.gone[name] = std::move(member);
   }
-  for (const Member& member : change.left) {
-    const auto found = seen.there.find(member.name);
-    if (found == seen.there.end()) continue;
-    seen.gone[member.name] = std::move(found->second);
-    seen.there.erase(found);
-  }
-  for (const auto* members : {&change.joined, &change.changed}) {
+  // One change can span many revisions. They are replayed in order, and within each the departures come first.
+  std::map<int64_t, std::vector<std::pair<const Member*, bool>>> revisions;
+  for (const auto* members : {&change.left, &change.joined, &change.changed}) {
     for (const Member& member : *members) {
-      seen.there[member.name] = member;
-      seen.gone.erase(member.name);
+      revisions[change.whole ? change.number : member.changed].emplace_back(&member, members == &change.left);
     }
   }
+  for (const auto& [revision, members] : revisions) {
+    for (const auto& [member, has_left] : members) {
+      if (!has_left) {
+        seen.there[member->name] = *member;
+        seen.gone.erase(member->name);
+      } else if (auto last = seen.there.extract(member->name)) {
+        seen.gone[member->name] = std::move(last.mapped());
+      }
+    }
+    reach(revision);
+  }
+  reach(change.number);
   changed.notify_all();
 }
 
-Gathering::Gathering(std::shared_ptr<Io> io, std::string group)
-    : io_(std::move(io)), watch_([&] {
+void Gathering::State::reach(int64_t number) {
+  seen.number = number;
+  if (seen.at_goal || !goal(seen)) return;
+  seen.at_goal = GroupView{.number = number};
+  for (const auto& [name, member] : seen.there) seen.at_goal->members.push_back(member);
+}
+
+Gathering::Gathering(std::shared_ptr<Io> io, std::string group, Goal goal)
+    : io_(std::move(io)), state_(std::make_shared<State>(std::move(goal))), watch_([&] {
         auto watch = std::make_shared<GroupWatch::State>(
             io_, std::move(group), [state = state_](const GroupChange& change) { state->take(change); },
             WatchGroupOptions{.on_error = [state = state_](const Error& error) {
@@ -152,8 +165,15 @@ Gathering::Gathering(std::shared_ptr<Io> io, std::string group)
         return watch;
       }()) {}
 
-std::expected<GroupView, Error> Gathering::wait(const WaitOptions& options,
-                                                const std::function<bool(const Seen& seen)>& is_enough) {
+std::expected<GroupView, Error> Gathering::wait_for_goal(const WaitOptions& options) {
+  const auto reached = wait(options, [](const Seen& seen) { return seen.at_goal.has_value(); });
+  if (!reached) return std::unexpected(reached.error());
+  const std::lock_guard lock(state_->mutex);
+  return *state_->seen.at_goal;
+}
+
+std::expected<void, Error> Gathering::wait(const WaitOptions& options,
+                                           const std::function<bool(const Seen& seen)>& is_enough) {
   if (io_->is_own_thread()) return std::unexpected(Io::on_client_thread());
   std::unique_lock lock(state_->mutex);
   bool is_there = false;
@@ -166,11 +186,7 @@ std::expected<GroupView, Error> Gathering::wait(const WaitOptions& options,
   } else {
     (void)state_->changed.wait(lock, options.cancel, is_over);
   }
-  if (is_there) {
-    GroupView view{.number = state_->seen.number};
-    for (const auto& [name, member] : state_->seen.there) view.members.push_back(member);
-    return view;
-  }
+  if (is_there) return {};
   if (state_->error) return std::unexpected(*state_->error);
   if (options.cancel.stop_requested()) {
     return std::unexpected(Error{ErrorKind::kCancelled, "CANCELLED", "the wait was ended by its caller"});

@@ -67,23 +67,30 @@ class Gathering {
     int64_t number = 0;  // zero: nothing yet
     std::map<std::string, Member> there;
     std::map<std::string, Member> gone;  // as they were last
+    std::optional<GroupView> at_goal;    // the first view that met the goal
   };
-  Gathering(std::shared_ptr<Io> io, std::string group);
+  // The goal is tested at every revision, so it is noticed even if it holds only for a moment.
+  using Goal = std::function<bool(const Seen& seen)>;
+  Gathering(std::shared_ptr<Io> io, std::string group, Goal goal);
 
-  // Until `is_enough` says so, which is asked after each change.
-  [[nodiscard]] std::expected<GroupView, Error> wait(const WaitOptions& options,
-                                                     const std::function<bool(const Seen& seen)>& is_enough);
+  [[nodiscard]] std::expected<GroupView, Error> wait_for_goal(const WaitOptions& options);
+  // Waits for a condition that lasts once it holds.
+  [[nodiscard]] std::expected<void, Error> wait(const WaitOptions& options,
+                                                const std::function<bool(const Seen& seen)>& is_enough);
 
  private:
   struct State {
+    explicit State(Goal awaited) : goal(std::move(awaited)) {}
+    const Goal goal;
     std::mutex mutex;
     std::condition_variable_any changed;
     Seen seen;                   // under the mutex
     std::optional<Error> error;  // under the mutex
     void take(const GroupChange& change);
+    void reach(int64_t number);
   };
   const std::shared_ptr<Io> io_;
-  const std::shared_ptr<State> state_ = std::make_shared<State>();
+  const std::shared_ptr<State> state_;
   const GroupWatch watch_;
 };
 

@@ -140,6 +140,24 @@ TEST_F(GroupOnAServerTest, ABarrierSaysWhoWasLost) {
   EXPECT_EQ(client.wait_members(group, 1, {.timeout = 20ms}).error().reason, "TIMED_OUT");
 }
 
+TEST_F(GroupOnAServerTest, ABarrierOpensIfAllWereInForOnlyAMoment) {
+  Session waiting = open();
+  Session others = open();
+  auto first = others.join(group, "first", "");
+  ASSERT_TRUE(first);
+  const std::jthread waiter([&] {
+    const auto barrier = Barrier::enter(waiting, group, "waiter", 3, {.timeout = 20s});
+    ASSERT_TRUE(barrier) << barrier.error().message;
+    EXPECT_EQ(barrier->members(), (std::vector<std::string>{"first", "last", "waiter"}));
+  });
+  ASSERT_TRUE(client.wait_members(group, 2, {.timeout = 20s}));
+  // The server tells changes that follow each other closely in one message.
+  ASSERT_TRUE(first->update("soon gone"));
+  const auto last = others.join(group, "last", "");
+  EXPECT_TRUE(last);
+  (void)first->leave();
+}
+
 TEST_F(GroupOnAServerTest, ReadersShareALockAndAWriterIsAlone) {
   Session first = open();
   Session second = open();
