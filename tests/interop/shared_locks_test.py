@@ -33,6 +33,7 @@ class Resource:
         self.refused = 0
         self.most = 0
         self.problems = []
+        self.filled = threading.Event()
 
     def accepts(self, token, at_once):
         mark = self.highest if at_once == 1 else self.highest_alone
@@ -64,18 +65,19 @@ class Resource:
 
 
 class Run:
-    def __init__(self, conclave, endpoints, name, seconds):
+    def __init__(self, conclave, endpoints, name, seconds, fills=0):
         self.conclave = conclave
         self.endpoints = endpoints
         self.name = name
         self.end = time.monotonic() + seconds
+        self.fills = fills  # so many holders have to be in at once before the run ends
         self.resource = Resource()
         self.holding = {}  # by process: token, how many it lets in
         self.killed = self.paused = 0
 
     def client(self, at_once):
         """Takes the lock again and again; `at_once` says how each time."""
-        while time.monotonic() < self.end:
+        while time.monotonic() < self.end + (60 if self.resource.most < self.fills else 0):
             number = at_once()
             how = ["--shared"] if number == ANY else ["--at-once", str(number)]
             process = subprocess.Popen([self.conclave, "lock", self.name, "--ttl", f"{TTL}s", "--endpoints", self.endpoints, *how],
@@ -85,6 +87,11 @@ class Run:
             if line:
                 self.resource.enter(process.pid, int(line), number)
                 self.holding[process.pid] = (int(line), number)
+                if number == self.fills:
+                    # On a slow machine short holds would overlap only by luck.
+                    if self.resource.most >= self.fills:
+                        self.resource.filled.set()
+                    self.resource.filled.wait(TTL)
                 time.sleep(random.uniform(0, 0.1))
                 self.holding.pop(process.pid, None)
                 self.resource.leave(process.pid)
@@ -142,7 +149,7 @@ def main():
         servers.start()
         readers = Run(servers_options.conclave, servers.endpoints, "data", options.seconds)
         good = readers.run([lambda: ANY] * options.readers + [lambda: 1] * options.writers)
-        counted = Run(servers_options.conclave, servers.endpoints, "workers", options.seconds)
+        counted = Run(servers_options.conclave, servers.endpoints, "workers", options.seconds, fills=5)
         change = time.monotonic() + options.seconds / 2
         good = counted.run([lambda: 5 if time.monotonic() > change else 3] * 12) and good
         # So many were let in once all said so.
