@@ -164,6 +164,7 @@ void UnaryCall::on_admitted(ByteView message) {
     fail(keyspace::ErrorId::kNoLeader);
     return;
   }
+  admitted_by_rules_ = rules().number();
   on_request(message);
 }
 
@@ -189,6 +190,8 @@ void UnaryCall::on_kept_alive(node::Ticket, std::span<const int64_t> ttl_ms) {
 void UnaryCall::on_ready(node::Ticket) {
   ticket_ = 0;
   if (std::exchange(is_proven_, is_proven_ || is_proving_)) return ready();
+  // The right to a range depends on the rules alone, and their number grows whenever a right is taken away.
+  if (method() == Method::kRange && rules().number() == admitted_by_rules_) return ready();
   // The request was admitted by an older state than the one that will answer it.
   if (const access::Check check = check_again(); check.allows()) {
     ready();

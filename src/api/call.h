@@ -145,6 +145,7 @@ class UnaryCall : public Call {
   bool asked_ = false;
   bool is_proven_ = false;  // by a read round or an entry, the state here is no older than the call
   bool is_proving_ = false;
+  uint64_t admitted_by_rules_ = 0;
   // Of the write under way. It has no share of the quota if it is root's.
   std::optional<Share> share_;
   uint32_t retries_ = 0;

@@ -30,7 +30,7 @@ enum class ServedBy : uint8_t {
   kQueues,  // by operators
 };
 
-// Who may call a method while access control is enabled.
+// A method is limited to these callers while access control is enabled.
 enum class Access : uint8_t {
   kOpen,  // anybody, though a session's secret may still be needed
   kUser,  // any user; a list shows only what that user may see
