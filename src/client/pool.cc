@@ -62,10 +62,20 @@ class Router::State {
   void take_workers(const GroupChange& change) {
     take(change, addresses_, [](const Member& member) { return member.value; });
   }
+  void fail(const Error& error) {
+    const std::lock_guard lock(mutex_);
+    error_ = error;
+    changed_.notify_all();
+  }
+  [[nodiscard]] std::optional<Error> error() {
+    const std::lock_guard lock(mutex_);
+    return error_;
+  }
   [[nodiscard]] std::optional<Owner> wait(const std::string& item, std::chrono::milliseconds timeout, int64_t after) {
     std::unique_lock lock(mutex_);
     std::optional<Owner> owner;
     (void)changed_.wait_for(lock, bounded(timeout), [&] {
+      if (error_) return true;
       const auto found = owners_.find(item);
       if (found == owners_.end() || found->second.token <= after) return false;
       // Its address is told by another watch.
@@ -94,6 +104,7 @@ class Router::State {
   std::condition_variable changed_;
   std::map<std::string, Owner> owners_;           // by item, without their address
   std::map<std::string, std::string> addresses_;  // by worker
+  std::optional<Error> error_;
 };
 
 Router::Router(std::shared_ptr<State> state, GroupWatch owners, GroupWatch workers)
@@ -108,12 +119,18 @@ std::optional<Router::Owner> Router::wait_owner(const std::string& item, std::ch
   return state_->wait(item, timeout, after);
 }
 
+std::optional<Error> Router::error() const {
+  return state_->error();
+}
+
 Router Client::route(const std::string& pool) {
   const auto state = std::make_shared<Router::State>();
-  GroupWatch owners = watch_group(fmt::format("/.conclave/owned/{}", pool),
-                                  [state](const GroupChange& change) { state->take_owners(change); });
-  GroupWatch workers =
-      watch_group(fmt::format("{}.workers", pool), [state](const GroupChange& change) { state->take_workers(change); });
+  const WatchGroupOptions options{.on_error = [state](const Error& error) { state->fail(error); }};
+  GroupWatch owners = watch_group(
+      fmt::format("/.conclave/owned/{}", pool), [state](const GroupChange& change) { state->take_owners(change); },
+      options);
+  GroupWatch workers = watch_group(
+      fmt::format("{}.workers", pool), [state](const GroupChange& change) { state->take_workers(change); }, options);
   return {state, std::move(owners), std::move(workers)};
 }
 

@@ -116,5 +116,13 @@ TEST_F(AccessOnAServerTest, ObserversAndCandidatesLearnOfARevokedRole) {
   EXPECT_EQ(session.state(), State::kSafe);
 }
 
+TEST_F(AccessOnAServerTest, ARefusedRouterSaysWhy) {
+  enable();
+  Client client = open("", "");
+  const Router router = client.route("tenants");
+  EXPECT_FALSE(router.wait_owner("acme", 30s));
+  EXPECT_EQ(router.error().value_or(Error()).reason, "UNAUTHENTICATED");
+}
+
 }  // namespace
 }  // namespace conclave::client

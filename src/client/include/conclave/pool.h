@@ -101,6 +101,9 @@ class [[nodiscard]] Router {
   // Waits for one whose token is above this. Nothing: there was none in that time.
   [[nodiscard]] std::optional<Owner> wait_owner(const std::string& item, std::chrono::milliseconds timeout,
                                                 int64_t after = 0) const;
+  // The reason why the cluster refused to let it follow the pool, if it did. From then on it names no owner, and
+  // wait_owner() returns at once. Call Client::route() again when the cause is removed.
+  [[nodiscard]] std::optional<Error> error() const;
 
  private:
   friend class Client;
