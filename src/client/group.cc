@@ -112,8 +112,17 @@ std::expected<Barrier, Error> Barrier::enter(Session& session, const std::string
   if (!watching) return std::unexpected(watching.error());
   auto joined = session.join(group, member, "", {.timeout = options.timeout, .cancel = options.cancel});
   if (!joined) return std::unexpected(std::move(joined).error());
-  const auto view = gathering->wait_for_goal(options);
-  if (!view) return std::unexpected(view.error());
+  // A process that has lost its membership can never pass, so the loss ends the wait as a cancellation does.
+  std::stop_source stop;
+  const auto stop_waiting = [&stop] { stop.request_stop(); };
+  const std::stop_callback on_cancel(options.cancel, stop_waiting);
+  const std::stop_callback on_loss(joined->stop_token(), stop_waiting);
+  const auto view = gathering->wait_for_goal({.timeout = options.timeout, .cancel = stop.get_token()});
+  if (!view) {
+    const auto membership = joined->wait_member(std::chrono::milliseconds(0));
+    const bool is_lost = !membership && membership.error().kind == ErrorKind::kLost;
+    return std::unexpected(is_lost ? membership.error() : view.error());
+  }
   std::vector<std::string> names;
   for (const Member& each : view->members) names.push_back(each.name);
   return Barrier(std::move(*joined), std::move(gathering), std::move(names));

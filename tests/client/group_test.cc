@@ -158,6 +158,18 @@ TEST_F(GroupOnAServerTest, ABarrierOpensIfAllWereInForOnlyAMoment) {
   (void)first->leave();
 }
 
+TEST_F(GroupOnAServerTest, AMemberThatIsReplacedStopsWaitingAtTheBarrier) {
+  Session waiting = open();
+  Session successor = open();
+  const std::jthread waiter([&] {
+    const auto barrier = Barrier::enter(waiting, group, "part", 2);
+    ASSERT_FALSE(barrier);
+    EXPECT_EQ(barrier.error().kind, ErrorKind::kLost) << barrier.error().message;
+  });
+  EXPECT_TRUE(client.wait_members(group, 1, {.timeout = 20s}));
+  EXPECT_TRUE(successor.join(group, "part", ""));
+}
+
 TEST_F(GroupOnAServerTest, ReadersShareALockAndAWriterIsAlone) {
   Session first = open();
   Session second = open();

@@ -114,12 +114,12 @@ struct WaitOptions {
 //
 //   auto barrier = Barrier::enter(session, "import", "part-3", 8);   // 8 are there
 //   ... work ...
-//   auto lost = barrier->finish();                                    // all are done, or gone: `lost` has the names of
-//   those
+//   auto lost = barrier->finish();                                    // names the members that never finished
 class [[nodiscard]] Barrier {
  public:
   Barrier(Barrier&& other) noexcept;
   ~Barrier();
+  // Joins the group and waits until it has that many members. Fails with kLost if the membership is lost meanwhile.
   [[nodiscard]] static std::expected<Barrier, Error> enter(Session& session, const std::string& group,
                                                            const std::string& member, size_t members,
                                                            const WaitOptions& options = {});
