@@ -10,22 +10,24 @@
 
 #include "cli/child.h"
 #include "cli/failure.h"
+#include "cli/with_client.h"
 
 namespace conclave::cli {
 
 using namespace std::chrono_literals;
 
-Children::Children(const Guardian& guardian, Duration ttl)
+Children::Children(const Guardian& guardian, Duration ttl, Duration run_max)
     : guardian_(guardian),
       margin_(std::max<Duration>(ttl / 50, 100ms)),
-      grace_(std::max<Duration>(std::min<Duration>(5s, ttl / 4), 2 * margin_)) {}
+      grace_(std::max<Duration>(std::min<Duration>(5s, ttl / 4), 2 * margin_)),
+      run_max_(run_max) {}
 
 Result<void> Children::start(const std::string& name, std::vector<std::string> command,
                              std::vector<std::string> environment) {
   const auto child =
       Child::start({.command = std::move(command), .environment = std::move(environment), .gets_terminal = false});
   if (!child) return std::unexpected(child.error());
-  running_[name] = {.pid = child->pid()};
+  running_[name] = {.pid = child->pid(), .limit = run_max_ > Duration() ? boot_now() + run_max_ : kNever};
   return {};
 }
 
@@ -53,11 +55,25 @@ std::vector<Children::Ended> Children::take_ended() {
     if (found == running_.end()) continue;
     const int code = WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
     const bool was_asked = found->second.is_asked || found->second.is_killed;
-    out.push_back({.name = found->first, .code = code, .was_asked = was_asked});
+    out.push_back(
+        {.name = found->first, .code = code, .was_asked = was_asked, .ran_too_long = found->second.ran_too_long});
     kill(-pid, SIGKILL);  // what it has left
     running_.erase(found);
   }
   return out;
+}
+
+Instant Children::end_overdue(Instant now) {
+  Instant next = kNever;
+  for (auto& [name, running] : running_) {
+    if (now >= running.limit) {
+      const bool was_warned = std::exchange(running.ran_too_long, true);
+      end(running, was_warned ? SIGKILL : SIGTERM);
+      running.limit = was_warned ? kNever : now + grace_;
+    }
+    next = std::min(next, running.limit);
+  }
+  return next;
 }
 
 Instant Children::keep_time(Instant now, Instant deadline) {
@@ -68,7 +84,7 @@ Instant Children::keep_time(Instant now, Instant deadline) {
   const Instant terminate_at = deadline - grace_;
   const Instant kill_at = deadline - margin_;
   guardian_.order({.has_command = true, .terminate_at = terminate_at + margin_ / 4, .kill_at = kill_at + margin_ / 4});
-  if (now < terminate_at) return terminate_at;
+  if (now < terminate_at) return std::min(terminate_at, end_overdue(now));
   for (auto& [name, running] : running_) {
     if (!running.is_asked) {
       narrate(fmt::format("'{}' is asked to end: the session could not be renewed in time", name));

@@ -16,8 +16,8 @@ namespace conclave::cli {
 
 class Children {
  public:
-  // `ttl`: of the session.
-  Children(const Guardian& guardian, Duration ttl);
+  // `ttl` is the session's. A command that runs longer than `run_max` is ended, unless that is zero.
+  Children(const Guardian& guardian, Duration ttl, Duration run_max = {});
 
   [[nodiscard]] Result<void> start(const std::string& name, std::vector<std::string> command,
                                    std::vector<std::string> environment);
@@ -31,6 +31,7 @@ class Children {
     std::string name;
     int code = 0;            // as a shell has it
     bool was_asked = false;  // to end
+    bool ran_too_long = false;
   };
   [[nodiscard]] std::vector<Ended> take_ended();
 
@@ -40,14 +41,19 @@ class Children {
  private:
   struct Running {
     pid_t pid = 0;
+    Instant limit = kNever;
+    bool ran_too_long = false;
     bool is_asked = false;
     bool is_killed = false;
   };
   static void end(Running& running, int signal);
+  // Returns when the next signal is due.
+  [[nodiscard]] Instant end_overdue(Instant now);
 
   const Guardian& guardian_;
   const Duration margin_;
   const Duration grace_;
+  const Duration run_max_;
   std::map<std::string, Running> running_;
 };
 

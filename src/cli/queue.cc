@@ -47,6 +47,7 @@ struct Arguments {
   Duration hold = 1min;
   Duration wait = -1s;
   Duration delay{};
+  Duration run_max{};
   bool all = false;
   bool json = false;
   std::vector<std::string> command;
@@ -100,7 +101,10 @@ int run_put(const Arguments& arguments) {
 class Work {
  public:
   Work(const Arguments& arguments, const Wakeups& wakeups, const Guardian& guardian)
-      : arguments_(arguments), wakeups_(wakeups), guardian_(guardian), children_(guardian, arguments.ttl) {}
+      : arguments_(arguments),
+        wakeups_(wakeups),
+        guardian_(guardian),
+        children_(guardian, arguments.ttl, arguments.run_max) {}
   Work(const Work&) = delete;
   Work& operator=(const Work&) = delete;
 
@@ -164,7 +168,11 @@ class Work {
     for (const Children::Ended& ended : children_.take_ended()) {
       const client::Task task = tasks_.extract(ended.name).mapped();
       std::expected<void, client::Error> told;
-      if (ended.was_asked && ended.code != 0) {
+      // Many programs exit with 0 on SIGTERM, finished or not.
+      if (ended.ran_too_long) {
+        narrate(fmt::format("'{}' has failed: it ran longer than --run-max", ended.name));
+        told = consumer.failed(task, "it ran longer than --run-max");
+      } else if (ended.was_asked && ended.code != 0) {
         told = consumer.give_back(task);
       } else if (ended.code == 0) {
         told = consumer.done(task);
@@ -491,6 +499,8 @@ void add_queue(CLI::App& app, int& exit_code, std::vector<std::string> behind_da
   work->add_option("--capacity", arguments->capacity, "so many tasks at a time (default 1)")
       ->check(CLI::Range(1U, 1000U));
   add_duration(*work, "--ttl", arguments->ttl, "how long tasks stay with a worker that is gone (default 10s)");
+  add_duration(*work, "--run-max", arguments->run_max,
+               "end a command that runs longer than this, and count its attempt as failed (default: no limit)");
   work->add_option("CMD", arguments->command,
                    "after --: the command, with CONCLAVE_TASK, CONCLAVE_VALUE, CONCLAVE_TOKEN and CONCLAVE_ATTEMPT in "
                    "its environment; exit code 0: done, otherwise it is tried again later");

@@ -1,4 +1,5 @@
 // A consumer of queues: keeps a session that takes tasks, and hands them to whoever asks.
+#include <algorithm>
 #include <deque>
 #include <map>
 #include <mutex>
@@ -74,8 +75,21 @@ class Consumer::State final : public WorkingSession {
     request.mutable_give_back()->set_token(task.token);
     return request;
   }
+  [[nodiscard]] static v1::SessionRequest failure_of(const Task& task, const std::string& error) {
+    v1::SessionRequest request;
+    request.mutable_failed()->set_queue(task.queue);
+    request.mutable_failed()->set_task(task.name);
+    request.mutable_failed()->set_token(task.token);
+    request.mutable_failed()->set_error(error);
+    return request;
+  }
 
  private:
+  struct TimeLimit {
+    Task task;  // without its value
+    BootClock::time_point at;
+  };
+
   // ---- WorkingSession, on its thread ----
   void ask() override {
     do_not_ask_again();
@@ -122,6 +136,7 @@ class Consumer::State final : public WorkingSession {
 
   void follow(const std::string& queue, const std::vector<ItemBook::Change>& changes) {
     for (const auto& [kind, item] : changes) {
+      const Task task{.queue = queue, .name = item.name, .token = item.token};
       if (kind == ItemBook::Change::Kind::kAssigned) {
         ready_.push_back({.queue = queue,
                           .name = item.name,
@@ -129,13 +144,41 @@ class Consumer::State final : public WorkingSession {
                           .value = item.value,
                           .is_large = item.is_large,
                           .attempts = item.attempts});
+        if (options_.run_max.count() > 0) limits_.push_back({task, BootClock::now() + bounded(options_.run_max)});
       } else {
-        std::erase_if(ready_, [&](const Task& task) { return task.queue == queue && task.token == item.token; });
+        remove_ready(task);
+        remove_limit(task);
       }
     }
   }
 
+  // Tasks that were handed out together have the same token, so the token alone does not identify one.
+  [[nodiscard]] static bool is_same(const Task& a, const Task& b) {
+    return a.token == b.token && a.name == b.name && a.queue == b.queue;
+  }
+  // Needs the mutex. Returns whether the task was still waiting to be taken.
+  bool remove_ready(const Task& task) {
+    return std::erase_if(ready_, [&](const Task& each) { return is_same(each, task); }) > 0;
+  }
+  void remove_limit(const Task& task) {
+    const auto found = std::ranges::find_if(limits_, [&](const TimeLimit& each) { return is_same(each.task, task); });
+    if (found != limits_.end()) limits_.erase(found);
+  }
+
+  BootClock::time_point run_timers() override {
+    while (!limits_.empty() && limits_.front().at <= BootClock::now()) {
+      const Task task = limits_.front().task;
+      std::unique_lock lock(mutex_);
+      const bool was_taken = !remove_ready(task);
+      lock.unlock();
+      end_task(task, was_taken ? failure_of(task, "it ran longer than run_max") : give_back_of(task), {});
+      if (options_.changed) options_.changed();
+    }
+    return limits_.empty() ? BootClock::time_point::max() : limits_.front().at;
+  }
+
   void end_task(const Task& task, v1::SessionRequest request, std::optional<Promise<void>> promise) {
+    remove_limit(task);
     bool is_its = false;
     {
       const std::lock_guard lock(mutex_);
@@ -178,6 +221,7 @@ class Consumer::State final : public WorkingSession {
 
   const std::vector<std::string> queues_;
   ConsumerOptions options_;
+  std::deque<TimeLimit> limits_;           // the earliest first
   std::map<std::string, ItemBook> books_;  // under the mutex; changed by the thread alone
   std::deque<Task> ready_;                 // under the mutex
   bool is_stopped_ = false;                // under the mutex
@@ -214,13 +258,8 @@ std::expected<void, Error> Consumer::done(const Task& task) {
 }
 std::expected<void, Error> Consumer::failed(const Task& task, const std::string& error,
                                             std::optional<std::chrono::milliseconds> retry_after) {
-  v1::SessionRequest request;
-  v1::Failed& failed = *request.mutable_failed();
-  failed.set_queue(task.queue);
-  failed.set_task(task.name);
-  failed.set_token(task.token);
-  failed.set_error(error);
-  if (retry_after) failed.set_retry_after_ms(static_cast<uint64_t>(bounded(*retry_after).count()));
+  v1::SessionRequest request = State::failure_of(task, error);
+  if (retry_after) request.mutable_failed()->set_retry_after_ms(static_cast<uint64_t>(bounded(*retry_after).count()));
   return state_->end_task(task, std::move(request));
 }
 std::expected<void, Error> Consumer::give_back(const Task& task) {

@@ -73,13 +73,12 @@ void WorkingSession::run() {
   while (!is_over_) {
     if (!session_ && BootClock::now() >= open_at_) open();
     if (is_over_) break;
+    const auto until = std::min(run_timers(), session_ ? ask_at_ : open_at_);
     std::move_only_function<void()> what;
     {
       std::unique_lock lock(mutex_);
       const auto has_next = [this] { return !next_.empty(); };
-      const bool waits_for_time = !session_ || ask_at_ != BootClock::time_point::max();
-      const auto until = session_ ? ask_at_ : open_at_;
-      if (waits_for_time) {
+      if (until != BootClock::time_point::max()) {
         (void)changed_.wait_for(lock, std::max<BootClock::duration>(until - BootClock::now(), 1ms), has_next);
       } else {
         changed_.wait(lock, has_next);

@@ -62,6 +62,8 @@ class WorkingSession : public std::enable_shared_from_this<WorkingSession> {
   virtual void ask() = 0;
   // What the session is told; of its end the last.
   virtual void take(const SessionEvent& event) = 0;
+  // Does the work that is due by the clock, and returns when more will be.
+  [[nodiscard]] virtual BootClock::time_point run_timers() { return BootClock::time_point::max(); }
   // An operation of the session, on the client's thread; what came of it, here, if that session stands still.
   using Then = std::move_only_function<void(const OperationEnded& ended)>;
   void operate(std::move_only_function<void(LiveSessions& sessions, int64_t session, Ended ended)> operation,

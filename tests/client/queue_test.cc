@@ -1,9 +1,11 @@
 // Consumers of queues by the client library, on a real server.
 #include <gtest/gtest.h>
 
+#include <condition_variable>
 #include <mutex>
 #include <set>
 #include <thread>
+#include <utility>
 
 #include <fmt/format.h>
 
@@ -16,6 +18,25 @@ namespace {
 using namespace std::chrono_literals;
 
 constexpr std::chrono::milliseconds kLong = 30s;
+
+// Lets a test wait for the `changed` callback of a consumer.
+class Changes {
+ public:
+  void notify() {
+    const std::lock_guard lock(mutex_);
+    has_changed_ = true;
+    changed_.notify_all();
+  }
+  [[nodiscard]] bool wait() {
+    std::unique_lock lock(mutex_);
+    return changed_.wait_for(lock, kLong, [this] { return std::exchange(has_changed_, false); });
+  }
+
+ private:
+  std::mutex mutex_;
+  std::condition_variable changed_;
+  bool has_changed_ = false;
+};
 
 class QueueOnAServerTest : public testing::Test {
  protected:
@@ -116,6 +137,46 @@ TEST_F(QueueOnAServerTest, BadOptionsAreRefused) {
   EXPECT_EQ(client.consume({"a/"}).error().reason, "INVALID_REQUEST");
   ASSERT_TRUE(client.create_pool(queue));
   EXPECT_EQ(client.consume({queue}).error().reason, "IS_A_POOL");
+}
+
+TEST_F(QueueOnAServerTest, ATaskThatRunsTooLongGoesToAnotherWorker) {
+  ASSERT_TRUE(client.put_task(queue, "a", "x"));
+  Consumer hanging = client.consume({queue}, {.run_max = 200ms}).value();
+  const Task first = hanging.take(kLong).value();
+  EXPECT_TRUE(hanging.stop(kLong));
+  EXPECT_FALSE(hanging.owns(first));
+  EXPECT_EQ(client.queue_tasks(queue).value().at(0).error, "it ran longer than run_max");
+  Consumer other = client.consume({queue}, {}).value();
+  const Task second = other.take(kLong).value();
+  EXPECT_EQ(second.attempts, 1U);
+  EXPECT_GT(second.token, first.token);
+  EXPECT_FALSE(hanging.done(first));
+  EXPECT_TRUE(other.done(second));
+}
+
+TEST_F(QueueOnAServerTest, ATaskThatNobodyTookInTimeCountsNoAttempt) {
+  ASSERT_TRUE(client.put_task(queue, "a", "x"));
+  Changes changes;
+  const Consumer idle = client.consume({queue}, {.changed = [&] { changes.notify(); }, .run_max = 50ms}).value();
+  for (std::set<int64_t> tokens{0}; tokens.size() < 3;) {
+    ASSERT_TRUE(changes.wait());
+    const TaskDescription task = client.queue_tasks(queue).value().at(0);
+    ASSERT_EQ(task.attempts, 0U);
+    tokens.insert(task.token);
+  }
+}
+
+TEST_F(QueueOnAServerTest, LosingATaskLeavesThoseThatWereHandedOutWithIt) {
+  ASSERT_TRUE(client.put_task(queue, "a", "x"));
+  ASSERT_TRUE(client.put_task(queue, "b", "x"));
+  Changes changes;
+  Consumer consumer = client.consume({queue}, {.capacity = 2, .changed = [&] { changes.notify(); }}).value();
+  const Task first = consumer.take(kLong).value();
+  ASSERT_TRUE(client.kv().commit({.erasures = {queue + "/" + first.name}}));
+  while (consumer.owns(first)) ASSERT_TRUE(changes.wait());
+  const auto second = consumer.take(kLong);
+  ASSERT_TRUE(second);
+  EXPECT_EQ(second->token, first.token);
 }
 
 }  // namespace

@@ -70,6 +70,16 @@ class Queues(conclave_cli.Cli):
         self.wait_status(later=0, running=0)
         self.assertIn("NO_TASK", self.cli("queue", "retry", self.queue, "a", code=FALSE).stderr)
 
+    def test_a_command_that_hangs_is_ended_and_its_task_tried_again(self):
+        # The first attempt exits with 0 on SIGTERM, and the second ignores it.
+        script = """echo "$CONCLAVE_ATTEMPT"
+                    case $CONCLAVE_ATTEMPT in 1) trap 'exit 0' TERM;; 2) trap '' TERM;; *) exit 0;; esac
+                    sleep 600 & wait"""
+        self.out("queue", "put", self.queue, "x")
+        worker = self.work("sh", "-c", script, more=("--run-max", "1s"))
+        self.assertEqual([worker.stdout.readline() for _ in range(3)], ["1\n", "2\n", "3\n"])
+        self.wait_status(waiting=0, later=0, running=0)
+
     def test_a_script_takes_a_task_and_ends_it(self):
         self.out("queue", "put", self.queue, "x", "--task", "a")
         ticket, value = self.out("queue", "take", self.queue, "--for", "1m").splitlines()

@@ -47,6 +47,9 @@ struct ConsumerOptions {
   // Called when the consumer ends after a successful start because the cluster refuses its user. It owns nothing by
   // then.
   std::function<void(const Error& error)> on_error{};
+  // A task that has not ended this long after it arrived counts as failed, and owns() turns false. The thread that took
+  // it is not interrupted, so its writes need the token. A task that nobody took is given back. Zero means no limit.
+  std::chrono::milliseconds run_max{0};
 };
 
 // Takes tasks for as long as it lives, with sessions of its own: where one is lost, with the next. At its end others
