@@ -26,7 +26,20 @@ Held::Held(std::shared_ptr<HeldState> state) : state_(std::move(state)) {}
 
 Held::Held(Held&& other) noexcept : state_(std::move(other.state_)), end_(other.end_), let_go_(other.let_go_.load()) {}
 
+Held& Held::operator=(Held&& other) noexcept {
+  if (this == &other) return *this;
+  end_and_report();
+  state_ = std::move(other.state_);
+  end_ = other.end_;
+  let_go_ = other.let_go_.load();
+  return *this;
+}
+
 Held::~Held() {
+  end_and_report();
+}
+
+void Held::end_and_report() {
   if (!state_ || end_) return;
   const HeldEnd became = end();
   if (state_->options().on_end) state_->options().on_end(became);

@@ -59,6 +59,13 @@ Session::Session(std::shared_ptr<SessionHandle> handle) : handle_(std::move(hand
 
 Session::Session(Session&& other) noexcept = default;
 
+Session& Session::operator=(Session&& other) noexcept {
+  if (this == &other) return *this;
+  if (handle_) (void)close();
+  handle_ = std::move(other.handle_);
+  return *this;
+}
+
 Session::~Session() {
   if (!handle_) return;
   // Whether or not a server says so: there is nobody to tell.

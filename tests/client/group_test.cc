@@ -190,5 +190,26 @@ TEST_F(GroupOnAServerTest, ReadersShareALockAndAWriterIsAlone) {
   EXPECT_TRUE(third.try_lock(group));
 }
 
+TEST_F(GroupOnAServerTest, AnAssignmentEndsWhatTheTargetHeld) {
+  Session session = open();
+  std::optional<HeldEnd> ended;
+  Hold hold = session.lock(group + "1", {.on_end = [&](HeldEnd end) { ended = end; }}).value();
+  const int64_t token = hold.token();
+  hold = session.lock(group + "2").value();
+  EXPECT_EQ(ended, HeldEnd::kReleased);
+  EXPECT_EQ(client.owns(group + "1", token), false);
+  EXPECT_TRUE(hold.is_held());
+
+  Term term = session.campaign(group + "3", "").value();
+  const std::stop_token first_term = term.stop_token();
+  term = session.campaign(group + "4", "").value();
+  EXPECT_TRUE(first_term.stop_requested());
+  EXPECT_TRUE(term.proclaim("second"));
+
+  session = open();
+  EXPECT_EQ(client.owns(group + "2", hold.token()), false);
+  EXPECT_EQ(session.state(), State::kSafe);
+}
+
 }  // namespace
 }  // namespace conclave::client

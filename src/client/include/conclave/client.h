@@ -54,6 +54,7 @@ class [[nodiscard]] Client {
   Client& operator=(Client&& other) noexcept = delete;
   Client(const Client&) = delete;
   Client& operator=(const Client&) = delete;
+  // Waits for callbacks that are running or due, but for no server.
   ~Client();
 
   // Answers when it stands. kNotApplied: no server could open it in time.

@@ -21,6 +21,8 @@ struct CampaignOptions {
 class [[nodiscard]] Term : public Held {
  public:
   Term(Term&& other) noexcept = default;
+  Term& operator=(Term&& other) noexcept = default;
+  // Blocks until the body of run() has returned, and then for `release_timeout` at most. So does an assignment.
   ~Term() = default;
   // Another value, which observers see.
   [[nodiscard]] std::expected<void, Error> proclaim(std::string value);
@@ -70,7 +72,7 @@ class [[nodiscard]] Observation {
   Observation& operator=(Observation&& other) noexcept = delete;
   Observation(const Observation&) = delete;
   Observation& operator=(const Observation&) = delete;
-  // Nothing is told after it, unless it ends on the client's thread within a call.
+  // Waits for a callback that is running, unless it is called from that callback. No callback begins afterwards.
   ~Observation();
 
  private:

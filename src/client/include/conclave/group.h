@@ -58,6 +58,7 @@ class [[nodiscard]] Membership {
   Membership& operator=(Membership&& other) noexcept = delete;
   Membership(const Membership&) = delete;
   Membership& operator=(const Membership&) = delete;
+  // Leaves the group. It blocks for `leave_timeout` at most.
   ~Membership();
 
   [[nodiscard]] const std::string& group() const { return group_; }
@@ -98,7 +99,7 @@ class [[nodiscard]] GroupWatch {
   GroupWatch& operator=(GroupWatch&& other) noexcept = delete;
   GroupWatch(const GroupWatch&) = delete;
   GroupWatch& operator=(const GroupWatch&) = delete;
-  // Nothing is told after it, unless it ends on the client's thread within a call.
+  // Waits for a callback that is running, unless it is called from that callback. No callback begins afterwards.
   ~GroupWatch();
 
  private:
@@ -118,6 +119,7 @@ struct WaitOptions {
 class [[nodiscard]] Barrier {
  public:
   Barrier(Barrier&& other) noexcept;
+  // Leaves the group. It blocks for five seconds at most.
   ~Barrier();
   // Joins the group and waits until it has that many members. Fails with kLost if the membership is lost meanwhile.
   [[nodiscard]] static std::expected<Barrier, Error> enter(Session& session, const std::string& group,

@@ -43,7 +43,6 @@ class HeldState;
 class Held {
  public:
   Held(Held&& other) noexcept;
-  Held& operator=(Held&& other) noexcept = delete;
   Held(const Held&) = delete;
   Held& operator=(const Held&) = delete;
 
@@ -79,12 +78,17 @@ class Held {
 
  protected:
   explicit Held(std::shared_ptr<HeldState> state);
-  // As release() of what it is, its outcome told to `on_end` of the options.
+  // Releases what this object held before, as the destructor does.
+  Held& operator=(Held&& other) noexcept;
+  // Releases, and passes the outcome to `on_end` of the options. It blocks until the body of run() has returned, and
+  // then for `release_timeout` at most. On the client's thread it does not block.
   ~Held();
   [[nodiscard]] HeldEnd end();
 
  private:
   friend class Term;
+  void end_and_report();
+
   std::shared_ptr<HeldState> state_;  // null: moved from
   std::optional<HeldEnd> end_;
   std::atomic<bool> let_go_{false};

@@ -36,6 +36,8 @@ inline constexpr uint32_t kShared = UINT32_MAX;
 class [[nodiscard]] Hold : public Held {
  public:
   Hold(Hold&& other) noexcept = default;
+  Hold& operator=(Hold&& other) noexcept = default;
+  // Blocks until the body of run() has returned, and then for `release_timeout` at most. So does an assignment.
   ~Hold() = default;
   // The same now; what it says is the point of it. Again: the same answer.
   [[nodiscard]] HeldEnd release() { return end(); }

@@ -63,6 +63,8 @@ class [[nodiscard]] Worker {
   Worker& operator=(Worker&& other) noexcept = delete;
   Worker(const Worker&) = delete;
   Worker& operator=(const Worker&) = delete;
+  // Waits for pending callbacks and for attempts to open a session, and then closes the session. Each attempt, and
+  // the closing, blocks for the client's `request_timeout` at most.
   ~Worker();
 
   [[nodiscard]] const std::string& name() const;

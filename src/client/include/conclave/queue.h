@@ -61,6 +61,8 @@ class [[nodiscard]] Consumer {
   Consumer& operator=(Consumer&& other) noexcept = delete;
   Consumer(const Consumer&) = delete;
   Consumer& operator=(const Consumer&) = delete;
+  // Waits for pending callbacks and for attempts to open a session, and then closes the session. Each attempt, and
+  // the closing, blocks for the client's `request_timeout` at most.
   ~Consumer();
 
   [[nodiscard]] const std::string& name() const;

@@ -36,10 +36,11 @@ struct SessionHandle;
 class [[nodiscard]] Session {
  public:
   Session(Session&& other) noexcept;
-  Session& operator=(Session&& other) noexcept = delete;
+  // Closes the session that this object had before, as the destructor does.
+  Session& operator=(Session&& other) noexcept;
   Session(const Session&) = delete;
   Session& operator=(const Session&) = delete;
-  // As close(), its outcome not told.
+  // Calls close() and ignores the result. It blocks for the client's `request_timeout` at most.
   ~Session();
 
   [[nodiscard]] int64_t id() const;  // its lease has the same number
