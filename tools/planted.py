@@ -12,6 +12,7 @@ import argparse
 import concurrent.futures
 import os
 import pathlib
+import re
 import shutil
 import subprocess
 import sys
@@ -51,17 +52,29 @@ def load(only: str | None) -> list[dict[str, Any]]:
     return bugs
 
 
+def occurrences(code: str, text: str) -> list[re.Match[str]]:
+    """If the exact code is not there, line breaks and comments are ignored, so that rewording a comment unplants no bug."""
+    tokens = re.findall(r"\w+|\S", re.sub(r"// .*", "", code))
+    loose = r"(?:\s|//.*\n)*".join(map(re.escape, tokens))
+    return list(re.finditer(re.escape(code), text)) or list(re.finditer(loose, text))
+
+
 def edited(bugs: list[dict[str, Any]]) -> dict[str, str]:
     """The files that have bugs, by name, with all of them."""
     texts: dict[str, str] = {}
+    problems = []
     for bug in bugs:
         for edit in bug["edit"]:
             name = edit["file"]
-            text = texts.get(name) or (ROOT / name).read_text()
+            text = texts.get(name) or ((ROOT / name).read_text() if (ROOT / name).exists() else "")
             find = edit["find"].strip("\n")
-            if text.count(find) != 1:
-                sys.exit(f"planted: bug {bug['number']}: its text stands {text.count(find)} times in {name}:\n{find}")
-            texts[name] = text.replace(find, edit["replace"].strip("\n"))
+            found = occurrences(find, text)
+            if len(found) == 1:
+                texts[name] = text[:found[0].start()] + edit["replace"].strip("\n") + text[found[0].end():]
+            else:
+                problems.append(f"planted: bug {bug['number']}: its text occurs {len(found)} times in {name}:\n{find}")
+    if problems:
+        sys.exit("\n".join(problems))
     return texts
 
 
