@@ -40,7 +40,7 @@ FORBIDDEN_IN_CORE = re.compile(
 WRITES_AS_CLUSTER = {
     "api/alarm_keeper.cc",
     "api/claims.cc",
-    "api/context.cc",
+    "api/replica_requests.cc",
     "api/gate.cc",
     "api/gate.h",
     "api/members.cc",

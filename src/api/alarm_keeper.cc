@@ -14,17 +14,17 @@ constexpr uint64_t kRoomDivisor = 8;
 
 AlarmKeeper::AlarmKeeper(Context& context) : context_(context) {
   context_.alarms().refresh(context_.keyspace());
-  context_.set_timer(*this, context_.now() + kOwnRetry);
+  context_.timers().set(*this, context_.now() + kOwnRetry);
 }
 
 AlarmKeeper::~AlarmKeeper() {
-  context_.forget(ticket_);
-  context_.stop_timer(*this);
+  context_.requests().forget(ticket_);
+  context_.timers().stop(*this);
 }
 
 void AlarmKeeper::on_time(Instant now) {
-  if (ticket_ == 0 && context_.has_leader()) look();
-  context_.set_timer(*this, now + kOwnRetry);
+  if (ticket_ == 0 && context_.role().has_leader()) look();
+  context_.timers().set(*this, now + kOwnRetry);
 }
 
 void AlarmKeeper::look() {
@@ -36,7 +36,7 @@ void AlarmKeeper::look() {
     return;
   }
   // The leader's task, since whoever raised it may be gone.
-  if (!context_.is_leader()) return;
+  if (!context_.role().is_leader()) return;
   const uint64_t quota = alarms.quota_bytes();
   if (quota != 0 && live_bytes(context_.keyspace()) > quota - quota / kRoomDivisor) return;
   const auto over = std::ranges::find_if(
@@ -50,8 +50,8 @@ void AlarmKeeper::look() {
 void AlarmKeeper::write(const keyspace::InternalOperation& operation) {
   keyspace::InternalCommand command;
   command.operations.push_back(operation);
-  ticket_ = context_.issue(*this);
-  context_.write(ticket_, Permit::of_cluster(), command);
+  ticket_ = context_.requests().issue(*this);
+  context_.requests().write(ticket_, Permit::of_cluster(), command);
 }
 
 void AlarmKeeper::on_applied(node::Ticket, const keyspace::Reply&) {

@@ -96,7 +96,7 @@ class ChangeCall : public UnaryCall, public Timed {
     } else if (context().replica().feature_level() >= access::kAccessLevel) {
       write_as_root(change.command());
     } else if (level_polls_++ < kLevelPatience / kLevelPoll) {
-      context().set_timer(*this, context().now() + kLevelPoll);
+      context().timers().set(*this, context().now() + kLevelPoll);
     } else {
       // A server that does not check must never be in a cluster that has users.
       fail(ErrorId::kNotCapable);
@@ -109,7 +109,7 @@ class ChangeCall : public UnaryCall, public Timed {
   }
   void on_closed() final {
     if (hashing_) context().logins().cancel(*hashing_);
-    context().stop_timer(*this);
+    context().timers().stop(*this);
     UnaryCall::on_closed();
   }
   void succeed() { answer(is_native(method()) ? std::string() : context().response()); }

@@ -160,7 +160,7 @@ AuditEvent Call::audit_event(const access::Rights* rights, std::string range, st
 
 void UnaryCall::on_admitted(ByteView message) {
   if (std::exchange(asked_, true) || !is_open()) return;
-  if (!context().has_leader() && requires_leader()) {
+  if (!context().role().has_leader() && requires_leader()) {
     fail(keyspace::ErrorId::kNoLeader);
     return;
   }
@@ -234,7 +234,7 @@ UnaryCall::UnaryCall(Context& context, net::ServerCall& wire, Method method) : C
 
 void UnaryCall::on_closed() {
   --context().metrics().unary_calls_open;
-  context().forget(std::exchange(ticket_, 0));
+  context().requests().forget(std::exchange(ticket_, 0));
 }
 
 void UnaryCall::write(const keyspace::CommandHeader& header, ByteView body, Share share) {
@@ -266,28 +266,28 @@ void UnaryCall::check_and_propose(const keyspace::CommandHeader& header, ByteVie
 void UnaryCall::propose(const Gate::Admission& admission, const keyspace::CommandHeader& header, ByteView body) {
   ASSERT(ticket_ == 0);
   if (!admission) return refused(admission.error());
-  ticket_ = context().issue(*this);
-  context().write(ticket_, *admission, header, body);
+  ticket_ = context().requests().issue(*this);
+  context().requests().write(ticket_, *admission, header, body);
 }
 
 void UnaryCall::read() {
   ASSERT(ticket_ == 0);
   is_proving_ = true;
-  ticket_ = context().issue(*this);
-  context().read(ticket_);
+  ticket_ = context().requests().issue(*this);
+  context().requests().read(ticket_);
 }
 
 void UnaryCall::read_here() {
   ASSERT(ticket_ == 0);
   if (context().replica().has_caught_up()) return ready();
-  ticket_ = context().issue(*this);
-  context().read_here(ticket_);
+  ticket_ = context().requests().issue(*this);
+  context().requests().read_here(ticket_);
 }
 
 void UnaryCall::read_at_least(Revision revision) {
   ASSERT(ticket_ == 0);
-  ticket_ = context().issue(*this);
-  context().read_at_least(ticket_, revision);
+  ticket_ = context().requests().issue(*this);
+  context().requests().read_at_least(ticket_, revision);
 }
 
 void UnaryCall::read_serializable() {
@@ -307,14 +307,14 @@ void UnaryCall::read_serializable() {
 
 void UnaryCall::ask_lease_time(LeaseId lease) {
   ASSERT(ticket_ == 0);
-  ticket_ = context().issue(*this);
-  context().lease_time(ticket_, lease);
+  ticket_ = context().requests().issue(*this);
+  context().requests().lease_time(ticket_, lease);
 }
 
 void UnaryCall::change(const node::MemberChange& change) {
   ASSERT(ticket_ == 0);
-  ticket_ = context().issue(*this);
-  context().administer(ticket_, change);
+  ticket_ = context().requests().issue(*this);
+  context().requests().administer(ticket_, change);
 }
 
 }  // namespace conclave::api

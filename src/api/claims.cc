@@ -30,8 +30,8 @@ class Claims::Claim final : public Waiter, public Timed {
         lease_(wish.lease),
         replaces_value_(wish.replaces_value) {}
   ~Claim() override {
-    context().forget(ticket_);
-    context().stop_timer(*this);
+    context().requests().forget(ticket_);
+    context().timers().stop(*this);
   }
 
   void begin();
@@ -73,8 +73,8 @@ class Claims::Claim final : public Waiter, public Timed {
 };
 
 void Claims::Claim::write(const Permit& permit, const keyspace::CommandHeader& header, ByteView body) {
-  ticket_ = context().issue(*this);
-  context().write(ticket_, permit, header, body);
+  ticket_ = context().requests().issue(*this);
+  context().requests().write(ticket_, permit, header, body);
 }
 
 std::string Claims::Claim::encode() const {
@@ -200,7 +200,7 @@ void Claims::Claim::on_refused(node::Ticket, ErrorId error) {
     return;
   }
   REACHED(claim_release_asked_again);
-  context().set_timer(*this, context().now() + kOwnRetry);
+  context().timers().set(*this, context().now() + kOwnRetry);
 }
 
 void Claims::Claim::cancel() {
@@ -218,7 +218,7 @@ void Claims::Claim::release() {
 
 void Claims::Claim::on_time(Instant now) {
   if (context().keyspace().is_busy()) {
-    context().set_timer(*this, now + kOwnRetry);
+    context().timers().set(*this, now + kOwnRetry);
     return;
   }
   const keyspace::KeyspaceView view(context().keyspace());
@@ -233,7 +233,7 @@ void Claims::Claim::on_time(Instant now) {
 Claims::Claims(Context& context) : context_(context), recheck_(*this) {}
 
 Claims::~Claims() {
-  context_.stop_job(recheck_);
+  context_.jobs().stop(recheck_);
 }
 
 Claims::Id Claims::make(Wish wish, Owner& owner) {
@@ -274,7 +274,7 @@ void Claims::on_state_replaced() {
 void Claims::recheck_all() {
   REACHED(claims_rechecked);
   queue_.begin_recheck();
-  context_.start_job(recheck_);
+  context_.jobs().start(recheck_);
 }
 
 bool Claims::Recheck::run(uint32_t& units) {

@@ -421,7 +421,7 @@ class MemberChangeCall final : public ChangingCall {
   }
   void change_refused(ErrorId error) override {
     const bool is_promotion = change_.kind == node::MemberChangeKind::kPromote;
-    if (is_promotion && context().is_leader()) ++context().metrics().promotions_refused[error];
+    if (is_promotion && context().role().is_leader()) ++context().metrics().promotions_refused[error];
     fail(error);
   }
   void changed() override {
@@ -432,7 +432,7 @@ class MemberChangeCall final : public ChangingCall {
     } else if (removed) {
       erase_record(change_.id, Step::kForget);
     } else {
-      if (context().is_leader()) ++context().metrics().promotions;
+      if (context().role().is_leader()) ++context().metrics().promotions;
       look_again();
     }
   }

@@ -198,8 +198,8 @@ class ObserveCall final : public StreamCall, public StreamOwner, public StateUse
     }
     prefix_ = layers::claim_prefix(request.name());
     prefix_end_ = layers::claim_prefix_end(prefix_);
-    ticket_ = context().issue(*this);
-    context().read(ticket_);
+    ticket_ = context().requests().issue(*this);
+    context().requests().read(ticket_);
   }
   void on_requests_end() override {
     if (is_open() && prefix_.empty()) fail(GrpcCode::kUnimplemented, "the call ended without a request");
@@ -245,7 +245,7 @@ class ObserveCall final : public StreamCall, public StreamOwner, public StateUse
 
  protected:
   void on_closed() override {
-    context().forget(std::exchange(ticket_, 0));
+    context().requests().forget(std::exchange(ticket_, 0));
     work_.stop();
     unwatch();
     context().state_users().remove(*this);

@@ -108,7 +108,7 @@ class GroupFeeds::Feed final : public StreamOwner, public Timed {
   Feed& operator=(const Feed&) = delete;
   ~Feed() override {
     context_.streams().remove(stream_);
-    context_.stop_timer(*this);
+    context_.timers().stop(*this);
   }
 
   // Told where it begins once all before that was taken from the watch.
@@ -143,7 +143,7 @@ class GroupFeeds::Feed final : public StreamOwner, public Timed {
     if (now >= tell_at_) {
       tell(now);
     } else {
-      context_.set_timer(*this, tell_at_);
+      context_.timers().set(*this, tell_at_);
     }
     return stream_.has_more() && units == 0;
   }

@@ -123,11 +123,11 @@ class ViewGroupCall final : public UnaryCall, public Job, public StateUser {
       return;
     }
     context().state_users().add(*this);
-    if (!run(context().read_units())) context().start_job(*this);
+    if (!run(context().jobs().read_units())) context().jobs().start(*this);
   }
   void refused(ErrorId error) override { fail(session_error(error)); }
   void on_closed() override {
-    context().stop_job(*this);
+    context().jobs().stop(*this);
     context().state_users().remove(*this);
     read_.reset();
     UnaryCall::on_closed();
@@ -167,8 +167,8 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
       group_ = request.group();
       number_ = request.number();
       stage_ = Stage::kProving;
-      proof_ = context().issue(*this);
-      context().read(proof_);
+      proof_ = context().requests().issue(*this);
+      context().requests().read(proof_);
     }
   }
   void on_requests_end() override {
@@ -215,7 +215,7 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
   void on_drained() override {
     if (!is_open()) return;
     if (stage_ == Stage::kBehind) join();
-    if (stage_ == Stage::kWhole) context().start_job(*this);
+    if (stage_ == Stage::kWhole) context().jobs().start(*this);
     if (stage_ == Stage::kHistory) context().streams().wake(*this);
   }
 
@@ -269,8 +269,8 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
 
  protected:
   void on_closed() override {
-    context().forget(std::exchange(proof_, 0));
-    context().stop_job(*this);
+    context().requests().forget(std::exchange(proof_, 0));
+    context().jobs().stop(*this);
     patience_.stop();
     leave();
     end_history();
@@ -309,7 +309,7 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
     }
     part_.set_whole(true);
     patience_.begin();
-    context().start_job(*this);
+    context().jobs().start(*this);
   }
   void send_part(bool more) {
     part_.set_number(begins_at_);

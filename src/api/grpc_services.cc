@@ -22,7 +22,7 @@ using keyspace::ErrorId;
 using keyspace::GrpcCode;
 
 health::HealthCheckResponse::ServingStatus serving(Context& context) {
-  return context.has_leader() ? health::HealthCheckResponse::SERVING : health::HealthCheckResponse::NOT_SERVING;
+  return context.role().has_leader() ? health::HealthCheckResponse::SERVING : health::HealthCheckResponse::NOT_SERVING;
 }
 
 class HealthCheckCall final : public UnaryCall {
@@ -58,7 +58,7 @@ class HealthWatchCall final : public StreamCall {
       say(health::HealthCheckResponse::SERVICE_UNKNOWN);
     } else {
       say(serving(context()));
-      context().role_listeners().add(role_);
+      context().role().listeners().add(role_);
     }
   }
   void on_requests_end() override {
@@ -68,7 +68,7 @@ class HealthWatchCall final : public StreamCall {
 
  protected:
   void on_closed() override {
-    context().role_listeners().remove(role_);
+    context().role().listeners().remove(role_);
     StreamCall::on_closed();
   }
 

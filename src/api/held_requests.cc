@@ -29,7 +29,7 @@ void Call::HeldRequests::add(ByteView message) {
 
 void Call::HeldRequests::close() {
   Context& context = call_.context();
-  context.forget(std::exchange(round_, 0));
+  context.requests().forget(std::exchange(round_, 0));
   context.logins().cancel(std::exchange(password_check_, 0));
   context.held_request_bytes() -= std::exchange(bytes_, 0);
   requests_.clear();
@@ -60,10 +60,10 @@ void Call::HeldRequests::run() {
 void Call::HeldRequests::prove() {
   REACHED(access_refusal_waits_for_round);
   Context& context = call_.context();
-  if (!context.has_leader() && call_.requires_leader()) return call_.fail_before_handling(ErrorId::kNoLeader);
+  if (!context.role().has_leader() && call_.requires_leader()) return call_.fail_before_handling(ErrorId::kNoLeader);
   proven_ = requests_.size();
-  round_ = context.issue(*this);
-  context.read(round_);
+  round_ = context.requests().issue(*this);
+  context.requests().read(round_);
 }
 
 void Call::HeldRequests::on_ready(node::Ticket) {
@@ -84,7 +84,7 @@ void Call::HeldRequests::verify_password() {
     on_password_checked(context.gate().rules().user(login.user)->password_hash);
   } else if (context.logins().refuses(login)) {
     call_.fail_before_handling(ErrorId::kTooManyRequests);
-  } else if (proven_ == 0 && context.has_leader()) {
+  } else if (proven_ == 0 && context.role().has_leader()) {
     prove();
   } else {
     password_check_ = context.logins().verify(login, [this](const std::string& hash) {

@@ -100,11 +100,11 @@ class Http::Probe final : public Waiter {
  public:
   Probe(Http& http, uint64_t id, std::function<void(bool, std::string_view)> done)
       : http_(http), id_(id), done_(std::move(done)) {}
-  ~Probe() override { http_.context_.forget(ticket_); }
+  ~Probe() override { http_.context_.requests().forget(ticket_); }
 
   void begin() {
-    ticket_ = http_.context_.issue(*this);
-    http_.context_.read(ticket_);
+    ticket_ = http_.context_.requests().issue(*this);
+    http_.context_.requests().read(ticket_);
   }
   void on_ready(node::Ticket) override { finish(true, ""); }
   void on_refused(node::Ticket, keyspace::ErrorId error) override { finish(false, error_text(error)); }
@@ -126,7 +126,7 @@ Http::Http(Context& context, const SessionsHost& sessions) : context_(context), 
 Http::~Http() = default;
 
 void Http::probe(std::function<void(bool healthy, std::string_view reason)> done) {
-  if (!context_.has_leader()) {
+  if (!context_.role().has_leader()) {
     done(false, kNoLeader);
     return;
   }
@@ -169,7 +169,7 @@ void Http::serve(const net::HttpRequest& request, std::function<void(net::HttpRe
     const std::string alarm = alarm_besides(context_.alarms(), query);
     if (!alarm.empty() || asks(query, "serializable", "true")) {
       tell(alarm.empty(), alarm);
-    } else if (!context_.has_leader()) {
+    } else if (!context_.role().has_leader()) {
       tell(false, kNoLeader);
     } else {
       probe([tell = std::move(tell)](bool healthy, std::string_view reason) {
@@ -407,10 +407,10 @@ void add_sessions(const SessionsHost& host, std::string& out) {
   out += fmt::format("# TYPE {0} counter\n{0} {1}\n", "conclave_sessions_handed_over_total",
                      host.sessions().handed_over());
   add("session_held_bytes", "Answers that clients of session streams have not read, where they are many.",
-      host.held_bytes());
+      host.streams().held_bytes());
   out += "# HELP conclave_session_operations_total Operations of sessions answered here, by kind and outcome.\n";
   out += "# TYPE conclave_session_operations_total counter\n";
-  for (const auto& [operation, outcomes] : host.outcomes()) {
+  for (const auto& [operation, outcomes] : host.streams().outcomes()) {
     for (const auto& [outcome, count] : outcomes) {
       out += fmt::format("conclave_session_operations_total{{operation=\"{}\",outcome=\"{}\"}} {}\n", operation,
                          outcome, count);
@@ -527,8 +527,8 @@ void add_etcd_names(Context& context, std::string& out) {
   const node::Replica& replica = context.replica();
   keyspace::Keyspace& keyspace = context.keyspace();
   const Metrics& metrics = context.metrics();
-  add("server_has_leader", "gauge", context.has_leader() ? 1 : 0);
-  add("server_is_leader", "gauge", context.is_leader() ? 1 : 0);
+  add("server_has_leader", "gauge", context.role().has_leader() ? 1 : 0);
+  add("server_is_leader", "gauge", context.role().is_leader() ? 1 : 0);
   add("server_is_learner", "gauge", replica.raft().status().voter ? 0 : 1);
   add("server_leader_changes_seen_total", "counter", metrics.leader_changes);
   add("server_proposals_committed_total", "gauge", replica.raft().status().commit.value());
@@ -574,8 +574,8 @@ std::string metrics_text(Context& context, const SessionsHost& sessions) {
   add("raft_term", "gauge", "Newest term known.", status.term.value());
   add("raft_commit_index", "gauge", "Last entry known as committed.", status.commit.value());
   add("raft_applied_index", "gauge", "Last entry applied here.", replica.applied().value());
-  add("raft_is_leader", "gauge", "1 if this server leads.", context.is_leader() ? 1 : 0);
-  add("raft_has_leader", "gauge", "1 if a leader is known.", context.has_leader() ? 1 : 0);
+  add("raft_is_leader", "gauge", "1 if this server leads.", context.role().is_leader() ? 1 : 0);
+  add("raft_has_leader", "gauge", "1 if a leader is known.", context.role().has_leader() ? 1 : 0);
   add("raft_is_lagging", "gauge", "1 if what the leader had applied a second ago is not applied here.",
       replica.is_lagging(context.now()) ? 1 : 0);
   add("writes_pending", "gauge", "Writes that wait for a leader or their entry.", replica.writes_pending());

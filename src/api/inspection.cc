@@ -372,7 +372,7 @@ class ForceReleaseCall final : public NameCall<v1::ForceReleaseLock>, public Tim
 
   void on_time(Instant now) override {
     if (context().keyspace().is_busy()) {
-      context().set_timer(*this, now + kReleaseCheck);
+      context().timers().set(*this, now + kReleaseCheck);
       return;
     }
     const std::optional<keyspace::KeyValue> claim = view().get(claim_->key);
@@ -381,7 +381,7 @@ class ForceReleaseCall final : public NameCall<v1::ForceReleaseLock>, public Tim
     } else if (now >= force_at_) {
       force();
     } else {
-      context().set_timer(*this, std::min(now + kReleaseCheck, force_at_));
+      context().timers().set(*this, std::min(now + kReleaseCheck, force_at_));
     }
   }
 
@@ -425,7 +425,7 @@ class ForceReleaseCall final : public NameCall<v1::ForceReleaseLock>, public Tim
     }
   }
   void on_closed() override {
-    context().stop_timer(*this);
+    context().timers().stop(*this);
     NameCall::on_closed();
   }
 
@@ -433,7 +433,7 @@ class ForceReleaseCall final : public NameCall<v1::ForceReleaseLock>, public Tim
   void wait() {
     is_asked_ = true;
     force_at_ = context().now() + time_;
-    context().set_timer(*this, context().now() + kReleaseCheck);
+    context().timers().set(*this, context().now() + kReleaseCheck);
   }
   void force() {
     REACHED(claim_forced);

@@ -24,7 +24,7 @@ class InspectionCall : public UnaryCall, public Job {
   [[nodiscard]] virtual bool look(uint32_t& units) = 0;
   void ready() final { begin(); }
   void begin() {
-    if (!run(context().read_units())) context().start_job(*this);
+    if (!run(context().jobs().read_units())) context().jobs().start(*this);
   }
   [[nodiscard]] keyspace::KeyspaceView view() { return keyspace::KeyspaceView(context().keyspace()); }
   static void spend(uint32_t& units, uint32_t used) { units -= std::min(units, used); }
@@ -68,7 +68,7 @@ class InspectionCall : public UnaryCall, public Job {
     return holds;
   }
   void on_closed() override {
-    context().stop_job(*this);
+    context().jobs().stop(*this);
     UnaryCall::on_closed();
   }
 

@@ -264,7 +264,7 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
       const std::optional<Duration> timeout = net::parse_grpc_timeout(text);
       if (!timeout) return end_with(GrpcCode::kInvalidArgument, "malformed grpc-timeout");
       deadline_ = context_.now() + *timeout;
-      context_.set_timer(*this, deadline_);
+      context_.timers().set(*this, deadline_);
     }
     std::vector<std::string> messages;
     std::string_view rest = trim(body);
@@ -293,7 +293,7 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
   // ---- net::HttpHandler ----
   void on_cancel() override {
     answer_ = nullptr;
-    context_.stop_timer(*this);
+    context_.timers().stop(*this);
     if (!std::exchange(finished_, true) && handler_) handler_->on_cancel();
   }
   void on_drained() override {
@@ -325,7 +325,7 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
     if (!to_json(message, json)) {
       // Not from in here: the handler is at work.
       broken_ = true;
-      context_.set_timer(*this, context_.now());
+      context_.timers().set(*this, context_.now());
       return;
     }
     if (!std::exchange(begun_, true)) answer_->begin({.content_type = std::string(kJson)});
@@ -333,7 +333,7 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
   }
   void finish(const net::GrpcStatus& status) override {
     finished_ = true;
-    context_.stop_timer(*this);
+    context_.timers().stop(*this);
     std::string json;
     if (!status.ok()) {
       finish_with(status);
@@ -377,7 +377,7 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
 
   void end_with(GrpcCode code, std::string_view text) {
     finished_ = true;
-    context_.stop_timer(*this);
+    context_.timers().stop(*this);
     finish_with({.code = static_cast<uint32_t>(code), .message = std::string(text)});
   }
 

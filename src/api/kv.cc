@@ -91,10 +91,10 @@ class TxnCall final : public WriteCall, public Job, public StateUser {
   void ready() override {
     read_.emplace(context().keyspace().store(), program_);
     context().state_users().add(*this);
-    if (!run(context().read_units())) context().start_job(*this);
+    if (!run(context().jobs().read_units())) context().jobs().start(*this);
   }
   void on_closed() override {
-    context().stop_job(*this);
+    context().jobs().stop(*this);
     context().state_users().remove(*this);
     context().range_bytes() -= std::exchange(bytes_counted_, 0);
     read_.reset();
@@ -128,13 +128,13 @@ class CompactCall final : public WriteCall, public Job {
   void applied(const keyspace::Reply& reply) override {
     if (reply.error == ErrorId::kNone && physical_ && context().keyspace().store().has_garbage()) {
       REACHED(compaction_waited_for);
-      context().start_job(*this);
+      context().jobs().start(*this);
     } else {
       WriteCall::applied(reply);
     }
   }
   void on_closed() override {
-    context().stop_job(*this);
+    context().jobs().stop(*this);
     WriteCall::on_closed();
   }
 
@@ -206,7 +206,7 @@ class RangeStreamCall final : public RangeRequestCall, public Job, public StateU
       : RangeRequestCall(context, wire, method), patience_(context, [this] { fail(ErrorId::kTimeout); }) {}
 
   void on_drained() override {
-    if (is_open() && read_) context().start_job(*this);
+    if (is_open() && read_) context().jobs().start(*this);
   }
   void on_state_replaced() override { fail(ErrorId::kLeaderChanged); }
   bool run(uint32_t& units) override {
@@ -249,11 +249,11 @@ class RangeStreamCall final : public RangeRequestCall, public Job, public StateU
     }
     revision_ = keyspace.revision();
     context().state_users().add(*this);
-    context().start_job(*this);
+    context().jobs().start(*this);
     patience_.begin();
   }
   void on_closed() override {
-    context().stop_job(*this);
+    context().jobs().stop(*this);
     patience_.stop();
     context().state_users().remove(*this);
     read_.reset();
@@ -288,24 +288,24 @@ void RangeWork::start(const keyspace::RangeRequest& request) {
   // etcd names the newest revision even when an older one was read. Where the newest was read it must be that one: a
   // client watches from the next.
   revision_ = keyspace.revision();
-  term_ = context_.role().term;
+  term_ = context_.role().status().term;
   pieces_.clear();
   piece_ = context_.response(revision_);
   header_bytes_ = piece_.size();
   bytes_ = 0;
-  uint32_t& left = context_.read_units();
+  uint32_t& left = context_.jobs().read_units();
   const uint32_t share = std::min(left, kSharedUnits);
   uint32_t units = share;
   const bool done = run(units);
   left -= share - units;
   if (done) return;
   REACHED(range_in_slices);
-  context_.start_job(*this);
+  context_.jobs().start(*this);
   context_.state_users().add(*this);
 }
 
 void RangeWork::stop() {
-  context_.stop_job(*this);
+  context_.jobs().stop(*this);
   context_.state_users().remove(*this);
   context_.range_bytes() -= std::exchange(bytes_counted_, 0);
   read_.reset();
@@ -321,7 +321,8 @@ bool RangeWork::run(uint32_t& units) {
     if (done) {
       stop();
       take_piece();
-      if (term_ != context_.role().term) pieces_.front().replace(0, header_bytes_, context_.response(revision_));
+      if (term_ != context_.role().status().term)
+        pieces_.front().replace(0, header_bytes_, context_.response(revision_));
       owner_.on_range(std::exchange(pieces_, {}), revision_);
       return true;
     }

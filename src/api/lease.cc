@@ -90,9 +90,9 @@ class KeepAliveCall final : public StreamCall {
       return;
     }
     const LeaseId lease(request.id());
-    const node::Ticket ticket = context().issue(*this);
+    const node::Ticket ticket = context().requests().issue(*this);
     waiting_.push_back({.ticket = ticket, .lease = lease, .revision = context().keyspace().revision()});
-    context().keep_alive(ticket, {lease});
+    context().requests().keep_alive(ticket, {lease});
   }
   void on_requests_end() override {
     ended_ = true;
@@ -125,7 +125,7 @@ class KeepAliveCall final : public StreamCall {
   // Each keep-alive is checked when it arrives.
   bool may_go_on() override { return true; }
   void on_closed() override {
-    for (const Waiting& waiting : waiting_) context().forget(waiting.ticket);
+    for (const Waiting& waiting : waiting_) context().requests().forget(waiting.ticket);
     waiting_.clear();
     unsent_.clear();
     StreamCall::on_closed();
@@ -209,13 +209,13 @@ class TimeToLiveCall final : public UnaryCall, public Job {
     keyspace::append_int64_field(body_, 3, left_ms / 1000);
     keyspace::append_int64_field(body_, 4, lease->ttl_ms / 1000);
     if (with_keys_) {
-      if (!run(context().read_units())) context().start_job(*this);
+      if (!run(context().jobs().read_units())) context().jobs().start(*this);
     } else {
       answer(context().response(context().keyspace().revision(), body_));
     }
   }
   void on_closed() override {
-    context().stop_job(*this);
+    context().jobs().stop(*this);
     UnaryCall::on_closed();
   }
 
@@ -272,10 +272,10 @@ class LeasesCall final : public UnaryCall, public Job {
   void on_request(ByteView) override { read(); }
   void ready() override {
     began_ = context().now();
-    if (!run(context().read_units())) context().start_job(*this);
+    if (!run(context().jobs().read_units())) context().jobs().start(*this);
   }
   void on_closed() override {
-    context().stop_job(*this);
+    context().jobs().stop(*this);
     UnaryCall::on_closed();
   }
 

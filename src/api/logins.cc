@@ -124,7 +124,7 @@ Logins::WaitId Logins::enqueue(Attempt attempt, Done done) {
     std::list<Attempt>& queue = queues_[attempt.source.first];
     queued = &queue.emplace_back(std::move(attempt));
     ++queued_;
-    context_.set_timer(*this, next_start_);
+    context_.timers().set(*this, next_start_);
   }
   queued->waiters.push_back(++last_wait_);
   waiting_.emplace(last_wait_, std::move(done));
@@ -151,7 +151,7 @@ void Logins::on_time(Instant now) {
       if (earliest <= now) return start(now, attempt);
     }
   }
-  if (earliest != kNever) context_.set_timer(*this, earliest);
+  if (earliest != kNever) context_.timers().set(*this, earliest);
 }
 
 void Logins::start(Instant now, std::list<Attempt>::iterator attempt) {
@@ -198,7 +198,7 @@ void Logins::finish(std::list<Attempt>::iterator attempt, const std::string& has
     remember(done);
     penalties_.erase(done.source);
   }
-  if (queued_ > 0) context_.set_timer(*this, next_start_);
+  if (queued_ > 0) context_.timers().set(*this, next_start_);
   for (const WaitId id : done.waiters) {
     if (const auto waiter = waiting_.extract(id)) waiter.mapped()(hash);
   }

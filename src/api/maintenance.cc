@@ -171,10 +171,10 @@ class HashCall final : public UnaryCall, public Job {
  protected:
   void on_request(ByteView) override {
     uint32_t units = 0;
-    if (!run(units)) context().start_job(*this);
+    if (!run(units)) context().jobs().start(*this);
   }
   void on_closed() override {
-    context().stop_job(*this);
+    context().jobs().stop(*this);
     UnaryCall::on_closed();
   }
 };
@@ -229,14 +229,14 @@ class HashKvCall final : public UnaryCall, public Job, public StateUser {
     etcdserverpb::HashKVRequest request;
     if (!parse(message, request)) return;
     revision_ = request.revision();
-    if (!run(context().read_units())) context().start_job(*this);
+    if (!run(context().jobs().read_units())) context().jobs().start(*this);
   }
   void on_closed() override {
     if (std::exchange(pinned_, false)) {
       context().keyspace().store().unpin(revision_);
       context().state_users().remove(*this);
     }
-    context().stop_job(*this);
+    context().jobs().stop(*this);
     UnaryCall::on_closed();
   }
 
@@ -279,10 +279,10 @@ class MoveLeaderCall final : public UnaryCall, public Timed, public RoleListener
         return;
     }
     const Duration patience = kTransferElectionTimeouts * context().replica().raft().options().election_timeout;
-    if (is_open()) context().set_timer(*this, now + patience);
+    if (is_open()) context().timers().set(*this, now + patience);
   }
   void on_role_changed() override {
-    if (context().role().leader == target_) answer(std::string());
+    if (context().role().status().leader == target_) answer(std::string());
   }
 
  protected:
@@ -291,20 +291,20 @@ class MoveLeaderCall final : public UnaryCall, public Timed, public RoleListener
     if (!parse(message, request)) return;
     target_ = NodeId(request.targetid());
     const Member* member = context().replica().raft().membership().find(target_);
-    if (!context().is_leader()) {
+    if (!context().role().is_leader()) {
       fail(ErrorId::kNotLeader);
     } else if (member == nullptr || member->role != MemberRole::kVoter) {
       fail(ErrorId::kBadTransferee);
     } else if (target_ == context().options().self) {
       answer(std::string());
     } else {
-      context().role_listeners().add(*this);
-      context().set_timer(*this, context().now());
+      context().role().listeners().add(*this);
+      context().timers().set(*this, context().now());
     }
   }
   void on_closed() override {
-    context().role_listeners().remove(*this);
-    context().stop_timer(*this);
+    context().role().listeners().remove(*this);
+    context().timers().stop(*this);
     UnaryCall::on_closed();
   }
 

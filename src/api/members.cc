@@ -77,27 +77,27 @@ std::vector<etcdserverpb::Member> list_members(Context& context) {
 }
 
 Publisher::Publisher(Context& context) : context_(context) {
-  context_.set_timer(*this, context_.now());
+  context_.timers().set(*this, context_.now());
 }
 
 Publisher::~Publisher() {
-  context_.forget(ticket_);
-  context_.stop_timer(*this);
+  context_.requests().forget(ticket_);
+  context_.timers().stop(*this);
 }
 
 void Publisher::again() {
   ticket_ = 0;
-  context_.set_timer(*this, context_.now() + kOwnRetry);
+  context_.timers().set(*this, context_.now() + kOwnRetry);
 }
 
 void Publisher::on_time(Instant) {
-  if (!context_.has_leader() || !context_.replica().raft().membership().contains(context_.options().self)) {
-    context_.set_timer(*this, context_.now() + kLeaderRetry);
+  if (!context_.role().has_leader() || !context_.replica().raft().membership().contains(context_.options().self)) {
+    context_.timers().set(*this, context_.now() + kLeaderRetry);
     return;
   }
   // Compared with the newest state, not with what this server had when it started.
-  ticket_ = context_.issue(*this);
-  context_.read(ticket_);
+  ticket_ = context_.requests().issue(*this);
+  context_.requests().read(ticket_);
 }
 
 void Publisher::on_ready(node::Ticket) {
@@ -121,8 +121,8 @@ void Publisher::on_ready(node::Ticket) {
     command.operations.push_back({.kind = keyspace::InternalOperation::Kind::kRecordDelete, .key = moved_key});
   }
   if (command.operations.empty()) return;
-  ticket_ = context_.issue(*this);
-  context_.write(ticket_, Permit::of_cluster(), command);
+  ticket_ = context_.requests().issue(*this);
+  context_.requests().write(ticket_, Permit::of_cluster(), command);
 }
 
 void Publisher::on_applied(node::Ticket, const keyspace::Reply& reply) {

@@ -96,7 +96,7 @@ class CreatePoolCall final : public PoolCall<v1::CreatePool>, public Timed {
 
  protected:
   void on_closed() override {
-    context().stop_timer(*this);
+    context().timers().stop(*this);
     PoolCall::on_closed();
   }
   bool is_acceptable() override {
@@ -108,7 +108,7 @@ class CreatePoolCall final : public PoolCall<v1::CreatePool>, public Timed {
   bool look_at_pool(uint32_t&, const v1::PoolSettings& settings) override {
     if (context().replica().feature_level() < layers::kPoolsLevel && ++looks_ <= kLevelLooks) {
       // A cluster that has just begun will in a moment.
-      context().set_timer(*this, context().now() + kLookAgain);
+      context().timers().set(*this, context().now() + kLookAgain);
     } else if (context().replica().feature_level() < layers::kPoolsLevel) {
       fail(session_error(GrpcCode::kFailedPrecondition, "NOT_YET", "not all servers of the cluster know pools"));
     } else if (layers::is_queue(view(), pool())) {

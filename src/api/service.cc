@@ -134,7 +134,7 @@ void Service::on_http(const net::HttpRequest& request, std::function<void(net::H
 }
 
 void Service::on_write_applied(node::Ticket ticket, const keyspace::Reply& reply) {
-  context_.on_write_applied(ticket, reply);
+  context_.requests().on_write_applied(ticket, reply);
 }
 
 void Service::on_write_refused(node::Ticket ticket, node::RequestRefusal refusal) {
@@ -149,7 +149,7 @@ void Service::on_write_unknown(node::Ticket ticket) {
 }
 
 void Service::on_read_ready(node::Ticket ticket) {
-  if (Waiter* waiter = context_.redeem(ticket)) waiter->on_ready(ticket);
+  if (Waiter* waiter = context_.requests().redeem(ticket)) waiter->on_ready(ticket);
 }
 
 void Service::on_read_refused(node::Ticket ticket, node::RequestRefusal refusal) {
@@ -157,7 +157,7 @@ void Service::on_read_refused(node::Ticket ticket, node::RequestRefusal refusal)
 }
 
 void Service::on_kept_alive(node::Ticket ticket, std::span<const int64_t> ttl_ms) {
-  if (Waiter* waiter = context_.redeem(ticket)) waiter->on_kept_alive(ticket, ttl_ms);
+  if (Waiter* waiter = context_.requests().redeem(ticket)) waiter->on_kept_alive(ticket, ttl_ms);
 }
 
 void Service::on_keep_alive_refused(node::Ticket ticket, node::RequestRefusal refusal) {
@@ -165,7 +165,7 @@ void Service::on_keep_alive_refused(node::Ticket ticket, node::RequestRefusal re
 }
 
 void Service::on_change_done(node::Ticket ticket) {
-  if (Waiter* waiter = context_.redeem(ticket)) waiter->on_change_done(ticket);
+  if (Waiter* waiter = context_.requests().redeem(ticket)) waiter->on_change_done(ticket);
 }
 
 void Service::on_change_refused(node::Ticket ticket, node::ChangeRefusal refusal) {
@@ -177,7 +177,7 @@ void Service::on_change_unknown(node::Ticket ticket) {
 }
 
 void Service::refuse(node::Ticket ticket, keyspace::ErrorId error) {
-  if (Waiter* waiter = context_.redeem(ticket)) waiter->on_refused(ticket, error);
+  if (Waiter* waiter = context_.requests().redeem(ticket)) waiter->on_refused(ticket, error);
 }
 
 void Service::on_applied(const keyspace::Effects& effects) {
@@ -200,7 +200,7 @@ void Service::on_state_replaced() {
 }
 
 void Service::on_role_changed(const raft::Status& status) {
-  context_.on_role_changed(status);
+  context_.role().update(context_.now(), status);
 }
 
 void Service::turn_end(Instant now) {

@@ -58,10 +58,10 @@ class Service final : public net::Service, public node::ReplicaClients {
   // Calls under way that end by themselves: a server that ends waits for them, and not for streams.
   [[nodiscard]] uint64_t unary_calls_open() { return context_.metrics().unary_calls_open; }
   // What can wait for everybody else: a piece each time, and what it answers goes out with the next turn_end().
-  [[nodiscard]] bool has_leisure_work() const { return context_.has_leisure_work(); }
-  void work_at_leisure() { context_.work_at_leisure(); }
+  [[nodiscard]] bool has_leisure_work() { return context_.jobs().has_leisure_work(); }
+  void work_at_leisure() { context_.jobs().work_at_leisure(); }
   // Who leads, as this server's calls see it.
-  [[nodiscard]] const raft::Status& role() const { return context_.role(); }
+  [[nodiscard]] const raft::Status& role() const { return context_.role().status(); }
   [[nodiscard]] const Alarms& alarms() const { return context_.alarms(); }
   // Changes whenever what a server says of itself does (members.h).
   [[nodiscard]] uint64_t member_records_version() const { return member_records_version_; }

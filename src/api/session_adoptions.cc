@@ -8,7 +8,7 @@
 namespace conclave::api {
 
 SessionAdoptions::~SessionAdoptions() {
-  for (const auto& [ticket, session] : writes_) context_.forget(ticket);
+  for (const auto& [ticket, session] : writes_) context_.requests().forget(ticket);
 }
 
 void SessionAdoptions::offer(SessionId session, access::UserId user) {
@@ -18,9 +18,10 @@ void SessionAdoptions::offer(SessionId session, access::UserId user) {
   layers::CommandBuilder command;
   command.if_record_at(key, LogIndex())
       .put_record(key, keyspace::encode_number_record(user), layers::lease_of(session));
-  const node::Ticket ticket = context_.issue(*this);
+  const node::Ticket ticket = context_.requests().issue(*this);
   writes_.emplace(ticket, session);
-  context_.write(ticket, context_.gate().admit_decision(), {.kind = keyspace::CommandKind::kInternal}, command.build());
+  context_.requests().write(ticket, context_.gate().admit_decision(), {.kind = keyspace::CommandKind::kInternal},
+                            command.build());
 }
 
 }  // namespace conclave::api

@@ -91,16 +91,16 @@ class PushCall : public StreamCall, public SessionsHost::Listener {
   [[nodiscard]] bool hold() {
     const size_t held = wire().queued_bytes() + waiting_bytes();
     const size_t counts = held > kSessionBytesUncounted ? held : 0;
-    host_.held_bytes() += counts - counted_;
+    host_.streams().held_bytes() += counts - counted_;
     counted_ = counts;
-    const bool is_one_of_many = held > kStreamBytesQueuedMax && host_.held_bytes() > kSessionStreamsBytesMax;
+    const bool is_one_of_many = held > kStreamBytesQueuedMax && host_.streams().held_bytes() > kSessionStreamsBytesMax;
     if (held <= kSessionStreamBytesMax && !is_one_of_many) return true;
     REACHED(session_stream_not_read);
     fail(overloaded(kDoesNotRead));
     return false;
   }
   void on_closed() override {
-    host_.held_bytes() -= std::exchange(counted_, 0);
+    host_.streams().held_bytes() -= std::exchange(counted_, 0);
     if (stream_) host_.close(*std::exchange(stream_, std::nullopt));
     StreamCall::on_closed();
   }
@@ -163,7 +163,8 @@ class SessionStreamCall final : public PushCall {
 
  private:
   [[nodiscard]] bool may_take() {
-    return wire().queued_bytes() < kStreamBytesQueuedMax && host().attaching(*stream()) < kSessionAttachmentsMax;
+    return wire().queued_bytes() < kStreamBytesQueuedMax &&
+           host().streams().attaching(*stream()) < kSessionAttachmentsMax;
   }
   void take(ByteView message) {
     v1::SessionRequest request;
@@ -188,7 +189,7 @@ class SessionStreamCall final : public PushCall {
   }
   void end_if_answered() {
     if (!half_closed_ || !requests_.empty() || keep_alives_ > 0) return;
-    if (!stream() || host().unanswered(*stream()) == 0) finish({});
+    if (!stream() || host().streams().unanswered(*stream()) == 0) finish({});
   }
 
   std::deque<std::string> requests_;  // that wait
@@ -574,7 +575,7 @@ class TakeCall final : public SessionCall, public Timed {
     consume.set_once(true);
     if (from.take().up_to_ms() > 0) {
       const auto up_to = std::chrono::milliseconds(std::min<uint64_t>(from.take().up_to_ms(), layers::kTaskDelayMsMax));
-      context().set_timer(*this, context().now() + up_to);
+      context().timers().set(*this, context().now() + up_to);
     }
     ask_as(from.identity());
   }
@@ -604,7 +605,7 @@ class TakeCall final : public SessionCall, public Timed {
     if (is_introduced()) stop_consuming();
   }
   void on_closed() override {
-    context().stop_timer(*this);
+    context().timers().stop(*this);
     SessionCall::on_closed();
   }
 

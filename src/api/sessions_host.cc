@@ -2,8 +2,6 @@
 
 #include <openssl/evp.h>
 
-#include <google/protobuf/descriptor.h>
-
 #include "api/limits.h"
 #include "api/needs.h"
 #include "api/status.h"
@@ -17,21 +15,6 @@ namespace {
 
 using keyspace::ErrorId;
 using layers::NotDone;
-
-using What = v1::SessionRequest::WhatCase;
-
-// These are answered by their session alone; all that follows them in session.proto, under its sequence.
-bool has_sequence(What operation) {
-  return operation != What::kOpen && operation != What::kAttach && operation != What::kClose;
-}
-bool attaches(What operation) {
-  return operation == What::kOpen || operation == What::kAttach;
-}
-// Whether a stream is told what came of it, once.
-bool is_answered(What operation) {
-  return operation != What::kKeepAlive && operation != What::kDetach && operation != What::kObserve &&
-         operation != What::kStopObserving && operation != What::WHAT_NOT_SET;
-}
 
 NotDone not_done(ErrorId error) {
   switch (error) {
@@ -50,12 +33,12 @@ NotDone not_done(ErrorId error) {
 
 SessionsHost::SessionsHost(Context& context, const layers::SessionsOptions& options)
     : context_(context), sessions_(options, *this) {
-  context_.role_listeners().add(*this);
+  context_.role().listeners().add(*this);
 }
 
 SessionsHost::~SessionsHost() {
-  for (const auto& [ticket, asked] : asked_) context_.forget(ticket);
-  context_.role_listeners().remove(*this);
+  for (const auto& [ticket, asked] : asked_) context_.requests().forget(ticket);
+  context_.role().listeners().remove(*this);
 }
 
 // ---- Streams ----
@@ -69,20 +52,7 @@ void SessionsHost::enter(Step step) {
   }
   step(context_.now());
   --depth_;
-  if (depth_ == 0 && !delivering_) deliver();
-}
-
-void SessionsHost::deliver() {
-  delivering_ = true;
-  while (!outbox_.empty()) {
-    auto [stream, response] = std::move(outbox_.front());
-    outbox_.pop_front();
-    const auto found = streams_.find(stream);
-    if (found == streams_.end()) continue;  // it was closed meanwhile
-    note_response(found->second, response);
-    found->second.listener->on_response(std::move(response));
-  }
-  delivering_ = false;
+  if (depth_ == 0) streams_.deliver();
 }
 
 std::optional<SessionsHost::StreamId> SessionsHost::open(Listener& listener, Call* call) {
@@ -91,21 +61,17 @@ std::optional<SessionsHost::StreamId> SessionsHost::open(Listener& listener, Cal
     return std::nullopt;
   }
   const StreamId stream = sessions_.open_stream();
-  streams_.emplace(stream, Stream{.listener = &listener, .call = call});
+  streams_.add(stream, listener, call);
   return stream;
 }
 
 void SessionsHost::close(StreamId stream) {
-  const auto found = streams_.find(stream);
-  ASSERT(found != streams_.end());
-  streams_.erase(found);
+  streams_.remove(stream);
   enter([this, stream](Instant) { sessions_.close_stream(stream); });
 }
 
 void SessionsHost::request(StreamId stream, const v1::SessionRequest& request) {
-  const auto found = streams_.find(stream);
-  ASSERT(found != streams_.end());
-  const bool noted = note_request(found->second, request);
+  const bool noted = streams_.note_request(stream, request);
   enter([this, stream, &request, noted](Instant now) {
     if (noted) {
       sessions_.request(now, stream, request);
@@ -129,57 +95,6 @@ void SessionsHost::withdraw(StreamId stream, SessionId session, uint64_t sequenc
   enter([this, stream, session, sequence](Instant now) { sessions_.withdraw(now, stream, session, sequence); });
 }
 
-size_t SessionsHost::unanswered(StreamId stream) const {
-  const auto found = streams_.find(stream);
-  return found == streams_.end() ? 0 : found->second.waiting.size();
-}
-
-size_t SessionsHost::attaching(StreamId stream) const {
-  const auto found = streams_.find(stream);
-  return found == streams_.end() ? 0 : found->second.attaching;
-}
-
-bool SessionsHost::note_request(Stream& stream, const v1::SessionRequest& request) {
-  if (request.has_detach()) give_up(stream, request.session());
-  const What operation = request.what_case();
-  if (!is_answered(operation)) return true;
-  if (stream.waiting.size() >= kSessionOperationsMax) {
-    REACHED(session_operations_refused);
-    count(operation, kOverloadedReason);
-    return false;
-  }
-  if (attaches(operation)) ++stream.attaching;
-  stream.waiting.emplace(std::pair(request.session(), has_sequence(operation) ? request.sequence() : 0), operation);
-  return true;
-}
-
-// Operations of a session that the stream does not speak for any more have no answer.
-void SessionsHost::give_up(Stream& stream, int64_t session) {
-  const auto first = stream.waiting.lower_bound({session, 1});
-  const auto last = stream.waiting.upper_bound({session, UINT64_MAX});
-  for (auto at = first; at != last; ++at) count(at->second, "UNANSWERED");
-  stream.waiting.erase(first, last);
-}
-
-// Pushes answer nothing: they have no sequence, and neither an error nor one of three forms.
-void SessionsHost::note_response(Stream& stream, const v1::SessionResponse& response) {
-  if (response.has_ended()) give_up(stream, response.session());
-  if (response.sequence() == 0 && !response.has_error() && !response.has_opened() && !response.has_attached() &&
-      !response.has_closed()) {
-    return;
-  }
-  const auto found = stream.waiting.find({response.session(), response.sequence()});
-  if (found == stream.waiting.end()) return;
-  if (attaches(found->second)) --stream.attaching;
-  count(found->second, response.has_error() ? std::string_view(response.error().reason()) : "OK");
-  stream.waiting.erase(found);
-}
-
-void SessionsHost::count(What operation, std::string_view outcome) {
-  Outcomes& outcomes = outcomes_[v1::SessionRequest::descriptor()->FindFieldByNumber(operation)->name()];
-  ++outcomes.try_emplace(std::string(outcome)).first->second;
-}
-
 // ---- The state and time ----
 
 void SessionsHost::on_entry() {
@@ -189,8 +104,8 @@ void SessionsHost::on_entry() {
 
 // It leads once it has applied the first entry of its term: from then on it knows all that was decided before.
 void SessionsHost::follow_role() {
-  const Term term = context_.role().term;
-  const bool leads = context_.is_leader() && context_.replica().applied_term() == term;
+  const Term term = context_.role().status().term;
+  const bool leads = context_.role().is_leader() && context_.replica().applied_term() == term;
   const Term leading = leads ? term : Term();
   if (leading == leading_) return;
   leading_ = leading;
@@ -213,7 +128,7 @@ void SessionsHost::turn_end(Instant now) {
 // ---- What is asked of the replica, and its answers ----
 
 node::Ticket SessionsHost::issue(layers::Ticket ticket, Asked::What what) {
-  const node::Ticket issued = context_.issue(*this);
+  const node::Ticket issued = context_.requests().issue(*this);
   asked_.emplace(issued, Asked{.ticket = ticket, .what = what});
   return issued;
 }
@@ -251,15 +166,15 @@ void SessionsHost::propose(layers::Ticket ticket, const Gate::Admission& admissi
     enter([this, ticket, why](Instant now) { sessions_.on_write_refused(now, ticket, why); });
     return;
   }
-  context_.write(issue(ticket, Asked::What::kWrite), *admission, header, body);
+  context_.requests().write(issue(ticket, Asked::What::kWrite), *admission, header, body);
 }
 
 void SessionsHost::read(layers::Ticket ticket) {
-  context_.read(issue(ticket, Asked::What::kRead));
+  context_.requests().read(issue(ticket, Asked::What::kRead));
 }
 
 void SessionsHost::keep_alive(layers::Ticket ticket, std::vector<LeaseId> leases) {
-  context_.keep_alive(issue(ticket, Asked::What::kKeepAlive), std::move(leases));
+  context_.requests().keep_alive(issue(ticket, Asked::What::kKeepAlive), std::move(leases));
 }
 
 void SessionsHost::on_applied(node::Ticket ticket, const keyspace::Reply& reply) {
@@ -295,14 +210,9 @@ void SessionsHost::on_refused(node::Ticket ticket, ErrorId error) {
 
 // ---- Access control ----
 
-Call* SessionsHost::call_of(StreamId stream) const {
-  const auto found = streams_.find(stream);
-  return found == streams_.end() ? nullptr : found->second.call;
-}
-
 access::Check SessionsHost::check_caller(StreamId stream) {
   if (!context_.gate().rules().enabled()) return {};
-  if (Call* const call = call_of(stream)) return call->check_caller();
+  if (Call* const call = streams_.call_of(stream)) return call->check_caller();
   Caller nobody;
   return context_.gate().check(context_.keyspace(), nobody);
 }
@@ -312,7 +222,7 @@ std::optional<layers::Refusal> SessionsHost::check_access(StreamId stream, const
   access::Check check = check_caller(stream);
   add_needs(check, request);
   if (!check.allows()) {
-    if (Call* const call = call_of(stream); call != nullptr && is_proven) call->record_denial(check);
+    if (Call* const call = streams_.call_of(stream); call != nullptr && is_proven) call->record_denial(check);
     return denial_of(check.error());
   }
   // A request that names a session comes here only after its secret was shown.
@@ -361,7 +271,7 @@ void SessionsHost::send(StreamId stream, v1::SessionResponse&& response) {
       item.set_large(true);
     }
   }
-  outbox_.emplace_back(stream, std::move(response));
+  streams_.queue_response(stream, std::move(response));
 }
 
 }  // namespace conclave::api

@@ -5,8 +5,6 @@
 #pragma once
 
 #include <cstdint>
-#include <deque>
-#include <map>
 #include <optional>
 #include <span>
 #include <string>
@@ -17,6 +15,7 @@
 #include "api/call.h"
 #include "api/context.h"
 #include "api/session_adoptions.h"
+#include "api/session_streams.h"
 #include "conclave/v1/session.pb.h"
 #include "keyspace/interface.h"
 #include "layers/sessions.h"
@@ -26,13 +25,7 @@ namespace conclave::api {
 class SessionsHost final : public layers::SessionsWorld, public Waiter, public RoleListener {
  public:
   using StreamId = layers::StreamId;
-  // The call at the end of a stream.
-  class Listener {
-   public:
-    virtual ~Listener() = default;
-    // In order. May close the stream or ask for more.
-    virtual void on_response(v1::SessionResponse&& response) = 0;
-  };
+  using Listener = SessionStreams::Listener;
 
   explicit SessionsHost(Context& context, const layers::SessionsOptions& options = {});
   SessionsHost(const SessionsHost&) = delete;
@@ -46,13 +39,8 @@ class SessionsHost final : public layers::SessionsWorld, public Waiter, public R
   void request(StreamId stream, const v1::SessionRequest& request);
   void introduce(StreamId stream, const v1::SessionIdentity& identity);
   void withdraw(StreamId stream, SessionId session, uint64_t sequence);
-  // Requests of this stream that will have an answer and have none, but for keep-alives.
-  [[nodiscard]] size_t unanswered(StreamId stream) const;
-  // Of these, sessions being opened or attached.
-  [[nodiscard]] size_t attaching(StreamId stream) const;
-  // What all streams hold for clients that do not read (limits.h).
-  [[nodiscard]] size_t& held_bytes() { return held_bytes_; }
-  [[nodiscard]] size_t held_bytes() const { return held_bytes_; }
+  [[nodiscard]] SessionStreams& streams() { return streams_; }
+  [[nodiscard]] const SessionStreams& streams() const { return streams_; }
 
   // ---- The state and time, told by Service ----
   void on_entry();  // after each, after its answer
@@ -87,52 +75,31 @@ class SessionsHost final : public layers::SessionsWorld, public Waiter, public R
 
   // ---- For metrics ----
   [[nodiscard]] const layers::Sessions& sessions() const { return sessions_; }
-  // How operations ended, by the name that session.proto has for them: "OK", the reason, or "UNANSWERED".
-  using Outcomes = std::map<std::string, uint64_t, std::less<>>;
-  [[nodiscard]] const std::map<std::string, Outcomes, std::less<>>& outcomes() const { return outcomes_; }
 
  private:
   struct Asked {
     layers::Ticket ticket = 0;
     enum class What : uint8_t { kWrite, kRead, kKeepAlive } what = What::kWrite;
   };
-  struct Stream {
-    Listener* listener = nullptr;
-    Call* call = nullptr;
-    // Requests without an answer, by session and sequence. Opening, attaching and closing have sequence zero, and are
-    // answered one after the other.
-    std::multimap<std::pair<int64_t, uint64_t>, v1::SessionRequest::WhatCase> waiting;
-    size_t attaching = 0;
-  };
 
   template <class Step>
   void enter(Step step);
-  void deliver();
   void follow_role();
-  [[nodiscard]] Call* call_of(StreamId stream) const;
   [[nodiscard]] access::Check check_caller(StreamId stream);
   void propose(layers::Ticket ticket, const Gate::Admission& admission, const keyspace::CommandHeader& header,
                ByteView body);
   node::Ticket issue(layers::Ticket ticket, Asked::What what);
   [[nodiscard]] layers::Ticket redeem(node::Ticket ticket);
-  [[nodiscard]] bool note_request(Stream& stream, const v1::SessionRequest& request);
-  void note_response(Stream& stream, const v1::SessionResponse& response);
-  void give_up(Stream& stream, int64_t session);
-  void count(v1::SessionRequest::WhatCase operation, std::string_view outcome);
 
   Context& context_;
   SessionAdoptions adoptions_{context_};
   layers::Sessions sessions_;
   mutable std::optional<keyspace::KeyspaceView> view_;  // of the keyspace as it stands, made anew each time
   std::unordered_map<node::Ticket, Asked> asked_;       // never walked but to end
-  std::map<StreamId, Stream> streams_;
-  std::deque<std::pair<StreamId, v1::SessionResponse>> outbox_;
-  uint32_t depth_ = 0;  // of calls into sessions_
-  bool delivering_ = false;
+  SessionStreams streams_;
+  uint32_t depth_ = 0;     // of calls into sessions_
   bool replaced_ = false;  // another state took the place, and sessions_ was not told
   Term leading_;
-  size_t held_bytes_ = 0;
-  std::map<std::string, Outcomes, std::less<>> outcomes_;
 };
 
 }  // namespace conclave::api

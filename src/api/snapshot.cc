@@ -35,7 +35,7 @@ class SnapshotCall final : public StreamCall, public Job, public StateUser {
     ++context().metrics().snapshots_open;
     counted_ = true;
     context().state_users().add(*this);
-    context().start_job(*this);
+    context().jobs().start(*this);
     patience_.begin();
   }
   void on_requests_end() override {
@@ -43,7 +43,7 @@ class SnapshotCall final : public StreamCall, public Job, public StateUser {
   }
   void on_refused(node::Ticket, ErrorId) override {}
   void on_drained() override {
-    if (is_open()) context().start_job(*this);
+    if (is_open()) context().jobs().start(*this);
   }
   void on_state_replaced() override { fail(ErrorId::kLeaderChanged); }
 
@@ -87,7 +87,7 @@ class SnapshotCall final : public StreamCall, public Job, public StateUser {
 
  protected:
   void on_closed() override {
-    context().stop_job(*this);
+    context().jobs().stop(*this);
     patience_.stop();
     context().state_users().remove(*this);
     counting_.reset();

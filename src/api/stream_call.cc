@@ -14,7 +14,7 @@ StreamCall::StreamCall(Context& context, net::ServerCall& wire, Method method) :
   context.rules_listeners().add(*this);
   requires_leader_ = requires_leader();
   if (!requires_leader_) return;
-  context.role_listeners().add(*this);
+  context.role().listeners().add(*this);
   end_unless_led();
 }
 
@@ -27,8 +27,8 @@ void StreamCall::on_rules_changed() {
 void StreamCall::on_caller_checked() {
   const bool has_token = caller().kind == Caller::Kind::kLogin || caller().kind == Caller::Kind::kToken;
   if (!has_token || std::exchange(has_asked_to_settle_, true)) return;
-  settling_.ticket = context().issue(settling_);
-  context().read(settling_.ticket);
+  settling_.ticket = context().requests().issue(settling_);
+  context().requests().read(settling_.ticket);
 }
 
 void StreamCall::Settling::on_ready(node::Ticket) {
@@ -48,12 +48,12 @@ void StreamCall::on_role_changed() {
 
 // By the timer in any case: of a call that begins, nobody has the handler yet.
 void StreamCall::end_unless_led() {
-  if (context().has_leader()) {
-    context().stop_timer(*this);
+  if (context().role().has_leader()) {
+    context().timers().stop(*this);
     return;
   }
   const Duration patience = kElectionTimeoutsWithoutLeader * context().replica().raft().options().election_timeout;
-  context().set_timer(*this, context().leaderless_since() + patience);
+  context().timers().set(*this, context().role().leaderless_since() + patience);
 }
 
 void StreamCall::on_time(Instant) {
@@ -69,10 +69,10 @@ void ReaderPatience::on_time(Instant) {
 
 void StreamCall::on_closed() {
   context().rules_listeners().remove(*this);
-  context().forget(std::exchange(settling_.ticket, 0));
+  context().requests().forget(std::exchange(settling_.ticket, 0));
   if (!requires_leader_) return;
-  context().role_listeners().remove(*this);
-  context().stop_timer(*this);
+  context().role().listeners().remove(*this);
+  context().timers().stop(*this);
 }
 
 }  // namespace conclave::api

@@ -56,11 +56,11 @@ class ReaderPatience final : public Timed {
   // From now on anew.
   void begin() {
     runs_ = true;
-    context_.set_timer(*this, context_.now() + kHistoryPatience);
+    context_.timers().set(*this, context_.now() + kHistoryPatience);
   }
   void stop() {
     runs_ = false;
-    context_.stop_timer(*this);
+    context_.timers().stop(*this);
   }
   [[nodiscard]] bool runs() const { return runs_; }
   void on_time(Instant now) override;

@@ -30,7 +30,7 @@ void TokenKeys::turn_end(Instant now) {
   if (!waiting_.empty() && publishing_ == 0) publish(now);
   VerifiedTokens& tokens = context_.gate().tokens();
   if (std::vector<LeaseId> used = tokens.take_used_keys(); !used.empty()) {
-    context_.keep_alive(context_.issue(*this), std::move(used));
+    context_.requests().keep_alive(context_.requests().issue(*this), std::move(used));
   }
   // The tokens that are still in use are verified again, and that renews their keys.
   if (now >= next_renewals_) {
@@ -46,8 +46,9 @@ void TokenKeys::publish(Instant now) {
   layers::CommandBuilder command;
   command.grant(key_, to_milliseconds(kKeyTtl))
       .put_record(access::token_key_record(key_), access::public_key_of(private_key_), key_);
-  publishing_ = context_.issue(*this);
-  context_.write(publishing_, Permit::of_cluster(), {.kind = keyspace::CommandKind::kInternal}, command.build());
+  publishing_ = context_.requests().issue(*this);
+  context_.requests().write(publishing_, Permit::of_cluster(), {.kind = keyspace::CommandKind::kInternal},
+                            command.build());
 }
 
 void TokenKeys::on_applied(node::Ticket, const keyspace::Reply& reply) {

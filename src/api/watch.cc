@@ -84,9 +84,9 @@ class WatchCall final : public StreamCall, public StreamOwner, public StateUser 
   void on_closed() override {
     context().streams().remove(*stream_);
     context().state_users().remove(*this);
-    context().stop_timer(progress_);
+    context().timers().stop(progress_);
     patience_.stop();
-    context().forget(std::exchange(catching_up_, 0));
+    context().requests().forget(std::exchange(catching_up_, 0));
     stream_.reset();
     waiting_.clear();
     StreamCall::on_closed();
@@ -99,7 +99,7 @@ class WatchCall final : public StreamCall, public StreamOwner, public StateUser 
     explicit Progress(WatchCall& call) : call_(call) {}
     void on_time(Instant now) override {
       call_.stream_->progress_tick();
-      call_.context().set_timer(*this, now + call_.context().options().watch_progress_interval);
+      call_.context().timers().set(*this, now + call_.context().options().watch_progress_interval);
     }
     bool runs = false;
 
@@ -144,8 +144,8 @@ class WatchCall final : public StreamCall, public StreamOwner, public StateUser 
   // A watch "from now" begins behind all that this server has answered, also before it was started again.
   [[nodiscard]] bool takes_requests() {
     if (catching_up_ == 0 && !context().replica().has_caught_up()) {
-      catching_up_ = context().issue(*this);
-      context().read_here(catching_up_);
+      catching_up_ = context().requests().issue(*this);
+      context().requests().read_here(catching_up_);
       if (!is_open()) return false;  // refused at once
     }
     return catching_up_ == 0 && stream_->takes_requests();
@@ -205,7 +205,7 @@ class WatchCall final : public StreamCall, public StreamOwner, public StateUser 
     stream_->create(create);
     const Duration interval = context().options().watch_progress_interval;
     if (create.progress_notify && interval > Duration::zero() && !std::exchange(progress_.runs, true)) {
-      context().set_timer(progress_, context().now() + interval);
+      context().timers().set(progress_, context().now() + interval);
     }
   }
 

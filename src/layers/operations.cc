@@ -15,10 +15,6 @@ using keyspace::ErrorId;
 using enum keyspace::GrpcCode;
 
 constexpr size_t kNamesMax = 128;
-// What the server does by itself is tried again after this.
-constexpr Duration kAgain = std::chrono::milliseconds(100);
-// While the state cannot be looked at.
-constexpr Duration kUnsettledAgain = std::chrono::milliseconds(1);
 
 Refusal refusal_of(ErrorId error) {
   switch (error) {
@@ -38,33 +34,32 @@ std::string_view fault_of_cancel(const v1::SessionRequest& request) {
   return "what is cancelled is another operation's sequence";
 }
 
-}  // namespace
-
-// ---- From the request on ----
-
-std::optional<Refusal> Operations::fault_of(const Operation* kind, const v1::SessionRequest& request,
-                                            std::vector<std::string>& names) const {
-  const auto invalid = [](std::string_view why) { return Refusal{kInvalidArgument, "INVALID_REQUEST", why}; };
+std::optional<Refusal> validate_request(const Operation* kind, const v1::SessionRequest& request,
+                                        std::vector<std::string>& names) {
   if (request.sequence() == 0 || request.sequence() > kProtocolNumberMax) {
-    return invalid("an operation has a sequence, counted from 1");
+    return invalid_request("an operation has a sequence, counted from 1");
   }
-  if (kind == nullptr && !request.has_cancel()) return invalid("that is no operation of a session");
+  if (kind == nullptr && !request.has_cancel()) return invalid_request("that is no operation of a session");
   const std::string_view fault = kind == nullptr ? fault_of_cancel(request) : kind->fault_of(request);
-  if (!fault.empty()) return invalid(fault);
+  if (!fault.empty()) return invalid_request(fault);
   if (kind == nullptr) {
     names.assign(request.cancel().names().begin(), request.cancel().names().end());
   } else {
     names = kind->names_of(request);
   }
-  if (names.empty() || names.size() > kNamesMax) return invalid("1 to 128 names");
+  if (names.empty() || names.size() > kNamesMax) return invalid_request("1 to 128 names");
   for (const std::string& name : names) {
     if (const auto why = why_no_name(name)) return Refusal{kInvalidArgument, "INVALID_NAME", *why};
   }
   std::vector<std::string> sorted = names;
   std::ranges::sort(sorted);
-  if (std::ranges::adjacent_find(sorted) != sorted.end()) return invalid("a name is given twice");
+  if (std::ranges::adjacent_find(sorted) != sorted.end()) return invalid_request("a name is given twice");
   return std::nullopt;
 }
+
+}  // namespace
+
+// ---- From the request on ----
 
 Operations::Entry* Operations::find(SessionId session, uint64_t sequence) {
   const auto of_session = entries_.find(session);
@@ -79,7 +74,7 @@ void Operations::ask(Instant now, StreamId stream, const v1::SessionRequest& req
   const auto found = kinds_.find(request.what_case());
   Operation* const kind = found == kinds_.end() ? nullptr : found->second.get();
   std::vector<std::string> names;
-  if (const std::optional<Refusal> fault = fault_of(kind, request, names)) {
+  if (const std::optional<Refusal> fault = validate_request(kind, request, names)) {
     speakers_.refuse(stream, session, sequence, *fault);
     return;
   }
@@ -130,7 +125,7 @@ bool Operations::others_under_way(SessionId session, uint64_t sequence) const {
       return true;
     }
   }
-  return std::ranges::any_of(withdrawals_, [&](const auto& each) { return each.second.session == session; });
+  return withdrawals_.has_session(session);
 }
 
 Asking Operations::asking_of(SessionId session, uint64_t sequence, const Entry& entry) const {
@@ -205,34 +200,14 @@ void Operations::park(Instant now, SessionId session, uint64_t sequence, Entry& 
   entry.stage = Stage::kParked;
   const bool is_told = !entry.parked_at.empty();
   entry.parked_at = parked.until_gone;
-  parked_[parked.until_gone].emplace(session, sequence);
+  parked_.add(parked.until_gone, {session, sequence});
   if (!is_told)
     speakers_.send(entry.stream, speakers_.addressed(v1::SessionResponse(parked.response), session, sequence));
 }
 
-void Operations::note(const keyspace::Version& event) {
-  if (!event.is_tombstone() || parked_.empty()) return;
-  const auto found = parked_.find(event.key->bytes());
-  if (found != parked_.end()) noted_.push_back(found->first);
-}
-
-void Operations::wake_noted(Instant now) {
-  if (!noted_.empty()) wake(now, std::exchange(noted_, {}));
-}
-
-void Operations::wake_all(Instant now) {
-  std::vector<std::string> keys;
-  keys.reserve(parked_.size());
-  for (const auto& [key, waiting] : parked_) keys.push_back(key);
-  std::ranges::sort(keys);
-  wake(now, keys);
-}
-
 void Operations::wake(Instant now, const std::vector<std::string>& keys) {
   for (const std::string& key : keys) {
-    auto found = parked_.extract(key);
-    if (found.empty()) continue;
-    for (const auto& [session, sequence] : found.mapped()) {
+    for (const auto& [session, sequence] : parked_.take(key)) {
       const Entry* const entry = find(session, sequence);
       if (entry != nullptr && entry->stage == Stage::kParked) run(now, session, sequence);
     }
@@ -503,10 +478,7 @@ void Operations::erase(SessionId session, uint64_t sequence) {
 
 void Operations::let_go(SessionId session, uint64_t sequence, const Entry& entry) {
   waits_.erase({entry.deadline, {session, sequence}});
-  const auto parked = parked_.find(entry.parked_at);
-  if (parked == parked_.end()) return;
-  parked->second.erase({session, sequence});
-  if (parked->second.empty()) parked_.erase(parked);
+  parked_.remove(entry.parked_at, {session, sequence});
 }
 
 // ---- In line ----
@@ -565,16 +537,12 @@ void Operations::tick(Instant now) {
     REACHED(session_wait_over);
     take_back(now, session, sequence, false);
   }
-  while (!withdrawals_again_.empty() && withdrawals_again_.begin()->first <= now) {
-    const uint64_t number = withdrawals_again_.begin()->second;
-    withdrawals_again_.erase(withdrawals_again_.begin());
-    run_withdrawal(now, number);
-  }
+  withdrawals_.tick(now);
 }
 
 Instant Operations::next_deadline() const {
   const Instant wait = waits_.empty() ? kNever : waits_.begin()->first;
-  return withdrawals_again_.empty() ? wait : std::min(wait, withdrawals_again_.begin()->first);
+  return std::min(wait, withdrawals_.next_deadline());
 }
 
 void Operations::withdraw(Instant now, StreamId stream, SessionId session, uint64_t sequence) {
@@ -601,58 +569,14 @@ void Operations::withdraw(Instant now, StreamId stream, SessionId session, uint6
 
 void Operations::take_back(Instant now, SessionId session, uint64_t sequence, bool may_happen) {
   const Entry& entry = *find(session, sequence);
-  withdrawals_.emplace(++last_withdrawal_,
-                       Withdrawal{.session = session,
-                                  .sequence = sequence,
-                                  .incarnation = entry.incarnation,
-                                  .may_happen = may_happen,
-                                  .tells = !entry.is_withdrawn,
-                                  .remains = line_.take_back(session, sequence, entry.names, may_happen)});
-  const uint64_t number = last_withdrawal_;
+  Withdrawal withdrawal{.session = session,
+                        .sequence = sequence,
+                        .incarnation = entry.incarnation,
+                        .may_happen = may_happen,
+                        .tells = !entry.is_withdrawn,
+                        .remains = line_.take_back(session, sequence, entry.names, may_happen)};
   erase(session, sequence);
-  run_withdrawal(now, number);
-}
-
-// One command at a time, until nothing stands that may be taken back.
-void Operations::run_withdrawal(Instant now, uint64_t number) {
-  Withdrawal& withdrawal = withdrawals_.at(number);
-  if (!world_.is_settled()) {
-    withdrawals_again_.emplace(now + kUnsettledAgain, number);
-    return;
-  }
-  const bool marks = withdrawal.may_happen;
-  const std::optional<CommandBuilder> command = marks ? CommandBuilder() : withdrawal.remains->next();
-  if (command) {
-    const Ticket ticket = asked_.add([this, number, marks](Instant at, Ticket, const Answer& answer) {
-      if (answer.what != Answer::What::kApplied) {
-        withdrawals_again_.emplace(at + kAgain, number);
-        return;
-      }
-      // Of the mark: only where it was applied before is there anything of it. Otherwise it never happened, and will
-      // not; or a later incarnation has asked for something, and what it asks for again is its own.
-      if (marks) {
-        Withdrawal& marked = withdrawals_.at(number);
-        marked.may_happen = false;
-        if (answer.reply->error != ErrorId::kRepeated) marked.remains->clear();
-      }
-      run_withdrawal(at, number);
-    });
-    keyspace::CommandHeader header{.kind = CommandKind::kInternal};
-    if (marks) {
-      header.session = withdrawal.session;
-      header.incarnation = withdrawal.incarnation;
-      header.sequence = withdrawal.sequence;
-    }
-    world_.write(ticket, header, command->build());
-    return;
-  }
-  // The answer goes to all streams of the session: it may have been attached anew since it asked.
-  if (withdrawal.remains->finish() && withdrawal.tells) {
-    v1::SessionResponse out = speakers_.response(withdrawal.session, withdrawal.sequence);
-    set_error(out, {kAborted, "WOULD_BLOCK", "not granted in time; nothing of it is left"});
-    speakers_.push(withdrawal.session, out);
-  }
-  withdrawals_.erase(number);
+  withdrawals_.start(now, std::move(withdrawal));
 }
 
 }  // namespace conclave::layers

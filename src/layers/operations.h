@@ -22,21 +22,11 @@
 
 #include "layers/asked.h"
 #include "layers/operation.h"
+#include "layers/parked_operations.h"
 #include "layers/speakers.h"
+#include "layers/withdrawals.h"
 
 namespace conclave::layers {
-
-// What an operation has in line that nobody waits for any more.
-class Remains {
- public:
-  virtual ~Remains() = default;
-  // It turned out that there is none: the operation was not done, and will not be.
-  virtual void clear() = 0;
-  // The command that takes back what stands and may be taken back; nothing: there is no more of that.
-  [[nodiscard]] virtual std::optional<CommandBuilder> next() = 0;
-  // After that. True: nothing is left. What is left was granted, and is told to whoever speaks for the session.
-  [[nodiscard]] virtual bool finish() = 0;
-};
 
 // What sessions have in line, by name.
 class InLine {
@@ -95,12 +85,9 @@ class Operations {
   [[nodiscard]] bool has_unsettled() const { return !unsettled_.empty(); }
   void run_settled(Instant now);
 
-  // Some wait for a key to be gone (Parked). Of an entry: its events, and then what they mean; or, where there are too
-  // many, that all look again.
-  [[nodiscard]] bool has_parked() const { return !parked_.empty(); }
-  void note(const keyspace::Version& event);
-  void wake_noted(Instant now);
-  void wake_all(Instant now);
+  [[nodiscard]] ParkedOperations& parked() { return parked_; }
+  // Runs the operations that are parked on these keys again.
+  void wake(Instant now, const std::vector<std::string>& keys);
 
  private:
   enum class Stage : uint8_t {
@@ -133,17 +120,7 @@ class Operations {
     Refusal refusal;
     std::string parked_at;  // the key that is to be gone; empty: it never was parked
   };
-  struct Withdrawal {
-    SessionId session;
-    uint64_t sequence = 0;
-    uint64_t incarnation = 0;
-    bool may_happen = false;  // to be marked first
-    bool tells = false;       // its client waits for it: the time it gave is over
-    std::unique_ptr<Remains> remains;
-  };
 
-  [[nodiscard]] std::optional<Refusal> fault_of(const Operation* kind, const v1::SessionRequest& request,
-                                                std::vector<std::string>& names) const;
   [[nodiscard]] Entry* find(SessionId session, uint64_t sequence);
   [[nodiscard]] Asking asking_of(SessionId session, uint64_t sequence, const Entry& entry) const;
   [[nodiscard]] bool others_under_way(SessionId session, uint64_t sequence) const;
@@ -174,10 +151,8 @@ class Operations {
   void park(Instant now, SessionId session, uint64_t sequence, Entry& entry, const Parked& parked);
   // Before an entry is erased: nothing may refer to it.
   void let_go(SessionId session, uint64_t sequence, const Entry& entry);
-  void wake(Instant now, const std::vector<std::string>& keys);
 
   void take_back(Instant now, SessionId session, uint64_t sequence, bool may_happen);
-  void run_withdrawal(Instant now, uint64_t number);
 
   const Options options_;
   SessionsWorld& world_;
@@ -188,16 +163,8 @@ class Operations {
   std::unordered_map<SessionId, std::map<uint64_t, Entry>> entries_;  // by sequence; never walked but to end
   std::deque<std::pair<SessionId, uint64_t>> unsettled_;
   std::set<std::pair<Instant, std::pair<SessionId, uint64_t>>> waits_;  // in line, with a limit
-  struct Hash {
-    using is_transparent = void;
-    size_t operator()(std::string_view key) const { return std::hash<std::string_view>()(key); }
-  };
-  // By the key that is to be gone; walked only to be sorted.
-  std::unordered_map<std::string, std::set<std::pair<SessionId, uint64_t>>, Hash, std::equal_to<>> parked_;
-  std::vector<std::string> noted_;  // of these, those that the entry that is applied ended
-  std::map<uint64_t, Withdrawal> withdrawals_;
-  uint64_t last_withdrawal_ = 0;
-  std::set<std::pair<Instant, uint64_t>> withdrawals_again_;
+  ParkedOperations parked_;
+  Withdrawals withdrawals_{world_, asked_, speakers_};
 };
 
 }  // namespace conclave::layers

@@ -30,6 +30,9 @@ struct Refusal {
   std::string_view reason;
   std::string_view message;
 };
+[[nodiscard]] inline Refusal invalid_request(std::string_view message) {
+  return {keyspace::GrpcCode::kInvalidArgument, "INVALID_REQUEST", message};
+}
 
 // Each ticket is answered once, by the function of Sessions named for it, possibly before the call returns.
 class SessionsWorld {

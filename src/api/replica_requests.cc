@@ -1,0 +1,71 @@
+#include "api/replica_requests.h"
+
+#include "base/assert.h"
+
+namespace conclave::api {
+
+void Waiter::on_applied(node::Ticket, const keyspace::Reply&) {
+  UNREACHABLE();
+}
+void Waiter::on_ready(node::Ticket) {
+  UNREACHABLE();
+}
+void Waiter::on_kept_alive(node::Ticket, std::span<const int64_t>) {
+  UNREACHABLE();
+}
+void Waiter::on_change_done(node::Ticket) {
+  UNREACHABLE();
+}
+
+// An id combines a slot's index with its generation, so a late result never reaches the slot's next waiter.
+node::Ticket ReplicaRequests::issue(Waiter& waiter) {
+  uint32_t at = 0;
+  if (free_slots_.empty()) {
+    at = static_cast<uint32_t>(slots_.size());
+    slots_.emplace_back();
+  } else {
+    at = free_slots_.back();
+    free_slots_.pop_back();
+  }
+  slots_[at].waiter = &waiter;
+  return (uint64_t{slots_[at].generation} << 32) | at;
+}
+
+Waiter* ReplicaRequests::redeem(node::Ticket ticket) {
+  const auto at = static_cast<uint32_t>(ticket);
+  ASSERT_CMP(at, <, slots_.size());
+  Slot& slot = slots_[at];
+  if (slot.generation != ticket >> 32) return nullptr;
+  Waiter* waiter = std::exchange(slot.waiter, nullptr);
+  if (++slot.generation == 0) slot.generation = 1;
+  free_slots_.push_back(at);
+  return waiter;
+}
+
+void ReplicaRequests::forget(node::Ticket ticket) {
+  if (ticket != 0) (void)redeem(ticket);
+}
+
+void ReplicaRequests::write(node::Ticket ticket, const Permit& permit, keyspace::CommandHeader header, ByteView body) {
+  slots_[static_cast<uint32_t>(ticket)].is_checked = permit.is_checked();
+  permit.stamp(header, gate_.rules().number());
+  replica_.write(clock_.now(), ticket, header, body);
+}
+
+void ReplicaRequests::on_write_applied(node::Ticket ticket, const keyspace::Reply& reply) {
+  const Slot& slot = slots_[static_cast<uint32_t>(ticket)];
+  // A command that needs no permission can say so only once this server knows that access control was ever enabled.
+  if (reply.error == keyspace::ErrorId::kAuthOldRevision && slot.generation == ticket >> 32 && !slot.is_checked) {
+    write(ticket, Permit::of_cluster(), reply.header, reply.body);
+  } else if (Waiter* const waiter = redeem(ticket)) {
+    waiter->on_applied(ticket, reply);
+  }
+}
+
+void ReplicaRequests::write(node::Ticket ticket, const Permit& permit, const keyspace::InternalCommand& command) {
+  std::string body;
+  keyspace::encode(command, body);
+  write(ticket, permit, {.kind = keyspace::CommandKind::kInternal}, body);
+}
+
+}  // namespace conclave::api

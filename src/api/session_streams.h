@@ -1,0 +1,74 @@
+// Tracks the open session streams: the call behind each, its unanswered requests, and the responses queued for it.
+#pragma once
+
+#include <cstdint>
+#include <deque>
+#include <map>
+#include <string>
+#include <utility>
+#include "api/call.h"
+#include "conclave/v1/session.pb.h"
+#include "layers/sessions_world.h"
+
+namespace conclave::api {
+
+class SessionStreams {
+ public:
+  using StreamId = layers::StreamId;
+  // The call at the end of a stream.
+  class Listener {
+   public:
+    virtual ~Listener() = default;
+    // In order. May close the stream or ask for more.
+    virtual void on_response(v1::SessionResponse&& response) = 0;
+  };
+
+  void add(StreamId stream, Listener& listener, Call* call) {
+    streams_.emplace(stream, Stream{.listener = &listener, .call = call});
+  }
+  void remove(StreamId stream);
+  [[nodiscard]] size_t size() const { return streams_.size(); }
+  // Returns null if the stream is closed or was opened without a call.
+  [[nodiscard]] Call* call_of(StreamId stream) const;
+
+  // Returns false if the stream already has too many unanswered requests.
+  [[nodiscard]] bool note_request(StreamId id, const v1::SessionRequest& request);
+  void queue_response(StreamId stream, v1::SessionResponse&& response) {
+    outbox_.emplace_back(stream, std::move(response));
+  }
+  // Passes the queued responses to their listeners. A nested call from a listener does nothing.
+  void deliver();
+
+  // Requests of this stream that will have an answer and have none, but for keep-alives.
+  [[nodiscard]] size_t unanswered(StreamId stream) const;
+  // Of these, sessions being opened or attached.
+  [[nodiscard]] size_t attaching(StreamId stream) const;
+  // What all streams hold for clients that do not read (limits.h).
+  [[nodiscard]] size_t& held_bytes() { return held_bytes_; }
+  [[nodiscard]] size_t held_bytes() const { return held_bytes_; }
+  // How operations ended, by the name that session.proto has for them: "OK", the reason, or "UNANSWERED".
+  using Outcomes = std::map<std::string, uint64_t, std::less<>>;
+  [[nodiscard]] const std::map<std::string, Outcomes, std::less<>>& outcomes() const { return outcomes_; }
+
+ private:
+  struct Stream {
+    Listener* listener = nullptr;
+    Call* call = nullptr;
+    // Requests without an answer, by session and sequence. Opening, attaching and closing have sequence zero, and are
+    // answered one after the other.
+    std::multimap<std::pair<int64_t, uint64_t>, v1::SessionRequest::WhatCase> waiting;
+    size_t attaching = 0;
+  };
+
+  void note_response(Stream& stream, const v1::SessionResponse& response);
+  void give_up(Stream& stream, int64_t session);
+  void count(v1::SessionRequest::WhatCase operation, std::string_view outcome);
+
+  std::map<StreamId, Stream> streams_;
+  std::deque<std::pair<StreamId, v1::SessionResponse>> outbox_;
+  bool delivering_ = false;
+  size_t held_bytes_ = 0;
+  std::map<std::string, Outcomes, std::less<>> outcomes_;
+};
+
+}  // namespace conclave::api

@@ -1,0 +1,36 @@
+// The timers of calls. Timers with the same deadline fire in the order in which they were set.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <utility>
+#include "base/time.h"
+
+namespace conclave::api {
+
+// Called at a time, at the end of a turn.
+class Timed {
+ public:
+  virtual ~Timed() = default;
+  virtual void on_time(Instant now) = 0;
+
+ private:
+  friend class Timers;
+  std::optional<std::pair<Instant, uint64_t>> timer_;
+};
+
+class Timers {
+ public:
+  // Replaces the target's earlier timer, if it has one.
+  void set(Timed& timed, Instant at);
+  void stop(Timed& timed);
+  void fire_due(Instant now);
+  [[nodiscard]] Instant next_deadline() const;
+
+ private:
+  std::map<std::pair<Instant, uint64_t>, Timed*> timers_;
+  uint64_t serial_ = 0;
+};
+
+}  // namespace conclave::api

@@ -1,0 +1,29 @@
+#include "layers/parked_operations.h"
+
+namespace conclave::layers {
+
+void ParkedOperations::remove(const std::string& key, SessionAndSequence operation) {
+  const auto found = by_key_.find(key);
+  if (found == by_key_.end()) return;
+  found->second.erase(operation);
+  if (found->second.empty()) by_key_.erase(found);
+}
+
+std::set<ParkedOperations::SessionAndSequence> ParkedOperations::take(const std::string& key) {
+  auto found = by_key_.extract(key);
+  if (found.empty()) return {};
+  return std::move(found.mapped());
+}
+
+void ParkedOperations::note(const keyspace::Version& event) {
+  if (event.is_tombstone() && by_key_.contains(event.key->bytes())) deleted_keys_.emplace_back(event.key->bytes());
+}
+
+std::vector<std::string> ParkedOperations::all_keys() const {
+  std::vector<std::string> keys;
+  keys.reserve(by_key_.size());
+  for (const auto& [key, operations] : by_key_) keys.push_back(key);
+  return keys;
+}
+
+}  // namespace conclave::layers

@@ -1,0 +1,192 @@
+// Tests of sessions with expired owners, lagging servers and invalid requests.
+#include "layers/testing/sessions_fixture.h"
+
+namespace conclave::layers {
+namespace {
+
+// ---- The delay after an owner that was lost ----
+
+TEST_F(SessionsTest, AnOwnersClaimLingersAndAWaitersDoesNot) {
+  for (const int64_t session : {1, 2, 3}) open(session);
+  for (const int64_t session : {1, 2}) {
+    v1::SessionRequest request = acquire_of(session, 1, "orders");
+    request.mutable_acquire()->set_lock_delay_ms(5000);
+    ask(request);
+  }
+  ask(acquire_of(3, 1, "orders"));
+  EXPECT_EQ(settled(), "1#1 claimed orders@2+; 2#1 claimed orders@3; 3#1 claimed orders@4");
+  EXPECT_FALSE(may_linger(world_.view(), LeaseId(3)));
+  EXPECT_TRUE(may_linger(world_.view(), LeaseId(2)));
+  EXPECT_FALSE(encode_lingering_end(world_.view(), LeaseId(2)));  // it waits: it goes at once
+  const auto body = encode_lingering_end(world_.view(), LeaseId(1));
+  ASSERT_TRUE(body);
+  world_.apply({.kind = keyspace::CommandKind::kInternal, .term = Term(1), .lease = LeaseId(1)}, *body);
+  EXPECT_EQ(said(), "1 ended EXPIRED");
+  const auto claim = world_.view().get("orders/1");
+  ASSERT_TRUE(claim);
+  EXPECT_EQ(claim->create.value(), 2);
+  EXPECT_EQ(world_.view().lease(claim->lease)->ttl_ms, 5000);
+  EXPECT_FALSE(world_.view().lease(LeaseId(1)));
+  world_.expire(claim->lease.value());
+  EXPECT_EQ(said(), "2 granted orders@3");
+}
+
+// The owner before it goes between the leader's look and its entry: it has the lock by then, and its end is decided
+// anew.
+TEST_F(SessionsTest, AWaiterThatBecameOwnerIsNotEndedAsOne) {
+  for (const int64_t session : {1, 2}) open(session);
+  ask(acquire_of(1, 1, "a"));
+  for (const std::string name : {"a", "b"}) {
+    v1::SessionRequest request = acquire_of(2, name == "a" ? 1 : 2, name);
+    request.mutable_acquire()->set_lock_delay_ms(5000);
+    ask(request);
+  }
+  world_.settle();
+  const auto body = encode_lingering_end(world_.view(), LeaseId(2));
+  ASSERT_TRUE(body);
+  world_.erase("a/1");
+  world_.apply({.kind = keyspace::CommandKind::kInternal, .term = Term(1), .lease = LeaseId(2)}, *body);
+  EXPECT_TRUE(world_.view().lease(LeaseId(2)));
+  const auto again = encode_lingering_end(world_.view(), LeaseId(2));
+  world_.apply({.kind = keyspace::CommandKind::kInternal, .term = Term(1), .lease = LeaseId(2)}, *again);
+  EXPECT_FALSE(world_.view().lease(LeaseId(2)));
+  EXPECT_NE(create_of("a/2"), 0);
+  EXPECT_NE(create_of("b/2"), 0);
+}
+
+// ---- A server that lags ----
+
+TEST_F(SessionsTest, ALaggingServerHandsItsSessionsOverStreamByStream) {
+  for (const int64_t session : {1, 2, 3}) open(session);
+  const StreamId second = world_.sessions().open_stream();
+  const StreamId third = world_.sessions().open_stream();
+  (void)world_.sessions().open_stream();  // speaks for nobody
+  for (const int64_t session : {4, 5}) ask_at(second, open_of(session));
+  ask_at(third, open_of(6));
+  world_.settle();
+  (void)said_to(second);
+  (void)said_to(third);
+  ask(acquire_of(1, 1, "orders"));
+  ask_at(second, acquire_of(4, 1, "orders"));
+  world_.settle();
+  (void)said();
+  (void)said_to(second);
+  EXPECT_EQ(world_.sessions().waiters(), 1U);
+  world_.sessions().set_lagging(world_.now, true);
+  EXPECT_EQ(world_.sessions().next_deadline(), world_.now);
+  world_.sessions().tick(world_.now);
+  EXPECT_EQ(said(), "1 ended MOVED; 2 ended MOVED; 3 ended MOVED");
+  EXPECT_EQ(said_to(second), "");
+  // Three cost a hundredth of three hundred a second.
+  EXPECT_EQ(world_.sessions().next_deadline(), world_.now + milliseconds(10));
+  // One that comes back found no better server, and stays; what it has stands.
+  ask(attach_of(1, 2));
+  EXPECT_EQ(settled(), "1 attached orders@2+");
+  world_.now += milliseconds(10);
+  world_.sessions().set_lagging(world_.now, true);
+  world_.sessions().tick(world_.now);
+  EXPECT_EQ(said_to(second), "4 ended MOVED; 5 ended MOVED");
+  EXPECT_EQ(world_.sessions().waiters(), 0U);
+  EXPECT_NE(create_of("orders/4"), 0) << "nothing is given up";
+  ask_at(second, acquire_of(4, 2, "other"));
+  world_.settle();
+  EXPECT_EQ(said_to(second), "4#2 error NOT_ATTACHED");
+  // It has caught up: nobody else goes.
+  world_.sessions().set_lagging(world_.now, false);
+  EXPECT_EQ(world_.sessions().next_deadline(), kNever);
+  EXPECT_EQ(said_to(third), "");
+  EXPECT_EQ(world_.sessions().handed_over(), 5U);
+  EXPECT_EQ(world_.sessions().attached(), 2U);
+  // Again, and within the time that the last one cost.
+  world_.sessions().set_lagging(world_.now, true);
+  EXPECT_GT(world_.sessions().next_deadline(), world_.now);
+  world_.now += milliseconds(10);
+  world_.sessions().close_stream(stream_);
+  world_.sessions().tick(world_.now);
+  EXPECT_EQ(said_to(third), "6 ended MOVED");
+  EXPECT_EQ(world_.sessions().attached(), 0U);
+}
+
+// ---- Bad input ----
+
+TEST_F(SessionsTest, BadNamesAndSizesAreRefusedBeforeTheLog) {
+  open(1);
+  const uint64_t index = world_.index();
+  uint64_t sequence = 0;
+  for (const std::string& name : {std::string(), std::string(513, 'n'), std::string("a\0b", 3), std::string("\xff"),
+                                  std::string("/.conclave/x")}) {
+    ask(acquire_of(1, ++sequence, name));
+    EXPECT_EQ(settled(), fmt::format("1#{} error INVALID_NAME", sequence));
+  }
+  v1::SessionRequest request = acquire_of(1, ++sequence, "orders");
+  request.mutable_acquire()->set_note(std::string(257, 'n'));
+  ask(request);
+  request = acquire_of(1, ++sequence, "orders");
+  request.mutable_acquire()->set_lock_delay_ms(60'001);
+  ask(request);
+  request = campaign_of(1, ++sequence, "orders", 0);
+  request.mutable_campaign()->set_value(std::string(65'537, 'v'));
+  ask(request);
+  ask(acquire_of(1, 0, "orders"));
+  ++sequence;
+  ask(cancel_of(1, sequence, sequence, "orders"));
+  ask(operation_of(1, ++sequence));
+  EXPECT_EQ(settled(),
+            "1#6 error INVALID_REQUEST; 1#7 error INVALID_REQUEST; 1#8 error INVALID_REQUEST; 1 error INVALID_REQUEST; "
+            "1#9 error INVALID_REQUEST; 1#10 error INVALID_REQUEST");
+  EXPECT_EQ(world_.index(), index);
+}
+
+TEST_F(SessionsTest, TooManyUnderWayAreRefused) {
+  open(1);
+  for (uint64_t sequence = 1; sequence <= 64; ++sequence) ask(acquire_of(1, sequence, fmt::format("n{}", sequence)));
+  EXPECT_EQ(said(), "");
+  ask(acquire_of(1, 65, "n65"));
+  EXPECT_EQ(said(), "1#65 error OVERLOADED");
+}
+
+TEST(ClaimRecord, RecordsAreReadBackAndOthersRefused) {
+  ClaimRecord claim{.kind = ClaimKind::kElection, .lock_delay_ms = 60'000, .note = "n"};
+  ClaimRecord claim_back;
+  ASSERT_TRUE(decode(encode(claim), claim_back));
+  EXPECT_EQ(claim, claim_back);
+  for (const int32_t priority : {0, 1, -1, INT32_MAX, INT32_MIN}) {
+    const CandidateRecord candidate{.priority = priority, .value = "v"};
+    CandidateRecord back;
+    ASSERT_TRUE(decode(encode(candidate), back));
+    EXPECT_EQ(candidate, back);
+    // Of one that was bound: both say what it was. An entry that is none is no part of either.
+    const ClaimRecord bound{.kind = ClaimKind::kElection, .priority = priority, .since = LogIndex(300)};
+    ASSERT_TRUE(decode(encode(bound), claim_back));
+    EXPECT_EQ(bound, claim_back);
+    const CandidateRecord returned{.priority = priority, .value = "v", .since = LogIndex(300)};
+    ASSERT_TRUE(decode(encode(returned), back));
+    EXPECT_EQ(returned, back);
+    EXPECT_FALSE(decode(encode(candidate) + std::string(1, '\0'), back));
+    EXPECT_FALSE(decode(encode(claim) + std::string("\x05\0", 2), claim_back));
+    EXPECT_FALSE(decode(encode(claim) + "\x05", claim_back));
+  }
+  const RequestRecord request{.token = 9, .forced = true, .note = "x"};
+  RequestRecord request_back;
+  ASSERT_TRUE(decode(encode(request), request_back));
+  EXPECT_EQ(request, request_back);
+  for (const std::string& bad : {std::string(), std::string("\x02"), encode(claim) + "x", encode(claim).substr(0, 3)}) {
+    EXPECT_FALSE(decode(bad, claim_back));
+    CandidateRecord candidate;
+    EXPECT_FALSE(decode(bad, candidate));
+    EXPECT_FALSE(decode(bad, request_back));
+  }
+  std::string name;
+  SessionId session;
+  ASSERT_TRUE(decode_candidate_key(candidate_record_key("a/b", SessionId(0x7f)), name, session));
+  EXPECT_EQ(name, "a/b");
+  EXPECT_EQ(session, SessionId(0x7f));
+  for (const std::string& bad :
+       {std::string("candidate/"), std::string("candidate/a\0", 12), std::string("candidate/a"),
+        std::string("candidate/a\0zz", 14), std::string("claim/a\0001", 9)}) {
+    EXPECT_FALSE(decode_candidate_key(bad, name, session)) << bad;
+  }
+}
+
+}  // namespace
+}  // namespace conclave::layers

@@ -1,0 +1,341 @@
+#include "layers/session_lifecycle.h"
+
+#include <algorithm>
+#include <utility>
+#include "base/mark.h"
+#include "keyspace/wire.h"
+#include "layers/claim_record.h"
+#include "layers/recipe.h"
+
+namespace conclave::layers {
+namespace {
+
+using keyspace::CommandKind;
+using keyspace::ErrorId;
+using enum keyspace::GrpcCode;
+
+constexpr size_t kSecretBytesMin = 16;
+constexpr size_t kSecretBytesMax = 64;
+constexpr int64_t kTtlMsMin = 1000;
+constexpr int64_t kTtlMsMax = int64_t{30} * 24 * 3600 * 1000;
+
+SessionId session_of(int64_t number) {
+  return SessionId(static_cast<uint64_t>(number));
+}
+
+}  // namespace
+
+// ---- Opening and attaching ----
+
+void SessionLifecycle::open(StreamId id, const v1::SessionRequest& request) {
+  const v1::OpenSession& open = request.open();
+  const SessionId session = session_of(request.session());
+  if (open.session() != 0 && open.session() != request.session()) {
+    speakers_.refuse(id, session, 0, invalid_request("two different sessions are named"));
+    return;
+  }
+  if (open.secret().size() < kSecretBytesMin || open.secret().size() > kSecretBytesMax) {
+    speakers_.refuse(id, session, 0, invalid_request("a secret has 16 to 64 bytes"));
+    return;
+  }
+  if (open.ttl_ms() < kTtlMsMin || open.ttl_ms() > kTtlMsMax) {
+    speakers_.refuse(id, session, 0,
+                     {kInvalidArgument, "INVALID_TTL", "a session's time is 1 s to 30 days, in milliseconds"});
+    return;
+  }
+  if (open.description().size() > keyspace::kSessionDescriptionBytesMax) {
+    speakers_.refuse(id, session, 0, invalid_request("a description has at most 256 bytes"));
+    return;
+  }
+  const std::string hash = world_.hash_of(open.secret());
+  std::string body;
+  keyspace::encode(keyspace::SessionOpen{.session = session,
+                                         .lease = lease_of(session),
+                                         .ttl_ms = open.ttl_ms(),
+                                         .secret_hash = hash,
+                                         .description = open.description()},
+                   body);
+  propose_open(id, session, body, false);
+}
+
+// The caller is checked again after a read round if it was refused, and after the entry if the rules changed before it.
+void SessionLifecycle::propose_open(StreamId id, SessionId session, const std::string& body, bool is_proven) {
+  v1::SessionRequest request;
+  request.mutable_open();
+  const std::optional<Refusal> denial = world_.check_access(id, request, is_proven);
+  if (denial && is_proven) {
+    speakers_.refuse(id, session, 0, *denial);
+    return;
+  }
+  ++speakers_.find(id)->requests_under_way;
+  const Ticket ticket = asked_.add([this, id, session, body](Instant, Ticket, const Answer& answer) {
+    Speakers::Stream* const stream = speakers_.find(id);
+    if (stream == nullptr) return;
+    --stream->requests_under_way;
+    const bool rules_changed = answer.reply != nullptr && answer.reply->error == ErrorId::kAuthOldRevision;
+    if (answer.what == Answer::What::kReady || rules_changed) {
+      propose_open(id, session, body, true);
+    } else {
+      on_opened(id, session, answer);
+    }
+  });
+  if (denial) {
+    world_.read(ticket);
+  } else {
+    world_.write_checked(id, ticket, {.kind = CommandKind::kSessionOpen}, body);
+  }
+}
+
+void SessionLifecycle::on_opened(StreamId id, SessionId session, const Answer& answer) {
+  if (answer.what != Answer::What::kApplied) {
+    const bool is_known = answer.what == Answer::What::kRefused;
+    speakers_.refuse(id, session, 0, refusal_of(is_known ? std::optional(answer.reason) : std::nullopt));
+    return;
+  }
+  const ErrorId error = answer.reply->error;
+  if (error == ErrorId::kSessionExists || error == ErrorId::kLeaseExists) {
+    speakers_.refuse(
+        id, session, 0,
+        {kAlreadyExists, "SESSION_EXISTS", "another session or lease has that number: choose one at random"});
+    return;
+  }
+  if (error != ErrorId::kNone) {
+    speakers_.refuse(id, session, 0, invalid_request(keyspace::error_text(error)));
+    return;
+  }
+  const keyspace::Session* known = world_.view().session(session);
+  const std::optional<keyspace::LeaseInfo> lease = world_.view().lease(lease_of(session));
+  // A repeated one finds a session that has done something meanwhile.
+  const uint64_t incarnation = known == nullptr ? 1 : std::max<uint64_t>(1, known->incarnation);
+  if (!check_user(id, session) || !speak_for(id, session, incarnation)) return;
+  v1::SessionResponse out = speakers_.response(session, 0);
+  out.mutable_opened()->set_ttl_ms(lease ? lease->ttl_ms : 0);
+  speakers_.send(id, std::move(out));
+}
+
+void SessionLifecycle::attach(StreamId id, SessionId session, const v1::AttachSession& request) {
+  if (request.incarnation() == 0 || request.incarnation() > kProtocolNumberMax) {
+    speakers_.refuse(id, session, 0, invalid_request("an incarnation is counted from 1"));
+    return;
+  }
+  if (request.secret().size() > kSecretBytesMax) {
+    speakers_.refuse(id, session, 0, {kUnauthenticated, "WRONG_SECRET", "that is not the session's secret"});
+    return;
+  }
+  Attachment attachment{.stream = id,
+                        .session = session,
+                        .secret_hash = world_.hash_of(request.secret()),
+                        .incarnation = request.incarnation(),
+                        .asked = request};
+  attachment.asked.clear_secret();
+  attach_after_read(std::move(attachment));
+}
+
+void SessionLifecycle::introduce(Instant now, StreamId stream, const v1::SessionIdentity& identity) {
+  const SessionId session = session_of(identity.session());
+  if (identity.session() <= 0 || identity.incarnation() == 0 || identity.incarnation() > kProtocolNumberMax ||
+      identity.secret().size() > kSecretBytesMax) {
+    speakers_.refuse(stream, session, 0,
+                     invalid_request("session and incarnation are above zero, a secret has at most 64 bytes"));
+    return;
+  }
+  Attachment attachment{.stream = stream,
+                        .session = session,
+                        .secret_hash = world_.hash_of(identity.secret()),
+                        .incarnation = identity.incarnation(),
+                        .lists = false};
+  // It may be younger than what is known here; what is known stands.
+  if (world_.view().session(session) != nullptr) {
+    begin_attachment(now, attachment);
+  } else {
+    attach_after_read(std::move(attachment));
+  }
+}
+
+void SessionLifecycle::attach_after_read(Attachment attachment) {
+  Speakers::Stream* const stream = speakers_.find(attachment.stream);
+  if (stream == nullptr) return;
+  ++stream->requests_under_way;
+  world_.read(asked_.add([this, attachment = std::move(attachment)](Instant now, Ticket, const Answer& answer) mutable {
+    Speakers::Stream* const asking = speakers_.find(attachment.stream);
+    if (asking == nullptr) return;
+    --asking->requests_under_way;
+    if (answer.what != Answer::What::kReady) {
+      speakers_.refuse(attachment.stream, attachment.session, 0, refusal_of(answer.reason));
+    } else if (world_.is_settled()) {
+      begin_attachment(now, attachment);
+    } else {
+      REACHED(session_attached_after_large_entry);
+      unsettled_.push_back(std::move(attachment));
+    }
+  }));
+}
+
+// The state includes what anybody was told before the attachment was asked for, where it lists.
+void SessionLifecycle::begin_attachment(Instant now, const Attachment& attachment) {
+  const StreamId stream = attachment.stream;
+  const SessionId session = attachment.session;
+  const keyspace::View& view = world_.view();
+  const keyspace::Session* known = view.session(session);
+  if (known == nullptr) {
+    speakers_.refuse(stream, session, 0, {kNotFound, "SESSION_EXPIRED", "there is no such session, or not any more"});
+    return;
+  }
+  if (ByteView(known->secret_hash.data(), known->secret_hash.size()) != attachment.secret_hash) {
+    speakers_.refuse(stream, session, 0, {kUnauthenticated, "WRONG_SECRET", "that is not the session's secret"});
+    return;
+  }
+  // A single call is checked by what it asks, since giving back needs only the secret.
+  if (attachment.lists && !check_user(stream, session)) return;
+  const v1::Place& place = attachment.asked.place();
+  if (place.index() > view.index().value() || place.revision() > view.revision().value()) {
+    REACHED(session_place_unknown);
+    speakers_.refuse(stream, session, 0,
+                     {kOutOfRange, "PLACE_UNKNOWN",
+                      "the cluster never was at the place named: it was restored from an older state"});
+    return;
+  }
+  if (attachment.incarnation < known->incarnation) {
+    speakers_.refuse(stream, session, 0,
+                     {kFailedPrecondition, "TAKEN_OVER", "a later incarnation speaks for the session"});
+    return;
+  }
+  const bool is_later = attachment.incarnation > speakers_.incarnation_of(session);
+  if (!speak_for(stream, session, attachment.incarnation)) return;
+  if (is_later) operations_.drop_parked(session);
+  if (attachment.lists) {
+    claims_.list(now, session, [this, attachment](Instant) { finish_attachment(attachment); });
+  } else {
+    finish_attachment(attachment);
+  }
+}
+
+void SessionLifecycle::finish_attachment(const Attachment& attachment) {
+  const SessionId session = attachment.session;
+  // While its claims were listed it may have been taken over, or ended.
+  if (!speakers_.speaks(attachment.stream, session)) return;
+  v1::SessionResponse out = speakers_.response(session, 0);
+  v1::SessionAttached& attached = *out.mutable_attached();
+  if (const std::optional<keyspace::LeaseInfo> lease = world_.view().lease(lease_of(session))) {
+    attached.set_ttl_ms(lease->ttl_ms);
+  }
+  if (attachment.lists) {
+    claims_.describe(session, attached);
+    members_.describe(session, attachment.asked, attached);
+    // First: from the list alone the client would not know why.
+    claims_.tell_forced(attachment.stream, session);
+  }
+  speakers_.send(attachment.stream, std::move(out));
+  if (!attachment.lists) return;
+  claims_.tell_requests(session);
+  items_.list(session);
+}
+
+// False if the session is another user's; the stream has then been told so.
+bool SessionLifecycle::check_user(StreamId stream, SessionId session) {
+  v1::SessionRequest request;
+  request.set_session(lease_of(session).value());
+  request.mutable_attach();
+  const std::optional<Refusal> denial = world_.check_access(stream, request, true);
+  if (denial) speakers_.refuse(stream, session, 0, *denial);
+  return !denial;
+}
+
+// False: it must not, which was said.
+bool SessionLifecycle::speak_for(StreamId stream, SessionId session, uint64_t incarnation) {
+  const std::optional<std::vector<StreamId>> before = speakers_.add(stream, session, incarnation);
+  if (!before) return false;
+  for (const StreamId other : *before) observers_.stop(other, session);
+  return true;
+}
+
+void SessionLifecycle::close(StreamId stream, SessionId session) {
+  std::string body;
+  keyspace::append_int64_field(body, 1, lease_of(session).value());
+  const Ticket ticket = asked_.add([this, stream, session](Instant, Ticket, const Answer& answer) {
+    if (answer.what == Answer::What::kApplied) {
+      // That it is gone already is as good.
+      end_session(session, v1::SessionEnded::CLOSED);
+      v1::SessionResponse out = speakers_.response(session, 0);
+      out.mutable_closed();
+      speakers_.send(stream, std::move(out));
+    } else {
+      const bool is_known = answer.what == Answer::What::kRefused;
+      speakers_.refuse(stream, session, 0, refusal_of(is_known ? std::optional(answer.reason) : std::nullopt));
+    }
+  });
+  world_.write(ticket, {.kind = CommandKind::kLeaseRevoke}, body);
+}
+
+// ---- Ends ----
+
+void SessionLifecycle::detach(StreamId stream, SessionId session) {
+  observers_.stop(stream, session);
+  speakers_.remove(stream, session);
+  drop_if_unheard(session);
+}
+
+// Nobody speaks for it here: it is known no longer, but for what is still to be taken back.
+void SessionLifecycle::drop_if_unheard(SessionId session) {
+  if (speakers_.is_spoken_for(session)) return;
+  operations_.forget_unheard(session);
+  members_.forget(session);
+  items_.forget(session);
+}
+
+void SessionLifecycle::end_session(SessionId session, v1::SessionEnded::Reason reason) {
+  v1::SessionResponse out = speakers_.response(session, 0);
+  out.mutable_ended()->set_reason(reason);
+  speakers_.push(session, out);
+  for (const StreamId stream : speakers_.end(session)) observers_.stop(stream, session);
+  operations_.end(session);
+  claims_.forget(session);
+  members_.forget(session);
+  items_.forget(session);
+}
+
+void SessionLifecycle::set_lagging(Instant now, bool lagging) {
+  if (lagging == is_lagging_) return;
+  is_lagging_ = lagging;
+  to_hand_over_.clear();
+  if (!lagging) return;
+  hand_over_at_ = std::max(hand_over_at_, now);
+  for (const auto& [id, stream] : speakers_.streams()) {
+    if (!stream.sessions.empty()) to_hand_over_.push_back(id);
+  }
+}
+
+void SessionLifecycle::hand_over(Instant now) {
+  while (!to_hand_over_.empty() && hand_over_at_ <= now) {
+    const StreamId id = to_hand_over_.front();
+    to_hand_over_.pop_front();
+    const Speakers::Stream* const stream = speakers_.find(id);
+    if (stream == nullptr) continue;
+    const std::set<SessionId> sessions = stream->sessions;
+    for (const SessionId session : sessions) {
+      REACHED(session_handed_over);
+      v1::SessionResponse out = speakers_.response(session, 0);
+      out.mutable_ended()->set_reason(v1::SessionEnded::MOVED);
+      speakers_.send(id, std::move(out));
+      detach(id, session);
+    }
+    handed_over_ += sessions.size();
+    hand_over_at_ = now + Duration(std::chrono::seconds(1)) * static_cast<int64_t>(sessions.size()) /
+                              static_cast<int64_t>(handed_over_per_second_);
+  }
+}
+
+void SessionLifecycle::close_stream(StreamId stream) {
+  observers_.stop(stream);
+  for (const SessionId session : speakers_.close(stream)) drop_if_unheard(session);
+}
+
+void SessionLifecycle::run_settled(Instant now) {
+  for (size_t count = unsettled_.size(); count > 0; --count) {
+    const Attachment attachment = std::move(unsettled_.front());
+    unsettled_.pop_front();
+    begin_attachment(now, attachment);
+  }
+}
+
+}  // namespace conclave::layers

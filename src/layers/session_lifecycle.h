@@ -1,0 +1,87 @@
+// Opens and closes sessions, and attaches them to the streams of this server. When a session ends or leaves this
+// server, it removes the session from every component that tracks it.
+#pragma once
+
+#include <cstdint>
+#include <deque>
+#include <string>
+#include "layers/election_observers.h"
+#include "layers/operations.h"
+#include "layers/session_claims.h"
+#include "layers/session_items.h"
+#include "layers/session_members.h"
+
+namespace conclave::layers {
+
+class SessionLifecycle {
+ public:
+  SessionLifecycle(size_t handed_over_per_second, SessionsWorld& world, Asked& asked, Speakers& speakers,
+                   Operations& operations, SessionClaims& claims, SessionMembers& members, SessionItems& items,
+                   ElectionObservers& observers)
+      : handed_over_per_second_(handed_over_per_second),
+        world_(world),
+        asked_(asked),
+        speakers_(speakers),
+        operations_(operations),
+        claims_(claims),
+        members_(members),
+        items_(items),
+        observers_(observers) {}
+
+  void open(StreamId stream, const v1::SessionRequest& request);
+  void attach(StreamId stream, SessionId session, const v1::AttachSession& request);
+  void introduce(Instant now, StreamId stream, const v1::SessionIdentity& identity);
+  void close(StreamId stream, SessionId session);
+  void detach(StreamId stream, SessionId session);
+  void close_stream(StreamId stream);
+  // Notifies the session's streams and forgets the session on this server.
+  void end_session(SessionId session, v1::SessionEnded::Reason reason);
+
+  // Attachments are deferred while a large entry is being applied.
+  [[nodiscard]] bool has_unsettled() const { return !unsettled_.empty(); }
+  void run_settled(Instant now);
+
+  // A server that lags behind the leader redirects its sessions to other servers, at a limited rate.
+  void set_lagging(Instant now, bool lagging);
+  void hand_over(Instant now);
+  [[nodiscard]] Instant next_deadline() const { return to_hand_over_.empty() ? kNever : hand_over_at_; }
+  [[nodiscard]] uint64_t handed_over() const { return handed_over_; }
+
+ private:
+  // Of whoever is to speak for a session.
+  struct Attachment {
+    StreamId stream = 0;
+    SessionId session;
+    std::string secret_hash;
+    uint64_t incarnation = 0;
+    v1::AttachSession asked;  // without its secret
+    bool lists = true;        // it is told all that the session owns
+  };
+
+  void propose_open(StreamId stream, SessionId session, const std::string& body, bool is_proven);
+  void on_opened(StreamId stream, SessionId session, const Answer& answer);
+  void attach_after_read(Attachment attachment);
+  void begin_attachment(Instant now, const Attachment& attachment);
+  void finish_attachment(const Attachment& attachment);
+  [[nodiscard]] bool check_user(StreamId stream, SessionId session);
+  [[nodiscard]] bool speak_for(StreamId stream, SessionId session, uint64_t incarnation);
+  void drop_if_unheard(SessionId session);
+
+  const size_t handed_over_per_second_;
+  SessionsWorld& world_;
+  Asked& asked_;
+  Speakers& speakers_;
+  Operations& operations_;
+  SessionClaims& claims_;
+  SessionMembers& members_;
+  SessionItems& items_;
+  ElectionObservers& observers_;
+
+  std::deque<Attachment> unsettled_;
+  bool is_lagging_ = false;
+  std::deque<StreamId> to_hand_over_;  // may contain streams that have closed since
+  Instant hand_over_at_{};
+  uint64_t handed_over_ = 0;
+};
+
+}  // namespace conclave::layers

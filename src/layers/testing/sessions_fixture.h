@@ -1,0 +1,145 @@
+// The fixture that the tests of Sessions share.
+#pragma once
+
+#include "layers/sessions.h"
+
+#include <gtest/gtest.h>
+
+#include "layers/claim_record.h"
+#include "layers/command_builder.h"
+#include "layers/recipe.h"
+#include "layers/session_end.h"
+#include "layers/testing/session_world.h"
+
+namespace conclave::layers {
+
+using std::chrono::milliseconds;
+
+inline constexpr std::string_view kSecret = "0123456789abcdef";
+
+class SessionsTest : public testing::Test {
+ protected:
+  SessionsTest() { stream_ = world_.sessions().open_stream(); }
+
+  void ask(const v1::SessionRequest& request) { ask_at(stream_, request); }
+  void ask_at(StreamId stream, const v1::SessionRequest& request) {
+    world_.sessions().request(world_.now, stream, request);
+  }
+  static v1::SessionRequest open_of(int64_t session) {
+    v1::SessionRequest request;
+    request.set_session(session);
+    request.mutable_open()->set_secret(std::string(kSecret));
+    request.mutable_open()->set_ttl_ms(10'000);
+    return request;
+  }
+  void open(int64_t session) {
+    ask(open_of(session));
+    world_.settle();
+    EXPECT_EQ(said(), fmt::format("{} opened 10000", session));
+  }
+  static v1::SessionRequest attach_of(int64_t session, uint64_t incarnation) {
+    v1::SessionRequest request;
+    request.set_session(session);
+    request.mutable_attach()->set_secret(std::string(kSecret));
+    request.mutable_attach()->set_incarnation(incarnation);
+    return request;
+  }
+  static v1::SessionRequest operation_of(int64_t session, uint64_t sequence) {
+    v1::SessionRequest request;
+    request.set_session(session);
+    request.set_sequence(sequence);
+    return request;
+  }
+  static v1::SessionRequest acquire_of(int64_t session, uint64_t sequence, const std::string& name,
+                                       bool tries = false) {
+    v1::SessionRequest request = operation_of(session, sequence);
+    request.mutable_acquire()->add_names(name);
+    if (tries) request.mutable_acquire()->set_try_(true);
+    return request;
+  }
+  static v1::SessionRequest cancel_of(int64_t session, uint64_t sequence, uint64_t operation, const std::string& name) {
+    v1::SessionRequest request = operation_of(session, sequence);
+    request.mutable_cancel()->set_operation(operation);
+    request.mutable_cancel()->add_names(name);
+    return request;
+  }
+  static v1::SessionRequest release_of(int64_t session, uint64_t sequence, const std::string& name, int64_t token) {
+    v1::SessionRequest request = operation_of(session, sequence);
+    request.mutable_release()->set_name(name);
+    request.mutable_release()->set_token(token);
+    return request;
+  }
+  static v1::SessionRequest campaign_of(int64_t session, uint64_t sequence, const std::string& name, int32_t priority) {
+    v1::SessionRequest request = operation_of(session, sequence);
+    request.mutable_campaign()->set_name(name);
+    request.mutable_campaign()->set_value(fmt::format("v{}", session));
+    request.mutable_campaign()->set_priority(priority);
+    return request;
+  }
+  static v1::SessionRequest resign_of(int64_t session, uint64_t sequence, const std::string& name, int64_t token) {
+    v1::SessionRequest request = operation_of(session, sequence);
+    request.mutable_resign()->set_name(name);
+    request.mutable_resign()->set_token(token);
+    return request;
+  }
+  static v1::SessionRequest transfer_of(int64_t session, uint64_t sequence, const std::string& name, int64_t token,
+                                        int64_t to) {
+    v1::SessionRequest request = operation_of(session, sequence);
+    request.mutable_transfer()->set_name(name);
+    request.mutable_transfer()->set_token(token);
+    request.mutable_transfer()->set_to(to);
+    return request;
+  }
+  static v1::SessionRequest asked_again(v1::SessionRequest request) {
+    request.set_again(true);
+    return request;
+  }
+  // Of a stream of its own, that a single call is.
+  StreamId call_of(int64_t session) {
+    const StreamId call = world_.sessions().open_stream();
+    v1::SessionIdentity identity;
+    identity.set_session(session);
+    identity.set_secret(std::string(kSecret));
+    identity.set_incarnation(1);
+    world_.sessions().introduce(world_.now, call, identity);
+    return call;
+  }
+  // Another stream, where the session goes on.
+  StreamId attached_elsewhere(int64_t session) {
+    const StreamId other = world_.sessions().open_stream();
+    ask_at(other, attach_of(session, 2));
+    world_.settle();
+    return other;
+  }
+  // Session 1 owns `orders`, and 2 waits.
+  void stand_in_line() {
+    open(1);
+    open(2);
+    ask(acquire_of(1, 1, "orders"));
+    ask(acquire_of(2, 1, "orders"));
+    world_.settle();
+  }
+  // What was said to the stream since, in order.
+  std::string said() { return said_to(stream_); }
+  std::string said_to(StreamId stream) {
+    std::string out;
+    for (const v1::SessionResponse& response : std::exchange(world_.sent[stream], {})) {
+      if (!out.empty()) out += "; ";
+      out += describe(response);
+    }
+    return out;
+  }
+  std::string settled() {
+    world_.settle();
+    return said();
+  }
+  int64_t create_of(const std::string& key) {
+    const auto value = world_.view().get(key);
+    return value ? value->create.value() : 0;
+  }
+
+  TestWorld world_{{.handed_over_per_second = 300}};
+  StreamId stream_ = 0;
+};
+
+}  // namespace conclave::layers

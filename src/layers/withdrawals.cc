@@ -1,0 +1,78 @@
+#include "layers/withdrawals.h"
+
+#include <algorithm>
+
+namespace conclave::layers {
+namespace {
+
+using keyspace::CommandKind;
+using keyspace::ErrorId;
+using enum keyspace::GrpcCode;
+
+// What the server does by itself is tried again after this.
+constexpr Duration kAgain = std::chrono::milliseconds(100);
+// While the state cannot be looked at.
+constexpr Duration kUnsettledAgain = std::chrono::milliseconds(1);
+
+}  // namespace
+
+void Withdrawals::start(Instant now, Withdrawal withdrawal) {
+  withdrawals_.emplace(++last_number_, std::move(withdrawal));
+  run_withdrawal(now, last_number_);
+}
+
+bool Withdrawals::has_session(SessionId session) const {
+  return std::ranges::any_of(withdrawals_, [&](const auto& each) { return each.second.session == session; });
+}
+
+void Withdrawals::tick(Instant now) {
+  while (!retries_.empty() && retries_.begin()->first <= now) {
+    const uint64_t number = retries_.begin()->second;
+    retries_.erase(retries_.begin());
+    run_withdrawal(now, number);
+  }
+}
+
+// One command at a time, until nothing stands that may be taken back.
+void Withdrawals::run_withdrawal(Instant now, uint64_t number) {
+  Withdrawal& withdrawal = withdrawals_.at(number);
+  if (!world_.is_settled()) {
+    retries_.emplace(now + kUnsettledAgain, number);
+    return;
+  }
+  const bool marks = withdrawal.may_happen;
+  const std::optional<CommandBuilder> command = marks ? CommandBuilder() : withdrawal.remains->next();
+  if (command) {
+    const Ticket ticket = asked_.add([this, number, marks](Instant at, Ticket, const Answer& answer) {
+      if (answer.what != Answer::What::kApplied) {
+        retries_.emplace(at + kAgain, number);
+        return;
+      }
+      // Of the mark: only where it was applied before is there anything of it. Otherwise it never happened, and will
+      // not; or a later incarnation has asked for something, and what it asks for again is its own.
+      if (marks) {
+        Withdrawal& marked = withdrawals_.at(number);
+        marked.may_happen = false;
+        if (answer.reply->error != ErrorId::kRepeated) marked.remains->clear();
+      }
+      run_withdrawal(at, number);
+    });
+    keyspace::CommandHeader header{.kind = CommandKind::kInternal};
+    if (marks) {
+      header.session = withdrawal.session;
+      header.incarnation = withdrawal.incarnation;
+      header.sequence = withdrawal.sequence;
+    }
+    world_.write(ticket, header, command->build());
+    return;
+  }
+  // The answer goes to all streams of the session: it may have been attached anew since it asked.
+  if (withdrawal.remains->finish() && withdrawal.tells) {
+    v1::SessionResponse out = speakers_.response(withdrawal.session, withdrawal.sequence);
+    set_error(out, {kAborted, "WOULD_BLOCK", "not granted in time; nothing of it is left"});
+    speakers_.push(withdrawal.session, out);
+  }
+  withdrawals_.erase(number);
+}
+
+}  // namespace conclave::layers
