@@ -20,7 +20,7 @@ class Change {
 
   [[nodiscard]] ErrorId enable();
   [[nodiscard]] ErrorId disable();
-  // Adds the user root with the role root, and enables.
+  // Creates the user root with the root role, and enables access control.
   [[nodiscard]] ErrorId initialise(User root);
 
   [[nodiscard]] ErrorId add_user(std::string_view name, User user);
@@ -35,20 +35,20 @@ class Change {
   [[nodiscard]] ErrorId grant_permission(std::string_view name, const Permission& permission);
   [[nodiscard]] ErrorId revoke_permission(std::string_view name, ByteView key, ByteView range_end);
 
-  // The state is already as it was asked to be.
+  // Returns true if the change would have no effect.
   [[nodiscard]] bool is_empty() const { return state_ == rules_.state(); }
-  // Views this object.
+  // This object must outlive the returned command.
   [[nodiscard]] keyspace::InternalCommand command();
 
  private:
-  // A copy without the roles that were deleted since they were granted.
+  // Returns a copy of the user without the roles that have been deleted.
   [[nodiscard]] std::optional<User> find_user(std::string_view name) const;
   // An empty value deletes the record.
   ErrorId write(const std::string& key, std::string value);
 
   const Rules& rules_;
   State state_;
-  bool takes_away_ = false;  // commands that were checked before must not take effect after it
+  bool takes_away_ = false;  // if set, commands that were checked before this change must fail after it
   std::map<std::string, std::string> records_;
 };
 

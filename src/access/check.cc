@@ -14,7 +14,7 @@ using keyspace::ErrorId;
 using keyspace::KeyRange;
 
 constexpr std::string_view kReservedKeys = "/.conclave/";
-// Keys can be a megabyte long, and lines of a log should not.
+// Keys can be a megabyte long, so they are truncated for the log.
 constexpr size_t kDescribedBytesMax = 128;
 
 // All keys that begin with a prefix.

@@ -1,5 +1,5 @@
-// One access check: each need_ function states something that a request needs, and error() tells the first need that
-// the caller does not meet. A check refers to the state and the rules, so it must not be kept beyond the current entry.
+// One access check. Each need_ function adds a requirement, and error() reports the first one that the caller fails. A
+// check points into the state, so it must not be kept while another entry is applied.
 #pragma once
 
 #include <optional>
@@ -16,7 +16,7 @@ class Check {
  public:
   // Allows everything, as while access control is disabled.
   Check() = default;
-  // `rights` is null if the caller is no known user; `if_unknown` is then the error of every need.
+  // `rights` is null if the caller is not a known user. Every requirement then fails with `if_unknown`.
   Check(const keyspace::Tables& tables, const Rights* rights,
         keyspace::ErrorId if_unknown = keyspace::ErrorId::kPermissionDenied)
       : tables_(&tables), rights_(rights), if_unknown_(if_unknown) {}
@@ -31,7 +31,7 @@ class Check {
   Check& need_read(const keyspace::KeyRange& range);
   Check& need_write(const keyspace::KeyRange& range);
   Check& need_read_prefix(ByteView prefix);
-  // These are about all keys below NAME/, which make up a lock, election, group, pool or queue.
+  // These require access to all keys below NAME/, which make up a lock, election, group, pool or queue.
   Check& need_read_name(ByteView name);
   Check& need_write_name(ByteView name);
 
@@ -39,24 +39,24 @@ class Check {
   Check& need_write_lease(LeaseId lease);
   // Like need_read_lease(), but another user's session passes if its keys are readable.
   Check& need_list_lease(const keyspace::Lease& lease);
-  // For a caller that also has to show the session's secret, which is enough for a session without a user.
+  // Requires that the caller is the session's user. A session without a user is protected only by its secret.
   Check& need_session(SessionId session);
 
-  // Everything that one of etcd's commands could read or write, whichever way its compares go. Our own commands need
-  // nothing here, because the requests that they are made from are checked by name.
+  // Requires access to every key that an etcd command could read or write, in both branches of a transaction. Native
+  // commands need nothing here, because their requests have already been checked.
   Check& need_command(keyspace::CommandKind kind, ByteView canonical);
 
   [[nodiscard]] bool allows() const { return error_ == keyspace::ErrorId::kNone; }
   [[nodiscard]] keyspace::ErrorId error() const { return error_; }
-  // The need that was not met, for the audit trail: "write [a, b)".
+  // Describes the failed requirement for the audit trail, for example "write [a, b)".
   [[nodiscard]] const std::string& unmet() const { return unmet_; }
-  // Whether it is pointless to state needs, because all are met.
+  // Returns true if access control is disabled or the caller is root, so that checking can be skipped.
   [[nodiscard]] bool allows_everything() const {
     return tables_ == nullptr || (rights_ != nullptr && rights_->is_root);
   }
   // Null if access control is disabled or the caller is no known user.
   [[nodiscard]] const Rights* rights() const { return rights_; }
-  // The caller's ranges by which need_write_lease() passed; nothing if no lease had to be checked.
+  // Returns the permitted key ranges that satisfied need_write_lease(), or nullopt if no lease was checked.
   [[nodiscard]] const std::optional<keyspace::KeySet>& lease_keys() const { return lease_keys_; }
 
  private:

@@ -25,7 +25,7 @@ keyspace::ErrorId validate_password(std::string_view password) {
   return password.contains('\0') ? keyspace::ErrorId::kPasswordInvalid : keyspace::ErrorId::kNone;
 }
 
-// "$2a$10$" and 53 characters of salt and digest.
+// A bcrypt hash has a prefix such as "$2a$10$", followed by 53 characters of salt and digest.
 bool is_password_hash(std::string_view hash) {
   if (hash.size() != kHashBytes) return false;
   const std::string_view cost = hash.substr(4, 2);

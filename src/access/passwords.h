@@ -18,7 +18,8 @@ inline constexpr size_t kSaltBytes = 16;
 // Whether it is a bcrypt hash that takes about a second at most to verify.
 [[nodiscard]] bool is_password_hash(std::string_view hash);
 
-// The beginning of a hash: its cost and salt. No password matches it, but verifying one takes the usual time.
+// Returns a bcrypt prefix with a cost and a salt. No password matches it, but verifying against it takes the usual
+// time.
 [[nodiscard]] std::string make_hash_setting(unsigned cost, ByteView salt);
 [[nodiscard]] std::string hash_password(const std::string& password, const std::string& setting);
 // An empty password never matches.

@@ -31,9 +31,9 @@ inline constexpr std::string_view kRoleRecords = "auth/role/";
 // The name of the user that must exist, and of the role that allows everything.
 inline constexpr std::string_view kRoot = "root";
 
-// Chosen at random, so that a token never fits another user, not even after a backup was restored. Zero is nobody.
+// User ids are random, so that a token never matches another user, even after a restore. Zero means no user.
 using UserId = uint64_t;
-// The caller on the admin socket, who is root without being a user.
+// Identifies callers on the admin socket, who have root's permissions without logging in.
 inline constexpr UserId kLocalUser = 1;
 
 // Every change writes this record and is guarded by it, so changes happen one at a time.
@@ -47,17 +47,18 @@ struct State {
 
 struct User {
   UserId id = 0;
-  // The revision of the last new password or sign-out. A token is valid only if it names this one.
+  // The auth revision of the last password change or sign-out. A token is valid only if it contains this value.
   uint64_t since = 0;
   bool no_password = false;  // the user is identified by a certificate only
   std::string password_hash;
-  // Names with ids. An entry counts only while the role has that id, so deleting a role rewrites no user.
+  // Maps role names to role ids. A grant counts only while the role has that id, so deleting a role need not update
+  // users.
   std::map<std::string, uint64_t, std::less<>> roles;
   friend bool operator==(const User&, const User&) = default;
 };
 
 struct Permission {
-  enum class Type : uint8_t { kRead = 0, kWrite = 1, kReadWrite = 2 };  // etcd's numbers
+  enum class Type : uint8_t { kRead = 0, kWrite = 1, kReadWrite = 2 };  // the values match etcd's API
   Type type = Type::kRead;
   std::string key;
   std::string range_end;
@@ -69,7 +70,7 @@ struct Permission {
 
 struct Role {
   uint64_t id = 0;
-  std::vector<Permission> permissions;  // in the order of their keys
+  std::vector<Permission> permissions;  // sorted by key
   friend bool operator==(const Role&, const Role&) = default;
 };
 

@@ -1,5 +1,5 @@
-// The users and roles of the applied state, decoded, and what each user may do. Its owner tells it of every record that
-// changes. Pointers into it are good until then.
+// Caches the decoded users and roles of the applied state. Call on_record() for every changed record. That invalidates
+// all pointers into this object.
 #pragma once
 
 #include <cstdint>
@@ -22,7 +22,7 @@ struct Rights {
   UserId user = 0;
   uint64_t since = 0;
   bool is_root = false;
-  std::vector<std::string> roles;  // in order
+  std::vector<std::string> roles;  // sorted by name
   keyspace::KeySet readable;
   keyspace::KeySet writable;
 };
@@ -30,18 +30,18 @@ struct Rights {
 class Rules {
  public:
   void load(const keyspace::Tables& tables);
-  // False if the record is none of those that make up the rules.
+  // Reloads a changed record. Returns false if the record is not about access control.
   bool on_record(const keyspace::Tables& tables, ByteView key);
 
   [[nodiscard]] bool enabled() const { return state_.enabled; }
-  // The number in keyspace::kRulesRecord.
+  // Returns the version of the access rules, which increases whenever a permission is revoked.
   [[nodiscard]] uint64_t number() const { return number_; }
   [[nodiscard]] const State& state() const { return state_; }
   [[nodiscard]] LogIndex changed_at() const { return changed_at_; }
 
   [[nodiscard]] const std::map<std::string, User, std::less<>>& users() const { return users_; }
   [[nodiscard]] const std::map<std::string, Role, std::less<>>& roles() const { return roles_; }
-  // These return null, or nothing, if there is no such user or role.
+  // These return null or nullopt if there is no such user or role.
   [[nodiscard]] const User* user(std::string_view name) const;
   [[nodiscard]] const Role* role(std::string_view name) const;
   [[nodiscard]] std::optional<uint64_t> role_id(std::string_view name) const;

@@ -16,18 +16,17 @@ namespace conclave::access {
 inline constexpr size_t kPrivateKeyBytes = 32;
 
 struct TokenClaims {
-  LeaseId key;  // a key's id is that of the lease on which its record hangs
+  LeaseId key;  // the signing key, identified by the lease of its record
   UserId user = 0;
   uint64_t since = 0;
   friend bool operator==(const TokenClaims&, const TokenClaims&) = default;
 };
 
 [[nodiscard]] std::string token_key_record(LeaseId key);
-// The value of that record.
 [[nodiscard]] std::string public_key_of(ByteView private_key);
 
 [[nodiscard]] std::string sign_token(const TokenClaims& claims, ByteView private_key);
-// What a token claims, which means nothing until verify_token() has accepted it.
+// Decodes a token without verifying it. Do not trust the result until verify_token() has accepted the token.
 [[nodiscard]] std::optional<TokenClaims> parse_token(std::string_view token);
 [[nodiscard]] bool verify_token(std::string_view token, ByteView public_key);
 

@@ -1,4 +1,4 @@
-// Our bytes as OpenSSL takes them.
+// Converts our byte strings to the unsigned char pointers that OpenSSL expects.
 #pragma once
 
 #include <string>

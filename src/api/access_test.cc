@@ -15,7 +15,7 @@ using testing::kInvalidToken;
 
 class AccessTest : public testing::AccessFixture {
  protected:
-  // Asks a follower that has missed `change`, and then lets it catch up.
+  // Sends the request to a follower that has missed `change`, and then lets the follower catch up.
   template <class Change>
   std::unique_ptr<testing::FakeCall> ask_behind(Change change, const std::string& user, Method method,
                                                 const std::string& request) {

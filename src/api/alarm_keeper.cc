@@ -7,7 +7,7 @@
 namespace conclave::api {
 namespace {
 
-// An eighth must be free again before the alarm is over, or it would come and go with each request.
+// The alarm is cleared only when an eighth of the quota is free, so that it does not flap.
 constexpr uint64_t kRoomDivisor = 8;
 
 }  // namespace
@@ -35,7 +35,7 @@ void AlarmKeeper::look() {
     write({.kind = keyspace::InternalOperation::Kind::kRecordPut, .key = key, .value = kRaisedByServer});
     return;
   }
-  // The leader's task, since whoever raised it may be gone.
+  // The leader clears the alarm, because the server that raised it may be down.
   if (!context_.role().is_leader()) return;
   const uint64_t quota = alarms.quota_bytes();
   if (quota != 0 && live_bytes(context_.keyspace()) > quota - quota / kRoomDivisor) return;
@@ -58,7 +58,7 @@ void AlarmKeeper::on_applied(node::Ticket, const keyspace::Reply&) {
   ticket_ = 0;
 }
 
-// The next look finds whether it is still wanted.
+// The next periodic check proposes the change again if it is still needed.
 void AlarmKeeper::on_refused(node::Ticket, keyspace::ErrorId) {
   ticket_ = 0;
 }

@@ -1,5 +1,5 @@
-// Raises and clears the alarms of this server's own judgement (alarms.h); one for each service. A look each second: an
-// alarm that comes a second late costs nothing, since what does not fit is refused all the same.
+// Raises and clears the NOSPACE alarm (alarms.h). Checking once a second is enough, because writes that exceed the
+// quota are refused whether or not the alarm is active.
 #pragma once
 
 #include "api/context.h"
@@ -23,7 +23,7 @@ class AlarmKeeper final : public Waiter, public Timed {
   void write(const keyspace::InternalOperation& operation);
 
   Context& context_;
-  node::Ticket ticket_ = 0;  // one change at a time
+  node::Ticket ticket_ = 0;  // the proposal in flight; zero if there is none
 };
 
 }  // namespace conclave::api

@@ -17,7 +17,7 @@ namespace {
 using keyspace::CommandKind;
 using keyspace::ErrorId;
 
-// What a key costs beside its bytes and its value's; etcd's estimates.
+// These are etcd's estimates for the memory overhead of a key and of a lease.
 constexpr size_t kKeyOverhead = 256;
 constexpr size_t kLeaseBytes = 64;
 
@@ -30,7 +30,7 @@ bool parse_number(std::string_view text, int base, Number& number) {
   return error == std::errc() && end == text.data() + text.size();
 }
 
-// What hands something on, a claim to the next candidate, deletes as it puts: it is taken for no growth.
+// A command that deletes a key while creating another, such as a leadership transfer, counts as no growth.
 size_t growth_of_internal(ByteView body) {
   using Kind = keyspace::InternalOperation::Kind;
   keyspace::InternalCommand command;
@@ -44,7 +44,7 @@ size_t growth_of_internal(ByteView body) {
   return bytes;
 }
 
-// Whether it puts what is its user's, and not what gives order: a task, for example.
+// Returns whether an internal command writes user data, such as a task, rather than only coordination state.
 bool brings_data(ByteView internal) {
   keyspace::InternalCommand command;
   if (keyspace::decode(internal, command) != ErrorId::kNone) return false;
@@ -54,7 +54,7 @@ bool brings_data(ByteView internal) {
   });
 }
 
-// What a request may add, at most; zero if it adds nothing.
+// Returns an upper bound on the bytes that the command adds.
 size_t growth_of(CommandKind kind, ByteView canonical) {
   switch (kind) {
     case CommandKind::kPut:
@@ -126,14 +126,14 @@ bool Alarms::fits(const keyspace::Keyspace& keyspace, size_t bytes, Share share)
 }
 
 ErrorId Alarms::refusal_of(const keyspace::Keyspace& keyspace, CommandKind kind, ByteView canonical, Share share) {
-  // Nearly always, and before anything is parsed for it.
+  // Fast path: with no alarm and plenty of room, the command need not be parsed.
   const size_t at_most = canonical.size() + keyspace::kTxnTotalMax * kKeyOverhead;
   if (standing_.empty() && fits(keyspace, at_most, Share::kData)) return ErrorId::kNone;
   if (stands(AlarmKind::kCorrupt)) return ErrorId::kCorrupt;
   const size_t growth = growth_of(kind, canonical);
   if (growth == 0) return ErrorId::kNone;
   if (kind == CommandKind::kInternal && brings_data(canonical)) share = Share::kData;
-  // The alarm is about the quota, not about the reserve.
+  // NOSPACE does not block writes that may use the reserve.
   if ((share == Share::kOrder || !stands(AlarmKind::kNoSpace)) && fits(keyspace, growth, share)) return ErrorId::kNone;
   REACHED(quota_refused);
   exceeded_ = exceeded_ || !stands(AlarmKind::kNoSpace);

@@ -1,12 +1,10 @@
-// Alarms and the quota: what the cluster will not take any more, and why. Both stand in the state as system records
-// (alarm/nospace/ or alarm/corrupt/ and a member's id in 16 hex digits; setting/quota-bytes), so every server knows
-// them; each refuses by the state it has, before the log: what is under way when an alarm is raised is still taken.
+// Enforces alarms and the storage quota. Both are system records, which each server checks before it proposes a
+// command. Commands that are already in flight when an alarm is raised are still applied.
 //
-// The quota is on what lives: keys and values that can be read now, without the past. The server that refuses the first
-// request for it raises the alarm, and the leader clears it by itself once there is room again (alarm_keeper.h); one
-// that a client has raised stays until a client takes it back. Deletes, compactions, reads, and all about leases but a
-// grant pass a full quota; so does what gives order to a cluster, sessions, locks and elections, which have a reserve
-// beyond it. A corrupt cluster takes reads alone, until somebody has looked.
+// The quota counts live data, not history. The first server to refuse a write raises NOSPACE, and the leader clears it
+// when there is room again (alarm_keeper.h). An alarm that a client raised stays until a client clears it. NOSPACE
+// blocks only commands that add data; sessions, locks and elections have a reserve beyond the quota. CORRUPT blocks all
+// writes of clients.
 #pragma once
 
 #include <cstddef>
@@ -22,24 +20,24 @@
 namespace conclave::api {
 
 inline constexpr std::string_view kAlarmRecords = "alarm/";
-// Decimal; zero: none. Without the record kQuotaBytesDefault.
+// Holds the quota as a decimal number, where zero means unlimited. Without the record, kQuotaBytesDefault applies.
 inline constexpr std::string_view kQuotaRecord = "setting/quota-bytes";
-inline constexpr uint64_t kQuotaBytesDefault = uint64_t{2} << 30;  // etcd's
+inline constexpr uint64_t kQuotaBytesDefault = uint64_t{2} << 30;  // the same default as etcd's
 inline constexpr uint64_t kQuotaBytesMin = uint64_t{1} << 20;
-// Beyond the quota, for what gives order: some 200,000 claims.
+// Sessions, locks and elections may exceed the quota by this much, which is room for about 200,000 claims.
 inline constexpr uint64_t kOrderReserveBytes = uint64_t{64} << 20;
-// What such a record says.
+// The value of an alarm's record says who raised the alarm.
 inline constexpr std::string_view kRaisedByServer = "server";
 inline constexpr std::string_view kRaisedByClient = "client";
 
-// Which part of the quota something takes.
+// Determines whether a write may use the reserve beyond the quota.
 enum class Share : uint8_t {
-  kData,   // keys of the users
-  kOrder,  // sessions, claims, candidacies, and what is written down of them
+  kData,   // ordinary keys, which must fit into the quota
+  kOrder,  // sessions, locks and elections, which may use the reserve
 };
 
 enum class AlarmKind : uint8_t { kNoSpace, kCorrupt };
-[[nodiscard]] std::string_view to_string(AlarmKind kind);  // "NOSPACE", "CORRUPT"
+[[nodiscard]] std::string_view to_string(AlarmKind kind);  // returns "NOSPACE" or "CORRUPT"
 
 struct Alarm {
   NodeId member;
@@ -49,33 +47,33 @@ struct Alarm {
 };
 [[nodiscard]] std::string alarm_record_key(AlarmKind kind, NodeId member);
 
-// Keys, values, leases, sessions and system records, with what their place costs.
+// Estimates the memory used by live keys, leases, sessions and system records, including overhead.
 [[nodiscard]] uint64_t live_bytes(const keyspace::Keyspace& keyspace);
 
-// As it is set, or kQuotaBytesDefault.
+// Returns the configured quota, or kQuotaBytesDefault.
 [[nodiscard]] uint64_t quota_bytes(const keyspace::Keyspace& keyspace);
 
 class Alarms {
  public:
-  // Whether it is about what stands in a record of this key.
+  // Returns whether the system record `key` holds an alarm or the quota.
   [[nodiscard]] static bool is_record(ByteView key) { return key.starts_with(kAlarmRecords) || key == kQuotaRecord; }
-  // After such a record may have changed, or the whole state.
+  // Reloads the alarms and the quota. Call this after one of their records changed or a snapshot was installed.
   void refresh(const keyspace::Keyspace& keyspace);
 
   [[nodiscard]] const std::vector<Alarm>& standing() const { return standing_; }
   [[nodiscard]] bool stands(AlarmKind kind) const;
   [[nodiscard]] uint64_t quota_bytes() const { return quota_bytes_; }
 
-  // Of a client's request that is to enter the log: of one of etcd's kinds, or of a session.
+  // Returns the error with which a client's command must be refused, or kNone if it may be proposed.
   [[nodiscard]] keyspace::ErrorId refusal_of(const keyspace::Keyspace& keyspace, keyspace::CommandKind kind,
                                              ByteView canonical, Share share);
-  // Whether anything was refused for the quota while no alarm stood, since it was last asked.
+  // Returns whether a write has exceeded the quota since the last call while NOSPACE was not active.
   [[nodiscard]] bool take_exceeded() { return std::exchange(exceeded_, false); }
 
  private:
   [[nodiscard]] bool fits(const keyspace::Keyspace& keyspace, size_t bytes, Share share) const;
 
-  std::vector<Alarm> standing_;  // by kind, then member
+  std::vector<Alarm> standing_;  // sorted by kind and member
   uint64_t quota_bytes_ = kQuotaBytesDefault;
   bool exceeded_ = false;
 };

@@ -39,7 +39,7 @@ class AlarmsTest : public ::testing::Test {
     request.set_memberid(member);
     return request;
   }
-  // "1:NOSPACE 2:CORRUPT", or why there is no answer.
+  // Returns the alarms in the form "1:NOSPACE 2:CORRUPT", or the call's error.
   std::string alarms(const etcdserverpb::AlarmRequest& request, uint64_t at = 1) {
     const auto call = cluster_.call("/etcdserverpb.Maintenance/Alarm", request, at);
     if (!call->ok()) return call->outcome();
@@ -63,7 +63,7 @@ class AlarmsTest : public ::testing::Test {
     return cluster_.call("/etcdserverpb.Maintenance/Status", etcdserverpb::StatusRequest(), at)
         ->answer<etcdserverpb::StatusResponse>();
   }
-  // Until no more is taken.
+  // Writes keys until the quota is exceeded.
   void fill(uint64_t at) {
     ASSERT_EQ(set_quota(kQuotaBytesMin), "OK");
     for (int i = 0; i < 100 && full_.empty(); ++i) {

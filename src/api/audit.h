@@ -1,5 +1,5 @@
-// The audit trail: which calls are recorded, and what is said about them. Refusals come at a client's pace, so their
-// rate is limited; the metrics count all of them.
+// Writes the audit trail. Clients control how often refusals occur, so those lines are rate-limited. The metrics still
+// count every refusal.
 #pragma once
 
 #include <cstdint>
@@ -12,9 +12,10 @@
 
 namespace conclave::api {
 
-// Whether the call changes access, members or settings, copies all data, or ends what belongs to somebody else.
+// Returns true for calls that change users, members or settings, download a snapshot, or end another client's session
+// or lock.
 [[nodiscard]] bool is_audited(Method method);
-// The request of such a call in one line, without its passwords.
+// Formats a request on one line and omits its passwords.
 [[nodiscard]] std::string describe_request(Method method, ByteView request);
 
 class Audit {
@@ -26,7 +27,7 @@ class Audit {
  private:
   const AccessOptions& options_;
   Instant window_end_{};
-  uint32_t refusals_ = 0;  // in this window
+  uint32_t refusals_ = 0;  // the refusals logged in the current second
 };
 
 }  // namespace conclave::api

@@ -78,7 +78,7 @@ class AuthenticateCall final : public UnaryCall {
   TokenKeys::WaitId key_wait_ = 0;
 };
 
-// A linearizable question about users and roles.
+// Serves a linearizable query about users and roles.
 class AuthQuestionCall final : public UnaryCall {
  public:
   using UnaryCall::UnaryCall;

@@ -1,4 +1,4 @@
-// etcdserverpb.Auth and conclave.v1.Auth: logins, and questions about users and roles. Changes are in auth_change.h.
+// Serves logins and queries about users and roles. Changes to them are in auth_change.h.
 #pragma once
 
 #include <memory>
@@ -7,7 +7,6 @@
 
 namespace conclave::api {
 
-// For every method of the two services.
 [[nodiscard]] std::unique_ptr<net::CallHandler> make_auth_call(Context& context, net::ServerCall& wire, Method method);
 
 }  // namespace conclave::api

@@ -19,12 +19,12 @@ namespace pb = etcdserverpb;
 using access::Change;
 using keyspace::ErrorId;
 
-// A cluster that has just begun reaches its feature level in a moment.
+// A new cluster needs a moment to reach its feature level, so a change waits this long for it.
 constexpr Duration kLevelPatience = std::chrono::seconds(2);
 constexpr Duration kLevelPoll = std::chrono::milliseconds(50);
 
-// Hashes the new password if there is one, waits for a read round, and then plans and proposes the change, again if
-// another change came first.
+// Hashes the new password if there is one, waits for a read round, and proposes the change. It retries after a conflict
+// with a concurrent change.
 class ChangeCall : public UnaryCall, public Timed {
  public:
   using UnaryCall::UnaryCall;
@@ -33,7 +33,7 @@ class ChangeCall : public UnaryCall, public Timed {
  protected:
   [[nodiscard]] virtual ErrorId plan(Change& change) = 0;
 
-  // Each of these goes on with the change.
+  // Hashes the password in the background and then continues with the change.
   void hash_password(const std::string& password) {
     if (const ErrorId error = access::validate_password(password); error != ErrorId::kNone) return fail(error);
     if (password.empty()) return method() == Method::kAuthInit ? fail(ErrorId::kPasswordEmpty) : read();
@@ -98,7 +98,7 @@ class ChangeCall : public UnaryCall, public Timed {
     } else if (level_polls_++ < kLevelPatience / kLevelPoll) {
       context().timers().set(*this, context().now() + kLevelPoll);
     } else {
-      // A server that does not check must never be in a cluster that has users.
+      // An older server would not enforce access control, so no user may be created while one is a member.
       fail(ErrorId::kNotCapable);
     }
   }

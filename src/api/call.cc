@@ -24,7 +24,7 @@ Call::Call(Context& context, net::ServerCall& wire, Method method)
 }
 
 Call::~Call() {
-  // net destroys a handler that it told of the end, or that told it.
+  // The network layer destroys a handler only after its call has finished or was cancelled.
   ASSERT(wire_ == nullptr);
 }
 
@@ -123,7 +123,7 @@ void Call::record_denial(const access::Check& check) {
 }
 
 void Call::on_denied(keyspace::ErrorId error) {
-  // etcd's lock and election services lose the code on the way, and their clients match the text.
+  // etcd's lock and election services report every error as UNKNOWN, and their clients match the text.
   if (served_by(method_) == ServedBy::kLock || served_by(method_) == ServedBy::kElection) {
     fail(keyspace::GrpcCode::kUnknown, keyspace::error_text(error));
   } else {
@@ -169,7 +169,7 @@ void UnaryCall::on_admitted(ByteView message) {
 }
 
 void UnaryCall::on_requests_end() {
-  // gRPC's word for the wrong number of requests.
+  // gRPC specifies UNIMPLEMENTED for a unary call with the wrong number of requests.
   if (!asked_ && is_open()) fail(keyspace::GrpcCode::kUnimplemented, "the call ended without a request");
 }
 
@@ -190,9 +190,9 @@ void UnaryCall::on_kept_alive(node::Ticket, std::span<const int64_t> ttl_ms) {
 void UnaryCall::on_ready(node::Ticket) {
   ticket_ = 0;
   if (std::exchange(is_proven_, is_proven_ || is_proving_)) return ready();
-  // The right to a range depends on the rules alone, and their number grows whenever a right is taken away.
+  // Permission to read a range depends only on the access rules, so no second check is needed if they are unchanged.
   if (method() == Method::kRange && rules().number() == admitted_by_rules_) return ready();
-  // The request was admitted by an older state than the one that will answer it.
+  // Permissions may have changed during the read round, so check them again.
   if (const access::Check check = check_again(); check.allows()) {
     ready();
   } else if (is_proven_) {
@@ -251,7 +251,7 @@ void UnaryCall::write_as_root(const keyspace::InternalCommand& command) {
   check_and_propose({.kind = keyspace::CommandKind::kInternal}, body);
 }
 
-// A denial needs no read round here. Either the state is the one that has just admitted the request, or it is proven.
+// A denial needs no read round here, because the state either has just admitted the request or is known to be fresh.
 void UnaryCall::check_and_propose(const keyspace::CommandHeader& header, ByteView body) {
   Gate& gate = context().gate();
   access::Check check = check_again();

@@ -1,8 +1,8 @@
-// The handlers of calls: what is common to all, and to those with one request and one answer. A handler's life: made by
-// Service::open, closed once (it finished the call, or the client cancelled it), then destroyed by net at any time. A
-// closed handler is known to nobody else: no ticket, job, timer or listener names it.
+// The base classes of call handlers. Service::open() creates a handler. It is closed once, when it finishes or the
+// client cancels, and the network layer destroys it later. A closed handler must have no pending request, job, timer or
+// listener registration.
 //
-// Every request message passes an access check (needs.h) before its handler sees it, so no handler can forget one.
+// Every request passes an access check (needs.h) before its handler sees it, so no handler can forget one.
 #pragma once
 
 #include <memory>
@@ -28,50 +28,50 @@ class Call : public net::CallHandler, public Waiter {
   void on_cancel() final;
 
   // ---- Access control ----
-  // Begins a check of the caller by the state as it is.
+  // Starts an access check of the caller against the applied state.
   [[nodiscard]] access::Check check_caller() { return context_.gate().check(context_.keyspace(), caller_); }
-  // Tells the client that the check failed.
+  // Audits the failed check and sends its error to the client.
   void deny(const access::Check& check);
-  // Counts and audits a refusal that the client is about to be told.
+  // Counts and audits a failed check without responding.
   void record_denial(const access::Check& check);
 
  protected:
-  // A request that the caller may make. The view is good during the call.
+  // Handles a request that passed the access check. `message` is valid only during this call.
   virtual void on_admitted(ByteView message) = 0;
-  // The client sends no more.
+  // Called when the client has half-closed the call.
   virtual void on_requests_end() = 0;
-  // A request that the caller may not make, by a state no older than the request. By default it ends the call.
+  // Handles a request that failed the access check on an up-to-date state. By default it ends the call.
   virtual void on_denied(keyspace::ErrorId error);
-  // Lets go of everything that names this call. Called once, while the handler is still whole.
+  // Must cancel the call's requests, jobs and timers. It is called once, before the destructor.
   virtual void on_closed() {}
-  // Before on_closed(), if it was the client who ended the call.
+  // Called before on_closed() if the client ended the call.
   virtual void on_cancelled() {}
 
   [[nodiscard]] Context& context() { return context_; }
   [[nodiscard]] bool is_open() const { return wire_ != nullptr; }
   [[nodiscard]] Method method() const { return method_; }
-  // Of an open call.
+  // The call must still be open.
   [[nodiscard]] net::ServerCall& wire() { return *wire_; }
-  // The client would rather be refused than wait for a leader.
+  // Returns whether the client prefers an immediate error to waiting for a leader.
   [[nodiscard]] bool requires_leader() { return wire_->header("hasleader") == "true"; }
 
   // Ends the call.
   void finish(const net::GrpcStatus& status);
   void answer(std::string message);
   void answer(std::vector<std::string> pieces);
-  // With a hint when to ask again, where the server is at one of its limits.
+  // Ends the call with an error. An overload error includes a suggested retry delay.
   void fail(keyspace::ErrorId error);
   void fail(keyspace::GrpcCode code, std::string_view text) { finish(status_of(code, text)); }
 
   [[nodiscard]] const access::Rules& rules() { return context_.gate().rules(); }
   [[nodiscard]] Caller& caller() { return caller_; }
-  // Checks the kept request again by the state as it is.
+  // Repeats the access check of the saved request against the current state.
   [[nodiscard]] access::Check check_again() { return request_ ? check_access(*request_) : check_caller(); }
-  // The first request is kept, but not by the key-value service: a write is checked by its command, and a read keeps
-  // the canonical bytes itself. The view lives as long as the call.
+  // Saves a copy of the request for later access checks, and returns a view that lives as long as the call. This
+  // happens automatically except in the KV service, which avoids the copy for writes.
   ByteView keep_request(ByteView message) { return request_.emplace(message); }
   [[nodiscard]] ByteView kept_request() const { return *request_; }
-  // Counts and audits an attempt to log in whose password matched `hash`. Null unless that is the user's hash.
+  // Counts and audits a login whose password matched `hash`. Returns the user, or null if that is not the user's hash.
   [[nodiscard]] const access::User* conclude_login(const std::string& name, const std::string& hash);
 
  private:
@@ -81,7 +81,7 @@ class Call : public net::CallHandler, public Waiter {
   void admit(ByteView message, const access::Check& check);
   // Called before each on_admitted().
   virtual void on_caller_checked() {}
-  // Words the error as the method's service does.
+  // Ends the call with the error in the format of the method's service.
   void fail_before_handling(keyspace::ErrorId error);
   [[nodiscard]] AuditEvent audit_event(const access::Rights* rights, std::string range, std::string_view verdict);
   void close(bool succeeded);
@@ -96,7 +96,7 @@ class Call : public net::CallHandler, public Waiter {
   std::unique_ptr<AuditEvent> audit_;   // to be recorded when the call ends
 };
 
-// One request, one answer, at most one ticket at a time.
+// A call with one request and one response. It has at most one request to the replica pending at a time.
 class UnaryCall : public Call {
  public:
   UnaryCall(Context& context, net::ServerCall& wire, Method method);
@@ -117,21 +117,21 @@ class UnaryCall : public Call {
   virtual void refused(keyspace::ErrorId error) { fail(error); }
   void on_closed() override;
 
-  // What the client asks for; refused() if the gate does not let it through.
+  // Proposes a client's command, or calls refused() if the gate rejects it.
   void write(const keyspace::CommandHeader& header, ByteView body, Share share = Share::kData);
-  // A change of users, members, settings or alarms.
+  // Proposes a change of users, members, settings or alarms, which requires the root role.
   void write_as_root(const keyspace::InternalCommand& command);
-  // With an admission that the handler got from the gate itself.
+  // Proposes a command that the handler has already submitted to the gate.
   void propose(const Gate::Admission& admission, const keyspace::CommandHeader& header, ByteView body);
   void read();
-  // From the state of this server, as it is; ready() may be called at once.
+  // Starts a read of the local state without contacting the leader. ready() may be called immediately.
   void read_here();
   void read_at_least(Revision revision);
-  // read_here(); or, if the client names a revision that it has seen (conclave-min-revision), once that is here.
+  // Works like read_here(), but first waits for the revision in the conclave-min-revision header if there is one.
   void read_serializable();
   void ask_lease_time(LeaseId lease);
   void change(const node::MemberChange& change);
-  // Parses with protobuf; false: the call was ended with kMalformed.
+  // Ends the call with kMalformed and returns false if the request cannot be parsed.
   template <class Message>
   [[nodiscard]] bool parse(ByteView bytes, Message& message) {
     if (message.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) return true;
@@ -143,10 +143,10 @@ class UnaryCall : public Call {
   void check_and_propose(const keyspace::CommandHeader& header, ByteView body);
 
   bool asked_ = false;
-  bool is_proven_ = false;  // by a read round or an entry, the state here is no older than the call
+  bool is_proven_ = false;  // a read round or an applied entry has shown that the state is no older than the call
   bool is_proving_ = false;
   uint64_t admitted_by_rules_ = 0;
-  // Of the write under way. It has no share of the quota if it is root's.
+  // The quota class of the pending write. It is unset for administrative writes, which bypass the quota.
   std::optional<Share> share_;
   uint32_t retries_ = 0;
   node::Ticket ticket_ = 0;

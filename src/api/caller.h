@@ -1,4 +1,5 @@
-// The caller of one call. It begins as the credentials that the call brought, and is narrowed down as they are checked.
+// The identity of a call's client. It starts as unverified credentials and is replaced by a user id once they are
+// verified.
 #pragma once
 
 #include <cstdint>
@@ -14,13 +15,13 @@ struct Caller {
     kInvalid,      // credentials that no later state can make valid
     kToken,        // `secret` is a token that has not been verified yet
     kPassword,     // `name` and `secret` came by HTTP Basic and have not been verified yet
-    kCertificate,  // the user called `name`
-    kLogin,        // `user`, until its password changes or it is signed out
-    kSettled,      // `user`, as long as it exists
+    kCertificate,  // a client certificate identifies the user called `name`
+    kLogin,        // verified as `user`; valid until that user changes the password or is signed out
+    kSettled,      // verified as `user`; valid as long as that user exists
   };
   Kind kind = Kind::kNobody;
   access::UserId user = 0;
-  uint64_t since = 0;  // of kLogin
+  uint64_t since = 0;  // the user's credential revision at the time of the login
   std::string name;
   std::string secret;
 };

@@ -17,7 +17,7 @@ using keyspace::CommandKind;
 using keyspace::ErrorId;
 using layers::ClaimQueue;
 
-// One claim. Erased by its own last step, so every step that may be the last is the last thing done.
+// The state machine of one claim. It deletes itself when it finishes, so nothing may follow a call that can finish it.
 class Claims::Claim final : public Waiter, public Timed {
  public:
   Claim(Claims& claims, Id id, Wish wish, Owner& owner)
@@ -47,7 +47,7 @@ class Claims::Claim final : public Waiter, public Timed {
 
   Context& context() { return claims_.context_; }
   void write(const Permit& permit, const keyspace::CommandHeader& header, ByteView body);
-  // Nothing if the claim was refused, which has ended it.
+  // Returns nullopt if the gate refuses the claim. This object has been destroyed in that case.
   [[nodiscard]] std::optional<Permit> admit();
   void grant_lease();
   [[nodiscard]] std::string encode() const;
@@ -59,7 +59,7 @@ class Claims::Claim final : public Waiter, public Timed {
 
   Claims& claims_;
   Id id_;
-  Owner* owner_;  // null: cancelled
+  Owner* owner_;  // null once the caller has cancelled
   Stage stage_ = Stage::kLease;
   std::string prefix_;
   std::string name_;
@@ -134,7 +134,7 @@ void Claims::Claim::on_applied(node::Ticket, const keyspace::Reply& reply) {
   switch (stage_) {
     case Stage::kLease:
       if (owner_ == nullptr) {
-        end();  // the lease holds nothing and ends by itself
+        end();  // the new lease has no keys and will simply expire
       } else if (reply.error != ErrorId::kNone) {
         refuse(reply.error);
       } else {
@@ -157,7 +157,7 @@ void Claims::Claim::on_applied(node::Ticket, const keyspace::Reply& reply) {
   UNREACHABLE();
 }
 
-// The state is as it is right after the entry, so the claim stands: put by it, or before.
+// This runs right after the entry is applied, so the claim's key must exist.
 void Claims::Claim::on_put(Revision revision) {
   const keyspace::KeyspaceView view(context().keyspace());
   const std::optional<keyspace::KeyValue> own = view.get(key_);
@@ -168,7 +168,7 @@ void Claims::Claim::on_put(Revision revision) {
     if (own->create == revision && own->version == 1) {
       release();
     } else {
-      end();  // it stood before: another call's, or what that call was granted
+      end();  // the key existed before this call, so it belongs to another call
     }
     return;
   }
@@ -205,7 +205,7 @@ void Claims::Claim::on_refused(node::Ticket, ErrorId error) {
 
 void Claims::Claim::cancel() {
   owner_ = nullptr;
-  // Otherwise the answer to what is under way decides what is left to do.
+  // If a command is in flight, its result handler does the clean-up.
   if (stage_ != Stage::kWait) return;
   claims_.queue_.forget(id_);
   release();
@@ -226,7 +226,7 @@ void Claims::Claim::on_time(Instant now) {
   if (own && own->create == create_) {
     release();
   } else {
-    end();  // gone with its lease, or by the command whose outcome was not known
+    end();  // the claim has already been deleted
   }
 }
 

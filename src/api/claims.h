@@ -1,7 +1,6 @@
-// The claims that calls of Lock and Campaign make, from the first command to the grant. A claim whose caller went away
-// while it waited is taken back here, however often that must be asked; one that was granted belongs to its caller and
-// its lease. What it stands on: once its own put is applied, a claim that is the oldest of the state here stays that
-// until it is deleted (architecture section 1, rule 5).
+// Manages the claims of etcd's Lock and Campaign calls from their creation until they are granted. If a caller
+// disconnects while waiting, its claim is deleted, with retries if necessary. A granted claim belongs to the caller and
+// its lease. Grants are derived from the applied state (docs/internals/safety.md, rule 5).
 #pragma once
 
 #include <cstdint>
@@ -22,23 +21,23 @@ class Claims {
     ByteView key;
     Revision create;
     LeaseId lease;
-    Revision revision;  // of the state in which it is the oldest
+    Revision revision;  // the revision at which the claim was found to be the oldest
   };
-  // Told one of these, once, unless it cancels; possibly before make() returns.
+  // Receives exactly one of these callbacks unless it cancels. The callback may run before make() returns.
   class Owner : public UnaryCall {
    public:
     using UnaryCall::UnaryCall;
     virtual void on_claim_granted(const Grant& grant) = 0;
-    // It ended while it waited.
+    // The claim was deleted while it was waiting.
     virtual void on_claim_lost(bool lease_stands) = 0;
     virtual void on_claim_refused(keyspace::ErrorId error) = 0;
   };
 
   struct Wish {
     std::string name;
-    LeaseId lease;  // none: one is granted for it, of kSessionTtlSeconds
+    LeaseId lease;  // if unset, a new lease of kSessionTtlSeconds is granted
     std::string value;
-    bool replaces_value = false;  // a claim that stands with another value takes this one
+    bool replaces_value = false;  // overwrite the value if the claim already exists
   };
 
   explicit Claims(Context& context);
@@ -47,10 +46,10 @@ class Claims {
   ~Claims();
 
   Id make(Wish wish, Owner& owner);
-  // The owner is gone: nothing of the claim is to stay. May be decided already.
+  // Deletes a waiting claim whose caller has disconnected. Does nothing if it was already granted or lost.
   void cancel(Id id);
 
-  // After each entry.
+  // Call this after each applied entry.
   void on_applied();
   void on_state_replaced();
   [[nodiscard]] size_t size() const { return claims_.size(); }

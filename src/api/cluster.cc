@@ -19,7 +19,7 @@ namespace {
 using keyspace::ErrorId;
 using keyspace::GrpcCode;
 
-// Of one member: more are of no use.
+// These limits apply to each member.
 constexpr int kUrlsMax = 16;
 constexpr size_t kUrlBytesMax = 1024;
 constexpr size_t kNameBytesMax = 256;
@@ -51,7 +51,7 @@ void set_record(std::string_view key, std::string_view value, keyspace::Internal
   command.operations.push_back({.kind = keyspace::InternalOperation::Kind::kRecordPut, .key = key, .value = value});
 }
 
-// Looks at them, or sets some and then looks.
+// Returns the cluster's settings, after changing them if the request says so.
 class SettingsCall final : public UnaryCall {
  public:
   using UnaryCall::UnaryCall;
@@ -102,7 +102,7 @@ class SettingsCall final : public UnaryCall {
   void respond() {
     v1::SettingsResponse response;
     response.mutable_settings()->set_clock_lease_reads(node::clock_lease_reads(context().keyspace()));
-    // As the state has it: the alarms learn of it at the end of the turn.
+    // Read the quota from the keyspace, because the cached value may not include this change yet.
     response.mutable_settings()->set_quota_bytes(quota_bytes(context().keyspace()));
     response.mutable_settings()->set_hold_feature_level(node::is_feature_level_held(context().keyspace()));
     response.set_feature_level(context().replica().feature_level());
@@ -110,28 +110,28 @@ class SettingsCall final : public UnaryCall {
   }
 };
 
-// What the calls that change something have in common: they look, write a record, change the membership, look again,
-// each as far as it needs to. What has been done is answered as done, even if the last look fails.
+// The base of membership changes, which go through some of the steps below. A change that has taken effect is reported
+// as a success even if the final read fails.
 class ChangingCall : public UnaryCall {
  public:
   using UnaryCall::UnaryCall;
 
  protected:
   enum class Step : uint8_t {
-    kLook,      // at the newest state
-    kRecord,    // being written
-    kChange,    // of the membership
-    kForget,    // the record of a member that is gone
-    kWithdraw,  // the record of one that did not become a member
-    kAnswer,    // a look again
+    kLook,  // the linearizable read before the change
+    kRecord,
+    kChange,
+    kForget,    // deletes the record of a removed member
+    kWithdraw,  // deletes the record of a member that could not be added
+    kAnswer,    // the read before the response
   };
 
   void look() {
     step_ = Step::kLook;
     read();
   }
-  // `version`: the log index of the record that is replaced, or zero. `said`: what the member had published itself,
-  // where this is another's word on where it is.
+  // `version` is the log index of the record to replace, or zero for a new one. When an operator overrides the peer
+  // URL, `published_url` is the URL that the member had published itself.
   void write_record(const etcdserverpb::Member& member, LogIndex version, const std::string& said = {}) {
     step_ = Step::kRecord;
     const std::string key = member_record_key(NodeId(member.id()));
@@ -167,11 +167,11 @@ class ChangingCall : public UnaryCall {
   }
   [[nodiscard]] Step step() const { return step_; }
 
-  // The state is as it was when the call came, or later.
+  // Called when the state is at least as recent as the start of the call.
   virtual void looked() { UNREACHABLE(); }
   virtual void recorded() { UNREACHABLE(); }
   virtual void change_refused(ErrorId error) { fail(error); }
-  // The last answer, from what is known here.
+  // Sends the response, based on the local state.
   virtual void respond() = 0;
 
   void ready() final {
@@ -186,7 +186,7 @@ class ChangingCall : public UnaryCall {
       if (reply.error == ErrorId::kNone) {
         recorded();
       } else {
-        // Somebody else wrote it meanwhile.
+        // A failed guard means that a concurrent call wrote the member's record.
         fail(reply.error == ErrorId::kGuardFailed ? ErrorId::kMemberExists : reply.error);
       }
     } else if (step_ == Step::kWithdraw) {
@@ -238,13 +238,13 @@ class ChangingCall : public UnaryCall {
 template <class Urls>
 bool are_valid(const Urls& urls) {
   return !urls.empty() && urls.size() <= kUrlsMax && std::ranges::all_of(urls, [](const std::string& url) {
-    // An IPv6 address stands in brackets in a URL.
+    // An IPv6 address in a URL must be enclosed in brackets.
     const bool is_url = url.find('[') != std::string::npos || std::ranges::count(url, ':') == 2;
     return url.size() <= kUrlBytesMax && is_url && address_of_url(url).has_value();
   });
 }
 
-// Whether one of the URLs is another member's; `except` may have it.
+// Returns whether a member other than `except` already uses one of the URLs.
 template <class Urls>
 bool is_taken(const std::vector<etcdserverpb::Member>& members, const Urls& urls, NodeId except) {
   return std::ranges::any_of(members, [&](const etcdserverpb::Member& member) {
@@ -254,13 +254,13 @@ bool is_taken(const std::vector<etcdserverpb::Member>& members, const Urls& urls
   });
 }
 
-// A member comes. Its record is written before the change is asked for: whoever hears of the member knows where it is.
+// Adds a member. Its record is written first, so that every server that learns of the member also knows its address.
 class AdditionCall : public ChangingCall {
  public:
   using ChangingCall::ChangingCall;
 
  protected:
-  // Fails if the URLs are none. `replaced`: who leaves in the same change, if set.
+  // Fails if the URLs are invalid. If `replaced` is set, that member is removed in the same change.
   void add(etcdserverpb::Member member, node::MemberChangeKind kind, NodeId replaced = NodeId()) {
     if (!are_valid(member.peerurls())) {
       fail(ErrorId::kInvalidMemberUrls);
@@ -300,7 +300,7 @@ class AdditionCall : public ChangingCall {
     }
   }
   void change_refused(ErrorId error) override {
-    // If it may be a member, now or soon, its record must stand.
+    // Keep the record if the member exists or the change may still take effect.
     if (error == ErrorId::kTimeout || error == ErrorId::kMemberExists) {
       fail(error);
     } else {
@@ -326,8 +326,7 @@ class MemberAddCall final : public AdditionCall {
     as_learner_ = request.islearner();
     add(std::move(member), as_learner_ ? node::MemberChangeKind::kAddLearner : node::MemberChangeKind::kAddPromotable);
   }
-  // One that was added as a voter is told as one, since clients print what they are told: that it catches up first is
-  // this cluster's business.
+  // A new voter starts as a learner until it has caught up. Report it as a voter anyway, as etcd's clients expect.
   void respond() override {
     std::string response = context().response();
     std::string all;
@@ -344,7 +343,7 @@ class MemberAddCall final : public AdditionCall {
   bool as_learner_ = false;
 };
 
-// With a name. Of conclave.v1.
+// Serves AddMember and ReplaceMember of conclave.v1, which identify members by name.
 class NamedAdditionCall final : public AdditionCall {
  public:
   using AdditionCall::AdditionCall;
@@ -389,7 +388,7 @@ class NamedAdditionCall final : public AdditionCall {
     member.add_peerurls((is_secure ? "https://" : "http://") + (parsed ? parsed->text() : address));
     const NodeId id = node_id_of(address_of_url(member.peerurls(0)).value_or(""));
     if (id == replaced) {
-      // A server that lost its disk is taken back as the member it is.
+      // A server that lost its disk rejoins under its old id, so it need not replace itself.
       fail(ErrorId::kMemberExists);
       return;
     }
@@ -397,7 +396,7 @@ class NamedAdditionCall final : public AdditionCall {
   }
 };
 
-// Removed, or made a voter.
+// Removes a member or promotes a learner.
 class MemberChangeCall final : public ChangingCall {
  public:
   using ChangingCall::ChangingCall;
@@ -427,7 +426,7 @@ class MemberChangeCall final : public ChangingCall {
   void changed() override {
     const bool removed = change_.kind == node::MemberChangeKind::kRemove;
     if (removed && change_.id == context().options().self) {
-      // Nobody takes anything from this server any more. Its record names nobody, and stays.
+      // A server that has removed itself can no longer propose, so its record stays. That is harmless.
       respond();
     } else if (removed) {
       erase_record(change_.id, Step::kForget);
@@ -442,8 +441,8 @@ class MemberChangeCall final : public ChangingCall {
   node::MemberChange change_;
 };
 
-// Of the record alone. The server itself publishes at each start what its command line says, which may be what is put
-// right here: so what it had said is kept beside the record, and does not count again (Publisher).
+// Overrides a member's peer URLs in its record. The old URL is remembered, so that the member does not publish it again
+// when it restarts with its old command line.
 class MemberUpdateCall final : public ChangingCall {
  public:
   using ChangingCall::ChangingCall;
@@ -455,7 +454,7 @@ class MemberUpdateCall final : public ChangingCall {
   void looked() override {
     const std::vector<etcdserverpb::Member> members = list_members(context());
     const auto found = std::ranges::find(members, request_.id(), &etcdserverpb::Member::id);
-    // Who is not there goes before what is wrong with the addresses, as in etcd.
+    // As in etcd, an unknown member is reported before invalid URLs.
     if (found == members.end()) {
       fail(ErrorId::kMemberNotFound);
     } else if (!are_valid(request_.peerurls())) {
@@ -464,8 +463,8 @@ class MemberUpdateCall final : public ChangingCall {
       fail(ErrorId::kPeerUrlExists);
     } else {
       etcdserverpb::Member member = *found;
-      member.set_islearner(false);  // the configuration's word
-      // Said by the server, unless somebody has put that right before.
+      member.set_islearner(false);  // the role comes from the Raft configuration, not from the record
+      // Find the URL that the server published itself, which an earlier override may have replaced.
       const NodeId id(member.id());
       const keyspace::Record* const moved = context().keyspace().record(moved_record_key(id));
       const std::string said = moved != nullptr            ? std::string(moved->value)

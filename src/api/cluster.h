@@ -1,5 +1,5 @@
-// etcdserverpb.Cluster, and of conclave.v1.Cluster what is asked of a cluster that has begun. Who is a member says the
-// configuration; names and addresses say the members' records (members.h).
+// Serves the membership and settings calls of etcdserverpb.Cluster and conclave.v1.Cluster. The Raft configuration
+// determines the members, and their records (members.h) provide names and addresses.
 #pragma once
 
 #include <memory>
@@ -8,7 +8,6 @@
 
 namespace conclave::api {
 
-// Of the methods of both services.
 [[nodiscard]] std::unique_ptr<net::CallHandler> make_cluster_call(Context& context, net::ServerCall& wire,
                                                                   Method method);
 

@@ -11,7 +11,7 @@ class ClusterStatusCall final : public net::CallHandler {
       : wire_(std::make_shared<net::ServerCall*>(&wire)), ask_(ask) {}
   ~ClusterStatusCall() override { *wire_ = nullptr; }
 
-  // There is nothing to say in the request.
+  // The request has no fields.
   void on_message(ByteView) override {}
   void on_half_close() override {
     ask_([wire = wire_](const v1::StatusResponse& status) {
@@ -24,7 +24,7 @@ class ClusterStatusCall final : public net::CallHandler {
   void on_cancel() override { *wire_ = nullptr; }
 
  private:
-  std::shared_ptr<net::ServerCall*> wire_;  // null in it once there is nobody to answer
+  std::shared_ptr<net::ServerCall*> wire_;  // points to null once the call has ended
   const AskStatus& ask_;
 };
 

@@ -1,5 +1,5 @@
-// conclave.v1.Cluster.Status: served before a cluster has begun, too, and so without a replica; whoever owns the links
-// to the other servers knows the answer.
+// Serves conclave.v1.Cluster.Status before the cluster is initialised, when there is no replica yet. The server
+// supplies the status through a callback.
 #pragma once
 
 #include <functional>
@@ -18,7 +18,7 @@ using AskStatus = std::function<void(std::function<void(const v1::StatusResponse
 
 [[nodiscard]] std::unique_ptr<net::CallHandler> make_cluster_status_call(net::ServerCall& wire, const AskStatus& ask);
 
-// A message in JSON, as the API has it.
+// Converts a message to JSON in the same format as the HTTP API.
 [[nodiscard]] std::string json_of(const google::protobuf::Message& message);
 
 }  // namespace conclave::api

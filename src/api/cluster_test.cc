@@ -86,7 +86,7 @@ TEST_F(ClusterTest, AServerWithoutALeaderPublishesLater) {
   EXPECT_NE(cluster.keyspace(1).record(member_record_key(NodeId(3))), nullptr);
 }
 
-// A call to any server, and its answer.
+// Calls the method on server `at` and returns the response.
 template <class Response, class Request>
 Response change(Cluster& cluster, const std::string& method, const Request& request, uint64_t at) {
   auto call = cluster.open("/" + method, at);
@@ -118,7 +118,7 @@ TEST_F(ClusterTest, MembersComeAndGo) {
       change<etcdserverpb::MemberUpdateResponse>(cluster_, "etcdserverpb.Cluster/MemberUpdate", update, at);
   EXPECT_EQ(updated.members_size(), 4);
   EXPECT_EQ(member_record(cluster_.keyspace(at), NodeId(id))->peerurls(0), "http://n4:2480");
-  // What it had said is kept, however often that is put right: it may say so again at its next start.
+  // The member's own URL is remembered across several overrides, because it may publish that URL again after a restart.
   const auto replaced = [&] {
     const keyspace::Record* record = cluster_.keyspace(at).record(moved_record_key(NodeId(id)));
     return record == nullptr ? std::string() : record->value;
@@ -301,7 +301,7 @@ TEST_F(ClusterTest, ALargeHashIsMadeInSlices) {
   cancelled->say(request);
   EXPECT_EQ(call->outcome(), "open");
   cancelled->cancel();
-  // What comes in between is not in it.
+  // Writes during the call do not affect its result.
   cluster_.put("k1", "later");
   cluster_.remove("k0", "l");
   cluster_.advance(1s);
@@ -321,7 +321,7 @@ TEST_F(ClusterTest, SnapshotsAreFilesThatClientsCheck) {
   call->half_close();
   cluster_.advance(1s);
   EXPECT_EQ(call->outcome(), "open") << "it waits for its reader";
-  // Not what is written meanwhile.
+  // The snapshot must not contain writes made during the download.
   cluster_.put("k1", "later");
   for (int i = 0; i < 100 && !call->ended(); ++i) {
     call->drain();
@@ -387,7 +387,7 @@ TEST_F(ClusterTest, LeadershipMoves) {
   EXPECT_EQ(outcome("/etcdserverpb.Maintenance/MoveLeader", request, target), "OK") << "leads already";
   request.set_targetid(99);
   EXPECT_EQ(outcome("/etcdserverpb.Maintenance/MoveLeader", request, target), "9 etcdserver: bad leader transferee");
-  // To one that does not answer.
+  // Transfer leadership to a server that is unreachable.
   request.set_targetid(before);
   cluster_.server(before).cut_off = true;
   call = cluster_.open("/etcdserverpb.Maintenance/MoveLeader", target);
@@ -440,7 +440,7 @@ TEST_F(ClusterTest, Health) {
   for (const std::string none : {"/livez/non_learner", "/readyz/", "/readyz/nothing", "/readyz_serializable_read"}) {
     EXPECT_EQ(http(cluster_, none).status, 404) << none;
   }
-  // Cut off, and not yet knowing it: the read is what tells.
+  // The leader does not know yet that it is partitioned, so only the read can detect it.
   const uint64_t leader = cluster_.leader();
   cluster_.server(leader).cut_off = true;
   net::HttpResponse got{.status = 0};
@@ -517,7 +517,7 @@ TEST_F(ClusterTest, Reflection) {
                          "etcdserverpb.Maintenance", "etcdserverpb.Watch", "grpc.health.v1.Health",
                          "grpc.reflection.v1.ServerReflection", "grpc.reflection.v1alpha.ServerReflection",
                          "v3electionpb.Election", "v3lockpb.Lock"}));
-    // Every service is told with all that it needs: a pool can be built of the answer.
+    // Each response includes all imports, so that a client can build a descriptor pool from it.
     for (const std::string& name : names) {
       request.set_file_containing_symbol(name);
       const ServerReflectionResponse files = ask(request);

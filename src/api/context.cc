@@ -14,7 +14,7 @@
 namespace conclave::api {
 namespace {
 
-// A header whose numbers all take their ten bytes.
+// The size of a ResponseHeader whose four varints all have the maximum length.
 constexpr size_t kHeaderBytesMax = 2 + 4 * 11;
 
 }  // namespace
@@ -59,7 +59,7 @@ void Context::tell_if_rules_changed(uint64_t number_before) {
 
 void Context::append_header(Revision revision, std::string& out) const {
   const size_t opened = out.size() + 2;
-  out.append("\x0a\0", 2);  // field 1, and its length, which is below 128
+  out.append("\x0a\0", 2);  // the tag of field 1 and a one-byte placeholder for its length
   out.append(header_head_);
   keyspace::append_int64_field(out, 3, revision.value());
   keyspace::append_int64_field(out, 4, static_cast<int64_t>(role_.status().term.value()));
@@ -88,7 +88,7 @@ int64_t Context::ttl_seconds_min() const {
   return (to_milliseconds(longest) + 999) / 1000;
 }
 
-// ---- Work and time ----
+// ---- Timers and background work ----
 
 void Context::on_state_replaced() {
   REACHED(api_state_replaced);

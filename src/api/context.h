@@ -1,9 +1,8 @@
-// What all calls of one service share: the replica and who waits for which of its tickets, who works on in slices, who
-// is called at a time, and the head of every response. Owns no call; each takes itself out of here before it ends.
+// The state that all calls share: the replica, pending requests, jobs, timers and access control. It owns no call, so
+// each call must unregister itself before it ends.
 //
-// All on the loop's thread, within one turn: calls come from net, answers from within the replica's flush(), then
-// turn_end(). Of the replica only write(), read(), read_here(), read_at_least(), keep_alive(), administer() and what is
-// const are used, and transfer() from turn_end().
+// Everything runs on the event loop's thread. In each turn, requests arrive first, then the replica's flush() delivers
+// results, and then turn_end() runs.
 #pragma once
 
 #include <cstdint>
@@ -56,7 +55,7 @@ class Context {
   [[nodiscard]] ReplicaRequests& requests() { return requests_; }
   [[nodiscard]] RoleTracker& role() { return role_; }
   [[nodiscard]] const RoleTracker& role() const { return role_; }
-  // A member that does not vote, and answers little (etcd's rule).
+  // As in etcd, a learner serves only a few kinds of requests.
   [[nodiscard]] bool is_learner() const {
     const Member* own = replica_.raft().membership().find(options_.self);
     return own != nullptr && (own->role == MemberRole::kLearner || own->role == MemberRole::kPromotable);
@@ -75,31 +74,30 @@ class Context {
   [[nodiscard]] size_t& held_request_bytes() { return held_request_bytes_; }
   // Unpredictable bytes for keys, salts and ids.
   [[nodiscard]] std::string secret_bytes(size_t count) const;
-  // After each entry, before anybody else hears of it. True if it changed users, roles or the switch.
+  // Call this first after each entry. Returns true if users or roles changed, or access control was switched on or off.
   bool follow_rules(const keyspace::Effects& effects);
 
-  // ---- Responses: field 1, the header, then `body` ----
+  // ---- Encoded responses, which consist of etcd's ResponseHeader followed by `body` ----
   [[nodiscard]] std::string response(Revision revision, ByteView body = {}) const;
   [[nodiscard]] std::string response() { return response(keyspace().revision()); }
   void append_header(Revision revision, std::string& out) const;
 
   // ---- Leases ----
   [[nodiscard]] LeaseId choose_lease();
-  // What etcd raises a TTL to: one and a half election timeouts, in whole seconds.
+  // Returns the minimum lease TTL. As in etcd, it is 1.5 election timeouts, rounded up to whole seconds.
   [[nodiscard]] int64_t ttl_seconds_min() const;
 
   // ---- Overload ----
-  // When to ask again, for a call refused as one too many: around net::kRetryAfter, each at its own time, since those
-  // refused together would be too many together again.
+  // Returns the retry delay to suggest to a refused client. Jitter keeps refused clients from all returning at once.
   [[nodiscard]] Duration retry_after() { return random_.between(net::kRetryAfter / 2, 3 * net::kRetryAfter / 2); }
 
-  // ---- Work and time ----
-  // Of answers to ranges being put together, of all calls.
+  // ---- Timers and background work ----
+  // The total size of the range responses that are being assembled.
   [[nodiscard]] size_t& range_bytes() { return range_bytes_; }
   [[nodiscard]] Jobs& jobs() { return jobs_; }
   [[nodiscard]] Timers& timers() { return timers_; }
   [[nodiscard]] Listeners<StateUser>& state_users() { return state_users_; }
-  // What was asked of the replica within turn_end() goes out with the next turn, which is to come at once.
+  // Makes the event loop run again at once, so that requests made during turn_end() are flushed.
   void request_turn() { turn_requested_ = true; }
 
   void on_state_replaced();
@@ -117,7 +115,7 @@ class Context {
   node::Replica& replica_;
   env::Clock& clock_;
   Random random_;
-  std::string header_head_;  // cluster and member, encoded
+  std::string header_head_;  // the encoded cluster id and member id
   Metrics metrics_;
   RoleTracker role_;
   Jobs jobs_;

@@ -20,7 +20,8 @@ using keyspace::CommandKind;
 using keyspace::ErrorId;
 using keyspace::GrpcCode;
 
-// The one key of a RangeResponse of oldest_claim(), as field 2 of what follows a header; nothing if there is none.
+// Extracts the single key of a RangeResponse and encodes it as field 2 of a LeaderResponse. Returns nullopt if there is
+// no key.
 std::optional<std::string> only_key(const std::vector<std::string>& pieces) {
   std::string message;
   for (const std::string& piece : pieces) message.append(piece);
@@ -71,7 +72,7 @@ class CampaignCall final : public Claims::Owner {
   std::string name_;
 };
 
-// Proclaim and Resign: a transaction that happens only while the leader's claim stands.
+// The base of Proclaim and Resign, whose transactions take effect only while the leader's claim exists.
 class LeaderTxnCall : public UnaryCall {
  public:
   using UnaryCall::UnaryCall;
@@ -132,7 +133,7 @@ class ResignCall final : public LeaderTxnCall {
     }
     write_txn(layers::encode_release(request.leader().key(), Revision(request.leader().rev())));
   }
-  // Who leads no more has nothing to resign: as good.
+  // Resigning also succeeds if the caller is no longer the leader.
   void applied(const keyspace::Reply& reply) override {
     if (reply.error != ErrorId::kNone) {
       fail(reply.error);
@@ -179,9 +180,8 @@ class LeaderCall final : public UnaryCall, public RangeWork::Owner {
   RangeWork work_;
 };
 
-// Every leader this server sees, and every value it proclaims. Looks for the oldest claim, watches that key alone until
-// it is deleted, and looks again; while there is none it watches for the first claim. Leaders that came and went while
-// the client did not read are left out, as in etcd.
+// Streams each leader and each value that it proclaims. It finds the oldest claim, watches that key until it is
+// deleted, and repeats. As in etcd, a slow client may miss short-lived leaders.
 class ObserveCall final : public StreamCall, public StreamOwner, public StateUser, public RangeWork::Owner {
  public:
   ObserveCall(Context& context, net::ServerCall& wire)
@@ -236,11 +236,11 @@ class ObserveCall final : public StreamCall, public StreamOwner, public StateUse
     keyspace::WatchResponse response;
     while (wire().queued_bytes() < kStreamBytesQueuedMax) {
       if (!stream_->next(units, response)) return stream_->has_more() && units == 0;
-      // Taking it may begin another watch, and so end this one.
+      // Handling the response can replace stream_ with a new watch.
       if (!take(response)) return false;
       if (units == 0) return stream_->has_more();
     }
-    return false;  // on_drained() goes on
+    return false;  // on_drained() resumes sending
   }
 
  protected:
@@ -253,13 +253,13 @@ class ObserveCall final : public StreamCall, public StreamOwner, public StateUse
   }
 
  private:
-  // The state here includes all that was seen so far.
+  // Finds the current leader. The local state is recent enough, because it includes every event seen so far.
   void look() {
     unwatch();
     work_.start(layers::oldest_claim(prefix_, prefix_end_));
   }
 
-  // What follows `revision`: of the leader's key, or, if it is empty, of all claims.
+  // Watches for changes after `revision`: to the leader's key, or to all claims if `key` is empty.
   void watch(const std::string& key, Revision revision) {
     unwatch();
     key_ = key;
@@ -282,7 +282,7 @@ class ObserveCall final : public StreamCall, public StreamOwner, public StateUse
     wire().send(std::move(response));
   }
 
-  // False: the stream it came from is over.
+  // Returns false if the watch that produced the response has been closed.
   bool take(const keyspace::WatchResponse& response) {
     etcdserverpb::WatchResponse watched;
     ASSERT(watched.ParseFromString(response.body));
@@ -312,7 +312,7 @@ class ObserveCall final : public StreamCall, public StreamOwner, public StateUse
   node::Ticket ticket_ = 0;
   std::string prefix_;
   std::string prefix_end_;
-  std::string key_;  // of the leader; empty: there is none
+  std::string key_;  // the leader's key; empty if there is no leader
   std::optional<keyspace::WatchStream> stream_;
 };
 

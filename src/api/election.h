@@ -1,4 +1,4 @@
-// v3electionpb.Election: etcd's election service, over the same keys as its clients' recipe (layers/recipe.h).
+// Serves v3electionpb.Election, using the same keys as the election recipe of etcd's clients (layers/recipe.h).
 #pragma once
 
 #include <memory>
@@ -8,7 +8,6 @@
 
 namespace conclave::api {
 
-// Of the methods of the Election service.
 [[nodiscard]] std::unique_ptr<net::CallHandler> make_election_call(Context& context, Claims& claims,
                                                                    net::ServerCall& wire, Method method);
 

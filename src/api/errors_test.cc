@@ -1,16 +1,13 @@
-// Each error of etcd's table that can occur here: what brings it about, and its code and exact text. Those that cannot:
+// Provokes each of etcd's errors and checks its code and exact text. These are not covered here:
 //
-// - The errors that need access control to be enabled are in access_test.cc, logins_test.cc and tests/access.
-// - invalid client api version: no version of a client is refused.
-// - cluster ID mismatch: members of another cluster are turned away between servers, where no client hears of it.
-// - cluster version not found during downgrade: a server does not start without one. cluster has a downgrade job in
-//   progress: none ever begins.
-// - watch canceled, request canceled: a client that left is told nothing. context deadline exceeded: said without
-//   "etcdserver: " by what counts the time, the client or, over HTTP, the call (json_test.cc).
-// - corrupt cluster of a server's own accord: one whose state differs ends (node/digest_comparison.h), it does not go
-//   on and say so. Where a client raised that alarm: alarms_test.cc.
-// - server stopped: calls end with their connection. request timed out, with what it may be due to: one text for all,
-//   since this server does not know.
+// - Errors of access control are in access_test.cc, logins_test.cc and tests/access.
+// - "invalid client api version" never occurs, because no client version is refused.
+// - "cluster ID mismatch" occurs only between servers.
+// - The errors about a downgrade in progress never occur, because no downgrade ever starts.
+// - "watch canceled", "request canceled" and "server stopped" have no connected client to receive them.
+// - "context deadline exceeded" comes from the client, or from the JSON API (json_test.cc).
+// - "corrupt cluster" is in alarms_test.cc. A server that detects divergence itself exits instead.
+// - The variants of "request timed out" that name a cause are all reported with the plain text.
 #include <set>
 
 #include "api/testing/cluster.h"
@@ -27,7 +24,7 @@ using namespace std::chrono_literals;
 using testing::Cluster;
 
 struct Row {
-  std::string method;   // in etcdserverpb, or whole
+  std::string method;   // a full path, or a name relative to etcdserverpb
   std::string request;  // in protobuf's text format
   std::string outcome;
 };
@@ -38,12 +35,12 @@ std::string repeat(const std::string& text, int times) {
   return all;
 }
 
-// A request of its method's type.
+// Encodes a request for the method from protobuf's text format.
 std::string encode(const std::string& path, const std::string& text) {
   return testing::encode_request(method_of(path).value(), text);
 }
 
-// Keys a and b at revisions 2, 3 and 4, compacted at 3; lease 7.
+// Starts with keys a and b written at revisions 2 to 4, history compacted at revision 3, and lease 7.
 class ErrorsTest : public ::testing::Test {
  protected:
   ErrorsTest() {
@@ -84,7 +81,7 @@ TEST_F(ErrorsTest, OfUsersAndRolesThatExist) {
 TEST_F(ErrorsTest, EachOfTheTable) {
   const std::string put = "request_put { key: 'k' }";
   const std::vector<Row> rows = {
-      // InvalidArgument.
+      // These fail with the code InvalidArgument.
       {"KV/Put", "", "3 etcdserver: key is not provided"},
       {"KV/Range", "", "3 etcdserver: key is not provided"},
       {"KV/DeleteRange", "range_end: 'x'", "3 etcdserver: key is not provided"},
@@ -125,7 +122,7 @@ TEST_F(ErrorsTest, EachOfTheTable) {
       {"Maintenance/Downgrade", "action: ENABLE version: '2.5'", "3 etcdserver: invalid downgrade target version"},
       {"Maintenance/Downgrade", "version: '3.5'", "OK"},
       {"Maintenance/Downgrade", "action: ENABLE version: '3.5'", "12 there is no version to go down to"},
-      // OutOfRange.
+      // These fail with the code OutOfRange.
       {"KV/Range", "key: 'a' revision: 2", "11 etcdserver: mvcc: required revision has been compacted"},
       {"KV/Compact", "revision: 3", "11 etcdserver: mvcc: required revision has been compacted"},
       {"KV/Txn", "success { request_range { key: 'a' revision: 2 } }",
@@ -137,7 +134,7 @@ TEST_F(ErrorsTest, EachOfTheTable) {
        "11 etcdserver: mvcc: required revision is a future revision"},
       {"Maintenance/HashKV", "revision: 99", "11 etcdserver: mvcc: required revision is a future revision"},
       {"Lease/LeaseGrant", "TTL: 9000000001", "11 etcdserver: too large lease TTL"},
-      // NotFound.
+      // These fail with the code NotFound.
       {"KV/Put", "key: 'a' lease: 99", "5 etcdserver: requested lease not found"},
       {"Lease/LeaseRevoke", "ID: 99", "5 etcdserver: requested lease not found"},
       {"/v3electionpb.Election/Campaign", "name: 'e' lease: 99", "5 etcdserver: requested lease not found"},
@@ -149,7 +146,7 @@ TEST_F(ErrorsTest, EachOfTheTable) {
       {"/conclave.v1.Cluster/ReplaceMember", "old_id: 99 name: 'n4' address: 'n4:2380'",
        "5 etcdserver: member not found"},
       {"/conclave.v1.Cluster/ReplaceMember", "name: 'n4' address: 'n4:2380'", "5 etcdserver: member not found"},
-      // FailedPrecondition.
+      // These fail with the code FailedPrecondition.
       {"Cluster/MemberAdd", "peerURLs: 'http://n4:2380' peerURLs: 'http://n1:2380'",
        "9 etcdserver: Peer URLs already exists"},
       {"/conclave.v1.Cluster/AddMember", "name: 'n1' address: 'n4:2380'", "9 etcdserver: member ID already exist"},
@@ -175,7 +172,7 @@ TEST_F(ErrorsTest, EachOfTheTable) {
       {"Auth/AuthDisable", "", "OK"},
       {"Auth/UserList", "", "OK"},
       {"Auth/RoleList", "", "OK"},
-      // Outside etcd's own table, and what its clients match.
+      // These errors are not in etcd's error table, but its clients match their texts.
       {"/v3lockpb.Lock/Lock", "name: 'l' lease: 99", "5 etcdserver: requested lease not found"},
       {"/v3electionpb.Election/Leader", "name: 'nobody'", "2 election: no leader"},
       {"/v3electionpb.Election/Proclaim", "leader { name: 'e' key: 'e/1' rev: 1 lease: 7 }", "2 election: not leader"},
@@ -231,7 +228,7 @@ TEST_F(ErrorsTest, WithoutALeader) {
   EXPECT_EQ(outcome_at("/etcdserverpb.KV/Put", "key: 'a'", true), "14 etcdserver: no leader");
   EXPECT_EQ(outcome_at("/etcdserverpb.Watch/Watch", "create_request { key: 'a' }", true), "14 etcdserver: no leader");
   EXPECT_EQ(outcome_at("/etcdserverpb.KV/Put", "key: 'a'", false), "14 etcdserver: no leader");
-  // A leader that does not know yet that it is alone cannot tell what becomes of a write.
+  // A partitioned leader accepts the write and cannot know its outcome.
   const uint64_t leader = three.leader();
   three.server(leader).cut_off = true;
   auto call = three.open("/etcdserverpb.KV/Put", leader);
@@ -282,7 +279,7 @@ TEST_F(ErrorsTest, OfAStateThatIsReplaced) {
   EXPECT_EQ(watch->outcome(), "14 etcdserver: leader changed");
 }
 
-// What refuses a watcher, or ends it, stands in its answers: the stream goes on.
+// A watcher's errors are reported in watch responses, and the stream stays open.
 TEST_F(ErrorsTest, OfAWatcher) {
   const std::string path = "/etcdserverpb.Watch/Watch";
   auto watch = cluster_.open(path);
@@ -325,7 +322,7 @@ TEST_F(ErrorsTest, TooManyRequests) {
   EXPECT_FALSE(calls[0]->ended());
   EXPECT_GE(calls[2]->status->retry_after, net::kRetryAfter / 2);
   EXPECT_LE(calls[2]->status->retry_after, 3 * net::kRetryAfter / 2);
-  // Those refused together are not sent back together.
+  // Calls that are refused together get different retry delays.
   std::set<Duration> hints;
   for (int i = 0; i < 10; ++i) {
     auto call = cluster.open("/etcdserverpb.KV/Put");
@@ -335,7 +332,7 @@ TEST_F(ErrorsTest, TooManyRequests) {
   EXPECT_GT(hints.size(), 5U);
 }
 
-// What does not pass by waiting says nothing of it.
+// Errors that waiting does not cure have no retry delay.
 TEST_F(ErrorsTest, OnlyOverloadHintsWhenToAskAgain) {
   Cluster cluster;
   cluster.elect();

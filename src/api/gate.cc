@@ -13,7 +13,7 @@ namespace {
 using keyspace::CommandKind;
 using keyspace::ErrorId;
 
-// After that the client is told, and etcd's clients ask again by themselves.
+// After this many retries the client gets kAuthOldRevision, which etcd's clients retry themselves.
 constexpr uint32_t kRetriesMax = 3;
 
 // HTTP's schemes are not case-sensitive.
@@ -40,7 +40,7 @@ void Permit::stamp(keyspace::CommandHeader& header, uint64_t rules) const {
   header.lease_keys = lease_keys_;
 }
 
-// ---- The state ----
+// ---- State changes ----
 
 void Gate::load(const keyspace::Keyspace& keyspace) {
   rules_.load(keyspace.tables());
@@ -116,7 +116,7 @@ Gate::Admission Gate::admit_administration(access::Check& check, uint32_t retrie
 
 Gate::Admission Gate::admit_unchecked(const keyspace::Keyspace& keyspace, const Proposal& proposal) {
   Share share = proposal.share;
-  // These come from our own services, whose keys the reserved ones are.
+  // Our own services build these commands, and they may write reserved keys.
   if (proposal.kind == CommandKind::kInternal || proposal.kind == CommandKind::kSessionOpen) {
     share = Share::kOrder;
   } else if (writes_reserved(keyspace, proposal.kind, proposal.canonical)) {
@@ -139,8 +139,8 @@ Gate::Admission Gate::permit_for(const access::Check& check, uint32_t retries) c
   if (retries > kRetriesMax) return std::unexpected(ErrorId::kAuthOldRevision);
   Permit permit = admit_decision();
   if (check.rights() != nullptr) permit.user_ = check.rights()->user;
-  // The ranges that the leases' keys lie in now keep the entry small. A retry carries all of the caller's, so that its
-  // own concurrent puts cannot make it fail again.
+  // The first attempt includes only the ranges that cover the lease's current keys, which keeps the entry small. A
+  // retry includes all of the caller's ranges, so that the caller's concurrent puts cannot make it fail again.
   if (check.lease_keys()) permit.lease_keys_ = (retries == 0 ? *check.lease_keys() : check.rights()->writable).encode();
   return permit;
 }

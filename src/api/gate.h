@@ -1,10 +1,8 @@
-// The gate decides what clients may do, whichever service they ask. It tells who a caller is and begins every access
-// check. It also sees each command as it would enter the log, and refuses keys that the caller may not touch, reserved
-// keys, what the quota has no room for, and everything while the cluster is corrupt. Context::write() takes a command
-// only with a permit.
+// The gate identifies callers and admits their commands, for all services. It refuses commands that lack a permission,
+// write reserved keys, exceed the quota or are blocked by an alarm. ReplicaRequests::write() requires a Permit, so no
+// write can bypass it.
 //
-// What the cluster writes for itself (addresses of members, alarms, token keys, a leader's decisions) has a permit of
-// its own. tools/check_dependencies.py lists the files that may write without an access check.
+// The cluster's own writes use Permit::of_cluster(). tools/check_dependencies.py lists the files that may do so.
 #pragma once
 
 #include <expected>
@@ -28,9 +26,10 @@ class Permit {
  public:
   [[nodiscard]] static Permit of_cluster() { return Permit(); }
 
-  // A checked command comes back with kAuthOldRevision if a right was taken away before its entry.
+  // A checked command fails with kAuthOldRevision if a permission is revoked before the command is applied.
   [[nodiscard]] bool is_checked() const { return is_checked_; }
-  // Adds what apply has to confirm. `rules` is the present number. The header then views this permit.
+  // Adds the conditions that the state machine must confirm. `rules` is the current version of the access rules. This
+  // permit must outlive the header.
   void stamp(keyspace::CommandHeader& header, uint64_t rules) const;
 
  private:
@@ -43,13 +42,13 @@ class Permit {
   std::optional<std::string> lease_keys_;
 };
 
-// A command that asks to be admitted.
+// A command that is submitted to the gate.
 struct Proposal {
   keyspace::CommandKind kind = keyspace::CommandKind::kInternal;
-  ByteView canonical;  // as keyspace/validate.h makes it
-  // kOrder for the transactions of etcd's lock and election services. For our own commands the gate knows it.
+  ByteView canonical;  // the command's body, normalised by keyspace/validate.h
+  // Only etcd's lock and election services need to set this. The gate classifies native commands itself.
   Share share = Share::kData;
-  // How often it has come back with kAuthOldRevision.
+  // Counts how often the command has failed with kAuthOldRevision.
   uint32_t retries = 0;
 };
 
@@ -58,26 +57,26 @@ class Gate {
   using Admission = std::expected<Permit, keyspace::ErrorId>;
   explicit Gate(Alarms& alarms) : alarms_(alarms) {}
 
-  // ---- The state ----
+  // ---- State changes ----
   void load(const keyspace::Keyspace& keyspace);
-  // True if the entry changed users, roles or the switch.
+  // Returns true if the entry changed users or roles, or switched access control on or off.
   bool on_applied(const keyspace::Keyspace& keyspace, const keyspace::Effects& effects);
   [[nodiscard]] const access::Rules& rules() const { return rules_; }
   [[nodiscard]] VerifiedTokens& tokens() { return tokens_; }
 
   // ---- Callers ----
   [[nodiscard]] Caller identify(const net::ServerCall& wire) const;
-  // Begins a check of the caller by the state as it is.
+  // Starts an access check of the caller against the applied state.
   [[nodiscard]] access::Check check(const keyspace::Keyspace& keyspace, Caller& caller);
 
   // ---- Writes ----
-  // `check` holds the needs of the request; those of the command are added to it.
+  // Adds the permissions that the command needs to `check`, and returns a permit or the reason for refusing it.
   [[nodiscard]] Admission admit(const keyspace::Keyspace& keyspace, access::Check& check, const Proposal& proposal);
-  // For root's changes of users, members, settings and alarms, which neither the quota nor an alarm may hold up.
+  // Admits root's changes to users, members, settings and alarms. Neither the quota nor an alarm blocks those.
   [[nodiscard]] Admission admit_administration(access::Check& check, uint32_t retries) const;
-  // For a command that only gives back what its caller holds, and so needs no permission.
+  // Admits a command that only releases what its caller holds, which needs no permission.
   [[nodiscard]] Admission admit_unchecked(const keyspace::Keyspace& keyspace, const Proposal& proposal);
-  // For what a leader decides or a server records about a caller that it has just checked.
+  // Admits a command that the server itself derived from the current access rules, such as a task assignment.
   [[nodiscard]] Permit admit_decision() const;
 
  private:

@@ -11,9 +11,9 @@
 namespace conclave::api {
 namespace {
 
-// Changes that follow within this are told together.
+// Changes within this interval are sent in one message.
 constexpr Duration kTogether = std::chrono::milliseconds(20);
-// A message that is so large takes no further revision: clients of gRPC take 4 MiB.
+// No further revision is added to a message of this size, because gRPC clients accept only 4 MiB by default.
 constexpr size_t kMessageBytesMax = size_t{1} << 20;
 
 v1::GroupMember member_of(const mvccpb::KeyValue& key, ByteView prefix) {
@@ -61,7 +61,7 @@ void GroupChanges::add(const mvccpb::Event& event) {
   if (now != 0) revision_changes_.emplace_back(before == now ? What::kChanged : What::kJoined, member_of(key, prefix_));
 }
 
-// A revision is told as a whole; where it has to do with somebody the message names already, in the next one.
+// A revision is never split. It starts a new message if it changes a member that the current message mentions.
 void GroupChanges::end_revision() {
   const auto is_named = [this](const auto& change) { return named_.contains(change.second.name()); };
   if (std::ranges::any_of(revision_changes_, is_named)) close(through_);
@@ -111,7 +111,7 @@ class GroupFeeds::Feed final : public StreamOwner, public Timed {
     context_.timers().stop(*this);
   }
 
-  // Told where it begins once all before that was taken from the watch.
+  // The watcher is subscribed once a progress notification shows that the watch has caught up.
   void join(GroupWatcher& watcher) {
     joining_.push_back(&watcher);
     stream_.request_progress();
@@ -155,7 +155,7 @@ class GroupFeeds::Feed final : public StreamOwner, public Timed {
     ASSERT(message.ParseFromString(response.body));
     if (message.created()) return;
     if (message.canceled()) {
-      // It fell behind what is kept. Who listened asks again, from where he is.
+      // The watch fell behind compaction. Each watcher rejoins from its own revision.
       REACHED(group_feed_too_slow);
       has_ended_ = true;
       return;
@@ -184,8 +184,8 @@ class GroupFeeds::Feed final : public StreamOwner, public Timed {
   const std::string prefix_;
   keyspace::WatchStream stream_;
   GroupChanges changes_;
-  int64_t number_ = 0;  // all up to it was taken from the watch
-  Instant tell_at_{};   // not before
+  int64_t number_ = 0;  // all events up to this revision have been read from the watch
+  Instant tell_at_{};   // the earliest time for the next message
   bool has_ended_ = false;
   std::vector<GroupWatcher*> joining_;
   Listeners<GroupWatcher> watchers_;

@@ -1,6 +1,5 @@
-// What happens to groups, for those who watch them here. Each group that is watched has one watch of its keys; what it
-// brings becomes messages once, and all watchers are told the same ones: ten thousand members and a thousand watchers
-// would be ten million messages otherwise. The first change is told at once, those that follow closely together.
+// Distributes changes of group membership to watchers. Each watched group has one keyspace watch, and each message is
+// encoded once for all watchers. The first change is sent at once, and changes that follow closely are batched.
 #pragma once
 
 #include <cstdint>
@@ -18,18 +17,18 @@
 
 namespace conclave::api {
 
-// Appends those of a range's answer, or of a part of one, that are members: directly below the prefix, and on a lease.
+// Appends the members in an encoded RangeResponse. A member is a key directly below the prefix that has a lease.
 void append_members(ByteView range_response, ByteView prefix,
                     google::protobuf::RepeatedPtrField<v1::GroupMember>& members);
 
-// Turns events of a group's keys, each with the key as it was before, into messages that have every change, and of each
-// member at most one.
+// Converts watch events, which must include the previous value, into messages. No change is dropped, and a message
+// mentions each member at most once.
 class GroupChanges {
  public:
   explicit GroupChanges(std::string prefix) : prefix_(std::move(prefix)) {}
   void add(const mvccpb::Event& event);
   [[nodiscard]] bool empty() const { return whole_.empty() && is_empty(message_) && revision_changes_.empty(); }
-  // The messages of all that was added. No event up to `number` is missing.
+  // Returns the pending messages. All events up to revision `number` must have been added.
   [[nodiscard]] std::vector<v1::GroupChange> take(int64_t number);
 
  private:
@@ -39,22 +38,22 @@ class GroupChanges {
   void close(int64_t number);
 
   const std::string prefix_;
-  std::vector<v1::GroupChange> whole_;  // messages that are complete
+  std::vector<v1::GroupChange> whole_;
   v1::GroupChange message_;
-  std::set<std::string> named_;  // in it
-  size_t bytes_ = 0;             // of it, about
-  int64_t through_ = 0;          // the newest revision in it
-  int64_t revision_ = 0;         // that is being added
+  std::set<std::string> named_;  // the members that message_ mentions
+  size_t bytes_ = 0;             // the approximate size of message_
+  int64_t through_ = 0;          // the newest revision in message_
+  int64_t revision_ = 0;         // the revision whose events are being added
   std::vector<std::pair<What, v1::GroupMember>> revision_changes_;
 };
 
 class GroupWatcher {
  public:
   virtual ~GroupWatcher() = default;
-  // From now on it is told all that changes behind this number.
+  // The watcher will receive every change after revision `number`.
   virtual void on_joined_feed(int64_t number) = 0;
   virtual void on_change(const std::string& message, int64_t number) = 0;
-  // It is told nothing more, and may ask again.
+  // No more changes will be delivered. The watcher may join again.
   virtual void on_feed_ended() = 0;
 
  private:
@@ -69,20 +68,20 @@ class GroupFeeds final : public StateUser {
   GroupFeeds& operator=(const GroupFeeds&) = delete;
   ~GroupFeeds() override;
 
-  // on_joined_feed() follows, possibly before it returns.
+  // Subscribes the watcher. Its on_joined_feed() may be called before this function returns.
   void join(const std::string& group, GroupWatcher& watcher);
-  // May not be among them.
+  // Does nothing if the watcher is not subscribed.
   void leave(const std::string& group, GroupWatcher& watcher);
   [[nodiscard]] size_t watchers() const { return watchers_; }
-  // Feeds that nobody listens to any more end.
+  // Destroys the feeds that have no watchers left.
   void turn_end();
   void on_state_replaced() override;
 
  private:
   class Feed;
   Context& context_;
-  std::map<std::string, std::unique_ptr<Feed>> feeds_;  // by group
-  std::vector<std::string> left_;                       // where somebody left since the last turn
+  std::map<std::string, std::unique_ptr<Feed>> feeds_;  // by group name
+  std::vector<std::string> left_;                       // the groups that lost a watcher in this turn
   size_t watchers_ = 0;
 };
 

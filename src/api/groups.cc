@@ -22,12 +22,12 @@ using keyspace::ErrorId;
 using keyspace::GrpcCode;
 
 constexpr uint32_t kViewMembersMax = 10'000;
-constexpr uint32_t kViewMembers = 1000;  // where none is asked for
-// What changes while the whole is read waits for one watcher up to here; then it is read anew.
+constexpr uint32_t kViewMembers = 1000;  // the default page size
+// Limits the changes buffered for a watcher during its initial read. On overflow the read starts again.
 constexpr size_t kWaitingBytesMax = kStreamBytesQueuedMax;
-// More history than this is not gone through for one watcher: the whole says the same in less.
+// If replaying the history would take more than this, the watcher gets the full member list instead.
 constexpr size_t kHistoryBytesMax = size_t{4} << 20;
-// A page ends with fewer members where these are so large: clients of gRPC take 4 MiB.
+// A page ends early at this size, because gRPC clients accept only 4 MiB by default.
 constexpr size_t kPageBytesMax = size_t{1} << 20;
 
 std::optional<std::string_view> why_no_group(const std::string& group) {
@@ -47,7 +47,7 @@ v1::Error read_error(ErrorId error) {
   return session_error(error);
 }
 
-// The members of a group as they were at one number, read in slices. The past is kept for it.
+// Reads a group's members at one pinned revision, in slices.
 class MembersRead {
  public:
   [[nodiscard]] ErrorId begin(Context& context, const std::string& group, const std::string& after, int64_t number) {
@@ -58,7 +58,7 @@ class MembersRead {
     read_.emplace();
     return read_->begin(context.keyspace().store(), {.key = from_, .range_end = end_, .revision = number});
   }
-  // Appends what it found. True: those were the last.
+  // Appends the next members. Returns true when all have been read.
   [[nodiscard]] bool step(uint32_t& units, google::protobuf::RepeatedPtrField<v1::GroupMember>& members) {
     const uint32_t share = std::min(units, kRangePartUnits);
     uint32_t left = share;
@@ -70,14 +70,14 @@ class MembersRead {
     for (; told < members.size(); ++told) bytes_ += members[told].ByteSizeLong();
     return done;
   }
-  // Of the members that it found.
+  // Returns the total size of the members read so far.
   [[nodiscard]] size_t bytes() const { return bytes_; }
 
  private:
   std::string prefix_;
   std::string from_;
   std::string end_;
-  std::optional<keyspace::RangeRead> read_;  // views the above
+  std::optional<keyspace::RangeRead> read_;  // refers to the strings above
   size_t bytes_ = 0;
 };
 
@@ -143,8 +143,8 @@ class ViewGroupCall final : public UnaryCall, public Job, public StateUser {
   std::optional<MembersRead> read_;
 };
 
-// Begins with the whole, or behind the number its client names; then it is told what the group's feed tells. Who does
-// not read falls behind, and goes on from where he was once he reads again.
+// Sends the full member list, or the history since the client's revision, and then live changes. A slow client is
+// unsubscribed and resumes from its last revision when it reads again.
 class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job, public StreamOwner {
  public:
   WatchGroupCall(Context& context, GroupFeeds& feeds, net::ServerCall& wire)
@@ -219,10 +219,10 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
     if (stage_ == Stage::kHistory) context().streams().wake(*this);
   }
 
-  // ---- The whole ----
+  // ---- Sending the full member list ----
   bool run(uint32_t& units) override {
     while (units > 0) {
-      if (wire().queued_bytes() >= kStreamBytesQueuedMax) return true;  // on_drained() goes on
+      if (wire().queued_bytes() >= kStreamBytesQueuedMax) return true;  // on_drained() resumes sending
       const bool done = whole_->step(units, *part_.mutable_joined());
       if (done) {
         whole_.reset();
@@ -235,7 +235,7 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
     return false;
   }
 
-  // ---- What happened since ----
+  // ---- Replaying the history ----
   bool pump(uint32_t& units) override {
     keyspace::WatchResponse response;
     while (wire().queued_bytes() < kStreamBytesQueuedMax && history_->next(units, response)) {
@@ -250,7 +250,7 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
       }
       bool is_done = message.events().empty() && !message.created();
       for (const mvccpb::Event& event : message.events()) {
-        // What comes behind it the feed tells.
+        // Later events come from the live feed.
         is_done = event.kv().mod_revision() > begins_at_;
         if (is_done) break;
         changes_->add(event);
@@ -304,7 +304,7 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
     whole_.emplace();
     const ErrorId error = whole_->begin(context(), group_, {}, begins_at_);
     if (error != ErrorId::kNone) {
-      fail(ErrorId::kLeaderChanged);  // compacted since: it asks again
+      fail(ErrorId::kLeaderChanged);  // the revision was compacted; this error makes the client retry
       return;
     }
     part_.set_whole(true);
@@ -358,18 +358,18 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
   GroupFeeds& feeds_;
   Stage stage_ = Stage::kNew;
   std::string group_;
-  int64_t number_ = 0;     // that its client is at; zero: it knows nothing
-  int64_t begins_at_ = 0;  // behind it the feed tells it all
+  int64_t number_ = 0;     // the last revision that the client has received, or zero
+  int64_t begins_at_ = 0;  // the feed delivers all changes after this revision
   node::Ticket proof_ = 0;
-  bool is_among_ = false;                                // the feed's watchers
-  std::deque<std::pair<std::string, int64_t>> waiting_;  // told by the feed meanwhile
+  bool is_among_ = false;
+  std::deque<std::pair<std::string, int64_t>> waiting_;  // live changes buffered during the initial read
   size_t waiting_bytes_ = 0;
-  bool is_outrun_ = false;  // they were too many
+  bool is_outrun_ = false;  // the buffer of live changes overflowed
   std::optional<MembersRead> whole_;
   v1::GroupChange part_;
   std::optional<keyspace::WatchStream> history_;
   std::optional<GroupChanges> changes_;
-  size_t history_bytes_ = 0;  // gone through
+  size_t history_bytes_ = 0;  // the amount of history replayed so far
   ReaderPatience patience_;
 };
 

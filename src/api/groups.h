@@ -1,4 +1,4 @@
-// Calls of conclave.v1.Groups that no session asks: View and Watch.
+// Serves View and Watch of conclave.v1.Groups, which need no session.
 #pragma once
 
 #include <memory>

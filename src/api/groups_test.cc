@@ -1,4 +1,4 @@
-// Groups over the API: who is there, and what watchers are told.
+// Tests of viewing and watching groups through the API.
 #include "api/testing/sessions.h"
 #include "conclave/v1/group.pb.h"
 
@@ -54,7 +54,7 @@ class GroupsTest : public ::testing::Test {
     for (const v1::GroupMember& member : change.changed()) out += fmt::format(" {}={}", member.name(), member.value());
     return out;
   }
-  // All that a watcher was told since the last time.
+  // Returns the changes that the watcher has received since the last call.
   std::string told(FakeCall& call) {
     cluster_.advance(50ms);
     std::string out;
@@ -123,7 +123,7 @@ TEST_F(GroupsTest, WhereHistoryIsGoneTheWholeComesAgain) {
   EXPECT_EQ(told(*call), "6 whole +w1=v4");
 }
 
-// Clients of gRPC take messages of 4 MiB, and a watcher that was away must not cost the server its memory.
+// Messages must stay below gRPC's 4 MiB limit, and a watcher that catches up must not use unbounded memory.
 TEST_F(GroupsTest, LargeMembersComeInSeveralPagesAndMessages) {
   const std::string value(4096, 'v');
   for (int i = 0; i < 600; ++i) ASSERT_EQ(join(fmt::format("w{:03}", i), value), "OK");

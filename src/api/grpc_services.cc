@@ -43,7 +43,7 @@ class HealthCheckCall final : public UnaryCall {
   }
 };
 
-// The state at once, and again whenever it is another. Of a service that is not there: that it is not, and no more.
+// Sends the health status immediately and on every change. An unknown service gets a single SERVICE_UNKNOWN.
 class HealthWatchCall final : public StreamCall {
  public:
   HealthWatchCall(Context& context, net::ServerCall& wire)
@@ -96,7 +96,7 @@ class HealthWatchCall final : public StreamCall {
   bool asked_ = false;
 };
 
-// Answers from the descriptors that are linked in. Both versions of the protocol have the same bytes.
+// Serves reflection from the linked descriptors. Versions v1 and v1alpha have the same wire format.
 class ReflectionCall final : public StreamCall {
  public:
   using StreamCall::StreamCall;
@@ -108,7 +108,7 @@ class ReflectionCall final : public StreamCall {
       fail(ErrorId::kMalformed);
       return;
     }
-    // Answers are up to some 40 KiB; who asks without reading is ended.
+    // A response can take 40 KiB, so close the stream if the client sends requests without reading.
     if (wire().queued_bytes() > kStreamBytesQueuedMax) {
       fail(ErrorId::kTooManyRequests);
       return;
@@ -133,7 +133,7 @@ class ReflectionCall final : public StreamCall {
     response.mutable_error_response()->set_error_message(std::string(text));
   }
 
-  // A file and all it needs, itself first.
+  // Adds the file's descriptor, followed by those of its transitive imports.
   static void add_file(const protobuf::FileDescriptor* file, std::set<const protobuf::FileDescriptor*>& seen,
                        Response& response) {
     if (!seen.insert(file).second) return;
@@ -190,7 +190,7 @@ std::unique_ptr<net::CallHandler> make_grpc_services_call(Context& context, net:
       return std::make_unique<HealthWatchCall>(context, wire);
     case Method::kReflection:
     case Method::kReflectionAlpha:
-      // Its file must be linked in to be told of.
+      // Referring to the descriptor forces the linker to include it.
       (void)grpc::reflection::v1alpha::ErrorResponse::descriptor();
       return std::make_unique<ReflectionCall>(context, wire, method);
     default:

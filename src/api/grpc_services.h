@@ -1,4 +1,4 @@
-// What gRPC itself defines for every server: health (Check and Watch) and reflection of the services there are.
+// Serves gRPC's standard health and reflection services.
 #pragma once
 
 #include <memory>
@@ -7,7 +7,6 @@
 
 namespace conclave::api {
 
-// Of kHealthCheck, kHealthWatch, kReflection and kReflectionAlpha.
 [[nodiscard]] std::unique_ptr<net::CallHandler> make_grpc_services_call(Context& context, net::ServerCall& wire,
                                                                         Method method);
 

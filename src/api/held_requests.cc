@@ -15,7 +15,7 @@ size_t memory_of(ByteView message) {
 
 }  // namespace
 
-// The limits are applied last, so that a flood of strangers does not shut out a password that is remembered.
+// The limits are checked last, so that a flood of unauthenticated requests cannot block a client with a cached login.
 void Call::HeldRequests::add(ByteView message) {
   size_t& bytes_of_all = call_.context().held_request_bytes();
   bytes_ += memory_of(message);
@@ -76,7 +76,8 @@ void Call::HeldRequests::on_refused(node::Ticket, ErrorId error) {
   call_.fail_before_handling(error);
 }
 
-// Without a leader the state here has to do: that is when an operator most needs to ask for the cluster's status.
+// Without a leader, the password is checked against the local state, so that operators can still get the cluster's
+// status.
 void Call::HeldRequests::verify_password() {
   Context& context = call_.context();
   const Login login{.user = call_.caller_.name, .password = call_.caller_.secret, .client = call_.wire().client()};

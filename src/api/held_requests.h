@@ -17,9 +17,9 @@ class Call::HeldRequests final : public Waiter {
 
   [[nodiscard]] bool empty() const { return requests_.empty(); }
   void add(ByteView message);
-  // Passed on after the last request.
+  // The half-close is delivered after the last held request.
   void half_close() { is_half_closed_ = true; }
-  // The call has ended.
+  // Drops the held requests because the call has ended.
   void close();
 
   void on_ready(node::Ticket ticket) override;
@@ -34,7 +34,7 @@ class Call::HeldRequests final : public Waiter {
   Call& call_;
   std::deque<std::string> requests_;
   size_t bytes_ = 0;
-  size_t proven_ = 0;  // the first so many arrived before the last round began
+  size_t proven_ = 0;  // the number of requests that arrived before the last read round began
   node::Ticket round_ = 0;
   Logins::WaitId password_check_ = 0;
   bool is_half_closed_ = false;

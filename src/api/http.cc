@@ -16,13 +16,13 @@ namespace conclave::api {
 namespace {
 
 constexpr std::string_view kJson = "application/json";
-// Prometheus' version of its own text format.
+// The content type of Prometheus' text format.
 constexpr std::string_view kMetricsType = "text/plain; version=0.0.4; charset=utf-8";
 
-// etcd's word.
+// etcd reports a missing leader with this text.
 constexpr std::string_view kNoLeader = "RAFT NO LEADER";
 
-// Of a check that could not be made since too many are under way, which says nothing of the server's health.
+// Returns whether a probe was refused because too many are pending, which does not mean that the server is unhealthy.
 bool is_overload(std::string_view reason) {
   return reason.ends_with(error_text(keyspace::ErrorId::kTooManyRequests));
 }
@@ -46,7 +46,7 @@ bool asks(std::string_view query, std::string_view name, std::string_view value)
   return false;
 }
 
-// The first alarm that stands and is not excluded by its name, as etcd words it; or nothing.
+// Returns etcd's text for the first active alarm that the query does not exclude, or an empty string.
 std::string alarm_besides(const Alarms& alarms, std::string_view query) {
   for (const Alarm& alarm : alarms.standing()) {
     const std::string_view name = to_string(alarm.kind);
@@ -58,14 +58,14 @@ std::string alarm_besides(const Alarms& alarms, std::string_view query) {
 // One of the checks behind /livez and /readyz.
 struct Check {
   std::string_view name;
-  std::string_view failure;  // empty: it holds
+  std::string_view failure;  // empty if the check passed
 };
 constexpr std::string_view kLiveChecks[] = {"serializable_read"};
 constexpr std::string_view kReadyChecks[] = {"data_corruption", "disk_space", "linearizable_read", "non_learner",
                                              "serializable_read"};
 
-// The check that `path` asks for, "/readyz/non_learner" as that of "/readyz": empty for all of them, nothing if there
-// is no such path.
+// Extracts the check's name from a path such as "/readyz/non_learner". Returns an empty name for the bare prefix `all`,
+// and nullopt for an unknown path.
 std::optional<std::string_view> check_at(std::string_view path, std::string_view all,
                                          std::span<const std::string_view> checks) {
   if (!path.starts_with(all)) return std::nullopt;
@@ -75,7 +75,7 @@ std::optional<std::string_view> check_at(std::string_view path, std::string_view
   return path.front() == '/' && found != checks.end() ? std::optional(*found) : std::nullopt;
 }
 
-// `only`: one of them by its name; empty: all.
+// Builds the response for the check called `only`, or for all checks if that is empty.
 net::HttpResponse checked(const std::vector<Check>& checks, std::string_view only, std::string_view query) {
   std::string lines;
   bool good = true;
@@ -95,7 +95,7 @@ net::HttpResponse checked(const std::vector<Check>& checks, std::string_view onl
 
 }  // namespace
 
-// One linearizable read.
+// Tests the server's health with one linearizable read.
 class Http::Probe final : public Waiter {
  public:
   Probe(Http& http, uint64_t id, std::function<void(bool, std::string_view)> done)
@@ -152,7 +152,7 @@ void Http::serve(const net::HttpRequest& request, std::function<void(net::HttpRe
   } else if (request.method != "GET" && request.method != "HEAD") {
     answer({.status = 405, .body = "only GET\n", .allow = "GET, HEAD"});
   } else if (live_check) {
-    // Alive does not depend on the others.
+    // Liveness does not depend on other servers.
     answer(checked({{.name = "serializable_read"}}, *live_check, query));
   } else if (path == "/version") {
     answer({.content_type = std::string(kJson),
@@ -165,7 +165,7 @@ void Http::serve(const net::HttpRequest& request, std::function<void(net::HttpRe
       ++(healthy ? context_.metrics().health_successes : context_.metrics().health_failures);
       answer(health(healthy, reason));
     };
-    // In etcd's order: an alarm, a leader, a read.
+    // Check in the same order as etcd: alarms, then the leader, then a read.
     const std::string alarm = alarm_besides(context_.alarms(), query);
     if (!alarm.empty() || asks(query, "serializable", "true")) {
       tell(alarm.empty(), alarm);
@@ -181,7 +181,7 @@ void Http::serve(const net::HttpRequest& request, std::function<void(net::HttpRe
                     bool, std::string_view reason) {
       const bool learner = !context_.replica().raft().status().voter;
       const bool corrupt = context_.alarms().stands(AlarmKind::kCorrupt);
-      // This server no longer gets what the others write: clients should use another one.
+      // With a full disk this server stops replicating, so clients should use another one.
       const bool is_full = context_.options().disk && context_.options().disk().full;
       answer(checked({{.name = "data_corruption", .failure = corrupt ? "alarm activated: CORRUPT" : ""},
                       {.name = "disk_space", .failure = is_full ? "the disk is full" : ""},
@@ -202,7 +202,7 @@ void Http::serve(const net::HttpRequest& request, std::function<void(net::HttpRe
 
 namespace {
 
-// How gRPC's exporters name codes and shapes of methods.
+// The names of status codes as gRPC's Prometheus exporters spell them.
 constexpr std::string_view kCodeNames[] = {
     "OK",       "Canceled",       "Unknown",          "InvalidArgument",   "DeadlineExceeded",
     "NotFound", "AlreadyExists",  "PermissionDenied", "ResourceExhausted", "FailedPrecondition",
@@ -271,7 +271,7 @@ void add_disk(const DiskMetrics& disk, std::string& out) {
   out += "# TYPE conclave_wal_write_seconds gauge\n";
   out += fmt::format("conclave_wal_write_seconds{{write=\"last\"}} {}\n", disk.last_write_seconds);
   out += fmt::format("conclave_wal_write_seconds{{write=\"running\"}} {}\n", disk.running_write_seconds);
-  // Under etcd's name, with its buckets: a write of the log is one with its sync.
+  // This histogram has etcd's name and buckets. Each sample includes both the write and its sync.
   constexpr std::string_view kName = "etcd_disk_wal_fsync_duration_seconds";
   out += fmt::format("# TYPE {} histogram\n", kName);
   uint64_t writes = 0;
@@ -298,7 +298,7 @@ void add_peers(NodeId self, const std::vector<net::PeerLinkState>& peers, std::s
   each("conclave_peer_refusals_total", "counter", [](const State& peer) { return peer.refusals; });
   each("conclave_peer_corruptions_total", "counter", [](const State& peer) { return peer.corruptions; });
   each("conclave_peer_impostors_total", "counter", [](const State& peer) { return peer.impostors; });
-  // Under etcd's names and labels.
+  // The next metrics have etcd's names and labels.
   out += "# TYPE etcd_network_peer_sent_bytes_total counter\n";
   for (const State& peer : peers) {
     out += fmt::format("etcd_network_peer_sent_bytes_total{{To=\"{:x}\"}} {}\n", peer.id.value(), peer.bytes_sent);
@@ -418,7 +418,7 @@ void add_sessions(const SessionsHost& host, std::string& out) {
   }
 }
 
-// Told by the server that leads alone, so that their sum over all servers is right.
+// Only the leader reports pool metrics, so that summing over all servers gives the right value.
 void add_pools(const layers::Pools& pools, std::string& out) {
   if (pools.term() == Term()) return;
   const auto add = [&](std::string_view name, std::string_view help, auto lines) {
@@ -446,7 +446,7 @@ void add_pools(const layers::Pools& pools, std::string& out) {
       });
 }
 
-// The same.
+// Only the leader reports queue metrics, so that summing over all servers gives the right value.
 void add_queues(const layers::Queues& queues, Instant now, std::string& out) {
   if (queues.term() == Term()) return;
   using Standing = layers::Queues::Standing;
@@ -503,7 +503,7 @@ void add_build(const ServiceOptions& options, std::string& out) {
       options.build_version, options.build_commit);
 }
 
-// Under the names that Prometheus' client libraries use; `etcdctl check datascale` reads the resident memory.
+// These use the standard names of Prometheus' client libraries. `etcdctl check datascale` reads the resident memory.
 void add_process(const ProcessMetrics& process, std::string& out) {
   const auto add = [&out](std::string_view name, std::string_view kind, auto value) {
     out += fmt::format("# TYPE {0} {1}\n{0} {2}\n", name, kind, value);
@@ -519,7 +519,7 @@ void add_process(const ProcessMetrics& process, std::string& out) {
   add("conclave_log_lines_dropped_total", "counter", process.log_lines_dropped);
 }
 
-// What etcd's dashboards and alerts look for, where it means the same here.
+// Adds the metrics that etcd's dashboards and alerts expect, as far as they have the same meaning here.
 void add_etcd_names(Context& context, std::string& out) {
   const auto add = [&out](std::string_view name, std::string_view kind, auto value) {
     out += fmt::format("# TYPE etcd_{0} {1}\netcd_{0} {2}\n", name, kind, value);

@@ -1,5 +1,4 @@
-// What is served over plain HTTP beside the API as JSON: /health, /livez, /readyz and each check behind them,
-// /version and /metrics. Everything else is not found.
+// Serves /health, /livez, /readyz, /version and /metrics. The JSON API is in json.h.
 #pragma once
 
 #include <cstdint>
@@ -33,7 +32,7 @@ class Http {
   uint64_t last_ = 0;
 };
 
-// Prometheus' text format.
+// Returns all metrics in Prometheus' text format.
 [[nodiscard]] std::string metrics_text(Context& context, const SessionsHost& sessions);
 
 }  // namespace conclave::api

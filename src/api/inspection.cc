@@ -21,7 +21,7 @@ using keyspace::CommandKind;
 using keyspace::ErrorId;
 using keyspace::GrpcCode;
 
-// Keys looked at in one step, a unit each; and what a name or a claim costs that is told with its owner.
+// The batch sizes of scans. A key costs one unit of work, and describing a claim costs more.
 constexpr uint32_t kKeysPerStep = 256;
 constexpr uint32_t kClaimsPerStep = 32;
 constexpr uint32_t kUnitsOfClaim = 8;
@@ -98,7 +98,7 @@ class ListSessionsCall final : public InspectionCall {
       spend(units, 1);
       after_ = at->first;
       std::optional<v1::SessionDescription> session = layers::describe_session(view(), at->first);
-      if (!session) continue;  // it has ended, and is being taken apart
+      if (!session) continue;  // the session has ended and is still being removed
       if (!check_caller().need_read_lease(at->second.lease).allows()) continue;
       if (list_.sessions_size() == count_) {
         list_.set_more(true);
@@ -117,7 +117,7 @@ class ListSessionsCall final : public InspectionCall {
   v1::SessionList list_;
 };
 
-// By the command that ends sessions whose time is over.
+// Ends a session with the same command that expires leases.
 class KillSessionCall final : public InspectionCall {
  public:
   using InspectionCall::InspectionCall;
@@ -161,9 +161,9 @@ class KillSessionCall final : public InspectionCall {
   std::string description_;
 };
 
-// ---- Names ----
+// ---- Locks and elections ----
 
-// Of Validate, Leader and both Describes: one name.
+// The base of calls whose request names one lock or election.
 template <class Request>
 class NameCall : public InspectionCall {
  public:
@@ -173,7 +173,7 @@ class NameCall : public InspectionCall {
   void on_request(ByteView message) final {
     if (parse_request(message, request_) && check_name(request_.name()) && is_acceptable()) read();
   }
-  // If not, the call was ended.
+  // Validates the rest of the request. If it returns false, it must have ended the call.
   [[nodiscard]] virtual bool is_acceptable() { return true; }
   [[nodiscard]] const Request& request() const { return request_; }
 
@@ -253,7 +253,7 @@ class DescribeElectionCall final : public NameCall<v1::DescribeElection> {
   bool is_line_known_ = false;
 };
 
-// Names in order, each with who holds it.
+// Lists locks or elections in order, each with its holder.
 template <class Request, class List>
 class ListNamesCall : public InspectionCall {
  public:
@@ -322,7 +322,7 @@ class ListElectionsCall final : public ListNamesCall<v1::ListElections, v1::Elec
   }
 };
 
-// ---- Asking owners, and forcing them ----
+// ---- Requested and forced releases ----
 
 class RequestReleaseCall final : public NameCall<v1::RequestReleaseOfLock> {
  public:
@@ -364,8 +364,8 @@ class RequestReleaseCall final : public NameCall<v1::RequestReleaseOfLock> {
   std::optional<layers::OwnedClaim> claim_;
 };
 
-// Looks, asks the owner, waits until it has released or its time is over, and forces it then. A call that its client
-// ends forces nothing more.
+// Asks the holder to release the lock, waits for a grace period, and then deletes the claim. If the operator cancels
+// the call first, the claim stays.
 class ForceReleaseCall final : public NameCall<v1::ForceReleaseLock>, public Timed {
  public:
   using NameCall::NameCall;
@@ -412,7 +412,7 @@ class ForceReleaseCall final : public NameCall<v1::ForceReleaseLock>, public Tim
   void applied(const keyspace::Reply& reply) override {
     const bool is_gone = reply.error == ErrorId::kGuardFailed || reply.error == ErrorId::kLeaseNotFound;
     if (is_gone) {
-      // Released, or lost, since it was looked at.
+      // The claim was released or lost after we read it.
       end(is_asked_);
     } else if (reply.error != ErrorId::kNone) {
       fail(session_error(reply.error));
@@ -449,7 +449,7 @@ class ForceReleaseCall final : public NameCall<v1::ForceReleaseLock>, public Tim
   std::optional<layers::OwnedClaim> claim_;
   Duration time_{};
   Instant force_at_ = kNever;
-  bool is_asked_ = false;  // it had its time
+  bool is_asked_ = false;  // the holder has been asked to release the lock
   bool is_forced_ = false;
 };
 

@@ -1,5 +1,5 @@
-// conclave.v1 for people: what sessions, locks and elections there are, who holds and who waits; and what ends a
-// session or a claim by decision. Each looks at a state proven by a round of reads, in slices where there is much.
+// Serves the operators' calls that list and describe sessions, locks and elections, or end them by force. All reads are
+// linearizable, and large ones run in slices.
 #pragma once
 
 #include <memory>

@@ -1,5 +1,4 @@
-// What people ask of the state (inspection.h, pools.h, queues.h): one question, looked into in slices, and perhaps a
-// command that follows from the look.
+// Base classes for operators' calls, which read the state in slices and may then propose a command.
 #pragma once
 
 #include <algorithm>
@@ -11,16 +10,16 @@
 
 namespace conclave::api {
 
-// Looks once a round has proven that the state here is of now or later.
+// A call that reads the state after a linearizable read round.
 class InspectionCall : public UnaryCall, public Job {
  public:
   using UnaryCall::UnaryCall;
 
-  // Keys are not looked at in the middle of a large entry.
+  // Keys must not be read while a large entry is only partly applied.
   bool run(uint32_t& units) final { return !context().keyspace().is_busy() && look(units); }
 
  protected:
-  // Goes on looking. True: it is done with that, and answered or asked for something else.
+  // Does one slice of work. Returns true once the call has responded or started its next asynchronous step.
   [[nodiscard]] virtual bool look(uint32_t& units) = 0;
   void ready() final { begin(); }
   void begin() {
@@ -42,7 +41,7 @@ class InspectionCall : public UnaryCall, public Job {
     is_writing_ = true;
     write(header, body);
   }
-  // Has the server's log tell that somebody's claim was ended by decision.
+  // Logs that an operator ended a session or lock by force.
   void tell(Decision decision) {
     decision.caller = wire().client();
     if (context().options().decided) context().options().decided(decision);
@@ -51,7 +50,7 @@ class InspectionCall : public UnaryCall, public Job {
     write_command({.kind = keyspace::CommandKind::kInternal}, internal);
   }
 
-  // False: the call was ended.
+  // Ends the call with an error and returns false if the request cannot be parsed.
   template <class Message>
   [[nodiscard]] bool parse_request(ByteView bytes, Message& message) {
     if (message.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) return true;
@@ -76,7 +75,7 @@ class InspectionCall : public UnaryCall, public Job {
   bool is_writing_ = false;
 };
 
-// One whose command follows from a look, and that looks again where something came between.
+// A call that reads the state, proposes a guarded command, and starts over if a guard fails.
 class DecidedCall : public InspectionCall {
  public:
   using InspectionCall::InspectionCall;

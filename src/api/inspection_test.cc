@@ -1,5 +1,4 @@
-// conclave.v1 for people: what there is, who holds and waits, and what ends a claim or a session by decision; that
-// nobody writes where only services may.
+// Tests of the operators' calls for sessions, locks and elections, and of the protection of reserved keys.
 #include <algorithm>
 
 #include "api/testing/sessions.h"
@@ -191,7 +190,7 @@ TEST_F(InspectionTest, AnElectionIsDescribed) {
   EXPECT_EQ(refusal("Elections/Leader", v1::GetLeader()), "3 INVALID_NAME");
   EXPECT_EQ(refusal("Elections/Describe", v1::DescribeElection()), "3 INVALID_NAME");
 
-  // One with candidates and nobody elected is an election too.
+  // An election that has candidates but no leader is listed too.
   v1::ListElections list;
   list.set_prefix("e");
   EXPECT_EQ(ask<v1::ElectionList>("Elections/List", list).elections_size(), 1);
@@ -272,7 +271,7 @@ TEST_F(InspectionTest, ManySessionsAndManyClaimsOfOne) {
   EXPECT_EQ(ask<v1::SessionDescription>("Sessions/Describe", describe).claims_size(), 1000) << "the first";
 }
 
-// ---- Asking owners, and forcing them ----
+// ---- Requested and forced releases ----
 
 TEST_F(InspectionTest, AnOwnerIsAskedToRelease) {
   v1::RequestReleaseOfLock ask_for;

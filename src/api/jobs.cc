@@ -25,7 +25,7 @@ uint32_t Jobs::run_next(std::list<Job*>& among, uint32_t units) {
   const bool done = job->run(left);
   const uint32_t used = std::max<uint32_t>(1, units - left);
   if (done) {
-    // The call may be over, but is destroyed in a later step of the loop.
+    // The job is still valid here even if it finished its call, because calls are destroyed later.
     stop(*job);
   } else if (job->among_ != nullptr && job->used_ < kPromptUnits) {
     job->used_ += used;
@@ -39,7 +39,7 @@ uint32_t Jobs::run_next(std::list<Job*>& among, uint32_t units) {
 }
 
 void Jobs::turn_end() {
-  // What small reads took at once must not starve what goes on.
+  // Reserve a minimum budget, so that many small reads cannot starve the long ones.
   read_units_ = std::max(read_units_, keyspace::kSliceUnits);
   for (size_t count = jobs_.size(); count > 0 && !jobs_.empty() && read_units_ > 0; --count) {
     read_units_ -= run_next(jobs_, std::min(read_units_, kSharedUnits));

@@ -7,21 +7,20 @@
 
 namespace conclave::api {
 
-// Work that goes on in slices: at the ends of turns, and once it has used a fair amount (kPromptUnits), when there is
-// time for it.
+// Work that runs in slices at the end of each turn. After kPromptUnits of work it continues at low priority.
 class Job {
  public:
   virtual ~Job() = default;
-  // True: done, and not called again. `units` is reduced by the work.
+  // Runs one slice and subtracts its cost from `units`. Returns true when the job is finished.
   virtual bool run(uint32_t& units) = 0;
-  // Whether it may come to wait for time: not if others wait for it.
+  // Returns whether the job may drop to low priority. A job that blocks other calls must not.
   [[nodiscard]] virtual bool may_wait() const { return true; }
 
  private:
   friend class Jobs;
-  std::list<Job*>* among_ = nullptr;  // null: not started
+  std::list<Job*>* among_ = nullptr;  // null unless the job is scheduled
   std::list<Job*>::iterator place_;
-  uint32_t used_ = 0;  // up to kPromptUnits
+  uint32_t used_ = 0;  // stops counting at kPromptUnits
 };
 
 class Jobs {

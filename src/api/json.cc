@@ -24,10 +24,10 @@ namespace protobuf = google::protobuf;
 using keyspace::GrpcCode;
 
 struct Route {
-  std::string_view path;  // behind the version
+  std::string_view path;  // without the version prefix
   Method method;
 };
-// etcd's, behind /v3/ and /v3beta/.
+// etcd's routes, which are served under /v3/ and /v3beta/.
 constexpr Route kEtcdRoutes[] = {
     {"kv/range", Method::kRange},
     {"kv/put", Method::kPut},
@@ -82,15 +82,14 @@ constexpr Route kEtcdRoutes[] = {
     {"election/resign", Method::kResign},
 };
 
-// Ours, behind /v1/: the service and the method, in lower case with underscores; "lock/force_release" is
-// Locks.ForceRelease.
+// Derives our routes under /v1/ from the method names. For example, Locks.ForceRelease becomes "lock/force_release".
 std::unordered_map<std::string, Method> own_routes() {
   constexpr std::string_view kPackage = "/conclave.v1.";
   std::unordered_map<std::string, Method> routes;
   for (size_t i = 0; i < kMethodCount; ++i) {
     const auto method = static_cast<Method>(i);
     const std::string_view path = path_of(method);
-    // Members and settings are changed over gRPC alone.
+    // Our calls for members and settings are available only over gRPC.
     if (!path.starts_with(kPackage) || served_by(method) == ServedBy::kCluster) continue;
     std::string route;
     for (const char c : path.substr(kPackage.size())) {
@@ -114,7 +113,7 @@ std::string quoted(std::string_view text) {
       out += '\\';
       out += c;
     } else if (byte < 0x20 || byte >= 0x7f) {
-      // Texts are ASCII but for what they quote of a request, whose bytes need not be UTF-8.
+      // Escape all non-ASCII bytes, because an error may quote request bytes that are not valid UTF-8.
       out += fmt::format("\\u{:04x}", byte);
     } else {
       out += c;
@@ -150,14 +149,14 @@ std::string_view http_phrase(int status) {
   }
 }
 
-// google.rpc.ErrorInfo, as libprotobuf would write it; of etcd's errors nothing.
+// Formats a native error's reason as google.rpc.ErrorInfo. etcd's errors have no details.
 std::string details_of(const net::GrpcStatus& status) {
   if (status.reason.empty()) return "";
   return fmt::format(R"({{"@type":"type.googleapis.com/google.rpc.ErrorInfo","reason":{},"domain":"{}"}})",
                      quoted(status.reason), net::kErrorDomain);
 }
 
-// Errors carry what clients of etcd before 3.6 look for, and what those since look for.
+// The text appears twice, because clients of etcd before 3.6 read "error" and newer ones read "message".
 std::string unary_error(const net::GrpcStatus& status) {
   const std::string text = quoted(status.message);
   return fmt::format(R"({{"error":{0},"code":{1},"message":{0},"details":[{2}]}})", text, status.code,
@@ -175,7 +174,7 @@ std::unique_ptr<protobuf::Message> make_message(const protobuf::Descriptor* type
   return std::unique_ptr<protobuf::Message>(protobuf::MessageFactory::generated_factory()->GetPrototype(type)->New());
 }
 
-// Whether every enum of `object` that is given by name has that name.
+// Returns whether all enum names in `object` are valid for the message type.
 bool knows_enums(const protobuf::Struct& object, const protobuf::Descriptor& type);
 
 bool knows_enums(const protobuf::Value& value, const protobuf::FieldDescriptor& field) {
@@ -198,8 +197,8 @@ bool knows_enums(const protobuf::Struct& object, const protobuf::Descriptor& typ
   });
 }
 
-// Unknown fields are ignored, as etcd ignores them. libprotobuf, told so, would also read an enum name it does not know
-// as the enum's first: a compare with a mistyped operator would be one for equality.
+// Like etcd, we ignore unknown fields. In that mode libprotobuf also turns an unknown enum name into the default value,
+// so a mistyped compare operator would become EQUAL. Enum names are therefore checked separately.
 bool parse_json(std::string_view json, protobuf::Message& message) {
   const protobuf::StringPiece bytes(json.data(), json.size());
   if (protobuf::util::JsonStringToMessage(bytes, &message).ok()) return true;
@@ -211,7 +210,7 @@ bool parse_json(std::string_view json, protobuf::Message& message) {
   return protobuf::util::JsonStringToMessage(bytes, &object).ok() && knows_enums(object, *message.GetDescriptor());
 }
 
-// The first object of `rest`, which may hold several behind each other; what is no object is all given back.
+// Removes and returns the first of several concatenated JSON objects. Returns all of `rest` if it is not an object.
 std::string_view take_object(std::string_view& rest) {
   size_t depth = 0;
   bool in_string = false;
@@ -245,8 +244,7 @@ std::string_view trim(std::string_view text) {
   return text.substr(begin, text.find_last_not_of(kSpace) - begin + 1);
 }
 
-// A request over HTTP, dressed as a call. Two ends: the service's handler, and the HTTP answer. When either ends, the
-// other is ended in the same step.
+// Presents an HTTP request to a handler as if it were a gRPC call. When either side ends, it ends the other.
 class JsonCall final : public net::HttpHandler, public net::ServerCall, public Timed {
  public:
   JsonCall(Context& context, const net::HttpRequest& request, net::HttpAnswer& answer, Method method)
@@ -268,7 +266,7 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
     }
     std::vector<std::string> messages;
     std::string_view rest = trim(body);
-    // A stream of requests may be none; a single request that is empty says nothing, and means its defaults.
+    // An empty body means no requests for a streaming method, and a default request otherwise.
     if (rest.empty() && !descriptor_.client_streaming()) messages.emplace_back();
     while (!rest.empty()) {
       const std::string_view json = descriptor_.client_streaming() ? take_object(rest) : std::exchange(rest, {});
@@ -323,7 +321,7 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
     }
     std::string json;
     if (!to_json(message, json)) {
-      // Not from in here: the handler is at work.
+      // The handler is on the call stack, so a timer ends the call afterwards.
       broken_ = true;
       context_.timers().set(*this, context_.now());
       return;
@@ -347,7 +345,7 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
     }
   }
 
-  // ---- Timed ----
+  // ---- TimerTarget ----
   void on_time(Instant) override {
     finished_ = true;
     handler_->on_cancel();
@@ -362,7 +360,7 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
             .message = "the answer is too large for JSON: ask with a limit, or over gRPC"};
   }
 
-  // False: too large.
+  // Returns false if the message is too large to convert.
   bool to_json(const std::string& bytes, std::string& json) {
     if (bytes.size() > kJsonAnswerBytesMax) {
       REACHED(json_answer_too_large);
@@ -395,16 +393,16 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
   }
 
   Context& context_;
-  net::HttpAnswer* answer_;  // null once it was given
+  net::HttpAnswer* answer_;  // null once the response is complete
   const protobuf::MethodDescriptor& descriptor_;
   const std::string_view path_;
   const std::vector<std::pair<std::string, std::string>> fields_;
   std::unique_ptr<net::CallHandler> handler_;
-  std::string message_;  // of a unary answer
+  std::string message_;  // the response of a unary call
   Instant deadline_ = kNever;
   bool begun_ = false;
   bool finished_ = false;
-  bool broken_ = false;  // something could not be said; the call ends with the turn
+  bool broken_ = false;  // a response was too large, so the call ends after this turn
 };
 
 }  // namespace

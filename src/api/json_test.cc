@@ -1,4 +1,4 @@
-// etcd's API as JSON: the paths, the mapping, streams as lines, errors; through the service, over HTTP as net calls it.
+// Tests of the JSON API: routes, field mapping, streaming and errors.
 #include "api/json.h"
 
 #include "api/testing/cluster.h"
@@ -9,7 +9,7 @@ namespace {
 using namespace std::chrono_literals;
 using testing::Cluster;
 
-// One request, client's side and connection in one.
+// Plays both the client and the connection for one HTTP request.
 class FakeHttp final : public net::HttpAnswer {
  public:
   FakeHttp(Cluster& cluster, const std::string& target, std::string said, std::string method = "POST",
@@ -70,7 +70,7 @@ class JsonTest : public ::testing::Test {
     EXPECT_TRUE(http.over) << path;
     return std::to_string(http.status) + " " + http.body;
   }
-  // What an answer says behind its header.
+  // Returns the JSON response without its "header" field.
   std::string body(const std::string& path, const std::string& said) {
     std::string all = ask(path, said);
     const size_t end = all.find('}');
@@ -159,7 +159,7 @@ TEST_F(JsonTest, ErrorsHaveBothShapesAndHttpsStatus) {
 }
 
 TEST_F(JsonTest, EveryPathReachesItsMethod) {
-  // With what etcd answers where an empty request is none; streams that stay open have their own tests.
+  // Each path is paired with etcd's response to an empty request. Long-lived streams have their own tests.
   const std::vector<std::pair<std::string, std::string>> paths = {
       {"kv/range", "key is not provided"},
       {"kv/put", "key is not provided"},
@@ -266,7 +266,7 @@ TEST_F(JsonTest, ASnapshotIsLines) {
   EXPECT_FALSE(snapshot.says("error")) << snapshot.body;
 }
 
-// It began well: what ends it is a line, and HTTP's status stays.
+// The HTTP status has already been sent, so a later error appears as the stream's last line.
 TEST_F(JsonTest, AStreamThatFailsSaysSoInItsLastLine) {
   FakeHttp watch(cluster_, "/v3/watch", R"({"create_request":{"key":"YQ=="}})");
   EXPECT_EQ(watch.lines(), 1);
@@ -452,7 +452,7 @@ TEST_F(JsonTest, WhatHappensToASessionIsLines) {
       << gone.body;
 }
 
-// All requests in one body; the answers are lines, and the last one ends it.
+// The body contains all requests, and each response is one line.
 TEST_F(JsonTest, TheStreamOfSessionsTakesAllAtOnce) {
   FakeHttp stream(cluster_, "/v1/session/session",
                   R"({"session":"7","open":{"ttl_ms":"10000","secret":"MDEyMzQ1Njc4OWFiY2RlZg=="}})"

@@ -18,7 +18,7 @@ using keyspace::CommandKind;
 using keyspace::ErrorId;
 using keyspace::GrpcCode;
 
-// Put, DeleteRange and Txn.
+// The base of Put, DeleteRange and Txn.
 class WriteCall : public UnaryCall {
  public:
   WriteCall(Context& context, net::ServerCall& wire, Method method, CommandKind kind)
@@ -40,7 +40,7 @@ class WriteCall : public UnaryCall {
       write({.kind = kind_}, canonical);
     }
   }
-  // Whether it asks for nothing that needs the log; then the answer is on its way.
+  // Lets a subclass serve a read-only request without the log. Returns true if it has taken over the request.
   [[nodiscard]] virtual bool is_answered_here(ByteView) { return false; }
   virtual void accepted(ByteView) {}
   void applied(const keyspace::Reply& reply) override {
@@ -55,7 +55,7 @@ class WriteCall : public UnaryCall {
   CommandKind kind_;
 };
 
-// One that asks for serializable ranges alone is answered from what is here: no leader is needed.
+// A transaction with only serializable ranges is served from the local state and needs no leader.
 class TxnCall final : public WriteCall, public Job, public StateUser {
  public:
   TxnCall(Context& context, net::ServerCall& wire, Method method)
@@ -76,7 +76,7 @@ class TxnCall final : public WriteCall, public Job, public StateUser {
     }
     return !is_open();
   }
-  // A client may ask again: nothing happened.
+  // The transaction only reads, so the client can safely retry it.
   void on_state_replaced() override { fail(ErrorId::kLeaderChanged); }
 
  protected:
@@ -102,13 +102,13 @@ class TxnCall final : public WriteCall, public Job, public StateUser {
   }
 
  private:
-  keyspace::Program program_;  // views the kept request
+  keyspace::Program program_;  // refers to the saved request
   std::optional<keyspace::TxnRead> read_;
   std::string body_;
-  size_t bytes_counted_ = 0;  // in Context::range_bytes()
+  size_t bytes_counted_ = 0;  // this call's share of Context::range_bytes()
 };
 
-// With `physical` it waits until what was compacted is freed here.
+// If `physical` is set, the call waits until this server has freed the compacted history.
 class CompactCall final : public WriteCall, public Job {
  public:
   CompactCall(Context& context, net::ServerCall& wire, Method method)
@@ -142,19 +142,19 @@ class CompactCall final : public WriteCall, public Job {
   bool physical_ = false;
 };
 
-// What Range and RangeStream have in common: the request, and from which state it is answered.
+// The base of Range and RangeStream. It parses the request and waits until the state is recent enough.
 class RangeRequestCall : public UnaryCall {
  public:
   using UnaryCall::UnaryCall;
 
  protected:
-  // The keyspace is as it is to be read. The bytes the request views live as long as the call.
+  // Starts reading the current state. The request's bytes stay valid as long as the call.
   virtual void begin(const keyspace::RangeRequest& request) = 0;
-  // Whether a request of the right form is served, perhaps as another; if not, the call was ended.
+  // Lets a subclass adjust or reject a valid request. If it returns false, it must have ended the call.
   virtual bool admits(keyspace::RangeRequest&) { return true; }
 
   void on_request(ByteView message) final {
-    // The request is a view of these bytes for as long as the read takes.
+    // The parsed request points into these bytes, so they are copied for the duration of the read.
     ErrorId error = keyspace::parse_and_validate(keep_request(message), request_);
     if (error == ErrorId::kMalformed) {
       std::string storage;
@@ -198,8 +198,8 @@ class RangeCall final : public RangeRequestCall, public RangeWork::Owner {
   RangeWork work_;
 };
 
-// A range of any size, read at one revision and sent as it is read, in key order; header, `more` and `count` come with
-// the last part. The past is kept for it, so a client that stops reading is ended.
+// Streams a range of any size in key order. The header, `more` and `count` are in the last message. The read pins its
+// revision, so a client that stops reading is disconnected.
 class RangeStreamCall final : public RangeRequestCall, public Job, public StateUser {
  public:
   RangeStreamCall(Context& context, net::ServerCall& wire, Method method)
@@ -211,7 +211,7 @@ class RangeStreamCall final : public RangeRequestCall, public Job, public StateU
   void on_state_replaced() override { fail(ErrorId::kLeaderChanged); }
   bool run(uint32_t& units) override {
     while (units > 0) {
-      if (wire().queued_bytes() >= kStreamBytesQueuedMax) return true;  // on_drained() goes on
+      if (wire().queued_bytes() >= kStreamBytesQueuedMax) return true;  // on_drained() resumes sending
       const uint32_t share = std::min(units, kRangePartUnits);
       uint32_t left = share;
       const bool done = read_->step(left, part_);
@@ -228,7 +228,7 @@ class RangeStreamCall final : public RangeRequestCall, public Job, public StateU
 
  protected:
   bool admits(keyspace::RangeRequest& request) override {
-    // What to sort by means nothing without an order: etcd streams such a range as it lies.
+    // Like etcd, ignore the sort target if no sort order is given.
     if (request.sort_order == keyspace::SortOrder::kNone) request.sort_target = keyspace::SortTarget::kKey;
     const bool filters = request.min_mod_revision != 0 || request.max_mod_revision != 0 ||
                          request.min_create_revision != 0 || request.max_create_revision != 0;
@@ -271,7 +271,7 @@ class RangeStreamCall final : public RangeRequestCall, public Job, public StateU
 
   ReaderPatience patience_;
   std::optional<keyspace::RangeRead> read_;
-  std::string part_;  // of a RangeResponse, not sent yet
+  std::string part_;  // the encoded keys that have not been sent yet
   Revision revision_;
 };
 
@@ -285,8 +285,8 @@ void RangeWork::start(const keyspace::RangeRequest& request) {
     owner_.on_range_refused(error);
     return;
   }
-  // etcd names the newest revision even when an older one was read. Where the newest was read it must be that one: a
-  // client watches from the next.
+  // As in etcd, the header has the current revision even for a historical read. It is captured at the start, because
+  // clients begin their watch at the next revision.
   revision_ = keyspace.revision();
   term_ = context_.role().status().term;
   pieces_.clear();
@@ -312,7 +312,7 @@ void RangeWork::stop() {
 }
 
 bool RangeWork::run(uint32_t& units) {
-  // Between two pieces nothing is copied again, and what waits is never in one piece of memory.
+  // The response is built in pieces, which avoids copying it and allocating one huge buffer.
   while (units > 0) {
     const uint32_t share = std::min(units, kRangePartUnits);
     uint32_t left = share;
@@ -346,7 +346,7 @@ void RangeWork::take_piece() {
 
 void RangeWork::on_state_replaced() {
   stop();
-  // A client may ask again: nothing happened.
+  // A read has no effect, so the client can safely retry it.
   owner_.on_range_refused(ErrorId::kLeaderChanged);
 }
 

@@ -88,7 +88,7 @@ TEST_F(KvTest, RefusalsBeforeTheLogHaveEtcdsTexts) {
 }
 
 TEST_F(KvTest, RevisionsOutOfReach) {
-  for (int i = 0; i < 5; ++i) cluster_.put("k", std::to_string(i));  // 2..6
+  for (int i = 0; i < 5; ++i) cluster_.put("k", std::to_string(i));  // creates revisions 2 to 6
   etcdserverpb::CompactionRequest compact;
   compact.set_revision(4);
   EXPECT_EQ(outcome("Compact", compact), "OK");
@@ -149,7 +149,7 @@ TEST_F(KvTest, ATransactionIsRefusedForItsFirstOperationThatCannotBe) {
   EXPECT_EQ(outcome("Txn", txn), "5 etcdserver: requested lease not found");
 }
 
-// Of those that begin with "key", as they are here.
+// Builds a request for all keys that start with "key".
 etcdserverpb::RangeRequest every_key() {
   etcdserverpb::RangeRequest request;
   request.set_key("key");
@@ -167,7 +167,7 @@ TEST_F(KvTest, ALargeRangeIsReadInSlicesAtOneRevision) {
     request.set_value(value);
     put->say(request);
     if (i % 100 == 0) cluster_.settle();
-    if (i % 100 != 0) put->cancel();  // it happens all the same
+    if (i % 100 != 0) put->cancel();  // the write takes effect despite the cancellation
   }
   cluster_.settle();
   const int64_t before = cluster_.keyspace().revision().value();
@@ -199,7 +199,7 @@ TEST_F(KvTest, ALargeRangeWaitsForTimeOnceItUsedItsShare) {
   while (cluster_.service().has_work()) cluster_.service().turn_end(cluster_.clock.instant);
   ASSERT_FALSE(range->ended());
   EXPECT_TRUE(cluster_.service().has_leisure_work());
-  // Others are answered at once meanwhile, and it goes on where it was.
+  // Other reads are served immediately while the large one continues.
   auto other = cluster_.open("/etcdserverpb.KV/Range");
   etcdserverpb::RangeRequest small;
   small.set_key("key7");
@@ -223,7 +223,7 @@ TEST_F(KvTest, ACancelledRangeLetsGoOfWhatItPinned) {
   range->cancel();
   cluster_.settle();
   EXPECT_TRUE(range->sent.empty());
-  // The state goes away under one that is being read.
+  // A snapshot replaces the keyspace in the middle of a read.
   range = cluster_.open("/etcdserverpb.KV/Range");
   range->say(request);
   ASSERT_FALSE(range->ended());
@@ -250,19 +250,19 @@ TEST_F(KvTest, AReadWaitsForItsRoundAndAStaleOneDoesNot) {
   EXPECT_EQ(stale->outcome(), "OK");
   three.advance(8s);
   EXPECT_EQ(linearizable->outcome(), "14 etcdserver: request timed out");
-  // Not proposed, and so known not to have happened.
+  // The write is never proposed, so it certainly has no effect.
   auto put = three.open("/etcdserverpb.KV/Put", follower);
   etcdserverpb::PutRequest write;
   write.set_key("a");
   put->say(write);
   three.advance(8s);
   EXPECT_EQ(put->outcome(), "14 etcdserver: no leader");
-  // Who would rather not wait is told at once.
+  // A client that sets `hasleader` gets the error immediately.
   const auto impatient = three.call("/etcdserverpb.KV/Put", write, follower, {{"hasleader", "true"}});
   EXPECT_EQ(impatient->outcome(), "14 etcdserver: no leader");
 }
 
-// Stale, but not older than what the client has seen elsewhere.
+// A serializable read can be stale, but not older than the revision that the client specifies.
 TEST_F(KvTest, AStaleReadWaitsForTheRevisionItNames) {
   Cluster three(Cluster::Options{.servers = 3});
   three.elect();
@@ -296,7 +296,7 @@ TEST_F(KvTest, AStaleReadWaitsForTheRevisionItNames) {
   EXPECT_EQ(never->outcome(), "14 etcdserver: request timed out");
 }
 
-// While a majority's promise stands, the leader need not ask; what keeps a lease alive always does.
+// With a valid leader lease, reads need no quorum round. Keep-alives always need one.
 TEST_F(KvTest, ReadsRestOnTheClockLeaseWhereTheClusterIsSetSo) {
   Cluster three(Cluster::Options{.servers = 3});
   const uint64_t leader = three.elect();

@@ -72,7 +72,7 @@ class RevokeCall final : public UnaryCall {
   }
 };
 
-// One answer for each request, in the order of the requests, though rounds may answer them in another.
+// Sends one response per request, in request order, even if the renewals complete out of order.
 class KeepAliveCall final : public StreamCall {
  public:
   using StreamCall::StreamCall;
@@ -98,12 +98,12 @@ class KeepAliveCall final : public StreamCall {
     ended_ = true;
     if (is_open()) send_answers();
   }
-  // The client reads again.
+  // Called when a slow client has caught up.
   void on_drained() override {
     if (is_open()) send_answers();
   }
   void on_kept_alive(node::Ticket ticket, std::span<const int64_t> ttl_ms) override {
-    // Nearly always the first.
+    // The linear search is cheap, because the oldest request nearly always completes first.
     const auto found = std::ranges::find(waiting_, ticket, &Waiting::ticket);
     ASSERT(found != waiting_.end());
     found->ticket = 0;
@@ -132,7 +132,7 @@ class KeepAliveCall final : public StreamCall {
   }
 
  private:
-  // As far as the client reads. One that asks and does not read is ended once too many answers wait.
+  // Sends completed responses until the connection is full.
   void send_answers() {
     while (!unsent_.empty() && wire().queued_bytes() < kStreamBytesQueuedMax) {
       const Waiting& first = unsent_.front();
@@ -146,19 +146,19 @@ class KeepAliveCall final : public StreamCall {
   }
 
   struct Waiting {
-    node::Ticket ticket = 0;  // zero: answered
+    node::Ticket ticket = 0;  // zero once the renewal has completed
     LeaseId lease;
-    // As the keep-alive came: by the time the client reads the answer the lease may have been revoked, at a revision
-    // that the answer must not claim.
+    // The revision at which the keep-alive arrived. A later revision could be one at which the lease is already
+    // revoked.
     Revision revision;
     int64_t ttl_ms = 0;
   };
   std::deque<Waiting> waiting_;
-  std::deque<Waiting> unsent_;  // answered, and all before them
+  std::deque<Waiting> unsent_;  // completed renewals, in request order
   bool ended_ = false;
 };
 
-// The keys of a lease that holds many are listed in slices: then they are not those of one moment.
+// A lease's keys are listed in slices, so a long list is not a consistent snapshot.
 class TimeToLiveCall final : public UnaryCall, public Job {
  public:
   using UnaryCall::UnaryCall;
@@ -192,7 +192,7 @@ class TimeToLiveCall final : public UnaryCall, public Job {
   }
   void ready() override {
     if (context().keyspace().lease(lease_)) {
-      // Its clock is with the leader.
+      // Only the leader knows the remaining time.
       ask_lease_time(lease_);
     } else {
       answer_without_lease();
@@ -204,7 +204,7 @@ class TimeToLiveCall final : public UnaryCall, public Job {
       answer_without_lease();
       return;
     }
-    // Nothing left: its end is proposed.
+    // The remaining time is zero if the lease's expiry has already been proposed.
     keyspace::append_int64_field(body_, 2, lease_.value());
     keyspace::append_int64_field(body_, 3, left_ms / 1000);
     keyspace::append_int64_field(body_, 4, lease->ttl_ms / 1000);
@@ -232,8 +232,7 @@ class TimeToLiveCall final : public UnaryCall, public Job {
   std::string body_;
 };
 
-// What ends first stands first, as etcd lists them. The leader alone knows when that is: of another server they stand
-// in the order of their ids.
+// Lists leases by expiry time, as etcd does. Only the leader knows those times, so a follower lists them by id.
 class LeasesCall final : public UnaryCall, public Job {
  public:
   using UnaryCall::UnaryCall;
@@ -249,7 +248,7 @@ class LeasesCall final : public UnaryCall, public Job {
           deny(check);
           return true;
         }
-        // Of one whose end is under way nothing is left.
+        // A lease whose expiry has been proposed has no time left.
         ends_.emplace(context().replica().lease_clock().remaining_ms(lease.id, began_).value_or(0), lease.id);
       }
       units -= std::min(units, static_cast<uint32_t>(leases.size()) + 1);
@@ -280,7 +279,7 @@ class LeasesCall final : public UnaryCall, public Job {
   }
 
  private:
-  using End = std::pair<int64_t, LeaseId>;  // what was left of it when the call began
+  using End = std::pair<int64_t, LeaseId>;  // a lease's remaining milliseconds at the start of the call, and its id
   Instant began_{};
   LeaseId after_{INT64_MIN};
   bool has_all_ = false;

@@ -106,7 +106,7 @@ TEST_F(LeaseTest, WhatEndsFirstIsListedFirst) {
   EXPECT_EQ(listed(), (std::vector{middle, short_one, long_one})) << "one that was renewed ends later";
 }
 
-// Answers that are not read wait here up to a bound; then the stream ends.
+// The stream is closed when too many responses are unread.
 TEST_F(LeaseTest, KeepAlivesThatAreNotReadAreBounded) {
   const int64_t lease = cluster_.grant(60);
   auto stream = cluster_.open("/etcdserverpb.Lease/LeaseKeepAlive");
@@ -120,7 +120,7 @@ TEST_F(LeaseTest, KeepAlivesThatAreNotReadAreBounded) {
   }
   EXPECT_EQ(stream->outcome(), "8 etcdserver: too many requests");
   EXPECT_LT(stream->queued_bytes(), kStreamBytesQueuedMax + 1'000);
-  // Read again in time, all are answered.
+  // A client that resumes reading in time gets all responses.
   auto other = cluster_.open("/etcdserverpb.Lease/LeaseKeepAlive");
   other->is_slow = true;
   for (int i = 0; i < 20'000; ++i) other->say(request);
@@ -135,14 +135,14 @@ TEST_F(LeaseTest, KeepAlivesThatAreNotReadAreBounded) {
   EXPECT_EQ(sent, 20'000U);
 }
 
-// Otherwise it would say that the lease stood when it was revoked already.
+// With a later revision, the response would claim that the lease was alive after it had been revoked.
 TEST_F(LeaseTest, AnAnswerReadLateHasTheRevisionOfItsKeepAlive) {
   const int64_t lease = cluster_.grant(60);
   cluster_.put("a", "1", lease);
   const int64_t before = cluster_.keyspace().revision().value();
   auto stream = cluster_.open("/etcdserverpb.Lease/LeaseKeepAlive");
   stream->is_slow = true;
-  constexpr size_t kAsked = 20'000;  // more than the connection takes
+  constexpr size_t kAsked = 20'000;  // enough to fill the connection's buffer
   for (size_t i = 0; i < kAsked; ++i) keep_alive(*stream, lease);
   cluster_.settle();
   ASSERT_LT(stream->sent.size(), kAsked);
@@ -250,7 +250,7 @@ TEST_F(LeaseTest, StreamsThatRequireALeaderEndWithoutOne) {
   auto late = three.open("/etcdserverpb.Lease/LeaseKeepAlive", follower, {{"hasleader", "true"}});
   three.settle();
   EXPECT_EQ(late->outcome(), "14 etcdserver: no leader");
-  // A short absence ends nothing, and refuses nothing: clients open their streams anew in the middle of an election.
+  // A short election neither closes nor refuses streams, because clients reconnect during elections.
   three.server(follower).cut_off = false;
   three.advance(5s);
   stream = three.open("/etcdserverpb.Lease/LeaseKeepAlive", follower, {{"hasleader", "true"}});
@@ -266,7 +266,7 @@ TEST_F(LeaseTest, StreamsThatRequireALeaderEndWithoutOne) {
   EXPECT_EQ(amid->outcome(), "open");
 }
 
-// Its clock is with the leader, whom any server asks.
+// A follower gets the remaining time from the leader.
 TEST_F(LeaseTest, AFollowerKnowsTheTimeLeft) {
   Cluster three(Cluster::Options{.servers = 3});
   three.elect();

@@ -7,7 +7,7 @@
 
 namespace conclave::api {
 
-// Those who hear of something, in the order they began to. One of them may leave while it is told.
+// Notifies listeners in the order in which they were added. A listener may be removed during a notification.
 template <class Listener>
 class Listeners {
  public:
@@ -15,7 +15,7 @@ class Listeners {
     listener.place_ = ++last_;
     all_.emplace(last_, &listener);
   }
-  // May not be among them.
+  // Does nothing if the listener is not registered.
   void remove(Listener& listener) { all_.erase(std::exchange(listener.place_, 0)); }
   [[nodiscard]] bool empty() const { return all_.empty(); }
   template <class Tell>
@@ -32,7 +32,7 @@ class Listeners {
   uint64_t last_ = 0;
 };
 
-// Hears of changes of leader, role and term.
+// Is notified when the leader, this server's role or the term changes.
 class RoleListener {
  public:
   virtual ~RoleListener() = default;
@@ -43,7 +43,7 @@ class RoleListener {
   uint64_t place_ = 0;
 };
 
-// Refers to the keyspace between turns, and must let go of it before the call returns: another takes its place.
+// Is notified before a snapshot replaces the keyspace, and must drop all references to the old one in the callback.
 class StateUser {
  public:
   virtual ~StateUser() = default;
@@ -54,7 +54,7 @@ class StateUser {
   uint64_t place_ = 0;
 };
 
-// Hears that access control was enabled or that a right was taken away, before anything later is sent to a client.
+// Is notified when access control is enabled or a permission is revoked, before any later event is sent to a client.
 class RulesListener {
  public:
   virtual ~RulesListener() = default;

@@ -42,7 +42,7 @@ class UnlockCall final : public UnaryCall {
   using UnaryCall::UnaryCall;
 
  protected:
-  // Whatever the key is, it is deleted: etcd's word for it.
+  // Like etcd, Unlock deletes the given key without checking that it is a claim.
   void on_request(ByteView message) override {
     v3lockpb::UnlockRequest request;
     if (!parse(message, request)) return;

@@ -1,4 +1,4 @@
-// v3lockpb.Lock: etcd's lock service, over the same keys as its clients' recipe (layers/recipe.h).
+// Serves v3lockpb.Lock, using the same keys as the lock recipe of etcd's clients (layers/recipe.h).
 #pragma once
 
 #include <memory>
@@ -8,7 +8,6 @@
 
 namespace conclave::api {
 
-// Of kLock and kUnlock.
 [[nodiscard]] std::unique_ptr<net::CallHandler> make_lock_call(Context& context, Claims& claims, net::ServerCall& wire,
                                                                Method method);
 

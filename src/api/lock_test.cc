@@ -38,7 +38,7 @@ TEST_F(LockTest, AFreeLockIsGrantedAtOnce) {
   const auto claim = cluster_.get("orders/1f");
   EXPECT_EQ(claim.kvs(0).lease(), lease);
   EXPECT_EQ(claim.kvs(0).value(), "");
-  // Again by the same lease: it is the owner.
+  // Locking again with the same lease succeeds immediately.
   EXPECT_EQ(key_of(*lock("orders", lease)), "orders/1f");
   EXPECT_EQ(cluster_.get("orders/", "orders0").count(), 1);
   unlock("orders/1f");
@@ -49,7 +49,7 @@ TEST_F(LockTest, WaitersAreServedInOrderAndTokensGrow) {
   std::vector<std::unique_ptr<FakeCall>> calls;
   std::vector<std::string> keys;
   for (int64_t i = 1; i <= 20; ++i) {
-    // Ids that do not grow with the order of claims.
+    // The lease ids decrease, so that key order differs from arrival order.
     const int64_t lease = cluster_.grant(60, 1'000 - i * 7);
     calls.push_back(lock("a", lease));
   }
@@ -83,7 +83,7 @@ TEST_F(LockTest, ErrorsHaveEtcdsTexts) {
             "3 etcdserver: request is too large");
   const auto garbage = cluster_.call("/v3lockpb.Lock/Lock", std::string("\x0a\x7f"));
   EXPECT_EQ(garbage->outcome(), "3 MALFORMED_REQUEST");
-  // The lease of a waiter ends.
+  // A waiter's lease is revoked while it waits.
   const int64_t lease = cluster_.grant(60);
   (void)lock("a", cluster_.grant(60));
   const auto waiter = lock("a", lease);
@@ -115,7 +115,7 @@ TEST_F(LockTest, AWaiterThatGoesAwayLeavesNothing) {
   waiter->cancel();
   cluster_.settle();
   EXPECT_EQ(cluster_.get("a/", "a0").count(), 1);
-  // Cancelled before its claim was applied.
+  // The call is cancelled before its claim is applied.
   v3lockpb::LockRequest request;
   request.set_name("a");
   request.set_lease(second);
@@ -124,7 +124,7 @@ TEST_F(LockTest, AWaiterThatGoesAwayLeavesNothing) {
   hasty->cancel();
   cluster_.settle();
   EXPECT_EQ(cluster_.get("a/", "a0").count(), 1);
-  // Cancelled while it asks again for what it has: that stays.
+  // Cancelling a repeated call of the holder does not release the lock.
   request.set_lease(first);
   hasty = cluster_.open("/v3lockpb.Lock/Lock");
   hasty->say(request);
@@ -159,7 +159,7 @@ TEST_F(LockTest, WaitingThroughALargeDelete) {
   const auto lost = lock("a", cluster_.grant(60, 0x11));
   const auto first = lock("a", cluster_.grant(60, 0x20));
   const auto second = lock("a", cluster_.grant(60, 0x30));
-  // More events in one entry than are walked one by one.
+  // One entry will have too many events to process individually.
   static_assert(kClaimEventsMax < 60 * 100);
   etcdserverpb::TxnRequest txn;
   for (int batch = 0; batch < 60; ++batch) {
@@ -248,7 +248,7 @@ TEST_F(ElectionTest, CampaignProclaimResign) {
   EXPECT_EQ(proclaim(key, "two"), "OK");
   EXPECT_EQ(leader("e")->answer<v3electionpb::LeaderResponse>().kv().value(), "two");
   EXPECT_EQ(leader("e")->answer<v3electionpb::LeaderResponse>().kv().lease(), lease);
-  // By the same lease with another value: still the leader, with that.
+  // Campaigning again with the same lease only changes the leader's value.
   EXPECT_EQ(key_of(*campaign("e", lease, "three")).rev(), key.rev());
   EXPECT_EQ(leader("e")->answer<v3electionpb::LeaderResponse>().kv().value(), "three");
   EXPECT_EQ(resign(key), "OK");
@@ -286,7 +286,7 @@ TEST_F(ElectionTest, ErrorsHaveEtcdsTexts) {
   stranger.set_rev(5);
   stranger.set_lease(77);
   EXPECT_EQ(proclaim(stranger, "v"), "2 election: not leader");
-  // A candidate whose key is deleted by hand has lost, its lease stands.
+  // A candidate whose key is deleted loses, even though its lease is still alive.
   (void)campaign("e", cluster_.grant(60), "one");
   const auto second = campaign("e", cluster_.grant(60, 0x77), "two");
   cluster_.remove("e/77");
@@ -340,7 +340,7 @@ TEST_F(ElectionTest, AnObserverThatDoesNotReadCostsABoundAndSeesTheEnd) {
     cluster_.settle();
   }
   EXPECT_EQ(stream->answer<v3electionpb::LeaderResponse>(stream->sent.size() - 1).kv().value(), "end");
-  // Behind history: what it missed is gone, what is now is not.
+  // An observer that falls behind compaction misses old values but receives the current one.
   for (int i = 0; i < 2'000; ++i) ASSERT_EQ(proclaim(key_of(*first), value), "OK");
   ASSERT_EQ(proclaim(key_of(*first), "now"), "OK");
   etcdserverpb::CompactionRequest compact;

@@ -14,17 +14,17 @@ using std::chrono::seconds;
 constexpr Duration kGuessInterval = Duration(seconds(1)) / 15;
 constexpr Duration kDelayFirst = seconds(1);
 constexpr Duration kDelayMax = seconds(30);
-// A source without a wrong password for so long begins anew.
+// A penalty is reset after this long without a wrong password.
 constexpr Duration kPenaltyForgotten = std::chrono::minutes(10);
 
-// A host that gives a wrong password while so many more of its attempts wait is trying name after name. All its
-// attempts then pause, which leaves the processor to others.
+// A host that fails a login while this many of its attempts are queued is probably guessing user names. All its
+// attempts are then paused to free the CPU for others.
 constexpr size_t kFloodAttempts = 16;
 constexpr Duration kFloodPause = seconds(2);
-// The user under which such a pause is kept. It is not UTF-8, so no user has this name.
+// A pause for a whole host is stored under this user name. It is not valid UTF-8, so no real user has it.
 constexpr std::string_view kAnyUser = "\xff";
 
-// Different passwords that wait. Equal logins share one attempt.
+// These limit the queued attempts. Identical logins share one attempt.
 constexpr size_t kAttemptsPerSourceMax = 4;
 constexpr size_t kAttemptsPerHostMax = 256;
 constexpr size_t kAttemptsMax = 4096;
@@ -44,7 +44,7 @@ Logins::Attempt Logins::attempt_of(const Login& login) {
         access::make_hash_setting(context_.options().access.password_cost, context_.secret_bytes(access::kSaltBytes));
   }
   const access::User* const user = context_.gate().rules().user(login.user);
-  // Longer names and passwords are wrong anyway, and are not kept whole.
+  // Truncate overlong names and passwords, which cannot be correct anyway.
   constexpr size_t kKept = access::kNameBytesMax + 1;
   Attempt attempt{.source = {login.client.substr(0, login.client.rfind(':')), login.user.substr(0, kKept)},
                   .password = login.password.substr(0, kKept),
@@ -58,8 +58,8 @@ bool Logins::matches_remembered(const Attempt& attempt) const {
   return found != remembered_.end() && found->second.fingerprint == attempt.fingerprint;
 }
 
-// An immediate yes would tell a guesser, at any rate of guesses, which one was right. So a host that has tried other
-// passwords gets it only if it has given the right one before.
+// An immediate answer from the cache would let a guesser test passwords at any rate. A host that has tried other
+// passwords therefore gets one only if it has logged in successfully before.
 bool Logins::is_remembered(const Login& login) {
   const Attempt attempt = attempt_of(login);
   if (!matches_remembered(attempt)) return false;
@@ -79,7 +79,7 @@ bool Logins::refuses(const Login& login) {
              attempts_of(attempt.source) < kAttemptsPerSourceMax) {
     return false;
   }
-  // Something must keep is_remembered() from answering this source's next guess.
+  // Record a penalty, so that is_remembered() does not answer this source's next guess immediately.
   if (attempts_of(attempt.source) == 0) {
     Penalty& penalty = penalty_of(attempt.source);
     penalty.until = std::max(penalty.until, context_.now() + kDelayFirst);
@@ -139,7 +139,7 @@ Instant Logins::due_at(const Attempt& attempt) const {
   return std::max(until(attempt.source), until(Source(attempt.source.first, kAnyUser)));
 }
 
-// Starts the first attempt that is due at the next host that has one.
+// Starts the next attempt that is due. Hosts are served round-robin.
 void Logins::on_time(Instant now) {
   if (is_running_) return;
   Instant earliest = kNever;
@@ -181,7 +181,7 @@ void Logins::finish(std::list<Attempt>::iterator attempt, const std::string& has
   queue->second.erase(attempt);
   if (hash.empty() && queue->second.size() >= kFloodAttempts) {
     penalty_of(Source(done.source.first, kAnyUser)).until = context_.now() + kFloodPause;
-    // Otherwise a flood that has ended would hold up its host for minutes.
+    // Drop attempts whose callers have left. Otherwise a finished flood would delay its host for minutes.
     queued_ -= std::erase_if(queue->second, [this](const Attempt& other) {
       return std::ranges::none_of(other.waiters, [this](WaitId id) { return waiting_.contains(id); });
     });
@@ -204,7 +204,7 @@ void Logins::finish(std::list<Attempt>::iterator attempt, const std::string& has
   }
 }
 
-// ---- What is kept of earlier attempts ----
+// ---- The login cache and penalties ----
 
 void Logins::remember(const Attempt& attempt) {
   if (++remembered_hosts_ > kRememberedHostsMax) {

@@ -23,37 +23,38 @@ namespace conclave::api {
 struct Login {
   std::string user;
   std::string password;
-  std::string client;  // HOST:PORT
+  std::string client;  // the client's address as HOST:PORT
 };
 
 class Logins final : public Timed {
  public:
   using WaitId = uint64_t;
-  // Gets the hash that the password matched, which may no longer be the user's; it is empty if the password was wrong.
+  // Receives the hash that the password matched, or an empty string for a wrong password. The user may have changed the
+  // password in the meantime.
   using Done = std::function<void(const std::string& hash)>;
 
   explicit Logins(Context& context) : context_(context) {}
 
-  // Whether the password is known to be right without waiting.
+  // Returns true if the password is known to be correct without running bcrypt.
   [[nodiscard]] bool is_remembered(const Login& login);
-  // Whether too many attempts wait for this one to be taken. A yes counts as a failed attempt.
+  // Returns true if too many attempts are already queued. Such a refusal counts as a failed attempt.
   [[nodiscard]] bool refuses(const Login& login);
-  // For a login that is neither remembered nor refused. `done` is called in a later step.
+  // Queues a login for verification. `done` is never called before this function returns.
   [[nodiscard]] WaitId verify(const Login& login, Done done);
-  // Hashes a new password. Nothing if too many wait.
+  // Hashes a new password. Returns nullopt if the queue is full.
   [[nodiscard]] std::optional<WaitId> hash(const std::string& password, Done done);
-  // The attempt itself goes on, or a guesser could avoid its delay by hanging up.
+  // Drops only the callback. The attempt continues, so that a guesser cannot avoid the penalty by disconnecting.
   void cancel(WaitId id) { waiting_.erase(id); }
 
   void on_time(Instant now) override;
 
  private:
-  using Source = std::pair<std::string, std::string>;  // host and user
+  using Source = std::pair<std::string, std::string>;  // the client's host and the user name
   struct Attempt {
     Source source;
     std::string password;
-    std::string hash;         // to verify against, or the setting of a new one
-    std::string fingerprint;  // empty: the password is to be hashed
+    std::string hash;         // the stored hash, or the cost and salt for a new password
+    std::string fingerprint;  // empty when hashing a new password
     std::vector<WaitId> waiters;
   };
   struct Penalty {
@@ -62,7 +63,7 @@ class Logins final : public Timed {
   };
   struct Remembered {
     std::string fingerprint;
-    std::set<std::string> hosts;  // that have given this password
+    std::set<std::string> hosts;  // the hosts that have logged in with this password
   };
 
   [[nodiscard]] Attempt attempt_of(const Login& login);
@@ -77,7 +78,7 @@ class Logins final : public Timed {
   Penalty& penalty_of(const Source& source);
 
   Context& context_;
-  std::string fingerprint_key_;                       // made on first use
+  std::string fingerprint_key_;                       // generated on first use
   std::string decoy_hash_;                            // makes an unknown user take as long as a wrong password
   std::map<std::string, std::list<Attempt>> queues_;  // by host; the running attempt stays in its queue
   size_t queued_ = 0;
@@ -87,7 +88,7 @@ class Logins final : public Timed {
   std::map<WaitId, Done> waiting_;
   WaitId last_wait_ = 0;
   std::map<Source, Penalty> penalties_;
-  std::map<std::string, Remembered> remembered_;  // by user
+  std::map<std::string, Remembered> remembered_;  // by user name
   size_t remembered_hosts_ = 0;
 };
 

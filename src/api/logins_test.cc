@@ -24,7 +24,7 @@ class LoginsTest : public testing::AccessFixture {
     cluster_.advance(5s);
     return put->outcome();
   }
-  // Skips the heartbeats in between.
+  // Advances the clock by whole hours without simulating the heartbeats in between.
   void pass(std::chrono::hours hours) {
     for (; hours > 0h; --hours) {
       cluster_.clock.instant += 1h;

@@ -20,10 +20,10 @@ namespace {
 using keyspace::ErrorId;
 using keyspace::GrpcCode;
 
-// A transfer takes a round or two; raft itself gives up after an election timeout.
+// A leadership transfer takes one or two round trips, and Raft abandons it after one election timeout.
 constexpr int kTransferElectionTimeouts = 3;
 
-// Of this server alone, as it is now: no leader is needed.
+// Reports this server's local status, so it works without a leader.
 class StatusCall final : public UnaryCall {
  public:
   using UnaryCall::UnaryCall;
@@ -35,7 +35,7 @@ class StatusCall final : public UnaryCall {
     etcdserverpb::StatusResponse response;
     response.set_version(context().options().version);
     response.set_dbsize(static_cast<int64_t>(store.used_bytes()));
-    // With the past that is not compacted, as etcd counts it: nothing here would be gained by defragmenting.
+    // Like etcd's, this size includes uncompacted history. It equals dbSize, because there is nothing to defragment.
     response.set_dbsizeinuse(static_cast<int64_t>(store.used_bytes()));
     response.set_dbsizequota(static_cast<int64_t>(context().alarms().quota_bytes()));
     response.set_leader(status.leader.value());
@@ -44,9 +44,9 @@ class StatusCall final : public UnaryCall {
     response.set_raftappliedindex(context().replica().applied().value());
     response.set_islearner(!status.voter);
     response.set_storageversion(context().options().cluster_version());
-    (void)response.mutable_downgradeinfo();  // always there, and none is ever under way
+    (void)response.mutable_downgradeinfo();  // etcd always includes this field
     if (!status.leader.is_set()) response.add_errors(std::string(error_text(ErrorId::kNoLeader)));
-    // As etcd prints an AlarmMember.
+    // The format matches how etcd prints an AlarmMember.
     for (const Alarm& alarm : context().alarms().standing()) {
       response.add_errors(fmt::format("memberID:{} alarm:{} ", alarm.member.value(), to_string(alarm.kind)));
     }
@@ -54,7 +54,7 @@ class StatusCall final : public UnaryCall {
   }
 };
 
-// Looks; where an alarm is to be raised or taken back, writes its record and answers with that one.
+// Lists the alarms, or activates or deactivates one by writing its record.
 class AlarmCall final : public UnaryCall {
  public:
   using UnaryCall::UnaryCall;
@@ -75,7 +75,7 @@ class AlarmCall final : public UnaryCall {
       respond([&](const Alarm& alarm) { return !some || alarm.kind == kind(); });
       return;
     }
-    // Records of members that never were would pile up.
+    // Refuse unknown members, so that alarm records cannot accumulate without limit.
     const NodeId member(request_.memberid());
     const bool raises = request_.action() == etcdserverpb::AlarmRequest::ACTIVATE;
     if (raises && member.is_set() && !context().replica().raft().membership().contains(member)) {
@@ -113,7 +113,7 @@ class AlarmCall final : public UnaryCall {
   }
 
  private:
-  // Of a request that names one.
+  // The request must name an alarm type.
   [[nodiscard]] AlarmKind kind() const {
     return request_.alarm() == etcdserverpb::CORRUPT ? AlarmKind::kCorrupt : AlarmKind::kNoSpace;
   }
@@ -140,13 +140,13 @@ class AlarmCall final : public UnaryCall {
   std::string key_;
 };
 
-// There is no file that would shrink: freed memory is used again.
+// Defragment does nothing, because the data is in memory and there is no database file to shrink.
 class DefragmentCall final : public UnaryCall {
  public:
   using UnaryCall::UnaryCall;
 
  protected:
-  // Without a header, as etcd answers this and MoveLeader.
+  // Like etcd, respond without a header.
   void on_request(ByteView) override { answer(std::string()); }
 };
 
@@ -154,7 +154,7 @@ uint32_t fold(uint64_t digest) {
   return static_cast<uint32_t>(digest ^ (digest >> 32));
 }
 
-// Equal on all replicas at equal applied index; not etcd's numbers. Waits while a large command is under way.
+// Hashes the whole state. Replicas at the same log index return the same hash, which differs from etcd's.
 class HashCall final : public UnaryCall, public Job {
  public:
   using UnaryCall::UnaryCall;
@@ -179,8 +179,7 @@ class HashCall final : public UnaryCall, public Job {
   }
 };
 
-// What a reader at one revision sees, and nothing else: equal on all replicas, and not changed by compaction. Walked in
-// slices at a pinned revision.
+// Hashes the keys that are visible at one revision, in slices. Compaction does not change the result.
 class HashKvCall final : public UnaryCall, public Job, public StateUser {
  public:
   using UnaryCall::UnaryCall;
@@ -255,7 +254,8 @@ class HashKvCall final : public UnaryCall, public Job, public StateUser {
   bool pinned_ = false;
 };
 
-// Answered when the target leads. Asked of raft at the end of the turn: its time must not run ahead of the loop's.
+// Responds once the target is the leader. The transfer starts from a timer, so that Raft never sees a time later than
+// that of the event loop's turn.
 class MoveLeaderCall final : public UnaryCall, public Timed, public RoleListener {
  public:
   using UnaryCall::UnaryCall;
@@ -269,7 +269,7 @@ class MoveLeaderCall final : public UnaryCall, public Timed, public RoleListener
     context().request_turn();
     switch (context().operated_replica().transfer(now, target_)) {
       case raft::Refusal::kNone:
-      case raft::Refusal::kTransferring:  // one is under way: to this target or not, time will tell
+      case raft::Refusal::kTransferring:  // a transfer is already in progress; wait and see who becomes the leader
         break;
       case raft::Refusal::kNotLeader:
         fail(ErrorId::kNotLeader);
@@ -313,8 +313,7 @@ class MoveLeaderCall final : public UnaryCall, public Timed, public RoleListener
   bool asked_ = false;
 };
 
-// Formats are raised with the cluster's feature level and never lowered, so what is asked is checked and no downgrade
-// is ever under way.
+// The feature level is never lowered, so this call validates its request but never starts a downgrade.
 class DowngradeCall final : public UnaryCall {
  public:
   using UnaryCall::UnaryCall;
@@ -349,7 +348,7 @@ class DowngradeCall final : public UnaryCall {
     uint64_t major = 0;
     uint64_t minor = 0;
   };
-  // "3.6" or "3.6.0".
+  // Accepts versions such as "3.6" and "3.6.0".
   static std::optional<Version> parse_version(std::string_view text) {
     std::array<uint32_t, 3> parts{};
     size_t count = 0;

@@ -1,4 +1,4 @@
-// etcdserverpb.Maintenance.
+// Serves etcdserverpb.Maintenance.
 #pragma once
 
 #include <memory>
@@ -7,7 +7,6 @@
 
 namespace conclave::api {
 
-// Of the methods of the Maintenance service.
 [[nodiscard]] std::unique_ptr<net::CallHandler> make_maintenance_call(Context& context, net::ServerCall& wire,
                                                                       Method method);
 

@@ -10,7 +10,7 @@
 namespace conclave::api {
 namespace {
 
-// Before a leader is known nothing is sent by looking again, and clients of a new cluster wait for the addresses.
+// Polling for a leader costs no messages, so it is frequent: clients of a new cluster are waiting for the addresses.
 constexpr Duration kLeaderRetry = std::chrono::milliseconds(20);
 constexpr std::string_view kMovedRecords = "member-moved/";
 
@@ -50,7 +50,7 @@ std::optional<std::string> address_of_url(std::string_view url) {
     const std::string_view text = url.substr(scheme.size());
     const auto address = net::parse_address(text);
     if (!address || net::trimmed(text) != text) return std::nullopt;
-    // A port has many spellings, and a member's id is made of one.
+    // Normalise the address, because a member's id is derived from its exact text.
     return address->text();
   }
   return std::nullopt;
@@ -95,7 +95,7 @@ void Publisher::on_time(Instant) {
     context_.timers().set(*this, context_.now() + kLeaderRetry);
     return;
   }
-  // Compared with the newest state, not with what this server had when it started.
+  // Use a linearizable read, because the state at start-up may have an outdated record.
   ticket_ = context_.requests().issue(*this);
   context_.requests().read(ticket_);
 }

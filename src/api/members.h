@@ -1,6 +1,6 @@
-// What servers say of themselves: each publishes its name and addresses as a system record (member/ and its id in 16
-// hex digits; the value is an etcdserverpb.Member), so that any server can list all. Who *is* a member, and in which
-// role, says the configuration of the group alone.
+// Each server publishes its name and URLs in a system record, so that any server can list all members. The key is
+// member/ followed by the id in 16 hex digits, and the value is an etcdserverpb.Member. Membership and roles come only
+// from the Raft configuration.
 #pragma once
 
 #include <optional>
@@ -15,21 +15,20 @@ namespace conclave::api {
 
 inline constexpr std::string_view kMemberRecords = "member/";
 [[nodiscard]] std::string member_record_key(NodeId id);
-// Where an operator said that a member is to be found (MemberUpdate): the value is the URL that the server itself had
-// published, and which that word replaces. It stands until the server says something new.
+// Returns the key of the record that marks a peer URL as overridden by MemberUpdate. Its value is the URL that the
+// server had published itself. The override lasts until the server publishes a different URL.
 [[nodiscard]] std::string moved_record_key(NodeId id);
-// As it stands in the state; nothing if there is none, or none that can be read.
+// Returns nullopt if the member has no valid record.
 [[nodiscard]] std::optional<etcdserverpb::Member> member_record(const keyspace::Keyspace& keyspace, NodeId id);
 
-// "HOST:PORT" of "http://HOST:PORT" or "https://HOST:PORT"; nothing of what is no such URL.
+// Extracts HOST:PORT from an http or https URL. Returns nullopt for anything else.
 [[nodiscard]] std::optional<std::string> address_of_url(std::string_view url);
 
-// By the configuration as this server knows it, in order of id.
+// Lists the members of this server's Raft configuration, sorted by id.
 [[nodiscard]] std::vector<etcdserverpb::Member> list_members(Context& context);
 
-// Publishes this server's record after a start, if it is missing or another; asks until it is applied. Where an
-// operator has put its address right since it first said it, the operator's word stays: its command line may be as old
-// as ever.
+// Publishes this server's record after a start if it is missing or outdated, and retries until that succeeds. It keeps
+// a peer URL that an operator has overridden, because the server's command line may still have the old one.
 class Publisher final : public Waiter, public Timed {
  public:
   explicit Publisher(Context& context);

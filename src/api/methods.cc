@@ -37,7 +37,7 @@ std::string_view path_of(Method method) {
   return kRows[static_cast<size_t>(method)].path;
 }
 
-// "/etcdserverpb.KV/Range" is known as etcdserverpb.KV.Range.
+// The path "/etcdserverpb.KV/Range" corresponds to the descriptor name "etcdserverpb.KV.Range".
 const google::protobuf::MethodDescriptor* descriptor_of(Method method) {
   std::string name(path_of(method).substr(1));
   std::ranges::replace(name, '/', '.');

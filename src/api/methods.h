@@ -23,11 +23,11 @@ enum class ServedBy : uint8_t {
   kGrpcServices,
   kLock,
   kElection,
-  kSessions,  // asked by a session, and what happens to it
+  kSessions,  // session operations and their event streams
   kGroups,
   kInspection,
-  kPools,   // by operators
-  kQueues,  // by operators
+  kPools,   // the operators' calls for pools
+  kQueues,  // the operators' calls for queues
 };
 
 // A method is limited to these callers while access control is enabled.
@@ -35,10 +35,10 @@ enum class Access : uint8_t {
   kOpen,  // anybody, though a session's secret may still be needed
   kUser,  // any user; a list shows only what that user may see
   kRoot,  // users with the role root
-  kKeys,  // it depends on the request: needs.cc
+  kKeys,  // the needed permissions depend on the request; see needs.cc
 };
 
-// CONCLAVE_API_METHODS(X): X(identifier, path, served by, access).
+// Each row is X(identifier, path, ServedBy, Access).
 #define CONCLAVE_API_METHODS(X)                                                                               \
   X(kRange, "/etcdserverpb.KV/Range", kKv, kKeys)                                                             \
   X(kRangeStream, "/etcdserverpb.KV/RangeStream", kKv, kKeys)                                                 \
@@ -164,9 +164,9 @@ inline constexpr size_t kMethodCount = 0 CONCLAVE_API_METHODS(X);
 [[nodiscard]] std::string_view path_of(Method method);
 [[nodiscard]] ServedBy served_by(Method method);
 [[nodiscard]] Access access_of(Method method);
-// Whether it belongs to conclave.v1, whose errors carry a reason.
+// Returns whether the method belongs to conclave.v1 rather than to etcd's API.
 [[nodiscard]] bool is_native(Method method);
-// Null where it is not of a service that was compiled in.
+// Returns null if the method's service is not linked into this binary.
 [[nodiscard]] const google::protobuf::MethodDescriptor* descriptor_of(Method method);
 
 }  // namespace conclave::api

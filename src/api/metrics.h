@@ -1,4 +1,4 @@
-// Numbers for /metrics: the API's own counters, which one thread writes and reads, and what the disk's thread tells.
+// The data behind /metrics. Only the event loop's thread accesses it.
 #pragma once
 
 #include <array>
@@ -19,9 +19,8 @@
 namespace conclave::api {
 
 struct Metrics {
-  static constexpr size_t kCodes = 17;  // of gRPC
-  // How long calls took, as gRPC's exporters have it by default; the last took longer. Powers of two would not do:
-  // alerts interpolate within these.
+  static constexpr size_t kCodes = 17;  // the number of gRPC status codes
+  // The default latency buckets of gRPC's Prometheus exporters. Existing alert rules depend on these bounds.
   static constexpr Duration kHandlingBounds[] = {
       std::chrono::milliseconds(5),   std::chrono::milliseconds(10),   std::chrono::milliseconds(25),
       std::chrono::milliseconds(50),  std::chrono::milliseconds(100),  std::chrono::milliseconds(250),
@@ -33,25 +32,25 @@ struct Metrics {
   };
   std::array<std::array<uint64_t, kCodes>, kMethodCount> requests{};
   std::array<uint64_t, kMethodCount> started{};
-  std::array<Handling, kMethodCount> handling{};  // of calls that this server ended
-  uint64_t leader_changes = 0;                    // seen here
-  uint64_t writes_failed = 0;                     // refused, or of unknown outcome
+  std::array<Handling, kMethodCount> handling{};  // excludes calls that the client cancelled
+  uint64_t leader_changes = 0;
+  uint64_t writes_failed = 0;  // writes that were refused or have an unknown outcome
   uint64_t health_successes = 0;
   uint64_t health_failures = 0;
   uint64_t calls_cancelled = 0;
   uint64_t calls_open = 0;
-  uint64_t unary_calls_open = 0;  // of these: such as end by themselves
-  uint64_t snapshots_open = 0;    // streams of a snapshot
+  uint64_t unary_calls_open = 0;
+  uint64_t snapshots_open = 0;  // snapshot downloads in progress
   uint64_t logins_accepted = 0;
   uint64_t logins_wrong = 0;
   uint64_t logins_throttled = 0;
   std::array<uint64_t, kMethodCount> denials{};
-  // Learners promoted as clients asked of this server while it led, and those that were not.
+  // These count the successful and refused learner promotions that this server handled as the leader.
   uint64_t promotions = 0;
   std::map<keyspace::ErrorId, uint64_t> promotions_refused;
 
   void count(Method method, uint32_t code, Duration took) {
-    if (code >= kCodes) code = 2;  // UNKNOWN
+    if (code >= kCodes) code = 2;  // count invalid codes as UNKNOWN
     ++requests[static_cast<size_t>(method)][code];
     Handling& handled = handling[static_cast<size_t>(method)];
     size_t bucket = 0;
@@ -61,21 +60,20 @@ struct Metrics {
   }
 };
 
-// Of the log and its disk, at the moment of asking.
+// A sample of the write-ahead log's statistics.
 struct DiskMetrics {
-  // Writes, each with its sync, by how long they took: up to 1 ms, 2 ms, and so on doubled; the last took longer.
+  // The histogram of write and sync latency has bounds that double from 1 ms, plus an overflow bucket.
   static constexpr size_t kBounds = 14;
   uint64_t live_bytes = 0;
   uint64_t spare_bytes = 0;
   bool full = false;
   double last_write_seconds = 0;
-  double running_write_seconds = 0;  // zero if none is under way
+  double running_write_seconds = 0;  // zero if no write is in progress
   std::array<uint64_t, kBounds + 1> writes{};
   double write_seconds_sum = 0;
 };
 
-// How long a word takes to a peer and back: up to 0.1 ms, 0.2 ms, and so on doubled; the last took longer. The bounds
-// are those of etcd's histogram.
+// A histogram of the round-trip time to a peer. As in etcd, the bounds double from 0.1 ms.
 struct RoundTripMetrics {
   static constexpr size_t kBounds = 16;
   static constexpr Duration kFirstBound = std::chrono::microseconds(100);
@@ -92,31 +90,31 @@ struct RoundTripMetrics {
   [[nodiscard]] uint64_t count() const { return std::accumulate(counts.begin(), counts.end(), uint64_t{0}); }
 };
 
-// A file of certificates that a port was given.
+// Describes a certificate file of the client port or the peer port.
 struct CertificateMetrics {
   std::string port;  // "client" or "peer"
   std::string file;
-  int64_t ends = 0;  // the first that does; seconds since 1970
+  int64_t ends = 0;  // the earliest expiry in the file, in Unix seconds
 };
 
-// Of the ports this server listens on, at the moment of asking.
+// A sample of the statistics of the client and peer ports.
 struct NetworkMetrics {
-  uint64_t connections = 0;  // of clients, now
+  uint64_t connections = 0;  // open client connections
   uint64_t connections_max = 0;
   net::PortCounts client;
   net::PortCounts peer;
-  net::TlsCounts tls;  // of the client port
+  net::TlsCounts tls;  // for the client port only
   std::vector<net::PeerLinkState> peers;
   std::vector<RoundTripMetrics> round_trips;
   std::vector<CertificateMetrics> certificates;
 };
 
-// Of the process, at the moment of asking.
+// A sample of the process's resource usage.
 struct ProcessMetrics {
   double cpu_seconds = 0;
   uint64_t resident_bytes = 0;
   uint64_t virtual_bytes = 0;
-  int64_t start_seconds = 0;  // of the wall clock
+  int64_t start_seconds = 0;  // in Unix seconds
   uint64_t descriptors_max = 0;
   uint64_t descriptors_open = 0;
   uint64_t log_lines_dropped = 0;

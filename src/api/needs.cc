@@ -30,7 +30,7 @@ Check& need_name(Check& check, ByteView name) {
   return check.need_read_name(name).need_write_name(name);
 }
 
-// Like etcd, we tell even a stranger that a request is invalid before we look at permissions.
+// Like etcd, we report an invalid request before checking permissions, even to an unauthenticated client.
 Check& need_command(Check& check, CommandKind kind, ByteView message) {
   std::string storage;
   ByteView canonical;
@@ -109,7 +109,7 @@ Check& need_by_request(Check& check, Method method, ByteView message) {
     case Method::kObserve:
       return check.need_read_name(parsed<v3electionpb::LeaderRequest>(message).name());
 
-    // ---- Ours ----
+    // ---- conclave.v1 ----
     case Method::kAuthExplain:
       return check.need_to_be(parsed<v1::ExplainAccess>(message).user());
     case Method::kSessionsKeepAlive:
@@ -164,7 +164,8 @@ Check& need_by_request(Check& check, Method method, ByteView message) {
     case Method::kQueuesDelete:
       return check.need_write_name(parsed<v1::DeleteQueue>(message).name());
 
-    // The keys of an operation are checked when it is planned, since a repeat of one that was done must still succeed.
+    // These operations check key permissions when they are planned, because a retry of an applied one must still
+    // succeed.
     case Method::kLocksAcquire:
     case Method::kElectionsCampaign:
     case Method::kElectionsProclaim:
@@ -179,7 +180,7 @@ Check& need_by_request(Check& check, Method method, ByteView message) {
       return parsed<v1::ConsumeRequest>(message).consume().capacity() == 0 ? check : check.need_user();
 
     default:
-      return check.need_root();  // a method that was forgotten here is closed, not open
+      return check.need_root();  // a method that is missing above is restricted to root
   }
 }
 
@@ -215,7 +216,7 @@ Check& need_by_operation(Check& check, const v1::SessionRequest& request) {
       return own_session();
     case What::kEnqueue:
       return own_session().need_write_name(request.enqueue().queue());
-    // The attachment was checked for these, and giving back never fails for a right that is gone.
+    // Access was checked when the session attached, and releasing must work even after a permission is revoked.
     case What::kKeepAlive:
     case What::kClose:
     case What::kDetach:

@@ -1,5 +1,5 @@
-// What each request needs. The rule for our own services is that a call needs the permission that the same act on its
-// keys would need: the lock `orders` is the keys below `orders/`. docs/access.md has the table.
+// Determines the permissions that each request needs. A native call needs the same permissions as direct access to its
+// keys would. For example, the lock `orders` consists of the keys below `orders/`. See docs/access.md.
 #pragma once
 
 #include "access/check.h"
@@ -8,9 +8,10 @@
 
 namespace conclave::api {
 
-// For one request message of a call. A message that its handler is going to refuse as malformed needs no keys.
+// Adds the permissions that one request needs to `check`. A malformed request needs none, because its handler refuses
+// it.
 void add_needs(access::Check& check, Method method, ByteView message);
-// For what a session asks, on a stream or by a single call.
+// Adds the permissions that a session operation needs to `check`.
 void add_needs(access::Check& check, const v1::SessionRequest& request);
 
 }  // namespace conclave::api

@@ -1,4 +1,4 @@
-// What the API's service is told when it is made.
+// The configuration and callbacks of the API service.
 #pragma once
 
 #include <functional>
@@ -21,19 +21,20 @@ struct MemberAttributes {
   std::vector<std::string> client_urls;
 };
 
-// Somebody's, who ends what is another's.
+// Describes an operator's forced release of a lock or kill of a session, for the log.
 struct Decision {
-  std::string_view event;  // "lock_forced", "session_killed"
-  std::string name;        // the lock's; of a session its number
-  int64_t token = 0;       // zero: none
+  std::string_view event;  // either "lock_forced" or "session_killed"
+  std::string name;        // the lock's name or the session's id
+  int64_t token = 0;       // the lock's fencing token; zero for a session
   std::string reason;
-  std::string caller;  // HOST:PORT
+  std::string caller;  // the operator's address as HOST:PORT
 };
 
-// One line of the audit trail. It never holds a value, a password or a token; its texts are the client's bytes.
+// One line of the audit trail. It never contains a value, password or token. Its strings come from the client and are
+// not escaped.
 struct AuditEvent {
-  std::string user;       // empty: the call named no known user
-  std::string address;    // HOST:PORT
+  std::string user;       // empty if the caller is not a known user
+  std::string address;    // the client's address as HOST:PORT
   std::string_view call;  // the method's path
   std::string range;      // the keys, user, role or member that the call was about; may be empty
   // "done", "failed" or "unknown" if the call was allowed; otherwise "denied", "unauthenticated" or "wrong_password".
@@ -46,9 +47,9 @@ struct AccessOptions {
   std::function<void(std::function<void()> work, std::function<void()> done)> run_in_background;
   // Makes keys, salts and ids. If null, they come from OpenSSL; a simulation sets it to repeat its runs.
   std::function<std::string(size_t bytes)> random_bytes;
-  // bcrypt's: each step doubles the time, which is 66 ms at 10. At least 4.
+  // The bcrypt cost, at least 4. Hashing takes 66 ms at cost 10, and each increment doubles that.
   unsigned password_cost = 10;
-  // May be null. The service limits the rate of the events about refusals.
+  // Receives audit events, and may be null. Events about refusals are rate-limited.
   std::function<void(const AuditEvent&)> audit;
 };
 
@@ -58,27 +59,26 @@ struct ServiceOptions {
   std::string name;
   std::vector<std::string> client_urls;
   std::vector<std::string> peer_urls;
-  // What clients are told they talk to: etcd's version whose API this is.
+  // The etcd version that is reported to clients.
   std::string version = "3.6.0";
-  // The version all members speak: the same without its patch.
+  // Returns the version with its patch number set to zero, as etcd reports the cluster version.
   [[nodiscard]] std::string cluster_version() const { return version.substr(0, version.rfind('.')) + ".0"; }
-  // Of the other servers, as configuration knows them; what they publish themselves is preferred.
+  // The configured names and URLs of the other servers. They are used until those servers publish their own.
   std::vector<MemberAttributes> peers;
-  // Chooses lease ids: different on every server and every start, or grants collide.
+  // Seeds the choice of lease ids. It must differ between servers and between starts, or ids will collide.
   uint64_t seed = 0;
-  // Asked by /metrics. May be null: nothing is told of the disk then.
+  // /metrics calls the next three functions, and omits the metrics of any that is null.
   std::function<DiskMetrics()> disk;
-  // Likewise.
   std::function<NetworkMetrics()> network;
   std::function<ProcessMetrics()> process;
-  // Of the build, for /metrics.
+  // /metrics reports these as build information.
   std::string build_version;
   std::string build_commit;
-  // How the cluster stands (conclave.v1.Cluster.Status); may answer later. Null: not served.
+  // Supplies the response to conclave.v1.Cluster.Status, possibly asynchronously. If null, the method is not served.
   AskStatus status;
-  // Told of what people decide over others' claims. May be null.
+  // Called when an operator ends a lock or session by force. May be null.
   std::function<void(const Decision&)> decided;
-  // etcd's. Zero: no notes.
+  // The interval of watch progress notifications, with etcd's default. Zero disables them.
   Duration watch_progress_interval = std::chrono::minutes(10);
   AccessOptions access;
 };

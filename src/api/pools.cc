@@ -21,7 +21,7 @@ using keyspace::GrpcCode;
 using layers::Planner;
 
 constexpr uint32_t kListedMax = 1000;
-// For the feature level that pools need.
+// CreatePool polls this often for the feature level that pools need.
 constexpr int kLevelLooks = 40;
 constexpr Duration kLookAgain = std::chrono::milliseconds(50);
 constexpr uint32_t kKeysPerStep = 128;
@@ -45,7 +45,7 @@ void add_counts(const Planner& planner, v1::PoolDescription& out) {
   }
 }
 
-// Of requests that name one pool.
+// The base of calls whose request names one pool.
 template <class Request>
 class PoolCall : public DecidedCall {
  public:
@@ -59,7 +59,7 @@ class PoolCall : public DecidedCall {
     if (why) return fail(session_error(GrpcCode::kInvalidArgument, kInvalidNameReason, *why));
     if (is_acceptable()) read();
   }
-  // If not, the call was ended.
+  // Validates the rest of the request. If it returns false, it must have ended the call.
   [[nodiscard]] virtual bool is_acceptable() { return true; }
   bool look(uint32_t& units) final {
     const std::optional<v1::PoolSettings> settings = layers::pool_settings(view(), pool());
@@ -80,7 +80,7 @@ class PoolCall : public DecidedCall {
       return request_.name();
     }
   }
-  // Null while this server reads the pool.
+  // Returns null while this server is still loading the pool.
   [[nodiscard]] const Planner* planner() const { return pools_.find(pool()); }
   [[nodiscard]] const layers::Pools& pools() const { return pools_; }
 
@@ -107,7 +107,7 @@ class CreatePoolCall final : public PoolCall<v1::CreatePool>, public Timed {
   bool needs_pool() const override { return false; }
   bool look_at_pool(uint32_t&, const v1::PoolSettings& settings) override {
     if (context().replica().feature_level() < layers::kPoolsLevel && ++looks_ <= kLevelLooks) {
-      // A cluster that has just begun will in a moment.
+      // A new cluster reaches the feature level within moments, so wait for it.
       context().timers().set(*this, context().now() + kLookAgain);
     } else if (context().replica().feature_level() < layers::kPoolsLevel) {
       fail(session_error(GrpcCode::kFailedPrecondition, "NOT_YET", "not all servers of the cluster know pools"));
@@ -164,7 +164,7 @@ class DescribePoolCall final : public PoolCall<v1::DescribePool> {
     const Planner* const known = planner();
     if (known == nullptr) {
       spend(units, units);
-      return false;  // it is being read, and then it is known
+      return false;  // the pool is still loading, so try again in the next turn
     }
     v1::PoolDescription out;
     out.set_name(pool());
@@ -225,7 +225,7 @@ class ListItemsCall final : public PoolCall<v1::ListItems> {
   }
 
  private:
-  // False: there are as many as were asked for, and this one more.
+  // Adds an item to the page. Returns false if the page is already full.
   [[nodiscard]] bool add(const keyspace::KeyspaceView& state, ByteView item) {
     v1::PoolItem out;
     out.set_item(std::string(is_utf8(item) ? item : "(no text)"));
@@ -243,7 +243,7 @@ class ListItemsCall final : public PoolCall<v1::ListItems> {
     } else if (!standing) {
       out.set_why(v1::NOT_SERVABLE);
     } else {
-      // What this server has not looked at yet was changed just now.
+      // If the planner gives no current reason, the item has only just become free.
       const Instant now = context().now();
       const bool is_over = standing->why == v1::SERVED || standing->until <= now;
       out.set_why(is_over ? v1::BEING_PLACED : standing->why);

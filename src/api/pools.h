@@ -1,5 +1,4 @@
-// Pools, for operators (conclave/v1/pool.proto): made, deleted and described; items moved, workers drained. What
-// workers ask is an operation of their session (sessions.h).
+// Serves the operators' calls of conclave/v1/pool.proto. The workers' calls are session operations (sessions.h).
 #pragma once
 
 #include <memory>
@@ -9,7 +8,6 @@
 
 namespace conclave::api {
 
-// `pools` is this server's index.
 [[nodiscard]] std::unique_ptr<net::CallHandler> make_pools_call(Context& context, const layers::Pools& pools,
                                                                 net::ServerCall& wire, Method method);
 

@@ -1,4 +1,4 @@
-// Pools over the API: a worker by single calls, and what operators do.
+// Tests of pools through the API, for workers and for operators.
 #include "api/testing/sessions.h"
 #include "conclave/v1/pool.pb.h"
 
@@ -14,7 +14,7 @@ class PoolsTest : public ::testing::Test {
  protected:
   PoolsTest() {
     cluster_.elect();
-    cluster_.advance(1s);  // for the feature level
+    cluster_.advance(1s);  // lets the cluster reach its feature level
     EXPECT_EQ(calls_.open(), "OK");
   }
   std::unique_ptr<FakeCall> create(const std::string& name, uint32_t delay_ms = 0) {

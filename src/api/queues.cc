@@ -20,7 +20,7 @@ using layers::Queues;
 constexpr uint32_t kListedMax = 1000;
 constexpr uint32_t kKeysPerStep = 128;
 constexpr uint32_t kUnitsOfTask = 4;
-// Of one command that has tasks tried again, which takes the payloads of dead ones with it.
+// These limit one Retry command, which copies the payloads of dead tasks.
 constexpr size_t kRetriedBytes = size_t{1} << 20;
 constexpr size_t kRetriedMax = 128;
 
@@ -51,7 +51,7 @@ v1::QueueDescription describe(const Queues& queues, const keyspace::KeyspaceView
   return out;
 }
 
-// Of requests that name one queue.
+// The base of calls whose request names one queue.
 template <class Request>
 class QueueCall : public DecidedCall {
  public:
@@ -77,7 +77,7 @@ class QueueCall : public DecidedCall {
     }
   }
   [[nodiscard]] const Queues& queues() const { return queues_; }
-  // False: there is none, and the call was ended.
+  // Ends the call with NO_QUEUE and returns false if the queue does not exist.
   [[nodiscard]] bool check_queue() {
     if (layers::is_queue(view(), queue())) return true;
     fail(session_error(GrpcCode::kNotFound, "NO_QUEUE",
@@ -99,7 +99,7 @@ class DescribeQueueCall final : public QueueCall<v1::DescribeQueue> {
     if (!check_queue()) return true;
     if (!queues().standing(queue())) {
       spend(units, units);
-      return false;  // it is being read, and then it is known
+      return false;  // the queue is still loading, so try again in the next turn
     }
     answer(describe(queues(), view(), context().now(), queue()).SerializeAsString());
     return true;
@@ -131,7 +131,7 @@ class ListTasksCall final : public QueueCall<v1::ListTasks> {
   }
 
  private:
-  // False: there are as many as were asked for, and this one more.
+  // Adds a task to the page. Returns false if the page is already full.
   [[nodiscard]] bool add(const keyspace::KeyspaceView& state, ByteView name, const keyspace::KeyValue& key) {
     const int most = static_cast<int>(request().count() == 0 ? kListedMax : request().count());
     if (list_.tasks_size() == most) {
@@ -159,7 +159,7 @@ class ListTasksCall final : public QueueCall<v1::ListTasks> {
   v1::TaskList list_;
 };
 
-// All: first the dead ones, then those that are to be tried later; so many with each command.
+// Retries one task or all of them. In the latter case it works in batches, first on dead tasks and then on failed ones.
 class RetryTasksCall final : public QueueCall<v1::RetryTasks> {
  public:
   using QueueCall::QueueCall;
@@ -189,7 +189,7 @@ class RetryTasksCall final : public QueueCall<v1::RetryTasks> {
   }
 
  private:
-  // The next that may be meant.
+  // Returns the next batch of task names to retry.
   [[nodiscard]] std::vector<std::string> names(const keyspace::KeyspaceView& state) {
     if (!request().task().empty()) return {request().task()};
     std::vector<std::string> out;
@@ -214,7 +214,7 @@ class RetryTasksCall final : public QueueCall<v1::RetryTasks> {
     if (bytes > kRetriedBytes) next_ = prefix + out.back() + '\0';
     return out;
   }
-  // False: that was all, and it was answered.
+  // Moves on to the next batch. If there is none, it sends the response and returns false.
   [[nodiscard]] bool go_on() {
     const bool is_one = !request().task().empty();
     if (!is_one && (next_ || !are_failures_)) {
@@ -236,7 +236,7 @@ class RetryTasksCall final : public QueueCall<v1::RetryTasks> {
   bool are_failures_ = false;
   std::string from_;
   std::optional<std::string> next_;
-  int64_t adding_ = 0;  // by the command under way
+  int64_t adding_ = 0;  // the number of tasks in the command in flight
   int64_t retried_ = 0;
 };
 

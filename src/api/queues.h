@@ -1,5 +1,4 @@
-// Queues, for operators (conclave/v1/queue.proto): described, their tasks listed and tried again. What workers ask is
-// an operation of their session (sessions.h).
+// Serves the operators' calls of conclave/v1/queue.proto. The workers' calls are session operations (sessions.h).
 #pragma once
 
 #include <memory>
@@ -9,7 +8,6 @@
 
 namespace conclave::api {
 
-// `queues` is this server's index.
 [[nodiscard]] std::unique_ptr<net::CallHandler> make_queues_call(Context& context, const layers::Queues& queues,
                                                                  net::ServerCall& wire, Method method);
 

@@ -1,4 +1,4 @@
-// Queues over the API: a worker by single calls, and what operators do.
+// Tests of queues through the API, for workers and for operators.
 #include "api/testing/sessions.h"
 #include "conclave/v1/cluster.pb.h"
 #include "conclave/v1/queue.pb.h"
@@ -15,7 +15,7 @@ class QueuesTest : public ::testing::Test {
  protected:
   QueuesTest() {
     cluster_.elect();
-    cluster_.advance(1s);  // for the feature level
+    cluster_.advance(1s);  // lets the cluster reach its feature level
     EXPECT_EQ(calls_.open(), "OK");
   }
   std::unique_ptr<FakeCall> take(SingleCalls& calls, uint32_t count = 1, uint64_t up_to_ms = 0) {
@@ -70,7 +70,7 @@ TEST_F(QueuesTest, TasksAreTakenAndDone) {
   cluster_.put("emails/b", "");
   cluster_.settle();
   EXPECT_EQ(ask<v1::QueueDescription>("Describe", v1::DescribeQueue()).waiting(), 1) << "it takes no more";
-  // Asked again it is told what it has.
+  // A second Take returns the task that the session already has.
   const auto again = take(calls_)->answer<v1::TasksTaken>();
   ASSERT_EQ(again.tasks_size(), 1);
   EXPECT_EQ(again.tasks(0).task().token(), taken.tasks(0).task().token());
@@ -109,7 +109,7 @@ TEST_F(QueuesTest, OperatorsSeeWhatFailedAndHaveItTriedAgain) {
   one.set_queue("emails");
   one.set_task("b");
   EXPECT_NE(cluster_.call("/conclave.v1.Queues/Retry", one)->outcome().find("NO_TASK"), std::string::npos);
-  // Until it is dead.
+  // Fail the task until it moves to the dead-letter queue.
   for (int attempt = 0; attempt < 10; ++attempt) {
     const auto taken = take(calls_)->answer<v1::TasksTaken>();
     ASSERT_EQ(taken.tasks_size(), 1);
@@ -135,7 +135,7 @@ TEST_F(QueuesTest, AQueueIsForgottenOnceNobodyUsesIt) {
   EXPECT_EQ(outcome(), "OK");
 }
 
-// Four hours of the cluster's time.
+// The job runs for four hours of simulated time.
 TEST_F(QueuesTest, AJobStaysWithItsWorkerForAsLongAsThatLives) {
   EXPECT_EQ(others_.open(), "OK");
   cluster_.put("emails/a", "");

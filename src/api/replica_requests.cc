@@ -54,7 +54,8 @@ void ReplicaRequests::write(node::Ticket ticket, const Permit& permit, keyspace:
 
 void ReplicaRequests::on_write_applied(node::Ticket ticket, const keyspace::Reply& reply) {
   const Slot& slot = slots_[static_cast<uint32_t>(ticket)];
-  // A command that needs no permission can say so only once this server knows that access control was ever enabled.
+  // A command that needs no permission can still fail if access control was first enabled while it was in flight.
+  // Propose it again, now marked as exempt.
   if (reply.error == keyspace::ErrorId::kAuthOldRevision && slot.generation == ticket >> 32 && !slot.is_checked) {
     write(ticket, Permit::of_cluster(), reply.header, reply.body);
   } else if (Waiter* const waiter = redeem(ticket)) {

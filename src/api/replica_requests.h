@@ -13,18 +13,18 @@
 
 namespace conclave::api {
 
-// Hears what became of its tickets: each is answered once, possibly before the function that asked returns.
+// Receives exactly one result for each of its requests, possibly before the sending function returns.
 class Waiter {
  public:
   virtual ~Waiter() = default;
-  // The keyspace is as it is right after the entry.
+  // The write was applied. During this call the keyspace is in the state right after its entry.
   virtual void on_applied(node::Ticket ticket, const keyspace::Reply& reply);
-  // The keyspace includes everything acknowledged before the read was asked for, or the revision it named.
+  // The read may proceed, because the keyspace is now as recent as the read requires.
   virtual void on_ready(node::Ticket ticket);
   virtual void on_kept_alive(node::Ticket ticket, std::span<const int64_t> ttl_ms);
-  // The change of membership is made.
+  // The membership change has taken effect.
   virtual void on_change_done(node::Ticket ticket);
-  // Not done; or, of a write or a change that timed out (kTimeout), not known.
+  // The request failed. With kTimeout, a write or membership change may still take effect.
   virtual void on_refused(node::Ticket ticket, keyspace::ErrorId error) = 0;
 };
 
@@ -34,14 +34,14 @@ class ReplicaRequests {
       : replica_(replica), clock_(clock), gate_(gate) {}
 
   [[nodiscard]] node::Ticket issue(Waiter& waiter);
-  // Whatever the answer will be, nobody waits for it. A write may still happen.
+  // Discards the request's result. A write may still take effect.
   void forget(node::Ticket ticket);
-  // Who waits for it, and no longer does; null if forgotten.
+  // Unregisters the request and returns its waiter, or null if forget() was called.
   [[nodiscard]] Waiter* redeem(node::Ticket ticket);
   void write(node::Ticket ticket, const Permit& permit, keyspace::CommandHeader header, ByteView body);
-  // What is not etcd's: system records, and what is done in one entry with them.
+  // Proposes an internal command, which can also change system records.
   void write(node::Ticket ticket, const Permit& permit, const keyspace::InternalCommand& command);
-  // Gives the reply to the ticket's waiter.
+  // Passes the reply to the request's waiter.
   void on_write_applied(node::Ticket ticket, const keyspace::Reply& reply);
   void read(node::Ticket ticket) { replica_.read(clock_.now(), ticket); }
   void read_here(node::Ticket ticket) { replica_.read_here(clock_.now(), ticket); }
@@ -59,7 +59,7 @@ class ReplicaRequests {
   struct Slot {
     Waiter* waiter = nullptr;
     uint32_t generation = 1;
-    bool is_checked = false;  // Permit::is_checked() of its write
+    bool is_checked = false;  // the write's permit came from an access check
   };
 
   node::Replica& replica_;

@@ -12,7 +12,7 @@ using keyspace::CommandKind;
 using keyspace::ErrorId;
 using keyspace::KeyRange;
 
-constexpr std::string_view kReservedEnd = "/.conclave0";  // '0' follows '/'
+constexpr std::string_view kReservedEnd = "/.conclave0";  // '0' is the character after '/'
 
 bool is_inhabited(const keyspace::Keyspace& keyspace) {
   return keyspace.store().tree().totals(KeyRange::of(kReservedKeys, kReservedEnd)).lives > 0;
@@ -44,7 +44,7 @@ bool writes_reserved(const keyspace::Keyspace& keyspace, CommandKind kind, ByteV
     keyspace::DeleteRangeRequest request;
     writes = keyspace::parse(canonical, request) == ErrorId::kNone && deletes_reserved(keyspace, request);
   } else if (kind == CommandKind::kTxn) {
-    // Nearly always nothing lives there, and nothing in the bytes names such a key: then they are not parsed for it.
+    // Fast path: skip parsing if no reserved key exists and the request does not contain the reserved prefix.
     if (!is_inhabited(keyspace) && canonical.find(kReservedKeys) == ByteView::npos) return false;
     keyspace::Program program;
     writes = keyspace::parse(canonical, program) == ErrorId::kNone && writes_reserved(keyspace, program);

@@ -1,5 +1,5 @@
-// Keys below /.conclave/ are what groups, pools and queues are made of. Through etcd's API they are read and watched,
-// and written by nobody: what stands there holds only as long as its own services alone change it.
+// Pools and queues keep their state in keys below /.conclave/. Clients may read and watch those keys, but writing them
+// would break the invariants of pools and queues.
 #pragma once
 
 #include <string_view>
@@ -17,8 +17,8 @@ using layers::kReservedKeys;
   return key.starts_with(kReservedKeys);
 }
 
-// Whether a put, delete or transaction, in canonical form, would write there, whichever way its compares go. A range
-// deletes there if it lies within, or reaches over it while something lives there.
+// Returns whether a put, delete or either branch of a transaction would write reserved keys. A delete that merely spans
+// the reserved range counts only if that range contains keys.
 [[nodiscard]] bool writes_reserved(const keyspace::Keyspace& keyspace, keyspace::CommandKind kind, ByteView canonical);
 
 }  // namespace conclave::api

@@ -24,7 +24,7 @@
 namespace conclave::api {
 namespace {
 
-// Of Range only what is serializable: its call sees to that. What is not etcd's is about the server, not the cluster.
+// A learner serves only calls about itself and serializable reads. The Range handler refuses linearizable ones.
 bool is_served_by_learners(Method method) {
   switch (method) {
     case Method::kRange:
@@ -52,7 +52,7 @@ class LearnerRefusal final : public Call {
   void on_refused(node::Ticket, keyspace::ErrorId) override {}
 };
 
-// As cluster_status.h, once there is a state by which to check the caller.
+// Serves Cluster.Status with an access check. Before the cluster is initialised, cluster_status.h serves it.
 class ClusterStatusCall final : public UnaryCall {
  public:
   using UnaryCall::UnaryCall;
@@ -144,7 +144,7 @@ void Service::on_write_refused(node::Ticket ticket, node::RequestRefusal refusal
 
 void Service::on_write_unknown(node::Ticket ticket) {
   ++context_.metrics().writes_failed;
-  // As etcd says it: a client that retries must expect that it happened.
+  // etcd also reports an unknown outcome as a timeout. The write may still take effect.
   refuse(ticket, keyspace::ErrorId::kTimeout);
 }
 

@@ -1,9 +1,8 @@
-// The API of one replica at the wire: etcd v3 over gRPC and as JSON over HTTP, and /health, /version and /metrics.
-// Opens a handler for each call, and hands them what the replica answers. The replica and the clock outlive this, and
-// this outlives every call: net's server is destroyed before it.
+// The client API of one replica. It creates a handler for each call and routes the replica's results to the handlers.
+// The replica and the clock must outlive the service, and the service must outlive all calls.
 //
-// One thread, the loop's. A turn: calls and frames come in; Replica::flush(), which answers; turn_end(), which streams
-// and works on; then net sends. has_work(): another turn is due at once.
+// It runs on the event loop's thread. Call turn_end() after Replica::flush() and before the network sends. If
+// has_work() returns true, run another turn without waiting.
 #pragma once
 
 #include <algorithm>
@@ -26,7 +25,7 @@ namespace conclave::api {
 
 class Service final : public net::Service, public node::ReplicaClients {
  public:
-  // Before the replica's first input; the caller gives it to Replica::set_clients.
+  // Pass the service to Replica::set_clients() before the replica receives any input.
   Service(ServiceOptions options, node::Replica& replica, env::Clock& clock);
 
   // ---- Calls ----
@@ -35,7 +34,7 @@ class Service final : public net::Service, public node::ReplicaClients {
                                                             net::HttpAnswer& answer) override;
   void on_http(const net::HttpRequest& request, std::function<void(net::HttpResponse)> answer) override;
 
-  // ---- Answers ----
+  // ---- Results from the replica ----
   void on_write_applied(node::Ticket ticket, const keyspace::Reply& reply) override;
   void on_write_refused(node::Ticket ticket, node::RequestRefusal refusal) override;
   void on_write_unknown(node::Ticket ticket) override;
@@ -51,19 +50,19 @@ class Service final : public net::Service, public node::ReplicaClients {
   void on_state_loaded() override { context_.on_state_loaded(); }
   void on_role_changed(const raft::Status& status) override;
 
-  // ---- Turns ----
+  // ---- The event loop ----
   void turn_end(Instant now);
   [[nodiscard]] Instant next_deadline() const { return std::min(context_.next_deadline(), sessions_.next_deadline()); }
   [[nodiscard]] bool has_work() const { return context_.has_work() || sessions_.has_work(); }
-  // Calls under way that end by themselves: a server that ends waits for them, and not for streams.
+  // A graceful shutdown waits for unary calls, but not for streams.
   [[nodiscard]] uint64_t unary_calls_open() { return context_.metrics().unary_calls_open; }
-  // What can wait for everybody else: a piece each time, and what it answers goes out with the next turn_end().
+  // Low-priority work runs one slice per call. Its responses are sent after the next turn_end().
   [[nodiscard]] bool has_leisure_work() { return context_.jobs().has_leisure_work(); }
   void work_at_leisure() { context_.jobs().work_at_leisure(); }
-  // Who leads, as this server's calls see it.
+  // Returns the Raft status that the replica reported last.
   [[nodiscard]] const raft::Status& role() const { return context_.role().status(); }
   [[nodiscard]] const Alarms& alarms() const { return context_.alarms(); }
-  // Changes whenever what a server says of itself does (members.h).
+  // Increases whenever a member's record changes (members.h).
   [[nodiscard]] uint64_t member_records_version() const { return member_records_version_; }
 
  private:

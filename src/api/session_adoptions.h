@@ -16,7 +16,7 @@ class SessionAdoptions final : public Waiter {
   SessionAdoptions& operator=(const SessionAdoptions&) = delete;
   ~SessionAdoptions() override;
 
-  // Does nothing if the session has a user. If the write fails, the session's next request offers it again.
+  // Makes `user` the session's user unless it has one. If the write fails, the session's next request tries again.
   void offer(SessionId session, access::UserId user);
 
   void on_applied(node::Ticket ticket, const keyspace::Reply&) override { end(ticket); }
@@ -27,7 +27,7 @@ class SessionAdoptions final : public Waiter {
 
   Context& context_;
   std::map<node::Ticket, SessionId> writes_;
-  std::set<SessionId> sessions_;  // those of writes_
+  std::set<SessionId> sessions_;  // the sessions with a write in flight
 };
 
 }  // namespace conclave::api

@@ -10,14 +10,14 @@ namespace {
 
 using What = v1::SessionRequest::WhatCase;
 
-// These are answered by their session alone; all that follows them in session.proto, under its sequence.
+// Responses to Open, Attach and Close are matched by session alone. All others also have a sequence number.
 bool has_sequence(What operation) {
   return operation != What::kOpen && operation != What::kAttach && operation != What::kClose;
 }
 bool attaches(What operation) {
   return operation == What::kOpen || operation == What::kAttach;
 }
-// Whether a stream is told what came of it, once.
+// Returns whether requests of this kind are tracked until their response.
 bool is_answered(What operation) {
   return operation != What::kKeepAlive && operation != What::kDetach && operation != What::kObserve &&
          operation != What::kStopObserving && operation != What::WHAT_NOT_SET;
@@ -42,7 +42,7 @@ void SessionStreams::deliver() {
     auto [stream, response] = std::move(outbox_.front());
     outbox_.pop_front();
     const auto found = streams_.find(stream);
-    if (found == streams_.end()) continue;  // it was closed meanwhile
+    if (found == streams_.end()) continue;  // the stream was closed after the response was queued
     note_response(found->second, response);
     found->second.listener->on_response(std::move(response));
   }
@@ -74,7 +74,7 @@ bool SessionStreams::note_request(StreamId id, const v1::SessionRequest& request
   return true;
 }
 
-// Operations of a session that the stream does not speak for any more have no answer.
+// Forgets the pending operations of a session that has left the stream, because they will get no response.
 void SessionStreams::give_up(Stream& stream, int64_t session) {
   const auto first = stream.waiting.lower_bound({session, 1});
   const auto last = stream.waiting.upper_bound({session, UINT64_MAX});
@@ -82,7 +82,7 @@ void SessionStreams::give_up(Stream& stream, int64_t session) {
   stream.waiting.erase(first, last);
 }
 
-// Pushes answer nothing: they have no sequence, and neither an error nor one of three forms.
+// Matches a response with its request. Notifications match no request and are ignored.
 void SessionStreams::note_response(Stream& stream, const v1::SessionResponse& response) {
   if (response.has_ended()) give_up(stream, response.session());
   if (response.sequence() == 0 && !response.has_error() && !response.has_opened() && !response.has_attached() &&

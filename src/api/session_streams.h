@@ -15,11 +15,11 @@ namespace conclave::api {
 class SessionStreams {
  public:
   using StreamId = layers::StreamId;
-  // The call at the end of a stream.
+  // The call that receives a stream's responses.
   class Listener {
    public:
     virtual ~Listener() = default;
-    // In order. May close the stream or ask for more.
+    // Responses arrive in order. The listener may close the stream or send further requests from this callback.
     virtual void on_response(v1::SessionResponse&& response) = 0;
   };
 
@@ -39,14 +39,14 @@ class SessionStreams {
   // Passes the queued responses to their listeners. A nested call from a listener does nothing.
   void deliver();
 
-  // Requests of this stream that will have an answer and have none, but for keep-alives.
+  // Counts the stream's unanswered requests, except keep-alives.
   [[nodiscard]] size_t unanswered(StreamId stream) const;
-  // Of these, sessions being opened or attached.
+  // Counts the stream's unanswered Open and Attach requests.
   [[nodiscard]] size_t attaching(StreamId stream) const;
-  // What all streams hold for clients that do not read (limits.h).
+  // The total backlog of all streams whose clients read slowly.
   [[nodiscard]] size_t& held_bytes() { return held_bytes_; }
   [[nodiscard]] size_t held_bytes() const { return held_bytes_; }
-  // How operations ended, by the name that session.proto has for them: "OK", the reason, or "UNANSWERED".
+  // Counts the operations of one kind by outcome: "OK", an error's reason, or "UNANSWERED".
   using Outcomes = std::map<std::string, uint64_t, std::less<>>;
   [[nodiscard]] const std::map<std::string, Outcomes, std::less<>>& outcomes() const { return outcomes_; }
 
@@ -54,8 +54,8 @@ class SessionStreams {
   struct Stream {
     Listener* listener = nullptr;
     Call* call = nullptr;
-    // Requests without an answer, by session and sequence. Opening, attaching and closing have sequence zero, and are
-    // answered one after the other.
+    // The unanswered requests, by session and sequence number. Open, Attach and Close have sequence number zero and are
+    // answered in order.
     std::multimap<std::pair<int64_t, uint64_t>, v1::SessionRequest::WhatCase> waiting;
     size_t attaching = 0;
   };

@@ -64,7 +64,7 @@ TEST_F(SessionsTest, ASessionGoesOnWithAnotherStream) {
   stale = SessionStream::attach_request(1, 3);
   stale.mutable_attach()->mutable_place()->set_index(1'000'000);
   EXPECT_EQ(before.ask(stale).error().reason(), "PLACE_UNKNOWN");
-  // A stream that ends takes nothing with it.
+  // Closing a stream does not release the session's locks.
   after.call().cancel();
   cluster_.settle();
   EXPECT_TRUE(stands("a/1"));
@@ -130,7 +130,7 @@ TEST_F(SessionsTest, AClientThatDoesNotReadIsEnded) {
   stream.call().is_slow = true;
   v1::SessionRequest request = SessionStream::acquire_request(1, 1, "");
   request.mutable_acquire()->set_note(std::string(100, 'n'));
-  // Refused, each with an answer, until answers wait; then requests do.
+  // Each request gets an error response. First the responses pile up, and then the requests.
   size_t said = 0;
   while (!stream.call().ended() && said < 2 * kSessionRequestsWaitingMax) {
     stream.say(request);
@@ -192,7 +192,7 @@ TEST_F(SessionsTest, GarbageOnAStream) {
   EXPECT_EQ(odd.ask(observe).error().reason(), "INVALID_REQUEST");
 }
 
-// A proxy's sessions come back all at once: attached a thousand at a time, and all of them.
+// A proxy reattaches thousands of sessions at once. They are processed in batches, and all succeed.
 TEST_F(SessionsTest, ManySessionsAreAttachedAtOnce) {
   constexpr int64_t kSessions = 5000;
   SessionStream before(cluster_);

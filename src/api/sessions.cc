@@ -31,14 +31,14 @@ using keyspace::GrpcCode;
 constexpr std::string_view kClaimLostReason = "CLAIM_LOST";
 constexpr std::string_view kDoesNotRead = "the client sends, or is told, more than it reads";
 
-// A status with what a client may do about it.
+// Converts an error to a status, and adds a retry delay if the server is overloaded.
 net::GrpcStatus status_with_hint(Context& context, const v1::Error& error) {
   net::GrpcStatus status = status_of(error);
   if (error.reason() == kOverloadedReason) status.retry_after = context.retry_after();
   return status;
 }
 
-// Of a call that waited for a session, or for something of it.
+// Returns the error for a call whose session ended or moved while the call was waiting.
 v1::Error error_of(const v1::SessionEnded& ended) {
   switch (ended.reason()) {
     case v1::SessionEnded::TAKEN_OVER:
@@ -59,7 +59,7 @@ v1::Error overloaded(std::string_view why) {
 
 // ---- Streams ----
 
-// Sends what it is told, as long as its client reads.
+// The base of calls that stream session responses to the client, with a limit on their backlog.
 class PushCall : public StreamCall, public SessionsHost::Listener {
  public:
   PushCall(Context& context, SessionsHost& host, net::ServerCall& wire, Method method)
@@ -73,7 +73,7 @@ class PushCall : public StreamCall, public SessionsHost::Listener {
  protected:
   [[nodiscard]] SessionsHost& host() { return host_; }
   [[nodiscard]] std::optional<SessionsHost::StreamId> stream() const { return stream_; }
-  // False: there are too many, and the call was ended.
+  // Ends the call and returns false if there are too many streams.
   [[nodiscard]] bool open_stream() {
     stream_ = host_.open(*this, this);
     if (!stream_) fail(overloaded("too many streams speak for sessions here"));
@@ -85,9 +85,9 @@ class PushCall : public StreamCall, public SessionsHost::Listener {
     wire().send(std::move(message));
     (void)hold();
   }
-  // Of requests that wait.
+  // Returns the size of the queued requests.
   [[nodiscard]] virtual size_t waiting_bytes() const { return 0; }
-  // Counts what is held for the client. False: too much, and the call was ended.
+  // Accounts for this stream's backlog. Ends the call and returns false if a limit is exceeded.
   [[nodiscard]] bool hold() {
     const size_t held = wire().queued_bytes() + waiting_bytes();
     const size_t counts = held > kSessionBytesUncounted ? held : 0;
@@ -108,10 +108,10 @@ class PushCall : public StreamCall, public SessionsHost::Listener {
  private:
   SessionsHost& host_;
   std::optional<SessionsHost::StreamId> stream_;
-  size_t counted_ = 0;  // in the host's held_bytes()
+  size_t counted_ = 0;  // this stream's share of SessionStreams::held_bytes()
 };
 
-// Sessions.Session. Its client's end is the end of it once everything was answered that has an answer.
+// Serves the bidirectional Sessions.Session stream. After a half-close it ends once all requests are answered.
 class SessionStreamCall final : public PushCall {
  public:
   SessionStreamCall(Context& context, SessionsHost& host, net::ServerCall& wire)
@@ -141,7 +141,7 @@ class SessionStreamCall final : public PushCall {
     if (is_open() && hold()) take_waiting();
   }
   void on_response(v1::SessionResponse&& response) override {
-    // The client observes again on its next stream, and is refused there.
+    // End the stream if the observer has lost its permission. The client reconnects, and its new Observe is refused.
     if (response.has_leadership() && !response.has_error() &&
         !check_caller().need_read_name(response.leadership().name()).allows()) {
       fail(ErrorId::kLeaderChanged);
@@ -175,7 +175,7 @@ class SessionStreamCall final : public PushCall {
     if (request.has_keep_alive()) ++keep_alives_;
     host().request(*stream(), request);
   }
-  // Not from within itself: what is taken may be answered at once.
+  // Guards against recursion, because a request can be answered synchronously.
   void take_waiting() {
     if (std::exchange(is_taking_, true)) return;
     while (is_open() && !requests_.empty() && may_take()) {
@@ -192,15 +192,15 @@ class SessionStreamCall final : public PushCall {
     if (!stream() || host().streams().unanswered(*stream()) == 0) finish({});
   }
 
-  std::deque<std::string> requests_;  // that wait
+  std::deque<std::string> requests_;  // requests that are queued by flow control
   size_t request_bytes_ = 0;
-  size_t keep_alives_ = 0;  // without an answer
+  size_t keep_alives_ = 0;  // the number of unanswered keep-alives
   const bool began_with_access_control_ = rules().enabled();
   bool half_closed_ = false;
   bool is_taking_ = false;
 };
 
-// One question, and then what happens.
+// The base of calls that take one request and then stream events.
 class FeedCall : public PushCall {
  public:
   using PushCall::PushCall;
@@ -265,23 +265,23 @@ class ObserveElectionCall final : public FeedCall {
   }
 };
 
-// ---- Single operations ----
+// ---- Unary calls ----
 
-// One request by a stream of its own. Operations are introduced first; what opens a session introduces it.
+// Runs one request on a short-lived internal stream. Except for Open, the session is attached to it first.
 class SessionCall : public UnaryCall, public SessionsHost::Listener {
  public:
   SessionCall(Context& context, SessionsHost& host, net::ServerCall& wire, Method method)
       : UnaryCall(context, wire, method), host_(host) {}
 
   void on_response(v1::SessionResponse&& response) final {
-    // In the middle of being withdrawn, nobody is there to be told.
+    // Ignore responses that are triggered by withdrawing the operation.
     if (!is_open() || is_withdrawn_) return;
     if (response.has_error()) {
       fail(response.error());
     } else if (response.has_ended()) {
       ended(response);
     } else if (!is_introduced_ && response.has_attached()) {
-      // If the session was unknown here when the call was admitted, a read round has shown whose it is.
+      // Check access again, because the session and its user may have been unknown here when the call was admitted.
       if (const access::Check check = check_again(); !check.allows()) return deny(check);
       is_introduced_ = true;
       host_.request(*stream_, request_);
@@ -293,14 +293,14 @@ class SessionCall : public UnaryCall, public SessionsHost::Listener {
  protected:
   virtual void told(const v1::SessionResponse& response) = 0;
   virtual void ended(const v1::SessionResponse& response) { fail(error_of(response.ended())); }
-  // What came of the operation itself, and not of others of its session.
+  // Returns whether the response belongs to this call's operation rather than to another one of the session.
   [[nodiscard]] bool is_answer(const v1::SessionResponse& response) const {
     return response.sequence() != 0 && response.sequence() == request_.sequence();
   }
 
   using UnaryCall::fail;
   void fail(const v1::Error& error) { finish(status_with_hint(context(), error)); }
-  // The call's request, with its bytes as a message of the stream.
+  // Ends the call with an error and returns false if the request cannot be parsed.
   template <class Message>
   [[nodiscard]] bool parse_request(ByteView bytes, Message& message) {
     if (message.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) return true;
@@ -308,12 +308,12 @@ class SessionCall : public UnaryCall, public SessionsHost::Listener {
     return false;
   }
   [[nodiscard]] v1::SessionRequest& request() { return request_; }
-  // Whether the caller has shown the session's secret.
+  // Returns whether the session's secret has been verified.
   [[nodiscard]] bool is_introduced() const { return is_introduced_; }
   void ask_as(const v1::SessionIdentity& identity) {
     request_.set_session(identity.session());
     request_.set_sequence(identity.sequence());
-    // A single call does not say whether it is the first, so it is refused as if it were not: for good.
+    // We cannot know whether a unary call is a retry, so we assume that an earlier attempt may be in flight.
     request_.set_again(true);
     if (open_stream()) host_.introduce(*stream_, identity);
   }
@@ -321,7 +321,7 @@ class SessionCall : public UnaryCall, public SessionsHost::Listener {
     is_introduced_ = true;
     if (open_stream()) host_.request(*stream_, request_);
   }
-  // Whatever came of it or comes yet, nothing of it is to stay.
+  // Removes the operation's waiting claims, even if its command is still in flight.
   void withdraw() {
     is_withdrawn_ = true;
     if (!stream_ || !is_introduced_) return;
@@ -400,7 +400,7 @@ class CloseSessionCall final : public SessionCall {
   void told(const v1::SessionResponse& response) override {
     if (response.has_closed()) answer(response.SerializeAsString());
   }
-  // It may be told as any other end, before it is told as what was asked for.
+  // The notification that the session has ended can arrive before the response to Close.
   void ended(const v1::SessionResponse& response) override {
     const v1::SessionEnded::Reason reason = response.ended().reason();
     if (reason != v1::SessionEnded::CLOSED && reason != v1::SessionEnded::EXPIRED) {
@@ -415,8 +415,8 @@ class CloseSessionCall final : public SessionCall {
   }
 };
 
-// Any other operation: answered once. The call's request says who asks, and the operation as a stream's request has it,
-// under the call's name; the answer is what a stream would be told.
+// Serves any unary operation that has a single response. It uses reflection to convert the request into a
+// SessionRequest and to extract the result from the SessionResponse.
 class OperationCall final : public SessionCall {
  public:
   using SessionCall::SessionCall;
@@ -438,7 +438,7 @@ class OperationCall final : public SessionCall {
     ask_as(identity);
   }
   void told(const v1::SessionResponse& response) override {
-    // Of a join that waits, only its end.
+    // Skip the interim response of a Join that is waiting.
     if (!is_answer(response) || response.joined().waits()) return;
     const protobuf::Reflection& reflection = *response.GetReflection();
     const protobuf::FieldDescriptor* const what =
@@ -453,7 +453,7 @@ class OperationCall final : public SessionCall {
   static constexpr int kOperationField = 2;
 };
 
-// Acquire and Campaign: answered when all is granted, and withdrawn where that is not waited for any more.
+// The base of Acquire and Campaign. It responds when all claims are granted, and withdraws them if the client leaves.
 class WaitingCall : public SessionCall {
  public:
   using SessionCall::SessionCall;
@@ -486,7 +486,7 @@ class WaitingCall : public SessionCall {
     const auto& names = request().acquire().names();
     return request().has_campaign() ? request().campaign().name() == name : std::ranges::count(names, name) > 0;
   }
-  // A candidate's token is another one whenever it is bound in line, and none while it is not.
+  // A candidate's token can change while it waits, so a Campaign matches any token.
   [[nodiscard]] bool is_of(const v1::ClaimState& claim, int64_t token) {
     return request().has_campaign() || claim.token() == token;
   }
@@ -514,7 +514,7 @@ class WaitingCall : public SessionCall {
   }
 
   std::vector<v1::ClaimState> claims_;
-  std::map<std::string, int64_t> granted_before_;  // said before the claims were: the token of each
+  std::map<std::string, int64_t> granted_before_;  // the tokens of grants that arrived before the list of claims
   bool is_claimed_ = false;
 };
 
@@ -554,7 +554,7 @@ class CampaignSessionCall final : public WaitingCall {
   }
 };
 
-// Queues.Take: consumes until the session has something, and then no more.
+// Serves Queues.Take. It registers a consumer until the session receives a task, and then unregisters it.
 class TakeCall final : public SessionCall, public Timed {
  public:
   using SessionCall::SessionCall;
@@ -593,7 +593,7 @@ class TakeCall final : public SessionCall, public Timed {
   void applied(const keyspace::Reply&) override { answer(taken_.SerializeAsString()); }
   void refused(ErrorId error) override {
     if (is_hung_up_) return;
-    // What it has is its own, whatever becomes of the rest.
+    // The session already owns these tasks, so return them despite the error.
     if (taken_.tasks_size() > 0) {
       answer(taken_.SerializeAsString());
     } else {
@@ -610,12 +610,13 @@ class TakeCall final : public SessionCall, public Timed {
   }
 
  private:
-  // Not before the queues were listed: until then the request may still be refused, or take effect after the answer.
+  // Waits until all queues have been listed. Before that, the Consume could still be refused or take effect after our
+  // response.
   void stop_if_done() {
     const bool is_known = !listed_.empty() && listed_.size() == static_cast<size_t>(request().consume().queues_size());
     if (is_known && (is_time_over_ || taken_.tasks_size() > 0)) stop_consuming();
   }
-  // The command that handed a task to the session has ended its record already.
+  // If a task was assigned, the same command has already deleted the consumer's record.
   void stop_consuming() {
     if (std::exchange(is_stopping_, true)) return;
     const std::string record = layers::consumer_record_key(LeaseId(request().session()));
@@ -629,7 +630,7 @@ class TakeCall final : public SessionCall, public Timed {
   }
 
   v1::TasksTaken taken_;
-  std::set<std::string> listed_;  // queues
+  std::set<std::string> listed_;  // the queues whose task lists have arrived
   bool is_time_over_ = false;
   bool is_stopping_ = false;
   bool is_hung_up_ = false;

@@ -1,6 +1,5 @@
-// conclave.v1 as clients of sessions use it: the stream of everything, single operations of Sessions, Locks and
-// Elections (each by a stream of its own inside), and what they are told, of a session or of an election. What is done
-// and refused decides layers::Sessions.
+// Adapts the gRPC calls of sessions to layers::Sessions: the bidirectional stream, the unary operations, and the event
+// streams. Each unary call uses a short-lived internal stream.
 #pragma once
 
 #include <memory>

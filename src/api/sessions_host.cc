@@ -95,14 +95,14 @@ void SessionsHost::withdraw(StreamId stream, SessionId session, uint64_t sequenc
   enter([this, stream, session, sequence](Instant now) { sessions_.withdraw(now, stream, session, sequence); });
 }
 
-// ---- The state and time ----
+// ---- State changes and timers ----
 
 void SessionsHost::on_entry() {
   follow_role();
   enter([this](Instant now) { sessions_.on_applied(now, keyspace::applied_of(context_.keyspace())); });
 }
 
-// It leads once it has applied the first entry of its term: from then on it knows all that was decided before.
+// The server acts as the leader only after applying its term's first entry, when it has seen all earlier decisions.
 void SessionsHost::follow_role() {
   const Term term = context_.role().status().term;
   const bool leads = context_.role().is_leader() && context_.replica().applied_term() == term;
@@ -125,7 +125,7 @@ void SessionsHost::turn_end(Instant now) {
   }
 }
 
-// ---- What is asked of the replica, and its answers ----
+// ---- Requests to the replica and their results ----
 
 node::Ticket SessionsHost::issue(layers::Ticket ticket, Asked::What what) {
   const node::Ticket issued = context_.requests().issue(*this);
@@ -142,7 +142,7 @@ layers::Ticket SessionsHost::redeem(node::Ticket ticket) {
 }
 
 void SessionsHost::write(layers::Ticket ticket, const keyspace::CommandHeader& header, ByteView body) {
-  // What a leader decides was asked for by nobody, and uses what was let in before.
+  // The leader's own commands have no caller, and only act on requests that were admitted earlier.
   const bool is_decision = header.term.value() != 0;
   // Everything else that comes this way closes a session or withdraws a claim.
   Gate& gate = context_.gate();
@@ -249,7 +249,7 @@ bool SessionsHost::may_work(SessionId session, ByteView name) {
   return check.need_read_name(name).need_write_name(name).allows();
 }
 
-// ---- The rest of the world ----
+// ---- The remaining functions of SessionsBackend ----
 
 const keyspace::View& SessionsHost::view() const {
   return view_.emplace(context_.keyspace());

@@ -1,7 +1,5 @@
-// What layers::Sessions stands on here: the replica's answers, the keyspace, time, and the calls whose streams speak
-// for sessions. Owns Sessions, and nothing of what it decides; knows each stream's far end and which operations it
-// waits for. What Sessions says is given to the calls when it is done with what it was asked: a call may end within
-// that, or ask for more.
+// Owns layers::Sessions and connects it to the replica and to calls. Responses are queued and delivered only after
+// Sessions has returned, because a call may close its stream or send another request when it receives one.
 #pragma once
 
 #include <cstdint>
@@ -32,8 +30,8 @@ class SessionsHost final : public layers::SessionsWorld, public Waiter, public R
   SessionsHost& operator=(const SessionsHost&) = delete;
   ~SessionsHost() override;
 
-  // ---- Streams: layers/sessions.h. Answers may come before these return; to a listener that is being told, after ----
-  // Nothing if there are too many. Access is checked for the caller of `call`; without one the stream is nobody's.
+  // ---- Streams (see layers/sessions.h). Responses may be delivered before these functions return. ----
+  // Returns nullopt if there are too many streams. Access checks use the caller of `call`, or no user if it is null.
   [[nodiscard]] std::optional<StreamId> open(Listener& listener, Call* call = nullptr);
   void close(StreamId stream);
   void request(StreamId stream, const v1::SessionRequest& request);
@@ -42,8 +40,8 @@ class SessionsHost final : public layers::SessionsWorld, public Waiter, public R
   [[nodiscard]] SessionStreams& streams() { return streams_; }
   [[nodiscard]] const SessionStreams& streams() const { return streams_; }
 
-  // ---- The state and time, told by Service ----
-  void on_entry();  // after each, after its answer
+  // ---- Called by Service ----
+  void on_entry();  // called for each applied entry, after the proposer has received its result
   void on_access_changed() { sessions_.on_access_changed(); }
   void on_state_replaced() { replaced_ = true; }
   void on_role_changed() override { follow_role(); }
@@ -51,7 +49,7 @@ class SessionsHost final : public layers::SessionsWorld, public Waiter, public R
   [[nodiscard]] Instant next_deadline() const { return sessions_.next_deadline(); }
   [[nodiscard]] bool has_work() const { return replaced_ || sessions_.has_work(); }
 
-  // ---- Answers ----
+  // ---- Results from the replica ----
   void on_applied(node::Ticket ticket, const keyspace::Reply& reply) override;
   void on_ready(node::Ticket ticket) override;
   void on_kept_alive(node::Ticket ticket, std::span<const int64_t> ttl_ms) override;
@@ -94,11 +92,12 @@ class SessionsHost final : public layers::SessionsWorld, public Waiter, public R
   Context& context_;
   SessionAdoptions adoptions_{context_};
   layers::Sessions sessions_;
-  mutable std::optional<keyspace::KeyspaceView> view_;  // of the keyspace as it stands, made anew each time
-  std::unordered_map<node::Ticket, Asked> asked_;       // never walked but to end
+  // recreated on each use, because a snapshot can replace the keyspace
+  mutable std::optional<keyspace::KeyspaceView> view_;
+  std::unordered_map<node::Ticket, Asked> asked_;
   SessionStreams streams_;
-  uint32_t depth_ = 0;     // of calls into sessions_
-  bool replaced_ = false;  // another state took the place, and sessions_ was not told
+  uint32_t depth_ = 0;     // the nesting depth of calls into sessions_
+  bool replaced_ = false;  // a snapshot replaced the keyspace, and sessions_ has not been notified yet
   Term leading_;
 };
 

@@ -92,7 +92,7 @@ TEST_F(SessionsTest, SecretsAndIncarnations) {
   identity.set_session(8);
   EXPECT_EQ(brief(*cluster_.call("/conclave.v1.Sessions/Close", identity)), "5 SESSION_EXPIRED");
 
-  // Another incarnation did something: those before it do nothing any more.
+  // Once a later incarnation has run an operation, earlier incarnations are refused.
   v1::AcquireRequest request;
   *request.mutable_identity() = calls.identity();
   request.mutable_identity()->set_incarnation(2);
@@ -129,7 +129,7 @@ TEST_F(SessionsTest, LocksAreHeldInOrder) {
   released = first.release("orders", token);
   ASSERT_EQ(released->outcome(), "OK");
   EXPECT_FALSE(released->answer<v1::Released>().held()) << "it was over before";
-  // Its owner's end is the next one's beginning.
+  // Closing the holder's session grants the lock to the next waiter.
   ASSERT_EQ(cluster_.call("/conclave.v1.Sessions/Close", second.identity())->outcome(), "OK");
   EXPECT_EQ(behind->outcome(), "OK");
   EXPECT_TRUE(metric_is("session_operations_total{operation=\"acquire\",outcome=\"OK\"} 3"));
@@ -204,7 +204,7 @@ TEST_F(SessionsTest, ACallThatItsClientEndsIsWithdrawn) {
   waiting->cancel();
   cluster_.settle();
   EXPECT_FALSE(stands("a/2"));
-  // Ended while its command was on its way.
+  // The call is cancelled while its command is in flight.
   v1::AcquireRequest request;
   *request.mutable_identity() = other.identity();
   request.mutable_identity()->set_sequence(20);
@@ -217,7 +217,7 @@ TEST_F(SessionsTest, ACallThatItsClientEndsIsWithdrawn) {
   cluster_.settle();
   EXPECT_TRUE(stands("b/2")) << "granted at once: its client may have asked again elsewhere";
   EXPECT_EQ(cluster_.call("/conclave.v1.Locks/Acquire", request)->answer<v1::LocksHeld>().claims_size(), 1);
-  // Of an election the candidacy.
+  // Cancelling a Campaign withdraws the candidacy.
   const auto led = owner.campaign("e", "one");
   ASSERT_EQ(led->outcome(), "OK");
   other.set_sequence(30);
@@ -296,7 +296,7 @@ TEST_F(SessionsTest, Elections) {
   EXPECT_TRUE(second.operate("Elections/Resign", resign)->answer<v1::TermEnded>().held());
   EXPECT_FALSE(second.operate("Elections/Resign", resign)->answer<v1::TermEnded>().held()) << "it was over before";
   ASSERT_EQ(high->outcome(), "OK");
-  // Somebody of the recipe stands in line: nobody can be passed the term over its head.
+  // A transfer must not bypass a waiting client of etcd's recipe.
   cluster_.grant(60, 0xabc);
   cluster_.put("e/abc", "recipe", 0xabc);
   transfer.mutable_transfer()->set_token(high->answer<v1::Elected>().token());
@@ -362,7 +362,7 @@ TEST(Sessions, AServerThatLagsHandsThemOver) {
   SingleCalls other(cluster, 4, at);
   ASSERT_EQ(other.open(), "OK");
   const auto waiting = other.acquire({"a"});
-  // Its leader says that it is far ahead.
+  // The leader reports an applied index far ahead of this server's.
   const Term term = cluster.server(at).replica->raft().status().term;
   cluster.server(at).replica->on_frame(
       cluster.clock.instant, NodeId(leader),
@@ -378,7 +378,7 @@ TEST(Sessions, AServerThatLagsHandsThemOver) {
   const std::string metrics = metrics_of(cluster.service(at));
   EXPECT_NE(metrics.find("\nconclave_raft_is_lagging 1\n"), std::string::npos);
   EXPECT_NE(metrics.find("\nconclave_sessions_handed_over_total 3\n"), std::string::npos);
-  // Elsewhere, or here if there is nowhere else.
+  // Sessions can attach to another server, or to the lagging one again.
   SessionStream elsewhere(cluster, leader);
   EXPECT_TRUE(elsewhere.ask(SessionStream::attach_request(1, 2)).has_attached());
   EXPECT_TRUE(stream.ask(SessionStream::attach_request(2, 2)).has_attached());
@@ -394,7 +394,7 @@ TEST(Sessions, WithoutAQuorum) {
   ASSERT_EQ(calls.open(60'000), "OK");
   for (uint64_t id = 1; id <= 3; ++id) cluster.server(id).cut_off = id != at;
   cluster.advance(3s);
-  // Known not done, and of what went to a leader that is gone: not known.
+  // A read certainly had no effect, but a write that was forwarded to a lost leader has an unknown outcome.
   v1::GetLeader question;
   question.set_name("e");
   const auto read = cluster.call("/conclave.v1.Elections/Leader", question, at);
@@ -457,7 +457,7 @@ TEST(Sessions, AreRefusedOnceTheirReserveIsUsedUp) {
       fill.set_name("fill" + std::to_string(++number));
     } while (number < 1000 && cluster.call("/v3electionpb.Election/Campaign", fill)->outcome() == "OK");
   }
-  // The rest of the reserve takes a few more claims.
+  // Use up the rest of the reserve with small claims.
   std::string last = "OK";
   for (int i = 0; i < 100 && last == "OK"; ++i) last = brief(*calls.acquire({"more" + std::to_string(i)}));
   EXPECT_GT(live_bytes(cluster.keyspace(1)), kQuotaBytesMin + kOrderReserveBytes - 10'000);

@@ -18,8 +18,8 @@ using keyspace::GrpcCode;
 
 constexpr size_t kChunkBytes = size_t{32} << 10;
 
-// Read twice: once to know how long it will be, once to send it. Both readers are of one moment, and memory of the past
-// is kept for them; so they are few, and a client that stops reading is ended.
+// Reads the state twice at the same log index: first to compute its size, then to send it. That pins old revisions in
+// memory, so downloads are limited and a stalled client is disconnected.
 class SnapshotCall final : public StreamCall, public Job, public StateUser {
  public:
   SnapshotCall(Context& context, net::ServerCall& wire)
@@ -64,7 +64,7 @@ class SnapshotCall final : public StreamCall, public Job, public StateUser {
       remaining_ += padding(remaining_);
       return false;
     }
-    if (wire().queued_bytes() >= kStreamBytesQueuedMax) return true;  // on_drained() goes on
+    if (wire().queued_bytes() >= kStreamBytesQueuedMax) return true;  // on_drained() resumes sending
     if (sending_->read(buffer_, share)) {
       read_all_ = true;
       sending_.reset();
@@ -116,9 +116,9 @@ class SnapshotCall final : public StreamCall, public Job, public StateUser {
   Sha256 hash_;
   std::string buffer_;
   uint64_t sent_ = 0;
-  uint64_t remaining_ = 0;  // of content and padding
+  uint64_t remaining_ = 0;  // the bytes of content and padding still to send
   bool asked_ = false;
-  bool counted_ = false;  // among the open ones
+  bool counted_ = false;  // this call is included in Metrics::snapshots_open
   bool read_all_ = false;
 };
 

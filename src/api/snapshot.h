@@ -1,6 +1,5 @@
-// etcdserverpb.Maintenance/Snapshot: the state at one applied index as a file that clients save. Its content is ours
-// (docs/internals/formats/keyspace-snapshot.md), its frame is etcd's: the content padded with zeros to 512 bytes, then
-// the SHA-256 of all that.
+// Serves Maintenance.Snapshot, which streams the state at one log index. The content has our own format
+// (docs/internals/formats/keyspace-snapshot.md) inside etcd's framing (snapshot_frame.h).
 #pragma once
 
 #include <memory>

@@ -1,5 +1,5 @@
-// The frame of a saved snapshot: the content, zeros up to a whole number of blocks, and the SHA-256 of all that. It is
-// etcd's, and clients check it.
+// etcd's clients verify the framing of a saved snapshot: the content is padded with zeros to whole blocks and followed
+// by its SHA-256.
 #pragma once
 
 #include <cstddef>

@@ -48,7 +48,7 @@ keyspace::ErrorId error_of(node::ChangeRefusal refusal) {
     case node::ChangeRefusal::kLastVoter:
       return keyspace::ErrorId::kNotEnoughStarted;
     case node::ChangeRefusal::kTooFewActive:
-    case node::ChangeRefusal::kChangePending:  // clients ask again later
+    case node::ChangeRefusal::kChangePending:  // etcd's clients retry on this error
       return keyspace::ErrorId::kUnhealthy;
     case node::ChangeRefusal::kTooManyMembers:
       return keyspace::ErrorId::kTooManyMembers;

@@ -1,5 +1,5 @@
-// What a call ends with. The texts and codes of etcd's API come from keyspace/errors.h; here stand only those that no
-// command can meet.
+// Converts errors to gRPC statuses. etcd's texts are in keyspace/errors.h, and the reasons of conclave.v1 are in
+// layers/refusal.h.
 #pragma once
 
 #include <string_view>
@@ -17,7 +17,7 @@ namespace conclave::api {
 [[nodiscard]] keyspace::ErrorId error_of(node::RequestRefusal refusal);
 [[nodiscard]] keyspace::ErrorId error_of(node::ChangeRefusal refusal);
 
-// Of conclave.v1: the text is "REASON: message", and the reason stands in the details too.
+// The status of a native call has the text "REASON: message" and repeats the reason in its details.
 [[nodiscard]] net::GrpcStatus status_of(const v1::Error& error);
 [[nodiscard]] v1::Error session_error(keyspace::GrpcCode code, std::string_view reason, std::string_view message);
 // What conclave.v1 says where the keyspace or the replica refused; and of a write whose outcome is not known.
@@ -36,7 +36,7 @@ inline constexpr std::string_view kInvalidNameReason = "INVALID_NAME";
 inline constexpr std::string_view kSessionExpiredReason = "SESSION_EXPIRED";
 inline constexpr std::string_view kTakenOverReason = "TAKEN_OVER";
 
-// Of etcd's lock and election services, which send them as UNKNOWN; clients match the texts.
+// etcd's lock and election services send these texts with the code UNKNOWN, and clients match them exactly.
 inline constexpr std::string_view kSessionIsExpired = "mutex: session is expired";
 inline constexpr std::string_view kNoElectionLeader = "election: no leader";
 inline constexpr std::string_view kNotElectionLeader = "election: not leader";

@@ -5,7 +5,7 @@
 namespace conclave::api {
 namespace {
 
-// etcd's: streams outlive an election, but not a lost quorum.
+// As in etcd, a stream survives an election but not a lost quorum.
 constexpr int kElectionTimeoutsWithoutLeader = 3;
 
 }  // namespace
@@ -36,7 +36,7 @@ void StreamCall::Settling::on_ready(node::Ticket) {
   if (call_.check_caller().rights() != nullptr) call_.caller().kind = Caller::Kind::kSettled;
 }
 
-// The next request tries again.
+// If the read round fails, the stream's next request starts another.
 void StreamCall::Settling::on_refused(node::Ticket, keyspace::ErrorId) {
   ticket = 0;
   call_.has_asked_to_settle_ = false;
@@ -46,7 +46,7 @@ void StreamCall::on_role_changed() {
   end_unless_led();
 }
 
-// By the timer in any case: of a call that begins, nobody has the handler yet.
+// Always ends the call from a timer, because this also runs in the constructor, where a call cannot be finished.
 void StreamCall::end_unless_led() {
   if (context().role().has_leader()) {
     context().timers().stop(*this);

@@ -1,10 +1,11 @@
-// Calls that stream. A stream whose client asked for a leader (`hasleader`) is ended with "no leader" once this server
-// has been without one for three election timeouts: at once where that is so already. (etcd refuses a new one as soon
-// as no leader is known. Its clients open their watches anew the moment a server dies and give them up at that answer;
-// an election here takes milliseconds then, in which they would come.) One for whom the past is kept has to read on.
+// The base of streaming calls.
 //
-// A stream outlives its token, but not its permissions. When it loses one it ends as after a change of the leader, so
-// that its client comes back where it was and is refused only what is forbidden.
+// A stream with the `hasleader` header ends after three election timeouts without a leader. Unlike etcd, we do not
+// refuse new streams during a short election, because clients reopen their watches right after a server dies and would
+// give up on that error.
+//
+// A stream outlives its token, but not its permissions. If it loses one, it ends with "leader changed", so that the
+// client reconnects and is refused only the forbidden part.
 #pragma once
 
 #include <functional>
@@ -23,13 +24,13 @@ class StreamCall : public Call, public RoleListener, public RulesListener, publi
   void on_time(Instant now) final;
 
  protected:
-  // Asked after the rules changed.
+  // Called after the access rules changed. The stream is closed if this returns false.
   [[nodiscard]] virtual bool may_go_on() { return check_again().allows(); }
   void on_closed() override;
 
  private:
-  // A read round after which the token, if it is still valid, is not looked at again. Without the round, a revoked
-  // token could open a lasting stream at a server that lags.
+  // Confirms the stream's token with a read round, after which the token is not checked again. Without the round, a
+  // revoked token could open a lasting stream on a lagging server.
   class Settling final : public Waiter {
    public:
     explicit Settling(StreamCall& call) : call_(call) {}
@@ -48,12 +49,12 @@ class StreamCall : public Call, public RoleListener, public RulesListener, publi
   bool requires_leader_ = false;
 };
 
-// With a client for whom memory of the past is kept: it is ended where it takes nothing for kHistoryPatience.
+// Ends a call that pins old revisions in memory if its client reads nothing for kHistoryPatience.
 class ReaderPatience final : public Timed {
  public:
-  // `end` ends the call.
+  // `end` is called on timeout and must end the call.
   ReaderPatience(Context& context, std::function<void()> end) : context_(context), end_(std::move(end)) {}
-  // From now on anew.
+  // Starts or restarts the timeout.
   void begin() {
     runs_ = true;
     context_.timers().set(*this, context_.now() + kHistoryPatience);

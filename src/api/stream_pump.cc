@@ -39,7 +39,7 @@ void StreamPump::run(keyspace::WatchHub& hub, uint32_t units) {
     const uint32_t share = std::min(units, kSharedUnits);
     uint32_t left = share;
     const bool again = owner->pump(left);
-    // Asking costs something even if nothing comes of it.
+    // Charge at least one unit, even if the stream sent nothing.
     units -= std::max<uint32_t>(1, share - left);
     if (again) wake(*owner);
   }

@@ -1,5 +1,4 @@
-// The watch streams of all calls, and which of them have something to send. Owns neither; whoever owns a stream adds it
-// and takes it out before it ends.
+// Schedules the watch streams that have events to send. An owner must remove its stream before destroying it.
 #pragma once
 
 #include <cstdint>
@@ -14,8 +13,8 @@ namespace conclave::api {
 class StreamOwner {
  public:
   virtual ~StreamOwner() = default;
-  // Sends what the stream has, until `units` are gone or the connection takes no more. True: it stopped for want of
-  // units and is to be asked again.
+  // Sends events until `units` are used up or the connection is full. Returns true if it ran out of units and must be
+  // called again.
   virtual bool pump(uint32_t& units) = 0;
 
  private:
@@ -27,18 +26,18 @@ class StreamPump {
  public:
   void add(keyspace::WatchStream& stream, StreamOwner& owner) { owners_.emplace(&stream, &owner); }
   void remove(keyspace::WatchStream& stream);
-  // It has something to send, or the connection takes more again.
+  // Schedules the owner because it has new events or its connection has drained.
   void wake(StreamOwner& owner);
-  // The same of one that a hub named. False: it is none of these.
+  // Schedules the stream's owner. Returns false if the stream is not registered.
   bool wake(const keyspace::WatchStream& stream);
 
-  // Asks those the hub names ready, and those woken, in turn.
+  // Runs the scheduled streams and those that `hub` reports as ready, round-robin.
   void run(keyspace::WatchHub& hub, uint32_t units);
   [[nodiscard]] bool has_work() const { return !ready_.empty(); }
   [[nodiscard]] size_t size() const { return owners_.size(); }
 
  private:
-  std::unordered_map<const keyspace::WatchStream*, StreamOwner*> owners_;  // never walked
+  std::unordered_map<const keyspace::WatchStream*, StreamOwner*> owners_;
   std::deque<StreamOwner*> ready_;
 };
 

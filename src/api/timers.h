@@ -9,7 +9,7 @@
 
 namespace conclave::api {
 
-// Called at a time, at the end of a turn.
+// Receives a callback at the end of the first event loop turn after its deadline.
 class Timed {
  public:
   virtual ~Timed() = default;

@@ -1,5 +1,5 @@
-// This server's key for signing tokens, and the renewal of all keys whose tokens are used here. A key signs for a day.
-// Its public half hangs on a lease of two days that every use extends, because some clients log in only once.
+// Manages this server's token signing key and renews the keys of all tokens in use here. A key signs for one day. Its
+// public half has a two-day lease that is renewed while its tokens are used, because some clients log in only once.
 #pragma once
 
 #include <functional>
@@ -16,9 +16,9 @@ class TokenKeys final : public Waiter {
   using WaitId = uint64_t;
   explicit TokenKeys(Context& context) : context_(context) {}
 
-  // Nothing if there is no current key: then wait for one.
+  // Returns nullopt if there is no current signing key. Call await_key() in that case.
   [[nodiscard]] std::optional<std::string> sign(const access::User& user);
-  // `done` is called in a later step, with the reason if no key could be published.
+  // Calls `done` asynchronously once a key has been published, or with an error if publishing failed.
   [[nodiscard]] WaitId await_key(std::function<void(keyspace::ErrorId)> done);
   void cancel(WaitId id) { waiting_.erase(id); }
 

@@ -3,7 +3,7 @@
 namespace conclave::api {
 namespace {
 
-// All logins of one user with one key give the same token, so this is room for every user at every server, twice.
+// A user gets one token per signing key. This is room for all users with seven servers and two keys each.
 constexpr size_t kTokensMax = 2 * 7 * access::kUsersMax;
 
 Caller login_of(const access::TokenClaims& claims) {

@@ -17,12 +17,13 @@ namespace conclave::api {
 
 class VerifiedTokens {
  public:
-  // kLogin if the token is in the table, otherwise kToken.
+  // Returns a kLogin caller if the token is cached, and an unverified kToken caller otherwise.
   [[nodiscard]] Caller caller_of(std::string_view token) const;
-  // Makes kLogin or kInvalid of a kToken. It stays one if its key is unknown here, since this server may lag.
+  // Verifies a kToken caller and changes it to kLogin or kInvalid. If the signing key is unknown, the caller stays
+  // unverified, because this server may lag.
   void verify(const keyspace::Keyspace& keyspace, Caller& caller);
   void clear();
-  // The keys of verified tokens, each once after each clear().
+  // Returns the signing keys of newly verified tokens. Each key is returned once until clear() is called.
   [[nodiscard]] std::vector<LeaseId> take_used_keys() { return std::exchange(newly_used_keys_, {}); }
 
  private:

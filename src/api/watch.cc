@@ -17,7 +17,7 @@ namespace {
 
 using keyspace::ErrorId;
 
-// By `compact_revision`, which stands before all events.
+// Looks for the `compact_revision` field, which is encoded before any events.
 bool is_end_by_compaction(ByteView body) {
   constexpr uint32_t kCompactRevision = 5;
   keyspace::WireReader fields(body);
@@ -28,7 +28,7 @@ bool is_end_by_compaction(ByteView body) {
   return false;
 }
 
-// As Go prints a status. etcd's clients compare the whole text to learn that they have to log in again.
+// Formats the status as Go does, because etcd's clients compare the whole text to decide whether to log in again.
 std::string cancel_reason_of(ErrorId denial) {
   const std::string_view code = denial == ErrorId::kPermissionDenied   ? "PermissionDenied"
                                 : denial == ErrorId::kInvalidAuthToken ? "Unauthenticated"
@@ -48,9 +48,9 @@ class WatchCall final : public StreamCall, public StreamOwner, public StateUser 
   }
 
   void on_admitted(ByteView message) override { receive(message, ErrorId::kNone); }
-  // Only that watch is refused, and the stream goes on.
+  // A denial cancels only the requested watch, and the stream stays open.
   void on_denied(ErrorId error) override { receive({}, error); }
-  // It goes on watching.
+  // Watches continue after the client half-closes the stream.
   void on_requests_end() override {}
   void on_drained() override {
     if (is_open()) context().streams().wake(*this);
@@ -63,7 +63,7 @@ class WatchCall final : public StreamCall, public StreamOwner, public StateUser 
     catching_up_ = 0;
     fail(error);
   }
-  // The client resumes where it was; the new state knows whether its history reaches so far.
+  // This error makes the client resume from its last revision, now against the new state.
   void on_state_replaced() override { fail(ErrorId::kLeaderChanged); }
 
   bool pump(uint32_t& units) override {
@@ -73,7 +73,7 @@ class WatchCall final : public StreamCall, public StreamOwner, public StateUser 
   }
 
  protected:
-  // The requests that wait were admitted by the old rules.
+  // Rechecks the active watches. Queued requests count too, because they were admitted under the old rules.
   bool may_go_on() override {
     access::Check check = check_caller();
     if (check.allows_everything()) return true;
@@ -93,7 +93,7 @@ class WatchCall final : public StreamCall, public StreamOwner, public StateUser 
   }
 
  private:
-  // Notes for watchers that asked for them.
+  // Sends periodic progress notifications to the watchers that requested them.
   class Progress final : public Timed {
    public:
     explicit Progress(WatchCall& call) : call_(call) {}
@@ -130,7 +130,7 @@ class WatchCall final : public StreamCall, public StreamOwner, public StateUser 
     keyspace::WatchResponse response;
     while (wire().queued_bytes() < kStreamBytesQueuedMax) {
       if (!stream_->next(units, response)) return stream_->has_more() && units == 0;
-      // etcd names no revision there, and its clients take none from it: the watcher ended behind the newest.
+      // Like etcd, omit the header's revision when compaction cancels a watch, because the watcher has not reached it.
       const Revision revision = is_end_by_compaction(response.body) ? Revision() : response.revision;
       wire().send(context().response(revision, response.body));
       if (patience_.runs()) patience_.begin();
@@ -138,15 +138,16 @@ class WatchCall final : public StreamCall, public StreamOwner, public StateUser 
       if (!is_open()) return false;
       if (units == 0) return stream_->has_more();
     }
-    return false;  // on_drained() goes on
+    return false;  // on_drained() resumes sending
   }
 
-  // A watch "from now" begins behind all that this server has answered, also before it was started again.
+  // After a restart, requests wait until the server has caught up. Otherwise a watch "from now" could replay old
+  // events.
   [[nodiscard]] bool takes_requests() {
     if (catching_up_ == 0 && !context().replica().has_caught_up()) {
       catching_up_ = context().requests().issue(*this);
       context().requests().read_here(catching_up_);
-      if (!is_open()) return false;  // refused at once
+      if (!is_open()) return false;  // the read was refused immediately
     }
     return catching_up_ == 0 && stream_->takes_requests();
   }
@@ -159,7 +160,7 @@ class WatchCall final : public StreamCall, public StreamOwner, public StateUser 
     }
   }
 
-  // With a client that stopped reading in the middle of a large revision.
+  // Runs the slow-reader timeout while the stream pins history, which happens in the middle of a large revision.
   void watch_patience() {
     if (!stream_->holds_history()) {
       patience_.stop();
@@ -186,7 +187,7 @@ class WatchCall final : public StreamCall, public StreamOwner, public StateUser 
         stream_->request_progress();
         break;
       case etcdserverpb::WatchRequest::REQUEST_UNION_NOT_SET:
-        break;  // of a newer client: ignored, as etcd does
+        break;  // like etcd, ignore request types from newer clients
     }
   }
 
@@ -209,7 +210,7 @@ class WatchCall final : public StreamCall, public StreamOwner, public StateUser 
     }
   }
 
-  std::optional<keyspace::WatchStream> stream_;  // ends with the call, not with its handler
+  std::optional<keyspace::WatchStream> stream_;  // destroyed as soon as the call ends
   Progress progress_;
   ReaderPatience patience_;
   node::Ticket catching_up_ = 0;
@@ -217,7 +218,7 @@ class WatchCall final : public StreamCall, public StreamOwner, public StateUser 
   size_t waiting_bytes_ = 0;
 };
 
-// For a stream beyond what this server takes.
+// Refuses a stream that exceeds kWatchStreamsMax.
 class RefusedWatchCall final : public StreamCall {
  public:
   RefusedWatchCall(Context& context, net::ServerCall& wire) : StreamCall(context, wire, Method::kWatch) {}

@@ -1,6 +1,4 @@
-// etcdserverpb.Watch: frames the requests and responses of keyspace::WatchStream. No logic of watching is here, only
-// when to read and when to send: requests wait while too many answers do, and sending stops while the connection has
-// enough.
+// Serves etcdserverpb.Watch. The watch logic is in keyspace::WatchStream; this file adds encoding and flow control.
 #pragma once
 
 #include <memory>

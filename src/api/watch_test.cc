@@ -25,7 +25,7 @@ class WatchTest : public ::testing::Test {
     cluster_.settle();
     return stream;
   }
-  // "put a=1@2 delete a@3", of all responses from `first` on.
+  // Formats the events of all responses from index `first` on, for example "put a=1@2 delete a@3".
   static std::string events(const FakeCall& stream, size_t first = 0) {
     std::string text;
     for (size_t i = first; i < stream.sent.size(); ++i) {
@@ -173,7 +173,7 @@ TEST_F(WatchTest, WhoAsksWithoutReadingIsEnded) {
   }
   EXPECT_EQ(stream->outcome(), "8 etcdserver: too many requests");
   EXPECT_EQ(cluster_.keyspace().watches().synced(), 0U);
-  // Reading in time, as many are fine.
+  // The same number of requests is fine if the client keeps reading.
   stream = cluster_.open("/etcdserverpb.Watch/Watch");
   for (int i = 0; i < 5'000; ++i) {
     stream->say(creation("a"));
@@ -221,7 +221,7 @@ TEST_F(WatchTest, LargeRevisionsAreWholeOrFragmented) {
   request.mutable_create_request()->set_fragment(true);
   auto split = watch(request);
   for (int i = 0; i < 2; ++i) ASSERT_EQ(cluster_.call("/etcdserverpb.KV/Txn", txn)->outcome(), "OK");
-  // Everything at once, two revisions of about a MiB each.
+  // The watcher receives both revisions, of about 1 MiB each, without fragmentation.
   std::set<int64_t> revisions;
   int all = 0;
   for (size_t i = 1; i < whole->sent.size(); ++i) {
@@ -239,7 +239,7 @@ TEST_F(WatchTest, LargeRevisionsAreWholeOrFragmented) {
   EXPECT_EQ(all, 300);
 }
 
-// The past is kept for who is in the middle of a large revision: not for ever.
+// A client that stalls in the middle of a large revision must not pin the history for ever.
 TEST_F(WatchTest, WhoStopsReadingInALargeRevisionIsEnded) {
   etcdserverpb::TxnRequest txn;
   for (int i = 0; i < 100; ++i) {

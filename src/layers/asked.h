@@ -1,4 +1,4 @@
-// The questions to the replica that have no answer yet, by ticket, each with the step that takes its answer.
+// Holds the callback of each request to the replica until its result arrives.
 #pragma once
 
 #include <cstdint>
@@ -14,10 +14,10 @@ namespace conclave::layers {
 
 struct Answer {
   enum class What : uint8_t {
-    kApplied,  // a write, with this reply; the state is as right after its entry
-    kReady,    // a read
-    kRefused,  // known not done
-    kUnknown   // a write of which nobody knows
+    kApplied,  // the write was applied, and the keyspace is in the state right after its entry
+    kReady,    // the read may proceed
+    kRefused,  // the request certainly had no effect
+    kUnknown   // the write may or may not take effect
   } what = What::kUnknown;
   const keyspace::Reply* reply = nullptr;
   NotDone reason{};
@@ -37,7 +37,7 @@ class Asked {
   }
 
  private:
-  std::unordered_map<Ticket, Then> then_;  // never walked
+  std::unordered_map<Ticket, Then> then_;
   Ticket last_ = 0;
 };
 

@@ -9,7 +9,7 @@
 
 namespace conclave::layers {
 
-// Of keys created by one transaction the first in key order comes first: two claims are never granted at once.
+// Claims created by the same transaction are ordered by key, so two of them are never granted at once.
 ClaimQueue::Outcome ClaimQueue::look(const keyspace::View& view, const Name& name, const std::string& key,
                                      Revision create, std::string& owner) const {
   const std::optional<keyspace::KeyValue> own = view.get(key);
@@ -17,7 +17,7 @@ ClaimQueue::Outcome ClaimQueue::look(const keyspace::View& view, const Name& nam
   const std::optional<keyspace::KeyValue> oldest =
       line_ == Line::kAllBelow ? view.oldest(keyspace::KeyRange::of(name.prefix, name.prefix_end))
                                : oldest_child(view, name.prefix, name.prefix_end);
-  ASSERT(oldest);  // its own claim stands there
+  ASSERT(oldest);  // at least the waiter's own claim exists
   owner = std::string(oldest->key);
   if (oldest->key == key) return Outcome::kGranted;
   if (shared_ == nullptr || at_once_of(view, *oldest) == 1) return Outcome::kWaiting;
@@ -144,12 +144,12 @@ void ClaimQueue::check_waiter(const keyspace::View& view, WaiterId waiter) {
   }
 }
 
-// The owner of the name is gone. Whose claim follows is granted, the others wait for that one.
+// Called after the lock's owner was deleted. Grants the next claim and makes the other waiters wait for that one.
 void ClaimQueue::check_name(const keyspace::View& view, const std::string& prefix) {
   while (true) {
     const auto found = names_.find(prefix);
     if (found == names_.end()) return;
-    // The oldest that wait: several if one transaction made several claims, or several wait with one claim.
+    // Several waiters can have the oldest revision, if they share a claim or one transaction created their claims.
     std::vector<WaiterId> first;
     const Revision create = found->second->waiters.begin()->first;
     for (const auto& [created, waiter] : found->second->waiters) {
@@ -163,7 +163,7 @@ void ClaimQueue::check_name(const keyspace::View& view, const std::string& prefi
   }
 }
 
-// Who comes later is looked at then.
+// Waiters that are added later need no recheck, because wait() checks them.
 void ClaimQueue::begin_recheck() {
   to_recheck_.clear();
   to_recheck_.reserve(waiters_.size());

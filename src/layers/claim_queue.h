@@ -1,11 +1,10 @@
-// Tells waiters when their claim holds its name, and when it ends. A claim holds it once it is the oldest, or, where
-// the oldest lets others hold it too, as shared_line.h has it. Looks at each applied entry, but only at the ends of
-// keys that somebody waits for: a waiter's own claim, and the claim that owns its name now. The end of an owner wakes
-// the one waiter that follows, however many there are; the end of a waiter's own claim is that waiter's loss.
+// Notifies waiters when their claim is granted or lost. A claim is granted once it is the oldest for its lock, or as
+// shared_line.h describes for shared locks. Only the deletion of two keys matters to a waiter: its own claim and the
+// current owner's. A release therefore wakes one waiter, however many are queued.
 //
-// Decides nothing that is replicated: what it says follows from the state (architecture section 1, rule 5: once oldest,
-// a claim stays oldest until it is deleted). A claim is its key *and* its create revision: put again after it was
-// deleted it is another one. Not bounded here: its owner bounds the waiters.
+// Grants are derived from the applied state and need no log entry, because the oldest claim stays oldest until it is
+// deleted (docs/internals/safety.md, rule 5). A claim is identified by its key and its create revision. The caller must
+// limit the number of waiters.
 #pragma once
 
 #include <cstdint>
@@ -29,52 +28,52 @@ class ClaimQueue final : public keyspace::Observer {
   using WaiterId = uint64_t;
   enum class Outcome : uint8_t {
     kWaiting,
-    kGranted,  // it holds the name
-    kLost,     // it does not stand any more
+    kGranted,
+    kLost,  // the claim's key was deleted
   };
   struct Decision {
     WaiterId waiter = 0;
     Outcome outcome = Outcome::kWaiting;
   };
 
-  // What stands in line for a name.
+  // Selects which keys count as claims on a lock.
   enum class Line : uint8_t {
-    kAllBelow,       // every key below it, as etcd's recipe has it
-    kDirectChildren  // keys directly below: `orders/42` is another name than `orders` (recipe.h, oldest_child)
+    kAllBelow,       // every key with the lock's prefix, as in etcd's recipe
+    kDirectChildren  // only keys directly below the name, so `orders/42` and `orders` are separate locks
   };
-  // Until when a waiter is told.
+  // Selects how long a waiter receives notifications.
   enum class Until : uint8_t {
-    kDecided,  // granted or lost, once
-    kLost      // granted, once, and then lost
+    kDecided,  // until the claim is granted or lost
+    kLost      // until the claim is lost, even after it was granted
   };
 
-  // Without `shared` the oldest alone holds a name.
+  // If `shared` is null, all locks are exclusive.
   explicit ClaimQueue(Line line, SharedLines* shared = nullptr) : line_(line), shared_(shared) {}
   ClaimQueue(const ClaimQueue&) = delete;
   ClaimQueue& operator=(const ClaimQueue&) = delete;
 
-  // `key`, created at `create`, is a claim under `prefix` (recipe.h). What it is now; a decision that is to follow
-  // does, unless forgotten. `waiter` must not wait already.
+  // Registers a new waiter for the claim `key`, which was created at revision `create`, and returns the claim's current
+  // state. Later changes are reported by take_decisions().
   [[nodiscard]] Outcome wait(const keyspace::View& view, WaiterId waiter, const std::string& prefix,
                              const std::string& key, Revision create, Until until = Until::kDecided);
-  // Nothing more is said of it. May be unknown.
+  // Stops all notifications for the waiter. Unknown waiters are ignored.
   void forget(WaiterId waiter);
 
   void on_applied(const keyspace::View& view, const keyspace::Applied& applied) override;
-  // The same for whoever looks at the events himself: each one, and then what they mean.
+  // A caller that iterates over an entry's events itself uses these two functions instead of on_applied().
   void note(const keyspace::Version& event);
   void decide_noted(const keyspace::View& view);
-  // What the lines of shared names have told since.
+  // Grants the claims that have become holders of shared locks since the last call.
   void decide_shared(const keyspace::View& view);
-  // In place of on_applied, when an entry has too many events for a turn or the state was replaced: every waiter is
-  // looked at again, some at a time. Entries may be applied between the steps. True when all were.
+  // Replaces on_applied() after a very large entry or a snapshot: every waiter is checked against the state, in
+  // batches. Entries may be applied between batches. recheck() returns true when it has finished.
   void begin_recheck();
   [[nodiscard]] bool recheck(const keyspace::View& view, size_t waiters_max);
   [[nodiscard]] bool is_rechecking() const { return !to_recheck_.empty(); }
 
-  // What was decided since the last call, in order.
+  // Returns the grants and losses since the last call, in order.
   [[nodiscard]] std::vector<Decision> take_decisions() { return std::exchange(decisions_, {}); }
-  // Those that wait for their grant, and all.
+  // Counts only the waiters whose claim has not been granted yet.
   [[nodiscard]] size_t waiting() const { return waiting_; }
   [[nodiscard]] size_t waiters() const { return waiters_.size(); }
 
@@ -82,19 +81,19 @@ class ClaimQueue final : public keyspace::Observer {
   struct Name {
     std::string prefix;
     std::string prefix_end;
-    std::string owner;  // the oldest claim's key; its end is looked for
+    std::string owner;  // the key of the oldest claim
     std::set<std::pair<Revision, WaiterId>> waiters;
   };
   struct Waiter {
-    Name* name = nullptr;  // null: granted
+    Name* name = nullptr;  // null once the claim is granted
     std::string key;
     Revision create;
     Until until = Until::kDecided;
   };
-  // Who wants to hear that a key ended.
+  // Lists the waiters and locks that are affected when a key is deleted.
   struct Interest {
-    std::vector<WaiterId> claimants;  // it is theirs
-    std::vector<Name*> owned;         // it owns them
+    std::vector<WaiterId> claimants;  // the waiters whose own claim is this key
+    std::vector<Name*> owned;         // the locks whose current owner is this key
   };
   struct Hash {
     using is_transparent = void;
@@ -113,14 +112,14 @@ class ClaimQueue final : public keyspace::Observer {
   const Line line_;
   SharedLines* const shared_;
   size_t waiting_ = 0;
-  std::map<std::string, std::unique_ptr<Name>> names_;                          // by prefix; those with waiters
-  std::unordered_map<WaiterId, Waiter> waiters_;                                // walked only to be sorted
-  std::unordered_map<std::string, Interest, Hash, std::equal_to<>> interests_;  // by key; never walked
+  std::map<std::string, std::unique_ptr<Name>> names_;  // the locks that have waiters, by key prefix
+  std::unordered_map<WaiterId, Waiter> waiters_;        // sort before iterating, to stay deterministic
+  std::unordered_map<std::string, Interest, Hash, std::equal_to<>> interests_;
   std::vector<Decision> decisions_;
-  // Of the entry that is applied: whose own claims ended, and the names whose owners did.
+  // The current entry deleted the claims of these waiters and the owners of these locks.
   std::vector<WaiterId> noted_claimants_;
   std::vector<std::string> noted_names_;
-  std::vector<WaiterId> to_recheck_;  // the next at the back
+  std::vector<WaiterId> to_recheck_;  // processed from the back
 };
 
 }  // namespace conclave::layers

@@ -13,7 +13,7 @@ namespace {
 using keyspace::CommandKind;
 using Outcome = ClaimQueue::Outcome;
 
-// A view that counts how often it is asked for the oldest.
+// A view that counts lookups of the oldest claim.
 class CountingView final : public keyspace::View {
  public:
   explicit CountingView(const keyspace::Keyspace& keyspace) : view_(keyspace) {}
@@ -58,7 +58,7 @@ class ClaimQueueTest : public testing::Test {
     ASSERT_EQ(keyspace_.reply().error, keyspace::ErrorId::kNone);
     queue_.on_applied(view_, keyspace::applied_of(keyspace_));
   }
-  // A claim of that lease, and a waiter by the number of the lease.
+  // Creates a claim and waits for it. The waiter's id is also used as the lease id.
   Outcome claim(const std::string& name, uint64_t waiter) {
     const LeaseId lease(static_cast<int64_t>(waiter));
     apply({.kind = CommandKind::kLeaseGrant, .lease = lease, .ttl_ms = 60'000}, "");
@@ -78,7 +78,7 @@ class ClaimQueueTest : public testing::Test {
     keyspace::append_int64_field(body, 1, static_cast<int64_t>(lease));
     apply({.kind = CommandKind::kLeaseRevoke}, body);
   }
-  // "1+ 2-": waiter 1 granted, waiter 2 lost.
+  // Formats the decisions. For example, "1+ 2-" means that waiter 1 was granted and waiter 2 lost its claim.
   std::string decisions() {
     std::string text;
     for (const ClaimQueue::Decision& decision : queue_.take_decisions()) {
@@ -116,7 +116,7 @@ TEST_F(ClaimQueueTest, AWaiterWhoseClaimEndsHasLost) {
   EXPECT_EQ(decisions(), "2-");
   revoke(1);
   EXPECT_EQ(decisions(), "3+");
-  // Owner and waiter at once.
+  // The owner and a waiter are deleted by the same entry.
   (void)claim("b", 4);
   (void)claim("b", 5);
   (void)claim("b", 6);
@@ -178,7 +178,7 @@ TEST_F(ClaimQueueTest, NamesMayLieWithinEachOther) {
 
 TEST_F(ClaimQueueTest, ClaimsOfOneTransactionAreNeverOwnersTogether) {
   (void)claim("a", 1);
-  // Both created in one revision.
+  // Both claims are created in one revision.
   std::string txn;
   for (const std::string key : {"a/2", "a/3"}) {
     std::string put;
@@ -220,7 +220,7 @@ TEST_F(ClaimQueueTest, ARecheckFindsWhatWasNotHeard) {
   (void)claim("a", 3);
   (void)claim("b", 4);
   (void)claim("b", 5);
-  // Applied without telling the queue.
+  // Applies a deletion without notifying the queue.
   auto unheard = [this](const std::string& key) {
     ASSERT_TRUE(keyspace_.apply(
         LogIndex(++index_), Term(1),
@@ -237,13 +237,13 @@ TEST_F(ClaimQueueTest, ARecheckFindsWhatWasNotHeard) {
   EXPECT_EQ(queue_.waiters(), 0U);
 }
 
-// Against what is true by definition: a waiter is granted exactly when its claim is the oldest.
+// Checks against the definition: a waiter is granted exactly when its claim is the oldest.
 TEST_F(ClaimQueueTest, RandomClaimsAndEnds) {
   int grants = 0;
   int losses = 0;
   for (uint64_t seed = 1; seed <= 20; ++seed) {
     Random random(seed);
-    std::map<uint64_t, std::pair<std::string, Revision>> waiting;  // waiter -> key
+    std::map<uint64_t, std::pair<std::string, Revision>> waiting;  // each waiter's key and create revision
     std::set<std::string> standing;
     uint64_t next = seed * 1'000;
     for (int i = 0; i < 400; ++i) {

@@ -7,7 +7,7 @@ namespace {
 
 constexpr uint8_t kVersion = 1;
 
-// Every record begins with it: a later one is not understood, and says nothing.
+// Every record starts with a version byte. Decoders reject versions that they do not know.
 std::string begin_record() {
   std::string out;
   ByteWriter(out).fixed(kVersion);

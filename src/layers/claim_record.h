@@ -1,10 +1,9 @@
-// What layers remember beside keys, as system records on the lease of the session they are about, so that they end with
-// it. Their names and values: encoders, and bounded decoders that say false to what is none.
-// docs/internals/layers.md has the formats.
+// Encodes and decodes the system records of locks and elections. Each record is attached to its session's lease and
+// ends with it. Decoders return false for malformed input. docs/internals/layers.md describes the formats.
 //
-//   claim/KEY            what a claim is for, where that is more than a lock's key says
-//   candidate/NAME\0HEX  a candidate of an election whose claim was not put yet
-//   request/KEY          the owner of a claim was asked to release it, or it was forced
+//   claim/KEY            the kind, note and lock delay of a claim
+//   candidate/NAME\0HEX  an election candidate that has no claim yet
+//   request/KEY          a request to release a claim, or the reason why it was released by force
 #pragma once
 
 #include <cstdint>
@@ -28,7 +27,7 @@ struct ClaimRecord {
   ClaimKind kind = ClaimKind::kLock;
   uint32_t lock_delay_ms = 0;
   std::string note;
-  // Of a candidate that was bound or elected: what it goes back to the candidates with.
+  // An election claim keeps its candidate's priority and age, in case it is turned back into a candidate record.
   int32_t priority = 0;
   LogIndex since;
   friend bool operator==(const ClaimRecord&, const ClaimRecord&) = default;
@@ -41,18 +40,17 @@ inline constexpr std::string_view kClaimRecords = "claim/";
 struct CandidateRecord {
   int32_t priority = 0;
   std::string value;
-  LogIndex since;  // of one that was bound meanwhile: the entry of its campaign; zero: the one that wrote this
+  LogIndex since;  // the log index of the original campaign; zero if that is the entry that wrote this record
   friend bool operator==(const CandidateRecord&, const CandidateRecord&) = default;
 };
 inline constexpr std::string_view kCandidateRecords = "candidate/";
 [[nodiscard]] std::string candidate_record_key(ByteView name, SessionId session);
-// Of a key of that form.
 [[nodiscard]] bool decode_candidate_key(ByteView key, std::string& name, SessionId& session);
 [[nodiscard]] std::string encode(const CandidateRecord& record);
 [[nodiscard]] bool decode(ByteView bytes, CandidateRecord& out);
 
 struct RequestRecord {
-  int64_t token = 0;  // of the claim it was for; of another one it says nothing
+  int64_t token = 0;  // the request applies only to the claim with this fencing token
   bool forced = false;
   std::string note;
   friend bool operator==(const RequestRecord&, const RequestRecord&) = default;
@@ -62,10 +60,10 @@ inline constexpr std::string_view kRequestRecords = "request/";
 [[nodiscard]] std::string encode(const RequestRecord& record);
 [[nodiscard]] bool decode(ByteView bytes, RequestRecord& out);
 
-// The cluster's own keys.
+// Only servers may write keys with this prefix.
 inline constexpr std::string_view kReservedKeys = "/.conclave/";
-// A name that locks and elections may have: 1 to kNameBytesMax bytes of UTF-8 without zeros, not below kReservedKeys.
-// Nothing if it is; otherwise why not.
+// Returns an error message if `name` is not a valid name for a lock or election. A valid name has 1 to kNameBytesMax
+// bytes of UTF-8, contains no zero byte and does not start with kReservedKeys.
 [[nodiscard]] std::optional<std::string_view> why_no_name(ByteView name);
 
 }  // namespace conclave::layers

@@ -1,4 +1,4 @@
-// Puts internal commands together (keyspace/internal_command.h): guards in order, then what is done. Owns its bytes.
+// Builds an internal command (keyspace/internal_command.h) from guards and operations. It copies its arguments.
 #pragma once
 
 #include <string>
@@ -10,25 +10,25 @@ namespace conclave::layers {
 
 class CommandBuilder {
  public:
-  // ---- Guards; the n-th that fails is told by its number, from 0 ----
-  // The key was created at this revision and lives; zero: there is none.
+  // ---- Guards. The reply identifies a failed guard by its zero-based position. ----
+  // Requires that the key has this create revision. Revision zero requires that the key does not exist.
   CommandBuilder& if_created(ByteView key, Revision create);
-  // The key lives, and hangs on this lease.
+  // Requires that the key exists and is attached to this lease.
   CommandBuilder& if_on_lease(ByteView key, LeaseId lease);
-  // The key lives, and was last written by this revision; zero: there is none.
+  // Requires that the key has this mod revision. Revision zero requires that the key does not exist.
   CommandBuilder& if_written_at(ByteView key, Revision mod);
-  // No key of [prefix, prefix_end) was created after this revision; true of none at all.
+  // Requires that no key in [prefix, prefix_end) was created after this revision.
   CommandBuilder& if_none_created_after(ByteView prefix, ByteView prefix_end, Revision revision);
-  // The record was last written by that entry; zero: there is none.
+  // Requires that the record was last written at this log index. Index zero requires that the record does not exist.
   CommandBuilder& if_record_at(ByteView key, LogIndex index);
   CommandBuilder& if_lease(LeaseId lease);
   CommandBuilder& if_no_lease(LeaseId lease);
 
   // ---- Operations ----
   CommandBuilder& put(ByteView key, ByteView value, LeaseId lease);
-  // Moves it to another lease and keeps all else, its create revision too.
+  // Attaches the key to another lease without changing its value or create revision.
   CommandBuilder& move(ByteView key, LeaseId lease);
-  // With a lease, from feature level 5 on: the key stays unless it hangs on that lease.
+  // If `lease` is set, the key is deleted only if it is attached to that lease. This needs feature level 5.
   CommandBuilder& erase(ByteView key, LeaseId lease = {});
   CommandBuilder& put_record(ByteView key, ByteView value, LeaseId lease);
   CommandBuilder& erase_record(ByteView key);

@@ -1,4 +1,4 @@
-// What came of a command that the leader decided (pools.h, queues.h).
+// The outcome of a command that the leader proposed for a pool or a queue.
 #pragma once
 
 #include <cstdint>
@@ -7,8 +7,8 @@ namespace conclave::layers {
 
 enum class Decided : uint8_t {
   kDone,
-  kNotSo,   // something had changed since the look
-  kPutOff,  // not done, or not known: tried again a little later
+  kNotSo,   // the state changed after the command was planned
+  kPutOff,  // the proposal failed or timed out
 };
 
 }  // namespace conclave::layers

@@ -11,10 +11,10 @@ namespace {
 
 using enum keyspace::GrpcCode;
 
-// An observer whose round was refused.
+// A failed read round is retried after this delay.
 constexpr Duration kAgain = std::chrono::milliseconds(100);
 constexpr Duration kCandidatesToldEvery = std::chrono::milliseconds(100);
-// While the state cannot be looked at, or the index is built anew.
+// An update about candidates is postponed by this delay during a large entry or an index rebuild.
 constexpr Duration kCandidatesAgain = std::chrono::milliseconds(1);
 
 }  // namespace
@@ -38,11 +38,11 @@ void ElectionObservers::observe(StreamId stream, SessionId session, const v1::Ob
        .wants_candidates = request.candidates()});
 }
 
-// A vacancy, and who leads now, are told by proof.
+// An observer's first response must be linearizable, so it waits for a read round.
 void ElectionObservers::ask(Request request) {
   world_.read(asked_.add([this, request = std::move(request)](Instant now, Ticket, const Answer& answer) mutable {
     if (answer.what != Answer::What::kReady) {
-      // It has no number by which its client could ask again: that is done here.
+      // Observe has no sequence number under which the client could retry, so the server retries.
       REACHED(session_observer_asked_again);
       again_.emplace_back(now + kAgain, std::move(request));
     } else if (world_.is_settled()) {
@@ -76,13 +76,13 @@ void ElectionObservers::begin(const Request& request) {
   v1::Leadership& told = *out.mutable_leadership();
   told = last;
   told.set_first(true);
-  // While the index is built anew they follow.
+  // During an index rebuild, the candidates are sent later in a separate message.
   if (request.wants_candidates && elections_.is_rebuilding()) {
     candidates_changed_.insert(request.name);
   } else if (request.wants_candidates) {
     *told.mutable_candidates() = candidates_of(world_.view(), elections_, request.name);
   }
-  // What it saw last is still so: nothing was missed.
+  // If the leader that the client saw last is still current, the client has missed nothing.
   const auto [token, mod_revision] = request.seen;
   const bool same = token != 0 && token == last.token() && mod_revision == last.mod_revision();
   told.set_skipped((token != 0 || mod_revision != 0) && !same);
@@ -128,7 +128,7 @@ void ElectionObservers::on_all_changed() {
   for (auto& [name, observed] : observed_) look(name, observed, true);
 }
 
-// `skipped`: there may have been others between.
+// Notifies the observers if the leader changed. Set `skipped` if intermediate leaders may have been missed.
 void ElectionObservers::look(const std::string& name, Observed& observed, bool skipped) {
   v1::Leadership now = leadership_of(world_.view(), name);
   const bool same =
@@ -152,7 +152,7 @@ void ElectionObservers::on_candidates_changed(const std::string& name) {
   if (observed_.contains(name)) candidates_changed_.insert(name);
 }
 
-// Now and then: many campaign one after the other, and each change would be told to each observer.
+// Updates are rate-limited. Otherwise a burst of campaigns would send one message per campaign to every observer.
 void ElectionObservers::tell_candidates(Instant now) {
   if (candidates_changed_.empty() || now < candidates_at_) return;
   const bool may_look = world_.is_settled() && !elections_.is_rebuilding();

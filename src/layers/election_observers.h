@@ -1,5 +1,4 @@
-// ElectionObservers: who wants to hear of an election's leaders, in order, vacancies too, and of its candidates. Told
-// whenever the oldest claim or its value is another one after an entry.
+// Notifies the observers of an election whenever its leader, the leader's value or its candidates change.
 #pragma once
 
 #include <cstddef>
@@ -29,21 +28,22 @@ class ElectionObservers {
         elections_(elections),
         watch_(watch) {}
 
-  // For a session, or for nobody in particular. Counts as a request under way of the stream until it is answered.
+  // `session` may be zero for an observer without a session. The request counts toward the stream's limit of pending
+  // requests until it is answered.
   void observe(StreamId stream, SessionId session, const v1::ObserveElection& request);
   void stop(StreamId stream, SessionId session, const std::string& name);
-  void stop(StreamId stream, SessionId session);  // all that it observes by it
+  void stop(StreamId stream, SessionId session);  // stops all of the session's observations on this stream
   void stop(StreamId stream);
 
   void on_changes(const std::vector<NameWatch::Change>& changes);
-  // Nobody knows what happened meanwhile.
+  // Rechecks every observed election after an entry that had too many events to process one by one.
   void on_all_changed();
   void on_candidates_changed(const std::string& name);
   void on_state_replaced();
 
   void tick(Instant now);
   [[nodiscard]] Instant next_deadline() const;
-  // Some wait for a state that may be looked at.
+  // Requests are deferred while a large entry is being applied.
   [[nodiscard]] bool has_unsettled() const { return !unsettled_.empty(); }
   void run_settled();
 
@@ -53,11 +53,11 @@ class ElectionObservers {
     StreamId stream = 0;
     SessionId session;
     std::string name;
-    std::pair<int64_t, int64_t> seen;  // token and revision of the leader it saw last
+    std::pair<int64_t, int64_t> seen;  // the token and mod revision of the last leader that the client saw
     bool wants_candidates = false;
   };
   struct Observed {
-    std::map<Observer, bool> observers;  // with candidates
+    std::map<Observer, bool> observers;  // true if the observer also wants the candidates
     v1::Leadership last;
   };
 
@@ -76,8 +76,8 @@ class ElectionObservers {
   std::map<StreamId, std::set<std::pair<SessionId, std::string>>> of_streams_;
   std::deque<Request> unsettled_;
   std::deque<std::pair<Instant, Request>> again_;
-  std::set<std::string> candidates_changed_;  // of names that are observed
-  Instant candidates_at_ = Instant::min();    // not told before
+  std::set<std::string> candidates_changed_;  // the observed elections whose candidates changed
+  Instant candidates_at_ = Instant::min();    // the earliest time for the next update about candidates
 };
 
 }  // namespace conclave::layers

@@ -11,8 +11,7 @@ namespace {
 
 using enum keyspace::GrpcCode;
 
-// Somebody came between the look and the entry: so often the best candidate is elected by the same entry. Then the term
-// ends without.
+// After this many conflicts with concurrent changes, Resign stops trying to elect a successor in the same entry.
 constexpr uint32_t kLooksMax = 8;
 
 constexpr Refusal kNotOwner{kFailedPrecondition, "NOT_OWNER", "the token does not lead"};
@@ -101,7 +100,7 @@ Plan EndTermOperation::plan(const Asking& asking) {
   const SessionId to(transfers ? static_cast<uint64_t>(asking.request.transfer().to()) : 0);
   if (leads && transfers && line.next && line.next->key == claim_key(name, lease_of(to))) {
     REACHED(term_transferred_to_the_bound);
-    // It stays the next while it stands: whoever comes stands behind it.
+    // New claims queue behind the successor's, so it stays next as long as it exists.
     command.if_created(line.next->key, line.next->create);
     return command;
   }
@@ -136,7 +135,8 @@ Outcome EndTermOperation::on_applied(const Asking& asking, bool repeated) {
   return released(claims_, asking, token_of(asking.request));
 }
 
-// Its sequence was used before: by the transfer, or by the mark before its refusal. Nothing: by the transfer.
+// A repeated Transfer's sequence number was used either by the transfer itself or by the empty command that preceded
+// its refusal. Returns nullopt in the first case and the refusal in the second.
 std::optional<Refusal> EndTermOperation::refusal_of_repeated(const Asking& asking) const {
   const v1::Transfer& transfer = asking.request.transfer();
   const std::string prefix = claim_prefix(transfer.name());
@@ -151,7 +151,7 @@ std::optional<Refusal> EndTermOperation::refusal_of_repeated(const Asking& askin
 }
 
 Outcome EndTermOperation::on_guard_failed(const Asking& asking, uint64_t guard) {
-  // Somebody came, or the candidate went, between the look and the entry.
+  // A new claim appeared or the candidate left after the command was planned.
   if (guard > 0) return LookAgain{};
   if (asking.request.has_transfer()) return kNotOwner;
   v1::SessionResponse out;

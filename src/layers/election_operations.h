@@ -1,5 +1,5 @@
-// What sessions ask of elections: Campaign, Proclaim, Resign and Transfer (conclave/v1/election.proto). Who is elected
-// is decided elsewhere (elections.h), but for a term that its leader hands over.
+// Implements Campaign, Proclaim, Resign and Transfer (conclave/v1/election.proto). Resign and Transfer can elect a
+// successor themselves. All other winners are chosen in elections.h.
 #pragma once
 
 #include "layers/elections.h"
@@ -8,7 +8,7 @@
 
 namespace conclave::layers {
 
-// Writes down a candidate; answered when it leads.
+// Registers a candidate. The operation completes when the candidate is elected.
 class CampaignOperation final : public Operation {
  public:
   CampaignOperation(SessionsWorld& world, SessionClaims& claims) : world_(world), claims_(claims) {}
@@ -26,7 +26,7 @@ class CampaignOperation final : public Operation {
   SessionClaims& claims_;
 };
 
-// The token proves that the session was elected, so that no look at the state is needed.
+// Changes the leader's value. The command is guarded by the fencing token, so planning need not read the state.
 class ProclaimOperation final : public Operation {
  public:
   explicit ProclaimOperation(SessionsWorld& world) : world_(world) {}
@@ -42,8 +42,9 @@ class ProclaimOperation final : public Operation {
   SessionsWorld& world_;
 };
 
-// Resign and Transfer. Where nobody else stands in line the best candidate, or the one named, is elected by the same
-// entry. The one named may also be bound, and the next in line: then it leads once the term has ended.
+// Implements Resign and Transfer. If no other claim is queued, the same log entry elects the best candidate or the
+// named successor. A successor whose claim is next in the queue takes over simply because the leader's claim is
+// deleted.
 class EndTermOperation final : public Operation {
  public:
   EndTermOperation(SessionsWorld& world, SessionClaims& claims, const Elections& elections)

@@ -9,16 +9,16 @@
 namespace conclave::layers {
 namespace {
 
-// Claims of sessions on one name that are looked at to tell others' from them. There are two: who leads, and who waits
-// bound to its claim; more only where locks with notes have the same name.
+// Limits the claim records scanned to tell native claims from etcd clients' claims. An election normally has two at
+// most, and more only if its name is also used for a lock.
 constexpr size_t kClaimRecordsLookedAt = 64;
-// Keys of a name, deeper ones too, that are looked at one by one.
+// Limits the keys below an election's name that are examined one by one.
 constexpr int64_t kClaimsLookedAt = 256;
-// Candidates passed over since a key of theirs stands where their claim would.
+// Limits the candidates that are skipped because their claim's key already exists.
 constexpr size_t kCandidatesPassedMax = 64;
 
-// Appends what makes a candidate again of the one that is bound: while it waits, and nobody came since the look.
-// False: one that an older build bound, of which nobody knows any more what it was. It stays bound.
+// Appends operations that turn a waiting claim back into a candidate record. Returns false for a claim from an older
+// version, which did not store the candidate's priority and age.
 bool add_return(CommandBuilder& command, const keyspace::View& view, const std::string& name, const Line& line) {
   const std::string prefix = claim_prefix(name);
   const std::string key(line.bound->key);
@@ -48,8 +48,8 @@ Line line_of(const keyspace::View& view, ByteView name) {
   line.owner = oldest_child(view, prefix, prefix_end);
   const keyspace::KeyRange range = keyspace::KeyRange::of(prefix, prefix_end);
   line.claims = view.count(range);
-  // Keys of deeper names are others' elections. Where there are very many they count as somebody's, which only brings a
-  // candidate into line early.
+  // Keys of nested names belong to other elections. If there are too many to filter out, they count as foreign claims,
+  // which is harmless: a candidate merely gets its claim earlier.
   if (line.claims <= kClaimsLookedAt) {
     line.claims = 0;
     for (const keyspace::KeyValue& each : view.oldest_of(range, kClaimsLookedAt)) {
@@ -90,7 +90,7 @@ void add_election(CommandBuilder& command, const keyspace::View& view, const std
   const std::string key = claim_key(name, lease);
   CandidateRecord record;
   const keyspace::Record* found = view.record(record_key);
-  // A record that cannot be read elects with an empty value; its guard stands all the same.
+  // If the record cannot be decoded, the candidate is elected with an empty value.
   if (found == nullptr || !decode(found->value, record)) record = {};
   command.if_record_at(record_key, candidate.record_at)
       .if_created(key, Revision())
@@ -181,7 +181,7 @@ std::optional<Candidate> Elections::best(const keyspace::View& view, const std::
   size_t looked_at = 0;
   for (const Candidate& candidate : found->second.candidates) {
     if (candidate.session == except) continue;
-    // It follows the recipe beside: its key stands already.
+    // Skip a candidate whose claim key already exists because its client also uses etcd's recipe.
     if (!view.get(claim_key(name, lease_of(candidate.session)))) return candidate;
     REACHED(candidate_has_a_key);
     if (++looked_at == kCandidatesPassedMax) break;
@@ -209,7 +209,7 @@ std::optional<Elections::Decision> Elections::decide(const keyspace::View& view)
     changed_.erase(changed_.begin());
     const auto at = names_.find(name);
     if (at == names_.end()) continue;
-    // What comes of that one is another change.
+    // on_decided() will queue this election again when the command in flight completes.
     if (at->second.under_way) continue;
     std::optional<std::string> command = command_for(view, name);
     if (!command) continue;
@@ -248,7 +248,7 @@ void Elections::on_decided(const std::string& name) {
     forget(at);
     return;
   }
-  // What changed while it was under way was passed over.
+  // Changes were skipped while the command was in flight, so check the election again.
   changed_.insert(name);
 }
 

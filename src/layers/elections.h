@@ -1,12 +1,10 @@
-// Elections: who waits to be elected, and what the leader decides of it. A candidate of a session is a system record
-// (claim_record.h); this is an index over those, kept on every server. Who is elected, or stands in line while somebody
-// of etcd's recipe does, is decided by the server that leads, on state that includes its term's first entry, by a
-// command that carries the term (architecture section 1, rule 6).
+// Indexes the candidate records of all elections (claim_record.h) and chooses the winners. Every server keeps the
+// index, but only the Raft leader proposes commands (docs/internals/safety.md, rule 6).
 //
-// The rule. Nobody stands in line: the best candidate, by priority and then by age, gets its claim, guarded by that
-// nobody came meanwhile. Somebody else's claim stands, and no claim of a session waits: the best gets its claim at the
-// tail, and is bound to it; it goes back to the candidates, as what it was, once nobody else's claim stands. Otherwise
-// all wait.
+// If an election has no claim, the best candidate, by priority and then by age, gets one. If clients of etcd's recipe
+// have claims, the best candidate gets a claim at the tail of their queue, so that they cannot starve it. Such a
+// candidate is called bound, and there is at most one. It turns back into an ordinary candidate when the foreign claims
+// are gone.
 #pragma once
 
 #include <cstdint>
@@ -27,10 +25,10 @@ class CommandBuilder;
 
 struct Candidate {
   int32_t priority = 0;
-  LogIndex since;  // the entry of its campaign
+  LogIndex since;  // the log index of the campaign
   SessionId session;
-  LogIndex record_at;  // the entry that wrote its record: a later one, if it was bound meanwhile
-  // The best first.
+  LogIndex record_at;  // the log index at which the candidate's record was last written
+  // Orders the best candidate first.
   friend bool operator<(const Candidate& a, const Candidate& b) {
     if (a.priority != b.priority) return a.priority > b.priority;
     if (a.since != b.since) return a.since < b.since;
@@ -38,36 +36,36 @@ struct Candidate {
   }
 };
 
-// As its record says; nothing where that cannot be read.
+// Returns nullopt if the record cannot be decoded.
 [[nodiscard]] std::optional<Candidate> candidate_of(SessionId session, const keyspace::Record& record);
 
-// Who stands in line for a name.
+// Summarises the claims that are queued for an election.
 struct Line {
-  std::optional<keyspace::KeyValue> owner;  // the oldest
-  std::optional<keyspace::KeyValue> next;   // who owns after it; not known where very many stand
-  bool foreign = false;                     // somebody's who is no session's candidate, the owner or behind it
-  std::optional<keyspace::KeyValue> bound;  // a session's candidate, behind the owner
+  std::optional<keyspace::KeyValue> owner;  // the oldest claim
+  std::optional<keyspace::KeyValue> next;   // the second oldest claim; unset if there are too many keys to scan
+  bool foreign = false;                     // true if a client of etcd's recipe has a claim
+  std::optional<keyspace::KeyValue> bound;  // the claim of a native candidate that waits behind the owner
   int64_t claims = 0;
 };
 [[nodiscard]] Line line_of(const keyspace::View& view, ByteView name);
 
 class Elections {
  public:
-  // Wants to hear of the names that have candidates.
+  // Uses `watch` to follow the claims of elections that have candidates.
   explicit Elections(NameWatch& watch) : watch_(watch) {}
 
   // ---- The index ----
-  // From nothing; some records at a time, and entries may be applied between. True when all were read.
+  // Rebuilds the index in batches. Entries may be applied between batches. rebuild() returns true when it has finished.
   void begin_rebuild();
   [[nodiscard]] bool rebuild(const keyspace::View& view, size_t records_max);
   [[nodiscard]] bool is_rebuilding() const { return rebuilding_; }
-  // An entry changed this system record.
+  // Call this when an entry has changed the candidate record `key`.
   void on_record(const keyspace::View& view, ByteView key);
   [[nodiscard]] bool empty() const { return names_.empty(); }
-  // In the order in which they would be elected, at most `count`.
+  // Returns up to `count` candidates, in the order in which they would be elected.
   [[nodiscard]] std::vector<Candidate> candidates(const std::string& name, size_t count) const;
   [[nodiscard]] size_t count(const std::string& name) const;
-  // Who would be elected now, besides one, and has no claim.
+  // Returns the best candidate that has no claim yet, ignoring the session `except`.
   [[nodiscard]] std::optional<Candidate> best(const keyspace::View& view, const std::string& name,
                                               SessionId except = {}) const;
 
@@ -75,14 +73,14 @@ class Elections {
   void lead(Term term);
   void follow() { term_ = Term(); }
   [[nodiscard]] Term term() const { return term_; }
-  // An entry changed a key directly below this name.
+  // Call this when an entry has changed a key directly below the election's name.
   void on_claims_changed(const std::string& name);
   void on_all_changed();
   struct Decision {
     std::string name;
     std::string command;
   };
-  // The next, if this server leads and there is one; every decision is to be followed by on_decided().
+  // Returns the next command to propose, if this server is the leader. Report its completion with on_decided().
   [[nodiscard]] std::optional<Decision> decide(const keyspace::View& view);
   void on_decided(const std::string& name);
   [[nodiscard]] bool has_decisions() const { return term_ != Term() && !rebuilding_ && !changed_.empty(); }
@@ -90,7 +88,7 @@ class Elections {
  private:
   struct Name {
     std::set<Candidate> candidates;
-    bool under_way = false;  // a decision is
+    bool under_way = false;  // a command for this election has been proposed and has not completed
   };
   using Names = std::map<std::string, Name>;
   void remove(const std::string& name, SessionId session);
@@ -98,7 +96,7 @@ class Elections {
   [[nodiscard]] std::optional<std::string> command_for(const keyspace::View& view, const std::string& name) const;
 
   NameWatch& watch_;
-  Names names_;  // those with candidates, or with a decision under way
+  Names names_;  // the elections that have candidates or a command in flight
   std::map<std::pair<std::string, SessionId>, Candidate> known_;
   std::set<std::string> changed_;
   Term term_;
@@ -106,7 +104,7 @@ class Elections {
   std::string rebuild_from_;
 };
 
-// Appends to a command what elects a candidate: its claim instead of its record, guarded by that it still is one.
+// Appends the operations that replace a candidate's record with a claim, guarded by the record being unchanged.
 void add_election(CommandBuilder& command, const keyspace::View& view, const std::string& name,
                   const Candidate& candidate);
 

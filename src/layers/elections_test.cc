@@ -17,7 +17,7 @@ TEST_F(SessionElectionsTest, TheBestCandidateIsElected) {
   ask(campaign_of(3, 1, "boss", 5));
   ask(campaign_of(4, 1, "boss", 5));
   EXPECT_EQ(settled(), "2#1 claimed boss@0; 3#1 claimed boss@0; 4#1 claimed boss@0");
-  // From the same revision on: no vacancy between.
+  // The successor is elected in the same revision, so the election is never vacant.
   const Revision before = world_.view().revision();
   ask(resign_of(1, 2, "boss", 2));
   EXPECT_EQ(settled(), "1#2 released; 3 granted boss@3");
@@ -41,7 +41,7 @@ TEST_F(SessionElectionsTest, OnlyTheLeaderDecidesAndOnlyInItsTerm) {
   world_.sessions().work(world_.now);
   ASSERT_EQ(world_.writes_waiting(), 1U);
   world_.term = 2;
-  EXPECT_EQ(world_.step(), true);  // of a term that is over
+  EXPECT_EQ(world_.step(), true);  // applies the command of the deposed leader
   EXPECT_EQ(create_of("boss/1"), 0);
   world_.sessions().set_leading(Term(2));
   EXPECT_EQ(settled(), "1 granted boss@2");
@@ -52,14 +52,14 @@ TEST_F(SessionElectionsTest, RecipesCandidatesAreNotPassedOver) {
   world_.put("boss/abc");
   ask(campaign_of(1, 1, "boss", 0));
   ask(campaign_of(2, 1, "boss", 9));
-  // The first to come was bound to its place before the better one came; that one waits outside.
+  // Candidate 1 got a claim before the better candidate 2 arrived, so candidate 2 waits without one.
   EXPECT_EQ(settled(), "1#1 claimed boss@0; 2#1 claimed boss@0");
   EXPECT_EQ(create_of("boss/1"), 3);
   EXPECT_EQ(create_of("boss/2"), 0);
   world_.put("boss/def");
   world_.erase("boss/abc");
   EXPECT_EQ(settled(), "1 granted boss@3");
-  // Behind the other's claim now, in line itself.
+  // Candidate 2 now has a claim behind that of the etcd client.
   EXPECT_EQ(create_of("boss/2"), 6);
   ask(transfer_of(1, 2, "boss", 3, 2));
   EXPECT_EQ(settled(), "1#2 error FOREIGN_WAITERS");
@@ -69,7 +69,7 @@ TEST_F(SessionElectionsTest, RecipesCandidatesAreNotPassedOver) {
   EXPECT_EQ(settled(), "2 granted boss@6");
 }
 
-// Somebody of the recipe stands behind, and is not passed over by this.
+// An etcd client that waits behind the successor does not block the transfer.
 TEST_F(SessionElectionsTest, TransferToWhoIsBoundAndNext) {
   for (const int64_t session : {1, 2, 3}) open(session);
   world_.put("boss/abc");
@@ -82,7 +82,7 @@ TEST_F(SessionElectionsTest, TransferToWhoIsBoundAndNext) {
   ask(campaign_of(3, 1, "boss", 9));
   EXPECT_EQ(settled(), "2#1 claimed boss@0; 3#1 claimed boss@0");
   ASSERT_NE(create_of("boss/2"), 0);
-  // Not yet the next; then it is, and who is no candidate in line still waits.
+  // The transfer fails until the successor's claim is next in the queue.
   ask(transfer_of(1, 2, "boss", create_of("boss/1"), 2));
   EXPECT_EQ(settled(), "1#2 error FOREIGN_WAITERS");
   world_.erase("boss/def");
@@ -97,8 +97,7 @@ TEST_F(SessionElectionsTest, TransferToWhoIsBoundAndNext) {
   EXPECT_NE(create_of("boss/ghi"), 0);
 }
 
-// Who was bound is a candidate again, as what it was, once nobody of the recipe stands in line: a better one is elected
-// before it, and one of the same priority that came later is not.
+// When the etcd clients leave, a queued candidate gives up its claim and competes with its original priority and age.
 TEST_F(SessionElectionsTest, WhoIsBoundGoesBackToTheCandidates) {
   for (const int64_t session : {1, 2, 3, 4, 5}) open(session);
   ask(campaign_of(1, 1, "boss", 0));
@@ -111,11 +110,11 @@ TEST_F(SessionElectionsTest, WhoIsBoundGoesBackToTheCandidates) {
   ask(campaign_of(3, 1, "boss", 5));
   ask(campaign_of(4, 1, "boss", 9));
   EXPECT_EQ(settled(), "3#1 claimed boss@0; 4#1 claimed boss@0");
-  // It stands in line for whoever asks.
+  // Repeating the campaign reports the queued claim.
   ask(campaign_of(2, 1, "boss", 5));
   EXPECT_EQ(settled(), fmt::format("2#1 claimed boss@{}", bound));
   world_.erase("boss/abc");
-  EXPECT_EQ(settled(), "");  // nothing was lost
+  EXPECT_EQ(settled(), "");  // no loss is reported
   EXPECT_EQ(create_of("boss/2"), 0);
   ask(resign_of(1, 2, "boss", 2));
   EXPECT_EQ(settled(), "1#2 released; 4 granted boss@7");
@@ -124,7 +123,7 @@ TEST_F(SessionElectionsTest, WhoIsBoundGoesBackToTheCandidates) {
   EXPECT_EQ(settled(), "4#2 released; 2 granted boss@8");
   EXPECT_GT(create_of("boss/2"), bound);
   EXPECT_EQ(world_.view().get("boss/2")->value, "v2");
-  // Bound again, in its second term: nobody is taken out of it.
+  // An etcd client that comes and goes does not disturb the current leader.
   ask(campaign_of(5, 1, "boss", 9));
   world_.put("boss/def");
   world_.erase("boss/def");
@@ -134,7 +133,7 @@ TEST_F(SessionElectionsTest, WhoIsBoundGoesBackToTheCandidates) {
   EXPECT_EQ(settled(), "2#2 released; 3 granted boss@13");
 }
 
-// Its candidacy is taken back while it is on its way from the line to the candidates, and the other way round.
+// A cancellation must work while the leader converts the candidate record into a claim, and also the other way round.
 TEST_F(SessionElectionsTest, WhoIsBoundIsCancelledInEitherState) {
   for (const bool becomes_bound : {true, false}) {
     SCOPED_TRACE(becomes_bound);
@@ -147,7 +146,7 @@ TEST_F(SessionElectionsTest, WhoIsBoundIsCancelledInEitherState) {
     if (!becomes_bound) {
       world_.put(name + "/abc");
       (void)settled();
-      ask(campaign_of(first + 2, 1, name, 0));  // without another nobody need go back
+      ask(campaign_of(first + 2, 1, name, 0));  // a claim is converted back only if there is a rival
       (void)settled();
       ASSERT_NE(create_of(name + "/" + std::to_string(first + 1)), 0);
       world_.erase(name + "/abc");
@@ -155,7 +154,7 @@ TEST_F(SessionElectionsTest, WhoIsBoundIsCancelledInEitherState) {
       (void)settled();
       world_.put(name + "/abc");
     }
-    // The leader's command and the cancel's are under way at once, the leader's first.
+    // The leader's command and the cancellation are both in flight, with the leader's first.
     world_.sessions().work(world_.now);
     ask(cancel_of(first + 1, 2, 1, name));
     ASSERT_EQ(world_.writes_waiting(), 2U);
@@ -165,7 +164,7 @@ TEST_F(SessionElectionsTest, WhoIsBoundIsCancelledInEitherState) {
   }
 }
 
-// One waits for a transfer that looks once more, since somebody came; and the transfer's call ends while it does.
+// A Cancel waits for a Transfer that must be planned again, and the Transfer's client disconnects meanwhile.
 TEST_F(SessionElectionsTest, ACancelOfWhatLooksAgainIsAnswered) {
   for (const int64_t session : {1, 2}) open(session);
   ask(campaign_of(1, 1, "boss", 0));
@@ -177,7 +176,7 @@ TEST_F(SessionElectionsTest, ACancelOfWhatLooksAgainIsAnswered) {
   ask(cancel_of(1, 3, 2, "boss"));
   ASSERT_EQ(world_.writes_waiting(), 1U);
   world_.put("boss/abc");
-  ASSERT_TRUE(world_.step());  // its entry, which does nothing
+  ASSERT_TRUE(world_.step());  // applies the transfer, whose guard fails
   ASSERT_NE(create_of("boss/1"), 0);
   ASSERT_EQ(world_.reads_waiting(), 1U) << "for its look";
   world_.sessions().withdraw(world_.now, call, SessionId(1), 2);
@@ -185,7 +184,7 @@ TEST_F(SessionElectionsTest, ACancelOfWhatLooksAgainIsAnswered) {
   EXPECT_EQ(create_of("boss/1"), 0);
 }
 
-// Between the look and the entry the one named gives up.
+// The successor withdraws after the transfer was planned but before it is applied.
 TEST_F(SessionElectionsTest, NoTransferToWhoLeftTheLine) {
   for (const int64_t session : {1, 2}) open(session);
   world_.put("boss/abc");
@@ -220,9 +219,9 @@ TEST_F(SessionElectionsTest, TransferToACandidateAndToNobodyElse) {
   EXPECT_EQ(settled(), "2#2 error NOT_OWNER");
   ask(transfer_of(1, 4, "boss", token, 3));
   EXPECT_EQ(settled(), fmt::format("1#4 released; 3 granted boss@{}", token + 1));
-  ask(transfer_of(1, 4, "boss", token, 3));  // repeated
+  ask(transfer_of(1, 4, "boss", token, 3));  // a retry of the same operation
   EXPECT_EQ(settled(), "1#4 released");
-  // Refused, and marked since it was asked before; asked once more it is no success.
+  // A refused retry uses up its sequence number. A further retry must not mistake that for success.
   const v1::SessionRequest again = asked_again(transfer_of(3, 2, "boss", token + 1, 9));
   for (int i = 0; i < 2; ++i) {
     ask(again);
@@ -267,7 +266,7 @@ TEST_F(SessionElectionsTest, ObserversSeeLeadersInOrderAndVacancies) {
   ask(campaign_of(2, 1, "boss", 0));
   (void)settled();
   EXPECT_EQ(said_to(watcher), "0 leads boss@5 v2");
-  // Taken up again where it was, and where it was not.
+  // Resume observing, first from the current leader and then from an outdated one.
   const StreamId again = world_.sessions().open_stream();
   observe.mutable_observe()->set_token(5);
   observe.mutable_observe()->set_mod_revision(5);
@@ -291,7 +290,7 @@ TEST_F(SessionElectionsTest, ObserversSeeCandidatesOnRequest) {
   world_.settle();
   EXPECT_EQ(said_to(watcher), "0 leads boss@0 , 0 wait:");
   EXPECT_EQ(said_to(without), "0 leads boss@0 ");
-  // The first change at once, later ones each after a tenth of a second, as they are then.
+  // The first change is sent immediately, and later changes at most every 100 ms.
   const auto pass = [&] {
     world_.now = std::max(world_.now, world_.sessions().next_deadline());
     world_.sessions().tick(world_.now);
@@ -317,7 +316,7 @@ TEST_F(SessionElectionsTest, ObserversSeeCandidatesOnRequest) {
             "0 leads boss@2 v1, 1 wait: 2(0); 0 leads boss@2 v1, 2 wait: 3(7) 2(0); "
             "0 leads boss@2 v1, 1 wait: 3(7)");
   EXPECT_EQ(said_to(without), "");
-  // Another state, whose candidates are read anew: those that stand are told then, to who begins meanwhile too.
+  // After a snapshot, observers receive the candidates once the index is rebuilt.
   world_.sessions().on_state_replaced(world_.now);
   ask_at(watcher, observe);
   world_.settle();
@@ -325,7 +324,7 @@ TEST_F(SessionElectionsTest, ObserversSeeCandidatesOnRequest) {
   EXPECT_EQ(said_to(watcher), "0 leads boss@2 v1 skipped; 0 leads boss@2 v1; 0 leads boss@2 v1, 1 wait: 3(7)");
 }
 
-// No more are named than an answer has room for.
+// The list of candidates in one message is limited.
 TEST_F(SessionElectionsTest, ObserversSeeTheBestCandidates) {
   open(1);
   ask(campaign_of(1, 1, "boss", 0));
@@ -346,7 +345,7 @@ TEST_F(SessionElectionsTest, ObserversSeeTheBestCandidates) {
   EXPECT_TRUE(said.ends_with(" 11(11) 10(10)")) << said;
 }
 
-// Two terms that end in one entry are two revisions: who led between them is not seen, and that is said.
+// If one entry ends two terms, observers miss the leader in between and are notified of the gap.
 TEST_F(SessionElectionsTest, ObserversAreToldWhatTheyMissed) {
   v1::SessionRequest observe;
   observe.mutable_observe()->set_name("boss");

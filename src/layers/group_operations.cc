@@ -27,7 +27,7 @@ Named named_in(const v1::SessionRequest& request) {
   return {request.leave().group(), request.leave().member(), kNone};
 }
 
-// Somebody would wait for the members as if they held it.
+// A lock's name cannot be used for a group, because waiters would mistake the members for holders.
 bool is_claimed(const keyspace::View& view, ByteView name) {
   const std::optional<keyspace::KeyValue> oldest = owner_of(view, name);
   return oldest && (is_on_its_lease(*oldest) || view.record(claim_record_key(oldest->key)) != nullptr);
@@ -110,7 +110,7 @@ Outcome JoinOperation::on_applied(const Asking& asking, bool) {
 }
 
 Outcome JoinOperation::on_guard_failed(const Asking&, uint64_t) {
-  return LookAgain{};  // somebody came or went between the look and the entry
+  return LookAgain{};  // the member's key changed after the command was planned
 }
 
 // ---- Update and Leave ----

@@ -1,4 +1,4 @@
-// What sessions ask of groups: Join, Update and Leave (conclave/v1/group.proto).
+// Implements Join, Update and Leave (conclave/v1/group.proto).
 #pragma once
 
 #include "layers/operation.h"
@@ -9,13 +9,13 @@ namespace conclave::layers {
 inline constexpr size_t kMemberBytesMax = 128;
 inline constexpr size_t kMemberValueBytesMax = size_t{4} << 10;
 
-// What the three have in common: a group, and a member of it.
+// The base of the operations that name a group and one of its members.
 class MemberOperation : public Operation {
  public:
   MemberOperation(SessionsWorld& world, SessionMembers& members) : world_(world), members_(members) {}
   [[nodiscard]] std::string_view fault_of(const v1::SessionRequest& request) const override;
   [[nodiscard]] std::vector<std::string> names_of(const v1::SessionRequest& request) const override;
-  // The session is no member.
+  // Reports NOT_MEMBER.
   [[nodiscard]] Outcome on_guard_failed(const Asking& asking, uint64_t guard) override;
 
  protected:
@@ -28,7 +28,8 @@ class MemberOperation : public Operation {
   SessionMembers& members_;
 };
 
-// Puts the member's key on the session's lease, whoever had it; or waits until nobody has.
+// Attaches the member's key to the session's lease, replacing any earlier member of that name. With `if_free`, it waits
+// until the name is free instead.
 class JoinOperation final : public MemberOperation {
  public:
   using MemberOperation::MemberOperation;

@@ -1,4 +1,4 @@
-// Groups, as the sessions of one server use them.
+// Tests of groups through the session protocol.
 #include <gtest/gtest.h>
 
 #include "layers/testing/session_world.h"
@@ -99,7 +99,7 @@ TEST_F(GroupsTest, WhatIsCancelledNeverJoins) {
   EXPECT_EQ(asked(cancel), "2#1 error CANCELLED; 2#2 cancelled");
   EXPECT_EQ(asked(leave_of(1, 2, "w1")), "1#2 left 3");
   EXPECT_EQ(value_of("web/w1"), "none");
-  // One that was done is undone, and a lock of the group's name is not touched.
+  // Cancelling a completed Join undoes it, and does not affect a lock with the group's name.
   EXPECT_EQ(asked(join_of(2, 3, "w2")), "2#3 joined 4");
   cancel.set_sequence(4);
   cancel.mutable_cancel()->set_operation(3);
@@ -110,7 +110,7 @@ TEST_F(GroupsTest, WhatIsCancelledNeverJoins) {
 TEST_F(GroupsTest, WhatWaitedForAnEarlierIncarnationNeverJoins) {
   EXPECT_EQ(asked(join_of(1, 1, "w1")), "1#1 joined 2");
   EXPECT_EQ(asked(join_of(2, 1, "w1", "", true)), "2#1 waits");
-  // Its client goes on by another stream, and does not ask again.
+  // The client reattaches on another stream and does not resend the Join.
   TestStream other(world_);
   other.ask(TestStream::attach_of(2, 2));
   (void)other.said();

@@ -12,12 +12,12 @@ using keyspace::KeyValue;
 using keyspace::Record;
 using keyspace::View;
 
-// The number behind the last slash, as leases are written there; zero if it is none.
+// Parses the hexadecimal lease id after the key's last slash. Returns zero if there is none.
 uint64_t number_in(ByteView key) {
   return parse_hex(key.substr(key.rfind('/') + 1)).value_or(0);
 }
 
-// The session a claim belongs to; null if it is somebody's who follows the recipe.
+// Returns the session that owns the claim, or null for the claim of an etcd client.
 const keyspace::Session* session_of(const View& view, ByteView key) {
   const SessionId session(number_in(key));
   return session.is_set() ? view.session(session) : nullptr;
@@ -30,7 +30,7 @@ void keep_first(Ordered& all, size_t count) {
 
 }  // namespace
 
-// ---- One name ----
+// ---- Describing one lock or election ----
 
 ClaimRecord claim_record_of(const View& view, ByteView key) {
   ClaimRecord record;
@@ -218,7 +218,7 @@ void CandidateScan::describe(const View& view, v1::ElectionDescription& out) con
   }
 }
 
-// ---- Many names ----
+// ---- Listing locks and elections ----
 
 NameScan::NameScan(Options options) : options_(std::move(options)), from_(std::max(options_.prefix, options_.after)) {
   candidates_done_ = options_.what == What::kLocks;
@@ -250,7 +250,7 @@ bool NameScan::step(const View& view, size_t keys_max) {
   return stopped || !next;
 }
 
-// A name has many candidates: behind the first, the next name is looked for.
+// An election can have many candidates, so the scan skips to the next name after finding one.
 void NameScan::step_candidates(const View& view, size_t names_max) {
   const std::string prefix = std::string(kCandidateRecords) + options_.prefix;
   std::string from = std::string(kCandidateRecords) + from_;
@@ -283,8 +283,8 @@ void NameScan::add(std::string name, int64_t claims) {
   bound_ = end_of(names_.rbegin()->first);
 }
 
-// Claims on a name that is the beginning of this one may stand behind this one's: "a/1" behind "a-b/1". All other keys
-// behind NAME/... are of higher names.
+// Key order differs from name order when one name is a prefix of another: "a/1" sorts after "a-b/1". The scan must
+// therefore continue past the claims of all such prefixes.
 std::string NameScan::end_of(ByteView name) const {
   size_t length = name.size();
   for (size_t i = std::max<size_t>(options_.prefix.size(), 1); i < name.size(); ++i) {
@@ -367,7 +367,7 @@ bool SessionScan::step(const View& view, size_t claims_max, v1::SessionDescripti
   return !more || looked_at < claims_max;
 }
 
-// False: enough are told.
+// Returns false when the description is full.
 bool SessionScan::add_claim(const View& view, const std::string& key, v1::SessionDescription& out) const {
   if (static_cast<size_t>(out.claims_size()) == kListedClaimsMax) return false;
   const std::optional<KeyValue> value = view.get(key);

@@ -1,6 +1,5 @@
-// What people ask of locks, elections and sessions: who is in line for a name, which names there are, who waits to be
-// elected. Looks at the state only, some of it at a time; entries may be applied between two steps, so what many steps
-// found is not of one moment, and is looked at again where that is cheap.
+// Read-only queries that describe and list locks, elections and sessions. Scans run in steps, and entries may be
+// applied between steps, so a result is not a consistent snapshot.
 #pragma once
 
 #include <cstdint>
@@ -24,43 +23,43 @@
 
 namespace conclave::layers {
 
-// How many of those that wait are told by name.
+// A description lists at most this many waiters individually.
 inline constexpr size_t kListedWaitersMax = 100;
-// To observers, again and again.
+// Observers get a shorter list of candidates, because it is sent on every change.
 inline constexpr size_t kObservedCandidatesMax = 32;
-// Locks or elections of one answer, and sessions.
+// These limit the size of one page of results.
 inline constexpr uint32_t kListedNamesMax = 1000;
-inline constexpr uint32_t kListedNames = 100;  // where none is asked for
+inline constexpr uint32_t kListedNames = 100;  // the default page size
 inline constexpr uint32_t kListedSessionsMax = 1000;
-// Of one session, told by name.
+// A session's description lists at most this many claims.
 inline constexpr size_t kListedClaimsMax = 1000;
 
-// ---- One name ----
+// ---- Describing one lock or election ----
 
-// Of a native claim, by its key; a lock's, without a note, where there is none.
+// Returns the record of the claim `key`. A claim without a record is a plain lock without a note.
 [[nodiscard]] ClaimRecord claim_record_of(const keyspace::View& view, ByteView key);
-// What owns the name, whoever's it is: the oldest of those that hold it.
+// Returns the oldest claim on the name, whether it belongs to a session or to an etcd client.
 [[nodiscard]] std::optional<keyspace::KeyValue> owner_of(const keyspace::View& view, ByteView name);
-// The claim with this token, if it holds the name.
+// Returns the claim with this fencing token if it currently holds the lock.
 [[nodiscard]] std::optional<keyspace::KeyValue> holder_of(const keyspace::View& view, ByteView name, int64_t token);
-// Whether the claim is on the lease that its key names. It is not after its session expired, while the lock is held
-// back for those who may still act on it.
+// Returns whether the claim is attached to the lease that its key names. That is false during a lock delay, when an
+// expired session's claim has been moved to another lease.
 [[nodiscard]] bool is_on_its_lease(const keyspace::KeyValue& claim);
 [[nodiscard]] v1::LockValidity validity_of(const keyspace::View& view, ByteView name, int64_t token);
 [[nodiscard]] v1::Leadership leadership_of(const keyspace::View& view, ByteView name);
-// Of the candidates that an election has; without values.
+// Lists the election's candidates without their values.
 [[nodiscard]] v1::Candidates candidates_of(const keyspace::View& view, const Elections& elections,
                                            const std::string& name);
 [[nodiscard]] v1::LockClaim lock_claim_of(const keyspace::View& view, const keyspace::KeyValue& claim);
 
-// Who is in line for one name, the owner among them: the keys directly below it.
+// Scans the owner and the waiters of one lock or election.
 class LineScan {
  public:
   explicit LineScan(ByteView name);
-  // Looks at up to so many keys. True: all were looked at, and what follows may be asked.
+  // Scans up to `keys_max` keys. Returns true when the scan is complete and its result can be read.
   bool step(const keyspace::View& view, size_t keys_max);
   [[nodiscard]] v1::LockDescription lock(const keyspace::View& view) const;
-  // Without candidates.
+  // The result does not include candidates; CandidateScan adds them.
   [[nodiscard]] v1::ElectionDescription election(const keyspace::View& view) const;
 
  private:
@@ -71,14 +70,14 @@ class LineScan {
   std::string prefix_;
   std::string prefix_end_;
   std::string from_;
-  // The oldest, with one more than is told: the owner.
+  // Holds the owner and the oldest kListedWaitersMax waiters.
   std::set<std::pair<Revision, std::string>> oldest_;
   int64_t count_ = 0;
-  // Of a lock that several may hold at once: all of them.
+  // A shared lock needs all of its claims to determine the holders. Null for an exclusive lock.
   std::unique_ptr<SharedLine> shared_;
 };
 
-// Who waits to be elected.
+// Scans the candidates of one election.
 class CandidateScan {
  public:
   explicit CandidateScan(ByteView name);
@@ -93,10 +92,10 @@ class CandidateScan {
   int64_t count_ = 0;
 };
 
-// ---- Many names ----
+// ---- Listing locks and elections ----
 
-// Names of locks or elections that begin with a prefix and are above `after`, in order. A name is one where a claim
-// stands: a key on the lease that it names, or with a record; of elections those with a candidate too.
+// Lists, in order, the locks or elections whose names start with `prefix` and sort after `after`. A name is listed if
+// it has a claim or, for an election, a candidate.
 class NameScan {
  public:
   enum class What : uint8_t { kLocks, kElections };
@@ -118,12 +117,13 @@ class NameScan {
  private:
   void add(std::string name, int64_t claims);
   void step_candidates(const keyspace::View& view, size_t names_max);
-  // Keys from here on belong to names above this one.
+  // Returns a key beyond which all claims belong to names that sort after `name`.
   [[nodiscard]] std::string end_of(ByteView name) const;
 
   const Options options_;
-  std::map<std::string, int64_t> names_;  // the lowest, one more than are told; with their claims
-  std::string bound_;                     // end_of() the last of them, once there are so many
+  // the claim count of each name; one extra name shows that another page follows
+  std::map<std::string, int64_t> names_;
+  std::string bound_;  // the key at which the scan can stop once the page is full
   bool candidates_done_ = false;
   std::string from_;
 };
@@ -133,9 +133,9 @@ class NameScan {
 
 // ---- Sessions ----
 
-// Without claims and what is left of its time; nothing if there is no such session.
+// Describes a session without its claims and remaining TTL. Returns nullopt if the session does not exist.
 [[nodiscard]] std::optional<v1::SessionDescription> describe_session(const keyspace::View& view, SessionId session);
-// What it owns and waits for.
+// Scans the locks and elections that a session holds or waits for.
 class SessionScan {
  public:
   explicit SessionScan(SessionId session);

@@ -204,13 +204,13 @@ TEST_F(ListingTest, WhatIsAClaimAndWhatIsNot) {
   remember(claim("election", 0xb), {.kind = ClaimKind::kElection}, 0xb);
   CommandBuilder command;
   command
-      .put("config/a", "", LeaseId())           // on no lease
-      .put("config/b", "", LeaseId(0xa))        // on another
-      .put("config/zz", "", LeaseId(0xa))       // no number
-      .put("/a", "", LeaseId(0xa))              // no name
-      .put("a", "", LeaseId(0xa))               // no slash
-      .put("/.conclave/x/a", "", LeaseId(0xa))  // not theirs
-      .put("\xff\xfe/a", "", LeaseId(0xa));     // not UTF-8
+      .put("config/a", "", LeaseId())           // the key has no lease
+      .put("config/b", "", LeaseId(0xa))        // the key names a different lease
+      .put("config/zz", "", LeaseId(0xa))       // the key does not end in a lease id
+      .put("/a", "", LeaseId(0xa))              // the lock's name is empty
+      .put("a", "", LeaseId(0xa))               // the key has no slash
+      .put("/.conclave/x/a", "", LeaseId(0xa))  // the key is reserved
+      .put("\xff\xfe/a", "", LeaseId(0xa));     // the key is not UTF-8
   apply(command);
   const auto locks = list({.what = NameScan::What::kLocks});
   ASSERT_EQ(locks.size(), 1U);
@@ -228,8 +228,7 @@ TEST_F(ListingTest, WhatIsAClaimAndWhatIsNot) {
   EXPECT_EQ(describe_lock(view_, locks[0]).owner().key(), "lock/a");
 }
 
-// Names that are beginnings of each other, of characters around the slash, whose keys do not stand in the order of the
-// names.
+// The names are prefixes of each other and use characters next to '/', so key order differs from name order.
 TEST_F(ListingTest, PagesOfNamesInAnyStep) {
   Random random(11);
   std::map<std::string, int64_t> locks;

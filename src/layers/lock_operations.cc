@@ -12,10 +12,10 @@ namespace {
 
 using enum keyspace::GrpcCode;
 
-// Somebody came between the look and the entry: so often it is looked again.
+// Limits how often an Acquire is planned again after conflicting with a concurrent change.
 constexpr uint32_t kLooksMax = 8;
 constexpr uint64_t kWaitMsMax = uint64_t{365} * 24 * 3600 * 1000;
-// Before it, a server would take a claim that lets others hold the name for an exclusive one.
+// Servers below this feature level would treat a shared claim as exclusive.
 constexpr uint64_t kSharedLocksLevel = 2;
 
 }  // namespace
@@ -33,7 +33,7 @@ Outcome claimed(SessionsWorld& world, SessionClaims& claims, const Asking& askin
     const bool has_claim = own && own->lease == lease;
     const bool is_candidate =
         kind == ClaimKind::kElection && view.record(candidate_record_key(name, asking.session)) != nullptr;
-    if (!has_claim && !is_candidate) continue;  // lost since
+    if (!has_claim && !is_candidate) continue;  // the claim has been deleted in the meantime
     stands = true;
     const SessionClaims::Claim& claim =
         claims.track(asking.session, name, kind, has_claim ? own->create : Revision(), asking.sequence);
@@ -83,7 +83,7 @@ std::optional<Duration> AcquireOperation::waits_up_to(const v1::SessionRequest& 
   return std::chrono::milliseconds(static_cast<int64_t>(std::min(request.acquire().up_to_ms(), kWaitMsMax)));
 }
 
-// Nothing: that is not known yet.
+// Returns nullopt while the shared lock's queue is still loading.
 std::optional<bool> AcquireOperation::is_free(const std::string& name, uint32_t at_once) {
   const keyspace::View& view = world_.view();
   const std::optional<keyspace::KeyValue> oldest = owner_of(view, name);

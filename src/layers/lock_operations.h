@@ -1,4 +1,4 @@
-// What sessions ask of locks: Acquire and Release (conclave/v1/lock.proto).
+// Implements Acquire and Release (conclave/v1/lock.proto).
 #pragma once
 
 #include "layers/operation.h"
@@ -6,7 +6,7 @@
 
 namespace conclave::layers {
 
-// Puts a claim on each name, in one entry; answered when all are granted.
+// Creates a claim on each name in one log entry. The operation completes when all claims are granted.
 class AcquireOperation final : public Operation {
  public:
   AcquireOperation(SessionsWorld& world, SessionClaims& claims) : world_(world), claims_(claims) {}
@@ -42,9 +42,9 @@ class ReleaseOperation final : public Operation {
   SessionClaims& claims_;
 };
 
-// What an acquire or a campaign has become, by the state as it is: it stands in line from now on, or is lost.
+// Starts tracking the claims of an applied Acquire or Campaign, and returns whether they are granted, waiting or lost.
 [[nodiscard]] Outcome claimed(SessionsWorld& world, SessionClaims& claims, const Asking& asking, ClaimKind kind);
-// The answer to the end of a claim: the session does not hold it any more.
+// Stops tracking the released claim and builds the response.
 [[nodiscard]] v1::SessionResponse released(SessionClaims& claims, const Asking& asking, int64_t token);
 
 }  // namespace conclave::layers

@@ -1,4 +1,4 @@
-// Access control as pools and queues see it: a worker without the right counts as one without room.
+// Lets pools and queues check access rights. A worker without permission is treated as having no capacity.
 #pragma once
 
 #include <functional>

@@ -1,5 +1,4 @@
-// NameWatch: on which names something happened, of those that somebody here wants to hear of. The key of each event is
-// split once, and its name looked up once; nothing is made of one that nobody wants.
+// Detects which of the watched elections an entry changed, at the cost of one hash lookup per event.
 #pragma once
 
 #include <cstddef>
@@ -18,33 +17,32 @@ namespace conclave::layers {
 
 class NameWatch {
  public:
-  // Counted: as often as it is wanted it is to be let go.
+  // Watches are reference-counted, so each watch() needs a matching unwatch().
   void want(const std::string& name);
   void let_go(const std::string& name);
   [[nodiscard]] bool empty() const { return names_.empty(); }
 
-  // An event of the entry that is applied. The direct children of a name are what counts: `orders/42/HEX` says nothing
-  // of `orders`.
+  // Only keys directly below a name count. For example, `orders/42/HEX` does not change `orders`.
   void note(const keyspace::Version& event);
   struct Change {
     std::string name;
-    bool twice = false;  // in more than one revision
+    bool twice = false;  // the name changed in more than one revision
     friend bool operator==(const Change&, const Change&) = default;
   };
-  // Of that entry, in the order of names; once.
+  // Returns and clears the changes of the current entry, sorted by name.
   [[nodiscard]] std::vector<Change> take_changes();
 
  private:
   struct Name {
     uint32_t wanted = 0;
-    size_t change = SIZE_MAX;  // its place in changes_
+    size_t change = SIZE_MAX;  // the index into changes_
     int64_t revision = 0;
   };
   struct Hash {
     using is_transparent = void;
     size_t operator()(std::string_view name) const { return std::hash<std::string_view>()(name); }
   };
-  std::unordered_map<std::string, Name, Hash, std::equal_to<>> names_;  // never walked
+  std::unordered_map<std::string, Name, Hash, std::equal_to<>> names_;
   std::vector<Change> changes_;
 };
 

@@ -1,8 +1,8 @@
-// Operation: one kind of what sessions ask for, acquire or campaign for example: its command, and how it is answered
-// from the state. What all kinds have in common is done by Operations (operations.h): that none happens twice, and none
-// after its client was told that it did not. A new kind is a class here, and a line where Sessions makes them.
+// The interface for one kind of session operation, such as Acquire or Campaign. An implementation plans the command and
+// builds the response. Operations (operations.h) handles retries and cancellation for all kinds.
 //
-// Kinds have no state of their own: one object serves all sessions.
+// Implementations are stateless, so one object serves all sessions. Register new ones in the constructor of
+// Sessions::Impl.
 #pragma once
 
 #include <cstdint>
@@ -25,33 +25,33 @@ struct Asking {
   uint64_t sequence = 0;
   const v1::SessionRequest& request;
   const std::vector<std::string>& names;
-  bool is_proven = false;     // the state includes all that anybody was told before this was asked
-  uint32_t failed_looks = 0;  // guards that failed since somebody came between the look and the entry
-  bool is_listed = false;     // the session's claims were just listed
-  // Something else of the session that would stand in line is under way here, or is being taken back.
+  bool is_proven = false;     // a read round has confirmed that the state is no older than the request
+  uint32_t failed_looks = 0;  // counts the guards that failed because of concurrent changes
+  bool is_listed = false;     // the session's claims have just been loaded
+  // True if another Acquire or Campaign of the session is in flight or is being withdrawn on this server.
   bool others_under_way = false;
 };
 
-// A round of reads, and then the look again: what was found would refuse, and may be out of date.
+// The local state would lead to a refusal but may be stale. Plan again after a linearizable read round.
 struct ProveFirst {};
-// The session's claims are not known here yet: they are listed, and then it is looked again.
+// The session's claims are not loaded on this server. Plan again after loading them.
 struct ListFirst {};
-// What it looks at is being put together, some of it in each turn: it looks again in the next.
+// An index that the operation needs is still being built. Plan again in the next turn of the event loop.
 struct LookLater {};
-// Nothing can be done for now: its client is told so, and it looks again once that key is gone.
+// The operation must wait for a key to be deleted. Send `response` now, and plan again after the deletion.
 struct Parked {
   v1::SessionResponse response;
-  std::string until_gone;  // a key
+  std::string until_gone;
 };
-// The next step of an operation, by a look at the state: its command, or a refusal.
+// The result of planning: a command to propose, a refusal, or a reason to plan again later.
 using Plan = std::variant<CommandBuilder, Refusal, ProveFirst, ListFirst, LookLater, Parked>;
 
-// It waits for something: its client is told so, and once more when that has come.
+// The claim is queued. The client gets `response` now and a notification when the claim is granted.
 struct Waits {
   v1::SessionResponse response;
 };
 struct LookAgain {};
-// What came of its entry. Of a response only what is particular to the kind.
+// The result of an applied command. Operations adds the session and sequence number to a response.
 using Outcome = std::variant<v1::SessionResponse, Waits, Refusal, LookAgain>;
 
 class Operation {
@@ -60,16 +60,17 @@ class Operation {
   // Says why the request is invalid; empty if it is valid. Operations itself checks the names.
   [[nodiscard]] virtual std::string_view fault_of(const v1::SessionRequest& request) const = 0;
   [[nodiscard]] virtual std::vector<std::string> names_of(const v1::SessionRequest& request) const = 0;
-  // Whether plan() looks at keys, which it may only where the state is settled.
+  // Returns whether plan() reads keys. If so, planning is deferred while a large entry is being applied.
   [[nodiscard]] virtual bool looks(const v1::SessionRequest&) const { return false; }
-  // Whether it leaves something in line, which can be taken back while it waits; and for how long it does at most.
+  // Returns whether the operation queues a claim, which can be withdrawn while it waits.
   [[nodiscard]] virtual bool stands_in_line() const { return false; }
   [[nodiscard]] virtual std::optional<Duration> waits_up_to(const v1::SessionRequest&) const { return std::nullopt; }
 
   [[nodiscard]] virtual Plan plan(const Asking& asking) = 0;
-  // Its entry was applied, now or, `repeated`, before: then the state says what became of it.
+  // Called when the command was applied. `repeated` means that an earlier attempt had already been applied, so the
+  // response must be derived from the current state.
   [[nodiscard]] virtual Outcome on_applied(const Asking& asking, bool repeated) = 0;
-  // The guard of this number failed: nothing was done.
+  // Called when the guard at position `guard` failed and the command had no effect.
   [[nodiscard]] virtual Outcome on_guard_failed(const Asking& asking, uint64_t guard) = 0;
 };
 

@@ -59,7 +59,7 @@ std::optional<Refusal> validate_request(const Operation* kind, const v1::Session
 
 }  // namespace
 
-// ---- From the request on ----
+// ---- Planning and proposing ----
 
 Operations::Entry* Operations::find(SessionId session, uint64_t sequence) {
   const auto of_session = entries_.find(session);
@@ -83,20 +83,20 @@ void Operations::ask(Instant now, StreamId stream, const v1::SessionRequest& req
     known->is_withdrawn = false;
     if (known->request && request.again()) known->request->set_again(true);
     if (known->stage == Stage::kParked) {
-      known->parked_at.clear();  // so that it is told again
+      known->parked_at.clear();  // makes park() resend its response
       run(now, session, sequence);
       return;
     }
-    if (known->stage != Stage::kInLine) return;  // its answer comes
+    if (known->stage != Stage::kInLine) return;  // the first attempt will send the response
     speakers_.send(stream, speakers_.addressed(line_.state_of(session, known->names), session, sequence));
     return;
   }
   std::map<uint64_t, Entry>& entries = entries_[session];
-  // What waits was answered, and holds up nothing else.
+  // Queued and parked operations have already been answered, so they do not count toward the limit.
   const auto under_way = std::ranges::count_if(entries, [](const auto& each) {
     return each.second.stage != Stage::kInLine && each.second.stage != Stage::kParked;
   });
-  // What gives something back is never refused for what there is.
+  // The limit on claims applies only to operations that create claims, so a release always passes.
   const bool is_one_too_many =
       kind != nullptr && kind->stands_in_line() && line_.count_of(session) + names.size() > options_.in_line_max;
   if (static_cast<size_t>(under_way) >= options_.per_session_max || is_one_too_many) {
@@ -115,8 +115,8 @@ void Operations::ask(Instant now, StreamId stream, const v1::SessionRequest& req
   run(now, session, sequence);
 }
 
-// Whether something of the session may be granted beside this one. What is answered stands in line, and is known there.
-// (What an earlier incarnation asked for elsewhere is asked for again here, or was cancelled.)
+// Returns whether another operation of the session might create a claim that is not tracked yet. Operations that an
+// earlier incarnation sent to other servers do not matter, because the client resends or cancels them.
 bool Operations::others_under_way(SessionId session, uint64_t sequence) const {
   for (const auto& [number, other] : entries_.at(session)) {
     if (number == sequence || other.stage == Stage::kInLine) continue;
@@ -139,7 +139,7 @@ Asking Operations::asking_of(SessionId session, uint64_t sequence, const Entry& 
           .others_under_way = entry.names.size() > 1 && others_under_way(session, sequence)};
 }
 
-// One step on, from a state that may be looked at where the operation needs that.
+// Plans the operation and starts its next stage.
 void Operations::run(Instant now, SessionId session, uint64_t sequence) {
   Entry* const entry = find(session, sequence);
   if (entry == nullptr) return;
@@ -242,7 +242,8 @@ void Operations::write(SessionId session, uint64_t sequence, Entry& entry, Stage
                        command.build());
 }
 
-// A refusal that no entry of the log says: told at once, or, of what may be under way elsewhere, once it cannot happen.
+// Refuses an operation without proposing it. An earlier attempt of a retried operation may still be in flight, so an
+// empty command first uses up the sequence number.
 void Operations::refuse_by_look(Instant now, SessionId session, uint64_t sequence, Entry& entry,
                                 const Refusal& refusal) {
   if (!entry.request->again()) {
@@ -277,7 +278,8 @@ void Operations::run_cancel(Instant now, SessionId session, uint64_t sequence, E
     erase_in_line(session, sequence, entry);
     return;
   }
-  // Whether it was done is not known here: after this mark it was, or never will be.
+  // We do not know whether the target was applied. Using up its sequence number reveals that, and prevents it from
+  // being applied later.
   REACHED(session_cancel_marks);
   write(session, sequence, entry, Stage::kMark, CommandBuilder(), target);
 }
@@ -288,7 +290,7 @@ void Operations::erase_in_line(SessionId session, uint64_t sequence, Entry& entr
   write(session, sequence, entry, Stage::kErase, command);
 }
 
-// What cancels waited for has been decided, whatever it was: it stands, or what became of it a mark will say.
+// Resumes the Cancel operations that were waiting for the result of the operation `target`.
 void Operations::run_cancels_of(Instant now, SessionId session, uint64_t target) {
   const auto found = entries_.find(session);
   if (found == entries_.end()) return;
@@ -299,7 +301,7 @@ void Operations::run_cancels_of(Instant now, SessionId session, uint64_t target)
   for (const uint64_t cancel : cancels) run(now, session, cancel);
 }
 
-// ---- What came of them ----
+// ---- Handling results ----
 
 void Operations::on_answer(Instant now, SessionId session, uint64_t sequence, Ticket ticket, const Answer& answer) {
   Entry* const entry = find(session, sequence);
@@ -334,7 +336,7 @@ void Operations::on_written(Instant now, SessionId session, uint64_t sequence, E
       if (entry.is_cancelled) {
         fail_cancelled(now, session, sequence);
       } else if (repeated) {
-        // It had been done after all.
+        // An earlier attempt had already been applied, so the operation succeeded.
         REACHED(session_refusal_was_done);
         on_applied(now, session, sequence, entry, true);
       } else {
@@ -364,7 +366,7 @@ void Operations::on_written(Instant now, SessionId session, uint64_t sequence, E
   }
 }
 
-// Its entry had no effect, and nothing is known of an earlier one.
+// The state machine rejected this attempt. An earlier attempt may still have been applied.
 void Operations::on_refused_entry(Instant now, SessionId session, uint64_t sequence, Entry& entry, ErrorId error) {
   if (entry.is_cancelled) {
     fail_cancelled(now, session, sequence);
@@ -374,7 +376,7 @@ void Operations::on_refused_entry(Instant now, SessionId session, uint64_t seque
     entry.is_proven = true;  // the state includes an entry that was proposed after the request arrived
     run(now, session, sequence);
   } else if (error == ErrorId::kStaleIncarnation && speakers_.incarnation_of(session) > entry.incarnation) {
-    // Another stream took over here while it was under way, and asked for it again.
+    // The client reattached with a new incarnation and resent the operation while the command was in flight.
     REACHED(session_operation_again);
     run(now, session, sequence);
   } else {
@@ -387,7 +389,7 @@ void Operations::on_not_written(Instant now, SessionId session, uint64_t sequenc
   if (entry.is_cancelled) {
     fail_cancelled(now, session, sequence);
   } else if (entry.is_withdrawn && entry.kind->stands_in_line()) {
-    // Of a look: it never was on its way.
+    // If only a read round failed, the command was never proposed.
     take_back(now, session, sequence, entry.stage != Stage::kProve);
   } else {
     fail(now, session, sequence, layers::refusal_of(reason));
@@ -402,7 +404,7 @@ void Operations::on_applied(Instant now, SessionId session, uint64_t sequence, E
     return;
   }
   if (entry.kind->stands_in_line()) {
-    // A cancel waits for it, and takes back whatever it finds; also what nobody waits for any more.
+    // A cancelled or withdrawn operation must not report its claims, because they are about to be deleted.
     if (entry.is_cancelled) {
       fail_cancelled(now, session, sequence);
       return;
@@ -420,7 +422,7 @@ void Operations::on_applied(Instant now, SessionId session, uint64_t sequence, E
     return;
   }
   auto* response = std::get_if<v1::SessionResponse>(&outcome);
-  ASSERT(response != nullptr);  // what was applied is not looked for again
+  ASSERT(response != nullptr);  // an applied operation is never planned again
   finish(now, session, sequence, std::move(*response));
 }
 
@@ -441,7 +443,7 @@ void Operations::on_guard_failed(Instant now, SessionId session, uint64_t sequen
   } else if (auto* response = std::get_if<v1::SessionResponse>(&outcome)) {
     finish(now, session, sequence, std::move(*response));
   } else {
-    ASSERT(std::holds_alternative<LookAgain>(outcome));  // nothing of it stands in line
+    ASSERT(std::holds_alternative<LookAgain>(outcome));  // a failed command cannot have queued a claim
     REACHED(session_looks_again);
     ++entry.failed_looks;
     run(now, session, sequence);
@@ -481,7 +483,7 @@ void Operations::let_go(SessionId session, uint64_t sequence, const Entry& entry
   parked_.remove(entry.parked_at, {session, sequence});
 }
 
-// ---- In line ----
+// ---- Queued operations ----
 
 const std::vector<std::string>* Operations::waits_for(SessionId session, uint64_t sequence) const {
   const auto of_session = entries_.find(session);
@@ -496,7 +498,7 @@ void Operations::end_wait(SessionId session, uint64_t sequence) {
   erase(session, sequence);
 }
 
-// ---- Sessions that are gone ----
+// ---- Detached and ended sessions ----
 
 void Operations::drop_parked(SessionId session) {
   const auto found = entries_.find(session);
@@ -528,7 +530,7 @@ void Operations::end(SessionId session) {
   entries_.erase(of_session);
 }
 
-// ---- Waits that are over, and callers that are gone ----
+// ---- Timeouts and disconnected clients ----
 
 void Operations::tick(Instant now) {
   while (!waits_.empty() && waits_.begin()->first <= now) {
@@ -563,7 +565,7 @@ void Operations::withdraw(Instant now, StreamId stream, SessionId session, uint6
       return;
     }
     default:
-      return;  // its entry is under way, and decides what is left to do
+      return;  // the command is in flight, and its result handler completes the withdrawal
   }
 }
 

@@ -1,10 +1,8 @@
-// Operations: what sessions ask for, each from its request to its one answer. Free of what is asked: that is a kind
-// each (operation.h), and what it leaves in line belongs to InLine.
+// Drives each session operation from its request to its response. The logic of each kind is in operation.h.
 //
-// A command carries session, incarnation and sequence, so that its entry has an effect once. Which stages may refuse
-// without an entry of the log, and what that needs: an operation that was sent before may be under way elsewhere, so
-// that a refusal from a look alone would be no promise. Its sequence is marked first; only then it is told.
-// (docs/internals/layers.md, "No operation twice")
+// Every command carries the session, incarnation and sequence number, so it takes effect at most once. A retried
+// operation may still be in flight on another server. Before refusing one, we therefore commit an empty command that
+// uses up its sequence number. See "No operation twice" in docs/internals/layers.md.
 #pragma once
 
 #include <cstddef>
@@ -28,32 +26,33 @@
 
 namespace conclave::layers {
 
-// What sessions have in line, by name.
+// The interface through which Operations reads and withdraws the claims of sessions.
 class InLine {
  public:
   virtual ~InLine() = default;
   [[nodiscard]] virtual size_t count_of(SessionId session) const = 0;
   [[nodiscard]] virtual bool has_all(SessionId session, const std::vector<std::string>& names) const = 0;
-  // For a client that asks once more while it waits.
+  // Builds the response for a client that repeats a request while its claim is queued.
   [[nodiscard]] virtual v1::SessionResponse state_of(SessionId session,
                                                      const std::vector<std::string>& names) const = 0;
-  // Appends what deletes all that the cancelled operation may have left, whatever has become of it meanwhile.
+  // Appends deletions for everything that the cancelled operation may have created.
   virtual void erase(SessionId session, const v1::Cancel& cancel, CommandBuilder& command) const = 0;
-  // What stands no more is known no more.
+  // Stops tracking those of the named claims that no longer exist.
   virtual void forget_ended(SessionId session, const std::vector<std::string>& names) = 0;
-  // Nobody speaks for the session here.
+  // Called when the session is no longer attached to this server.
   virtual void forget(SessionId session) = 0;
-  // Takes over what this operation has there. `may_happen`: its entry may be under way.
+  // Stops tracking the operation's claims and returns an object that deletes them. Set `may_be_in_flight` if the
+  // operation's command could still be applied.
   [[nodiscard]] virtual std::unique_ptr<Remains> take_back(SessionId session, uint64_t sequence,
                                                            const std::vector<std::string>& names, bool may_happen) = 0;
-  // Learns from the state what the session has, and goes on.
+  // Loads the session's claims from the keyspace and then calls `then`.
   virtual void list(Instant now, SessionId session, std::move_only_function<void(Instant now)> then) = 0;
 };
 
 class Operations {
  public:
   struct Options {
-    // Under way of one session: the client's window (kSessionWindow) is the bound, and this checks it.
+    // Limits a session's operations in flight. A correct client never exceeds kSessionWindow.
     size_t per_session_max = 64;
     size_t in_line_max = 1024;
   };
@@ -63,25 +62,25 @@ class Operations {
       : options_(options), world_(world), asked_(asked), speakers_(speakers), line_(line) {}
   void add(What what, std::unique_ptr<Operation> kind) { kinds_[what] = std::move(kind); }
 
-  // By a stream that speaks for the session.
+  // The request's session must be attached to `stream`.
   void ask(Instant now, StreamId stream, const v1::SessionRequest& request);
-  // The client that asked for it is gone, so nothing of it may stay.
+  // Removes the operation's waiting claims because its client has disconnected.
   void withdraw(Instant now, StreamId stream, SessionId session, uint64_t sequence);
 
-  // Its names, while it waits in line; null: it does not.
+  // Returns the names that the operation is queued for, or null if it is not queued.
   [[nodiscard]] const std::vector<std::string>* waits_for(SessionId session, uint64_t sequence) const;
-  // That is over, as its client was told.
+  // Forgets a queued operation after its client has been notified of the grant or loss.
   void end_wait(SessionId session, uint64_t sequence);
 
-  // Nobody speaks for the session here: what is still to be taken back stays known.
+  // Forgets the operations of a session that has left this server, except those that still have to be withdrawn.
   void forget_unheard(SessionId session);
-  // A later incarnation speaks for it, and asks anew for what waits for a key to be gone.
+  // Drops the session's parked operations after a new incarnation attached. The client resends the ones it still wants.
   void drop_parked(SessionId session);
   void end(SessionId session);
 
   void tick(Instant now);
   [[nodiscard]] Instant next_deadline() const;
-  // Some wait for a state that may be looked at.
+  // Operations that read keys are deferred while a large entry is being applied.
   [[nodiscard]] bool has_unsettled() const { return !unsettled_.empty(); }
   void run_settled(Instant now);
 
@@ -91,34 +90,34 @@ class Operations {
 
  private:
   enum class Stage : uint8_t {
-    kSettle,  // for the state to be looked at
-    kList,    // for the session's claims to be known
-    kProve,   // for a round before a look that could refuse
-    kWrite,   // for its entry
-    kRefuse,  // for the mark that keeps it from happening later, before it is refused
-    kParked,  // for a key to be gone
-    kInLine,  // its client was told that it waits
-    // Of a cancel:
-    kTarget,  // for what is cancelled to be decided
-    kMark,    // for the mark that keeps that from happening later
-    kErase    // for the deletion
+    kSettle,  // waits until a large entry has been applied
+    kList,
+    kProve,   // waits for a linearizable read round
+    kWrite,   // waits for its command to be applied
+    kRefuse,  // waits for an empty command to use up its sequence number, and is then refused
+    kParked,  // waits for a key to be deleted
+    kInLine,  // waits for its claims to be granted
+    // Only a Cancel goes through the remaining stages.
+    kTarget,  // waits for the result of the cancelled operation's command
+    kMark,    // waits for an empty command to use up the cancelled operation's sequence number
+    kErase    // waits for the cancelled operation's claims to be deleted
   };
   struct Entry {
-    Operation* kind = nullptr;                    // null: a cancel
-    std::unique_ptr<v1::SessionRequest> request;  // until it waits in line
+    Operation* kind = nullptr;                    // null for a Cancel
+    std::unique_ptr<v1::SessionRequest> request;  // freed once the claim is queued
     StreamId stream = 0;
     Stage stage = Stage::kSettle;
     std::vector<std::string> names;
-    Ticket ticket = 0;  // what it waits for: an answer to an earlier one of that sequence is none
+    Ticket ticket = 0;  // the pending request to the replica; results of earlier requests are ignored
     bool is_proven = false;
     bool is_listed = false;
     uint32_t failed_looks = 0;
     Instant deadline = kNever;
-    bool is_cancelled = false;  // a cancel waits for it to be decided
-    bool is_withdrawn = false;  // nobody waits for it
-    uint64_t incarnation = 0;   // that its command carries
+    bool is_cancelled = false;  // a Cancel is waiting for this operation's result
+    bool is_withdrawn = false;  // the client has disconnected
+    uint64_t incarnation = 0;   // the incarnation in the proposed command
     Refusal refusal;
-    std::string parked_at;  // the key that is to be gone; empty: it never was parked
+    std::string parked_at;  // the key whose deletion the operation waits for; empty if it was never parked
   };
 
   [[nodiscard]] Entry* find(SessionId session, uint64_t sequence);
@@ -131,7 +130,7 @@ class Operations {
   void erase_in_line(SessionId session, uint64_t sequence, Entry& entry);
 
   [[nodiscard]] Ticket await(SessionId session, uint64_t sequence);
-  // As the operation's own sequence, or another.
+  // Proposes the command under `as_sequence`, or under the operation's own sequence number if that is zero.
   void write(SessionId session, uint64_t sequence, Entry& entry, Stage stage, const CommandBuilder& command,
              uint64_t as_sequence = 0);
   void refuse_by_look(Instant now, SessionId session, uint64_t sequence, Entry& entry, const Refusal& refusal);
@@ -143,13 +142,13 @@ class Operations {
   void on_applied(Instant now, SessionId session, uint64_t sequence, Entry& entry, bool repeated);
   void on_guard_failed(Instant now, SessionId session, uint64_t sequence, Entry& entry, uint64_t guard);
 
-  // These end an operation; it is not to be looked at afterwards.
+  // The next four functions destroy the operation's Entry, so references to it become invalid.
   void finish(Instant now, SessionId session, uint64_t sequence, v1::SessionResponse&& response);
   void fail(Instant now, SessionId session, uint64_t sequence, const Refusal& refusal);
   void fail_cancelled(Instant now, SessionId session, uint64_t sequence);
   void erase(SessionId session, uint64_t sequence);
   void park(Instant now, SessionId session, uint64_t sequence, Entry& entry, const Parked& parked);
-  // Before an entry is erased: nothing may refer to it.
+  // Removes the operation's timeout and parking slot. Call this before erasing its Entry.
   void let_go(SessionId session, uint64_t sequence, const Entry& entry);
 
   void take_back(Instant now, SessionId session, uint64_t sequence, bool may_happen);
@@ -160,9 +159,9 @@ class Operations {
   Speakers& speakers_;
   InLine& line_;
   std::map<What, std::unique_ptr<Operation>> kinds_;
-  std::unordered_map<SessionId, std::map<uint64_t, Entry>> entries_;  // by sequence; never walked but to end
+  std::unordered_map<SessionId, std::map<uint64_t, Entry>> entries_;  // by session and sequence number
   std::deque<std::pair<SessionId, uint64_t>> unsettled_;
-  std::set<std::pair<Instant, std::pair<SessionId, uint64_t>>> waits_;  // in line, with a limit
+  std::set<std::pair<Instant, std::pair<SessionId, uint64_t>>> waits_;  // the deadlines of queued operations
   ParkedOperations parked_;
   Withdrawals withdrawals_{world_, asked_, speakers_};
 };

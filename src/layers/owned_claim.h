@@ -1,5 +1,5 @@
-// What an operator does to whoever holds a name: asks for its release, or ends its claim by decision. The commands,
-// made from a look at the state; each has an effect only while the claim that was looked at stands. Decides nothing.
+// Builds the commands with which an operator requests or forces the release of a lock. Each command takes effect only
+// if the claim still exists.
 #pragma once
 
 #include <optional>
@@ -11,18 +11,18 @@
 
 namespace conclave::layers {
 
-// A claim that holds a name, as it was looked at.
+// A copy of a claim that held its lock when it was read.
 struct OwnedClaim {
   std::string key;
   Revision create;
   LeaseId lease;
-  bool is_session = false;  // otherwise somebody's who follows the recipe
+  bool is_session = false;  // false if the claim belongs to a client of etcd's recipe
 };
-// That with this token; zero: the oldest.
+// Returns the holder with this fencing token, or the oldest holder if the token is zero.
 [[nodiscard]] std::optional<OwnedClaim> owned_claim_of(const keyspace::View& view, ByteView name, int64_t token = 0);
-// The session of the claim is told, while it stands. Of a session's claim.
+// Builds a command that asks the holder to release the lock. The claim must belong to a session.
 [[nodiscard]] std::string encode_release_request(const OwnedClaim& claim, const std::string& note);
-// The claim goes; its session, if it is one's, is told why.
+// Builds a command that deletes the claim. A native session also receives the reason.
 [[nodiscard]] std::string encode_forced_release(const OwnedClaim& claim, const std::string& reason);
 
 }  // namespace conclave::layers

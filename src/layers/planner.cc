@@ -11,17 +11,17 @@ namespace {
 
 using std::chrono::seconds;
 
-// Until a worker that was asked for an item counts as one that does not answer; and until it is asked again.
+// A recall that the worker does not answer in time is cancelled, and is tried again only after a back-off.
 constexpr Duration kPatience = seconds(60);
 constexpr Duration kRest = std::chrono::minutes(10);
-// An item whose owners are lost so soon after they got it, so often in a row, is kept from the others for a while.
+// An item that repeatedly loses its owner soon after the grant may be crashing workers, so it is withheld for a while.
 constexpr uint32_t kSoonSeconds = 60;
 constexpr uint32_t kLossesMax = 3;
 constexpr Duration kHeldBackFirst = seconds(10);
 constexpr Duration kHeldBackMax = std::chrono::minutes(10);
-// Asked back at a time: a tenth of the items, and always so many.
+// At most a tenth of the items are recalled at a time, but this many are always allowed.
 constexpr size_t kMovingMin = 16;
-// Items of a worker that are compared, to find one that it has had for long.
+// The planner samples this many of a worker's items to find one that the worker has owned for long.
 constexpr size_t kHeldLookedAt = 8;
 
 uint32_t seconds_of(Instant now) {
@@ -114,12 +114,12 @@ void Planner::set_worker(Instant now, const std::string& name, const Serving& se
   settle(&member);
   if (before == &member) return;
   if (before != nullptr) {
-    // What it has is asked back for its successor.
+    // A new session has taken over the worker's name, so the old session's items are recalled.
     REACHED(pool_worker_replaced);
     before->serves = false;
     settle(before);
   }
-  // The items that were kept for a worker of this name are free for it now.
+  // Items that were reserved for a worker of this name can now be granted.
   std::vector<Entry*> kept;
   for (const auto& [due, item] : due_) {
     Entry& entry = *items_.find(item);
@@ -143,7 +143,7 @@ void Planner::remove_worker(const std::string& name) {
   settle(member);
 }
 
-// ---- Where items stand ----
+// ---- Item states ----
 
 Planner::List& Planner::list_of(Item& item) {
   if (item.place == Place::kOwned) return item.owner->movable;
@@ -158,7 +158,7 @@ void Planner::set_due(Entry& entry, Instant due) {
   due_.emplace(due, entry.first);
 }
 
-// With all that it counts for; whoever it concerns is to be settled afterwards.
+// Sets the item's state and updates all counters. The caller must then reindex the affected workers.
 void Planner::put(Entry& entry, Place place, Instant due) {
   Item& item = entry.second;
   item.place = place;
@@ -282,7 +282,7 @@ void Planner::set_item(Instant now, ByteView name, Revision created, const std::
   } else {
     item.owner = nullptr;
     item.token = Revision();
-    // An earlier owner may have lost an item of that name before this began: then its delay counts from there.
+    // The item may have lost an owner before the index was loaded. To be safe, start its delay at the time of loading.
     const Instant unknown_until = cause == Cause::kUsual ? complete_since_ : now;
     if (before.place == Place::kNowhere && now < unknown_until + settings_.delay) {
       unusual_[&entry].lost_at = unknown_until;
@@ -304,7 +304,7 @@ void Planner::set_item(Instant now, ByteView name, Revision created, const std::
   }
 }
 
-// It has lost its owner, or was given back.
+// Records that the item's owner expired or released it.
 void Planner::note_end(Instant now, Entry& entry, const Item& before, const std::string& owner, Cause cause) {
   entry.second.next = before.next;
   if (before.place == Place::kWanted && cause != Cause::kExpired) {
@@ -330,8 +330,8 @@ bool Planner::is_delayed(Instant now, const Entry& entry) const {
   return now < found->second.lost_at + settings_.delay;
 }
 
-// To be had at once, or later. One whose key is gone stays known for as long as it is delayed: its user may make it
-// anew.
+// Makes the item available, now or after its delay. A deleted item is remembered until its delay ends, because the user
+// may recreate it.
 void Planner::set_free(Instant now, Entry& entry) {
   Item& item = entry.second;
   const auto found = unusual_.find(&entry);
@@ -392,7 +392,7 @@ void Planner::pass_time(Instant now) {
   }
 }
 
-// It is to give back all it has, also what it was asked for in vain.
+// Makes the worker's items movable again, even those in back-off after an unanswered recall.
 void Planner::rouse(const Member& member) {
   List resting;
   for (const auto& [due, name] : due_) {
@@ -405,7 +405,7 @@ void Planner::rouse(const Member& member) {
   }
 }
 
-// ---- Steps ----
+// ---- Planning ----
 
 std::vector<Planner::Step> Planner::take_steps(Instant now, size_t most) {
   std::vector<Step> steps;
@@ -468,7 +468,7 @@ void Planner::call_off(Instant now, std::vector<Step>& steps, size_t most) {
     if (found == nullptr || found->second.place != Place::kWanted) continue;
     Entry& entry = *found;
     Item& item = entry.second;
-    // It was given back, and asked for anew.
+    // Skip an item that has been released and recalled again since the timeout.
     if (unusual_.at(&entry).due != kNever) continue;
     Member* const next = item.next;
     take_out(entry);
@@ -485,7 +485,7 @@ void Planner::call_off(Instant now, std::vector<Step>& steps, size_t most) {
   }
 }
 
-// Of workers that have more than they take: who drains, has lost its name, or serves no more.
+// Recalls items from workers that exceed their capacity because they are draining, were replaced or have left.
 void Planner::make_room(Instant now, std::vector<Step>& steps, size_t most) {
   const size_t moving_max = std::max(kMovingMin, items_.size() / 10);
   while (steps.size() < most && moving_ < moving_max && !have_too_many_.empty()) {
@@ -497,7 +497,7 @@ void Planner::make_room(Instant now, std::vector<Step>& steps, size_t most) {
   }
 }
 
-// One that has not just come: whoever looks for its owner would be sent on twice.
+// Prefers an item that has not moved recently, so that its clients are not redirected twice in a row.
 Planner::Entry* Planner::long_held(const Member& member) {
   const size_t step = std::max<size_t>(1, member.movable.size() / kHeldLookedAt);
   Entry* longest = member.movable.front();
@@ -519,7 +519,7 @@ void Planner::even_out(Instant now, std::vector<Step>& steps, size_t most) {
   }
 }
 
-// ---- For people ----
+// ---- Status and metrics ----
 
 std::optional<Planner::Standing> Planner::standing(ByteView name) const {
   const Entry* const found = items_.find(name);
@@ -542,7 +542,7 @@ std::optional<Planner::Standing> Planner::standing(ByteView name) const {
 
 Planner::Counts Planner::unserved() const {
   Counts counts = aside_;
-  counts[v1::SERVED] = 0;  // those whose key is gone
+  counts[v1::SERVED] = 0;  // this slot counted deleted items, which are not reported
   counts[v1::BEING_PLACED] += expected_.size() + promised_;
   if (!takers_.empty()) {
     counts[v1::BEING_PLACED] += free_.size();

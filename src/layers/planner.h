@@ -1,10 +1,8 @@
-// Planner: which worker of one pool is to have which item. An index of the items and workers as the state has them,
-// kept up by whoever follows the state, and what follows from it: a few small steps at a time, so that there is no plan
-// that could be out of date. Knows nothing of keys and commands; time is an argument.
+// Assigns the items of one pool to its workers. The caller keeps the planner's index in step with the keyspace. The
+// planner returns a few steps at a time and stores no plan that could become stale.
 //
-// Even means: by no move of one item would the fullest worker, by items for its weight, become less full than the one
-// that gets it. That is how seats are shared out by the greatest averages (D'Hondt), so a worker that comes gets its
-// share and nothing else moves, and one that goes leaves its share to the others.
+// A pool is balanced when moving any one item would not lower the highest load per weight. This is the D'Hondt method
+// of apportionment. With it, a new worker receives its share and no other item moves.
 #pragma once
 
 #include <array>
@@ -31,43 +29,43 @@ class Planner {
  public:
   struct Settings {
     size_t items_max = 100'000;
-    Duration delay{};   // an item stays free for so long after its owner's session expired,
-    Duration rejoin{};  // and is kept for a worker of the same name
-    bool ends = false;  // the pool is being deleted: all is asked back
+    Duration delay{};   // how long an item stays unassigned after its owner's session expires
+    Duration rejoin{};  // how long an item is reserved for a returning worker of the same name
+    bool ends = false;  // the pool is being deleted, so all items are recalled
   };
-  // A session that serves the pool, or that has items of it still.
+  // A session that serves the pool or still owns some of its items.
   struct Worker {
     std::string name;
     LeaseId lease;
-    LogIndex record_at;  // the entry that wrote its record
+    LogIndex record_at;  // the log index at which the worker's record was last written
     uint32_t capacity = 0;
     uint32_t weight = 1;
-    bool serves = false;   // its record stands
-    uint32_t held = 0;     // items it owns
-    uint32_t leaving = 0;  // of these: asked back
-    uint32_t resting = 0;  // of these: asked back in vain, and not asked for again for a while
-    uint32_t coming = 0;   // items that are to be its
+    bool serves = false;   // the worker's record exists
+    uint32_t held = 0;     // the number of items that the worker owns
+    uint32_t leaving = 0;  // owned items that are being recalled
+    uint32_t resting = 0;  // owned items whose recall timed out and is in back-off
+    uint32_t coming = 0;   // items that are on their way to this worker
     [[nodiscard]] uint32_t load() const { return held - leaving + coming; }
   };
-  // What the key of an item's owner says.
+  // The decoded ownership key of an item.
   struct Owner {
     Revision token;
     LeaseId lease;
     ByteView worker;
-    ByteView next;  // empty: it is not asked back
+    ByteView next;  // the next owner; empty unless the item is being recalled
   };
-  // How an item came to what it is.
+  // The reason why set_item() is called.
   enum class Cause : uint8_t {
     kUsual,
-    kExpired,  // its owner's session
-    kFound,    // nobody here knows: it was read from the state
+    kExpired,  // the owner's session expired
+    kFound,    // the item was read while the index was being rebuilt
   };
 
   explicit Planner(const Settings& settings) : settings_(settings) {}
   Planner(const Planner&) = delete;
   Planner& operator=(const Planner&) = delete;
 
-  // ---- The state ----
+  // ---- Updating the index ----
   void set_settings(const Settings& settings);
   [[nodiscard]] const Settings& settings() const { return settings_; }
   struct Serving {
@@ -78,43 +76,44 @@ class Planner {
   };
   void set_worker(Instant now, const std::string& name, const Serving& serving);
   void remove_worker(const std::string& name);
-  // `created`: zero, there is no such item.
+  // A `created` revision of zero means that the item does not exist.
   void set_item(Instant now, ByteView name, Revision created, const std::optional<Owner>& owner, Cause cause);
   [[nodiscard]] bool knows(ByteView name, Revision created) const;
-  // All that stands was told, and from now on all that changes is.
+  // Call this once all existing items and workers have been loaded.
   void set_complete(Instant now) { complete_since_ = now; }
 
-  // ---- What follows ----
+  // ---- Planning ----
   struct Step {
     enum class Kind : uint8_t {
-      kGrant,    // to `worker`
-      kAskBack,  // from `worker`, for `next`; null: for nobody
-      kCallOff,  // the asking, which `worker` has not answered
+      kGrant,    // assigns the item to `worker`
+      kAskBack,  // asks `worker` to release the item, for `next` if that is set
+      kCallOff,  // cancels a recall that `worker` has not answered
     };
     Kind kind = Kind::kGrant;
     ByteView item;
     Revision created;
-    Revision token;  // of its owner
+    Revision token;  // the current owner's fencing token
     const Worker* worker = nullptr;
     const Worker* next = nullptr;
   };
-  // Taken as done until set_item() tells what became of each. What they refer to is good until the next change.
+  // The planner assumes that the returned steps succeed until set_item() reports otherwise. Their pointers and views
+  // are valid until the next change to the planner.
   [[nodiscard]] std::vector<Step> take_steps(Instant now, size_t most);
-  // Unless the state changes nothing new follows before.
+  // Returns when a timer next produces steps, even if the state does not change.
   [[nodiscard]] Instant next_deadline() const { return due_.empty() ? kNever : due_.begin()->first; }
 
-  // ---- For people ----
+  // ---- Status and metrics ----
   [[nodiscard]] size_t items() const { return items_.size(); }
   [[nodiscard]] size_t owned() const { return owned_; }
   [[nodiscard]] size_t asked_back() const { return moving_; }
-  // Items that it did not take, because they were too many, since it began.
+  // Counts the items that were ignored because the pool exceeded items_max.
   [[nodiscard]] size_t left_out() const { return left_out_; }
   struct Standing {
     v1::Unserved why = v1::SERVED;
-    Instant until = kNever;  // where it is kept free for a time
-    bool is_late = false;    // asked back, and not given for a minute
+    Instant until = kNever;  // when the item's delay or back-off ends
+    bool is_late = false;    // the owner has ignored a recall for a minute
   };
-  // Nothing: it does not know the item.
+  // Returns nullopt for an unknown item.
   [[nodiscard]] std::optional<Standing> standing(ByteView name) const;
   using Counts = std::array<size_t, v1::Unserved_ARRAYSIZE>;
   [[nodiscard]] Counts unserved() const;
@@ -124,23 +123,23 @@ class Planner {
   struct Member;
   enum class Place : uint8_t {
     kNowhere,
-    kFree,      // to be had: by `next`, if that is set
-    kAside,     // free, and kept so for a time
-    kPromised,  // its grant is under way
+    kFree,      // can be granted, preferably to `next` if that is set
+    kAside,     // unowned, but withheld until a deadline
+    kPromised,  // a grant has been proposed
     kOwned,
-    kStale,    // owned, and its key is gone or a newer one
-    kWanted,   // asked back
-    kResting,  // was, in vain: not for a while
+    kStale,    // still owned, although the item's key was deleted or recreated
+    kWanted,   // the owner has been asked to release the item
+    kResting,  // a recall timed out and is not retried for a while
   };
   struct Item {
     Revision created;
     Revision token;
     Member* owner = nullptr;
     Member* next = nullptr;
-    uint32_t at = 0;          // in the list of its place
-    uint32_t granted_at = 0;  // seconds; zero: not known
+    uint32_t at = 0;          // the item's index in the list for its state
+    uint32_t granted_at = 0;  // in seconds; zero if unknown
     Place place = Place::kNowhere;
-    bool is_assumed = false;  // by take_steps()
+    bool is_assumed = false;  // take_steps() set this state, and the keyspace has not confirmed it yet
   };
   using Entry = std::pair<const std::string, Item>;
   using List = std::deque<Entry*>;
@@ -148,13 +147,13 @@ class Planner {
     using is_transparent = void;
     size_t operator()(std::string_view name) const { return std::hash<std::string_view>()(name); }
   };
-  // By name, in many small tables: one that grows is laid out anew as a whole, which with a million items would take
-  // too long for a turn. Each grows at another size, so that they do not all at once.
+  // Maps names to items with many small hash tables, because rehashing one table of a million items would stall the
+  // event loop. The tables have different load factors, so they do not all rehash at once.
   class Items {
    public:
     Items();
     using Table = std::unordered_map<std::string, Item, Hash, std::equal_to<>>;
-    // Null: there is none.
+    // Returns null for an unknown item.
     [[nodiscard]] Entry* find(ByteView name);
     [[nodiscard]] const Entry* find(ByteView name) const { return const_cast<Items*>(this)->find(name); }
     [[nodiscard]] Entry* add(ByteView name);
@@ -163,17 +162,17 @@ class Planner {
 
    private:
     [[nodiscard]] Table& table_of(ByteView name) { return tables_[Hash()(name) >> 56]; }
-    std::vector<Table> tables_{256};  // never walked
+    std::vector<Table> tables_{256};
     size_t size_ = 0;
   };
-  // What few items have.
+  // Few items need these fields, so they are stored outside Item to save memory.
   struct Unusual {
-    Instant due = kNever;  // in due_, while its place has a time
+    Instant due = kNever;  // the item's deadline in due_
     Instant lost_at = Instant::min();
     Instant held_until = Instant::min();
-    uint32_t losses = 0;  // in a row, each soon after the grant
+    uint32_t losses = 0;  // counts consecutive owners that were lost soon after the grant
     v1::Unserved why = v1::SERVED;
-    std::string last;  // who lost it
+    std::string last;  // the name of the previous owner
   };
   struct Rank {
     uint64_t items = 0;
@@ -181,7 +180,7 @@ class Planner {
     LeaseId lease;
     friend bool operator==(const Rank&, const Rank&) = default;
   };
-  // First the worker that would be the least full with one more item.
+  // Orders workers by the load per weight that they would have with one more item, lowest first.
   struct Emptier {
     bool operator()(const Rank& a, const Rank& b) const {
       const uint64_t left = (a.items + 1) * b.weight;
@@ -198,7 +197,7 @@ class Planner {
   };
   struct Member : Worker {
     List movable;
-    // As it stands in the sets below.
+    // These fields record how the worker is currently filed in the planner's ordered sets.
     Rank rank{};
     bool takes = false;
     bool gives = false;
@@ -212,7 +211,7 @@ class Planner {
     return member.serves && !settings_.ends ? member.capacity : 0;
   }
   [[nodiscard]] bool has_room(const Member& member) const { return member.held + member.coming < capacity_of(member); }
-  // After its numbers changed. One that has nothing to do with the pool any more is gone afterwards.
+  // Updates the ordered sets after the worker's counts changed. Erases a worker that has left and owns nothing.
   void settle(Member* member);
 
   [[nodiscard]] List& list_of(Item& item);
@@ -236,12 +235,13 @@ class Planner {
   Settings settings_;
   Instant complete_since_{};
   Items items_;
-  std::unordered_map<const Entry*, Unusual> unusual_;  // never walked
+  std::unordered_map<const Entry*, Unusual> unusual_;
   List free_;
-  List expected_;  // free, and promised to somebody
+  List expected_;  // free items that are reserved for a particular worker
   List stale_;
-  std::set<std::pair<Instant, std::string_view>> due_;  // of those aside, wanted or resting
-  std::set<std::string> unanswered_;                    // to be called off
+  // the deadlines of items that are withheld, being recalled or in back-off
+  std::set<std::pair<Instant, std::string_view>> due_;
+  std::set<std::string> unanswered_;  // items whose recall timed out and must be cancelled
 
   std::map<LeaseId, Member> members_;
   std::map<std::string, Member*, std::less<>> serving_;

@@ -11,7 +11,7 @@ namespace {
 
 using namespace std::chrono_literals;
 
-// A state that does at once what the planner wants, as far as the test lets it: workers answer when they are told to.
+// A fake keyspace that applies the planner's steps immediately. Workers release items only when the test says so.
 class World {
  public:
   explicit World(const Planner::Settings& settings = {}) : planner(settings) {}
@@ -41,7 +41,8 @@ class World {
     const auto made = created.find(item);
     planner.set_item(now, item, Revision(made == created.end() ? 0 : made->second), owner, cause);
   }
-  // One turn: what it did, as "+ITEM>WORKER", "-ITEM<WORKER>NEXT", "~ITEM".
+  // Applies one batch of steps and formats them: "+ITEM>WORKER" is a grant, "-ITEM<WORKER>NEXT" a recall, and "~ITEM" a
+  // cancelled recall.
   std::string turn(size_t most = 10'000) {
     std::string out;
     std::vector<std::string> items;
@@ -68,7 +69,7 @@ class World {
     for (const std::string& item : items) look(item);
     return out;
   }
-  // Workers give back what they are asked for.
+  // Makes the workers release all recalled items.
   bool answer() {
     std::vector<std::string> back;
     for (const auto& [item, owned] : owners) {
@@ -146,7 +147,7 @@ TEST(PlannerTest, WhoComesOrGoesMovesItsShareOnly) {
   world.settle();
   EXPECT_EQ(world.count("w10"), 100U);
   EXPECT_EQ(world.asked, 100U);
-  world.worker("w1", 1, 0);  // it drains
+  world.worker("w1", 1, 0);  // a capacity of zero drains the worker
   world.settle();
   EXPECT_EQ(world.count("w1"), 0U);
   EXPECT_EQ(world.asked, 200U);
@@ -204,7 +205,7 @@ TEST(PlannerTest, WhatIsNotGivenBackIsCalledOffAndNotAskedForAgainSoon) {
   EXPECT_EQ(world.turn(), "");
   EXPECT_EQ(world.planner.asked_back(), 0U);
   EXPECT_EQ(world.planner.next_deadline(), world.now + 9min);
-  // A worker that drains is asked for all of them, and goes on being asked.
+  // All items of a draining worker are recalled, and those recalls never time out.
   world.worker("w1", 1, 0);
   (void)world.turn();
   EXPECT_EQ(world.planner.asked_back(), 4U);
@@ -278,7 +279,7 @@ TEST(PlannerTest, ADelayHoldsForAnItemThatIsLostAsSoonAsItIsGiven) {
   world.make("i1");
   ASSERT_EQ(world.planner.take_steps(world.now, 1).size(), 1U);
   world.worker("b", 2);
-  // Both were applied in one turn: the item is looked at once, after it.
+  // The grant and the expiry are applied in the same turn, so the planner sees the item only after both.
   world.planner.remove_worker("a");
   world.look("i1", Planner::Cause::kExpired);
   EXPECT_EQ(world.turn(), "");
@@ -324,7 +325,7 @@ TEST(PlannerTest, AnItemThatEndsItsWorkersIsHeldBack) {
   EXPECT_EQ(world.why("poison"), "HELD_BACK");
   world.now += 10s;
   EXPECT_EQ(world.turn(), "+poison>w4");
-  // Given back without having been asked for, soon, is no better.
+  // A voluntary release soon after the grant also counts as a loss.
   world.owners.erase("poison");
   world.look("poison");
   EXPECT_EQ(world.turn(), "");
@@ -357,7 +358,7 @@ TEST(PlannerTest, ItemsBeyondTheMostAreLeftOut) {
   EXPECT_EQ(world.planner.left_out(), 1U);
 }
 
-// Whatever happens, in the end all items are served and even, and then nothing is done.
+// After any sequence of events, the planner assigns all items evenly and then stops producing steps.
 TEST(PlannerTest, ComesToRestAfterAnything) {
   for (uint64_t seed = 1; seed <= 200; ++seed) {
     Random random(seed);

@@ -1,5 +1,4 @@
-// What operators do with pools: the commands, made from a look at the state; each has an effect only while what was
-// looked at stands. Decides nothing.
+// Builds the commands with which operators manage pools. Each is guarded by the state from which it was built.
 #pragma once
 
 #include <cstdint>
@@ -13,12 +12,12 @@
 
 namespace conclave::layers {
 
-// Of a pool that is not there.
+// The command fails if the pool already exists.
 [[nodiscard]] std::string encode_create_pool(ByteView pool, const v1::PoolSettings& settings);
-// All is asked back, and then the pool is gone. Of one that is there.
+// Starts deleting an existing pool. The pool disappears once all its items have been released.
 [[nodiscard]] std::string encode_end_pool(const keyspace::View& view, ByteView pool);
 
-// The owner of an item, as it was looked at.
+// A copy of an item's ownership key.
 struct OwnedItem {
   std::string key;
   Revision token;
@@ -27,11 +26,11 @@ struct OwnedItem {
   std::string next;
 };
 [[nodiscard]] std::optional<OwnedItem> owner_of_item(const keyspace::View& view, ByteView pool, ByteView item);
-// It is asked back for that worker.
+// Builds a command that recalls the item from its owner so that the worker `to` gets it.
 [[nodiscard]] std::string encode_move(const OwnedItem& owner, ByteView to);
 
 [[nodiscard]] bool is_worker(const keyspace::View& view, ByteView pool, ByteView worker);
-// Nothing: nobody serves the pool under that name.
+// Returns nullopt if no worker of that name serves the pool.
 [[nodiscard]] std::optional<std::string> encode_drain(const keyspace::View& view, ByteView pool, ByteView worker,
                                                       bool undo);
 

@@ -22,7 +22,7 @@ WorkerRecord record_of(const v1::Serve& serve) {
           .weight = std::max<uint32_t>(serve.weight(), 1)};
 }
 
-// Of the pool that the session serves under another name; empty: of none.
+// Returns the other worker name under which the session serves this pool, or an empty string.
 std::string other_name_of(const keyspace::View& view, LeaseId lease, const v1::Serve& serve) {
   std::string other;
   const std::string prefix = worker_record_key(serve.pool(), {});
@@ -31,7 +31,7 @@ std::string other_name_of(const keyspace::View& view, LeaseId lease, const v1::S
     if (key.substr(prefix.size()) != serve.worker()) other = std::string(key.substr(prefix.size()));
     return true;
   });
-  // One that it had before, and has items under still: whoever looks for their owner looks for that name.
+  // A former name also counts while the session owns items under it, because routers look up owners by name.
   const std::string owned = owned_key(serve.pool(), {});
   for (const std::string& key : view.lease_keys(lease, owned, 1)) {
     const std::optional<keyspace::KeyValue> item = key.starts_with(owned) ? view.get(key) : std::nullopt;
@@ -71,7 +71,7 @@ Plan ServeOperation::plan(const Asking& asking) {
   const std::optional<v1::PoolSettings> settings = pool_settings(view, serve.pool());
   const std::string other = other_name_of(view, lease, serve);
   Refusal refusal;
-  // Pools are made only once all servers know them.
+  // No check of the feature level is needed, because a pool can exist only if all servers support pools.
   if (!settings || settings->ends()) {
     refusal = {kNotFound, "NO_POOL", "there is no such pool, or it is being deleted"};
   } else if (!other.empty()) {
@@ -97,7 +97,7 @@ Plan ServeOperation::plan(const Asking& asking) {
   WorkerRecord record = record_of(serve);
   WorkerRecord before;
   const keyspace::Record* const known = view.record(record_key);
-  // An operator's word holds for as long as the session has the name.
+  // A drain by an operator stays in effect as long as the same session has the worker's name.
   if (is_its && known != nullptr && decode(known->value, before)) record.is_drained = before.is_drained;
   CommandBuilder command;
   if (own) {
@@ -180,7 +180,7 @@ std::vector<std::string> GiveBackOperation::names_of(const v1::SessionRequest& r
 Plan GiveBackOperation::plan(const Asking& asking) {
   const v1::GiveBack& back = asking.request.give_back();
   const std::string key = owned_key(back.pool(), back.item());
-  // The token alone would do for the command; whose it is keeps one session from giving back another's.
+  // The lease guard prevents a session from releasing another session's item with a known token.
   return CommandBuilder().if_created(key, Revision(back.token())).if_on_lease(key, lease_of(asking.session)).erase(key);
 }
 

@@ -1,4 +1,4 @@
-// What workers ask of pools: Serve, StopServing and GiveBack (conclave/v1/pool.proto).
+// Implements Serve, StopServing and GiveBack (conclave/v1/pool.proto).
 #pragma once
 
 #include "layers/operation.h"
@@ -7,7 +7,7 @@
 
 namespace conclave::layers {
 
-// Makes the session a worker: a member of the pool's group of workers, with a record of what it takes.
+// Registers the session as a worker: it joins the pool's worker group and stores its capacity and weight.
 class ServeOperation final : public Operation {
  public:
   ServeOperation(SessionsWorld& world, SessionMembers& members, SessionItems& items)

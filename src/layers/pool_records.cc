@@ -75,7 +75,7 @@ std::optional<std::string> scan_below(const keyspace::View& view, ByteView prefi
         const ByteView name = key.key.substr(prefix.size());
         const size_t slash = name.find('/');
         if (slash == ByteView::npos) return visit(name, key);
-        // All below it belongs to other names: '0' follows '/'.
+        // Skip the whole nested prefix. '0' is the character after '/'.
         jump = fmt::format("{}{}0", prefix, name.substr(0, slash));
         return false;
       });
@@ -105,7 +105,7 @@ std::string encode(const v1::PoolSettings& settings) {
 std::optional<v1::PoolSettings> pool_settings(const keyspace::View& view, ByteView pool) {
   const std::optional<keyspace::KeyValue> found = view.get(pool_key(pool));
   if (!found) return std::nullopt;
-  // Of a later build it may say more than is known here.
+  // A newer version may have written settings that this version does not know.
   google::protobuf::util::JsonParseOptions options;
   options.ignore_unknown_fields = true;
   v1::PoolSettings settings;

@@ -1,14 +1,11 @@
-// The keys and records that pools are made of, and what may stand in them (conclave/v1/pool.proto):
+// Encodes and decodes the keys and system records of pools (conclave/v1/pool.proto):
 //
-//   POOL/ITEM                     an item: its user's key, on no lease
-//   /.conclave/owned/POOL/ITEM    its owner: "WORKER", "WORKER NEXT" or "WORKER -", on the lease of the worker's
-//   session
-//   /.conclave/pools/POOL         the pool's settings, as JSON
-//   POOL.workers/WORKER           the worker as a member of a group, with its address
-//   worker/POOL\0WORKER           system record on the session's lease: what the worker takes
-//   decided/POOL                  system record: written by each command that a leader decides for the pool, and looked
-//   at
-//                                 by the next, so that no two are decided on one state
+//   POOL/ITEM                   an item, which is a user's key without a lease
+//   /.conclave/owned/POOL/ITEM  "WORKER", "WORKER NEXT" or "WORKER -", on the lease of the owner's session
+//   /.conclave/pools/POOL       the pool's settings as JSON
+//   POOL.workers/WORKER         the worker's group membership, with its address
+//   worker/POOL\0WORKER         a record with the worker's capacity and weight, on the session's lease
+//   decided/POOL                a record that each leader command checks and rewrites, which serialises them
 #pragma once
 
 #include <cstdint>
@@ -25,7 +22,7 @@
 
 namespace conclave::layers {
 
-// From this feature level on all servers know pools (node/features.h).
+// Pools are available from this feature level on (node/features.h).
 inline constexpr uint64_t kPoolsLevel = 3;
 inline constexpr size_t kPoolNameBytesMax = 500;
 inline constexpr size_t kItemNameBytesMax = 512;
@@ -39,55 +36,54 @@ inline constexpr std::string_view kOwnedKeys = "/.conclave/owned/";
 inline constexpr std::string_view kPoolKeys = "/.conclave/pools/";
 inline constexpr std::string_view kWorkerRecords = "worker/";
 inline constexpr std::string_view kDecidedRecords = "decided/";
-// Of the group of a pool's workers.
+// A pool's workers form a group whose name is the pool's name with this suffix.
 inline constexpr std::string_view kWorkersSuffix = ".workers";
-// Instead of a worker who is to have an item next: nobody.
+// Takes the place of the next owner's name when a recalled item has no next owner.
 inline constexpr std::string_view kNobody = "-";
 
-// Nothing: it is one; otherwise why not.
+// These return an error message if the name is invalid.
 [[nodiscard]] std::optional<std::string_view> why_no_pool_name(ByteView name);
 [[nodiscard]] std::optional<std::string_view> why_no_worker_name(ByteView name);
 [[nodiscard]] bool is_item_name(ByteView name);
 
-// All of them as one string: for names that are made for every key that changes, where a format takes ten times as
-// long.
+// Keys are built for every event, and fmt::format would take ten times as long as this concatenation.
 [[nodiscard]] std::string joined(std::initializer_list<ByteView> parts);
 [[nodiscard]] std::string pool_key(ByteView pool);
 [[nodiscard]] std::string item_key(ByteView pool, ByteView item);
 [[nodiscard]] std::string owned_key(ByteView pool, ByteView item);
-// Pool and item of what follows kOwnedKeys, or of a user's key; nothing: it is neither.
+// The two parts of a key of the form POOL/ITEM.
 struct PoolItemName {
   ByteView pool;
   ByteView item;
 };
 [[nodiscard]] std::optional<PoolItemName> split_item(ByteView key);
 [[nodiscard]] std::string workers_group(ByteView pool);
-// Visits what stands directly below `prefix`, from the key `from` on, among up to so many keys, until `visit` says
-// false. The key to go on from; nothing: that was all.
+// Visits the keys directly below `prefix`, starting at `from`, until `visit` returns false or `keys_max` keys were
+// scanned. Returns the key at which to resume, or nullopt at the end.
 [[nodiscard]] std::optional<std::string> scan_below(
     const keyspace::View& view, ByteView prefix, ByteView from, size_t keys_max,
     const std::function<bool(ByteView name, const keyspace::KeyValue& key)>& visit);
 
-// The value of an owner's key.
+// The decoded value of an item's ownership key.
 struct OwnerValue {
   ByteView worker;
-  ByteView next;  // empty: it is not asked back
+  ByteView next;  // the next owner; empty unless the item is being recalled
 };
 [[nodiscard]] OwnerValue owner_value_of(ByteView value);
 [[nodiscard]] std::string encode_owner(ByteView worker, ByteView next);
 
 [[nodiscard]] std::string encode(const v1::PoolSettings& settings);
-// Of a pool that stands; nothing: there is none.
+// Returns nullopt if the pool does not exist.
 [[nodiscard]] std::optional<v1::PoolSettings> pool_settings(const keyspace::View& view, ByteView pool);
 
 struct WorkerRecord {
   uint32_t capacity = kItemsPerWorkerMax;
   uint32_t weight = 1;
-  bool is_drained = false;  // by an operator
+  bool is_drained = false;  // an operator has drained this worker
   friend bool operator==(const WorkerRecord&, const WorkerRecord&) = default;
 };
 [[nodiscard]] std::string worker_record_key(ByteView pool, ByteView worker);
-// Of a key of that form.
+// The two parts of a worker record's key.
 struct WorkerName {
   ByteView pool;
   ByteView worker;

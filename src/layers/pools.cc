@@ -12,9 +12,9 @@ namespace {
 
 using std::chrono::milliseconds;
 
-// Items that one command changes: an entry of more events is not queued for watchers (keyspace/limits.h).
+// Limits the items that one command changes, so that its events fit into the watchers' queues (keyspace/limits.h).
 constexpr size_t kStepsMax = keyspace::kQueuedRevisionEventsMax;
-// A decision that could not be written is made anew after this.
+// A failed proposal is planned again after this delay.
 constexpr Duration kAgain = milliseconds(100);
 
 Planner::Settings settings_of(const v1::PoolSettings& settings) {
@@ -23,7 +23,8 @@ Planner::Settings settings_of(const v1::PoolSettings& settings) {
           .ends = settings.ends()};
 }
 
-// Of an item that stands: a key on a lease is somebody's claim or membership.
+// Returns the item's create revision, or zero if there is no item. A key with a lease is a claim or a member, not an
+// item.
 Revision created_of(const std::optional<keyspace::KeyValue>& item) {
   return item && !item->lease.is_set() ? item->create : Revision();
 }
@@ -55,7 +56,7 @@ void Pools::note(const keyspace::Version& event, bool expired) {
   if (!name) return;
   const auto found = pools_.find(name->pool);
   if (found == pools_.end() || !is_item_name(name->item)) return;
-  // Mostly its user has noted how far the work got.
+  // Ignore a change of a known item's value, such as a checkpoint.
   if (!is_owner && !event.is_tombstone() && event.lease() == 0 &&
       found->second->planner.knows(name->item, Revision(event.create))) {
     return;
@@ -98,7 +99,7 @@ void Pools::look_at_settings(const keyspace::View& view, const std::string& name
     if (found == pools_.end()) return;
     set_due(name, *found->second, kNever);
     pools_.erase(found);
-    // One that is being read goes on with the next from its beginning.
+    // If the deleted pool was being loaded, start loading the next pool from its beginning.
     if (!to_read_.empty() && to_read_.front() == name) go_on_reading(Reading::kWorkers);
     std::erase(to_read_, name);
     return;
@@ -131,7 +132,7 @@ void Pools::look_at(Instant now, const keyspace::View& view, const Changed& chan
     const OwnerValue value = owner_value_of(owned->value);
     owner = {.token = owned->create, .lease = owned->lease, .worker = value.worker, .next = value.next};
   }
-  // Of what happened before the pool was read nothing is known here; that a session has just expired is.
+  // While the pool is loading, the cause of a change is unknown unless we saw the session expire.
   const bool is_known = found->second->is_read || cause == Planner::Cause::kExpired;
   found->second->planner.set_item(now, changed.item, created, owner, is_known ? cause : Planner::Cause::kFound);
 }
@@ -176,7 +177,7 @@ void Pools::list_pools(const keyspace::View& view, size_t keys_max) {
   if (next) list_from_ = *next;
 }
 
-// The pool that is the first to be read: its workers, its items, and who owns some whose key is gone.
+// Loads a batch of the next pool: first its workers, then its items, then the owners of deleted items.
 void Pools::read(Instant now, const keyspace::View& view, size_t keys_max) {
   const std::string name = to_read_.front();
   Pool& pool = *pools_.find(name)->second;
@@ -231,7 +232,7 @@ void Pools::set_due(const std::string& name, Pool& pool, Instant due) {
 }
 
 std::optional<Pools::Decision> Pools::decide(Instant now, const keyspace::View& view) {
-  // On what is so, not on some of it.
+  // Plan only when the index has caught up with all changes.
   if (term_ == Term() || !lost_.empty() || !changed_.empty()) return std::nullopt;
   while (!due_.empty() && due_.begin()->first <= now) {
     const std::string name = due_.begin()->second;
@@ -242,7 +243,7 @@ std::optional<Pools::Decision> Pools::decide(Instant now, const keyspace::View& 
     const std::string name = *to_decide_.begin();
     to_decide_.erase(to_decide_.begin());
     const auto found = pools_.find(name);
-    // What comes of a decision that is under way is another change, and so is the end of the reading.
+    // A skipped pool is queued again when it has been loaded or its command completes.
     if (found == pools_.end() || !found->second->is_read || found->second->is_under_way) continue;
     Pool& pool = *found->second;
     std::optional<std::string> command = command_for(now, view, name, pool);
@@ -257,7 +258,7 @@ std::optional<Pools::Decision> Pools::decide(Instant now, const keyspace::View& 
 std::optional<std::string> Pools::command_for(Instant now, const keyspace::View& view, const std::string& name,
                                               Pool& pool) {
   const std::vector<Planner::Step> steps = pool.planner.take_steps(now, pool.most);
-  // Of a decision whose outcome is not known the effect may come yet: then this one has none.
+  // An earlier command with an unknown outcome may still be applied. This guard lets only one of the two take effect.
   CommandBuilder command;
   const std::string decided = std::string(kDecidedRecords) + name;
   const keyspace::Record* const last = view.record(decided);
@@ -284,7 +285,7 @@ void Pools::add_steps(const keyspace::View& view, const std::string& name, Pool&
     const std::string key = owned_key(name, step.item);
     const Planner::Worker& worker = *step.worker;
     if (step.kind == Planner::Step::Kind::kGrant) {
-      // The worker as it was looked at, once for each.
+      // Require, once for each worker, that its record is unchanged.
       if (workers.insert(worker.lease).second) {
         command.if_record_at(worker_record_key(name, worker.name), worker.record_at);
       }
@@ -295,7 +296,7 @@ void Pools::add_steps(const keyspace::View& view, const std::string& name, Pool&
     }
     std::string_view next;
     if (step.kind == Planner::Step::Kind::kAskBack) next = step.next == nullptr ? kNobody : step.next->name;
-    // The name by which it was given: a session may have two for a moment.
+    // Keep the worker name in the ownership key, because a session can briefly have two names.
     const std::optional<keyspace::KeyValue> owned = view.get(key);
     const ByteView owner = owned ? owner_value_of(owned->value).worker : ByteView(worker.name);
     command.if_created(key, step.token).put(key, encode_owner(owner, next), worker.lease);
@@ -311,12 +312,12 @@ void Pools::on_decided(Instant now, const std::string& name, uint64_t number, De
   to_decide_.insert(name);
   if (outcome == Decided::kDone) {
     pool.most = std::min(2 * pool.most, kStepsMax);
-    return;  // its events tell the rest
+    return;  // the command's events update the planner
   }
-  // As they are, and not as it would have been.
+  // The planner assumed that the steps would succeed, so read the items again.
   for (std::string& item : items) changed_.push_back({.pool = name, .item = std::move(item)});
   if (outcome == Decided::kNotSo && pool.most > 1) {
-    // Where users make and end items all the time, a smaller one gets through.
+    // A smaller batch is less likely to conflict with users who keep creating and deleting items.
     REACHED(pool_steps_not_so);
     pool.most /= 2;
     return;
@@ -325,7 +326,7 @@ void Pools::on_decided(Instant now, const std::string& name, uint64_t number, De
   set_due(name, pool, now + kAgain);
 }
 
-// ---- For people ----
+// ---- Status and metrics ----
 
 const Planner* Pools::find(std::string_view pool) const {
   const auto found = pools_.find(pool);

@@ -1,9 +1,8 @@
-// Pools: what the leader decides of them. Every server keeps an index of all pools (planner.h), so that each can say
-// how they stand and a new leader can go on at once; only the one that leads writes, on state that includes its term's
-// first entry, by commands that carry the term.
+// Keeps a Planner for every pool and turns its steps into commands. Every server maintains the planners, so that it can
+// report status and take over at once. Only the leader proposes commands (docs/internals/safety.md, rule 6).
 //
-// What an entry changed is noted as names, and looked up in the state some at a time: whatever happened in between, the
-// index is told what is so.
+// Events only queue the names of changed items. The items are read from the keyspace later, in batches, so the planner
+// always receives their current state.
 #pragma once
 
 #include <cstddef>
@@ -38,17 +37,17 @@ class Pools {
   explicit Pools(MayWork may_work = anybody_may_work) : may_work_(std::move(may_work)) {}
 
   // ---- The index ----
-  // From nothing; some keys at a time, and entries may be applied between.
+  // Clears the index. work() then reloads it in batches, and entries may be applied between batches.
   void begin_rebuild();
   [[nodiscard]] bool has_interest() const { return !pools_.empty(); }
-  // Events of an entry, one by one. `expired`: sessions ended by it because their time was over.
+  // Queues the item that the event changed. `expired` is true if the event's entry expired sessions.
   void note(const keyspace::Version& event, bool expired);
   void on_record(Instant now, const keyspace::View& view, ByteView key);
   [[nodiscard]] bool has_work() const { return !lost_.empty() || !changed_.empty() || is_reading(); }
-  // After an entry: looks at what changed, unless that is more than so many keys, which is left to work(). Of entries
-  // there may be thousands in a turn.
+  // Processes the queued changes after an entry, unless there are more than `keys_max`. Larger backlogs are left to
+  // work(), because one turn of the event loop can apply thousands of entries.
   void follow(Instant now, const keyspace::View& view, size_t keys_max);
-  // Looks at up to so many keys of those that changed, or of those not read yet.
+  // Processes up to `keys_max` keys that have changed or have not been loaded yet.
   void work(Instant now, const keyspace::View& view, size_t keys_max);
 
   // ---- The leader's decisions ----
@@ -59,7 +58,7 @@ class Pools {
     uint64_t number = 0;
     std::string command;
   };
-  // The next, if this server leads and there is one; each is to be followed by on_decided().
+  // Returns the next command to propose, if this server is the leader. Report its outcome with on_decided().
   [[nodiscard]] std::optional<Decision> decide(Instant now, const keyspace::View& view);
   void on_decided(Instant now, const std::string& pool, uint64_t number, Decided outcome);
   [[nodiscard]] Instant next_deadline() const { return term_ == Term() || due_.empty() ? kNever : due_.begin()->first; }
@@ -67,8 +66,8 @@ class Pools {
     return term_ != Term() && lost_.empty() && changed_.empty() && !to_decide_.empty();
   }
 
-  // ---- For people ----
-  // Null: there is no such pool, or it is not read yet.
+  // ---- Status and metrics ----
+  // Returns null if the pool does not exist or is still being loaded.
   [[nodiscard]] const Planner* find(std::string_view pool) const;
   void each(const std::function<void(const std::string& name, const Planner& planner)>& visit) const;
 
@@ -76,21 +75,21 @@ class Pools {
   struct Pool {
     explicit Pool(const Planner::Settings& settings) : planner(settings) {}
     Planner planner;
-    uint64_t number = 0;  // of pools of that name, which one
+    uint64_t number = 0;  // distinguishes this pool from deleted pools of the same name
     bool is_read = false;
-    bool is_under_way = false;       // a decision is
-    std::vector<std::string> items;  // that it is about
-    size_t most = 0;                 // steps of the next
-    Instant due = kNever;            // with it in due_: nothing follows before, unless something changes
+    bool is_under_way = false;       // a command has been proposed and has not completed
+    std::vector<std::string> items;  // the items that the command in flight changes
+    size_t most = 0;                 // the maximum number of steps in the next command
+    Instant due = kNever;            // the pool's deadline in due_
   };
   struct Changed {
     std::string pool;
-    std::string item;  // empty: the pool's settings
+    std::string item;  // empty if the pool's settings changed
   };
   enum class Reading : uint8_t { kWorkers, kItems, kOwners };
 
   [[nodiscard]] bool is_reading() const { return is_listing_ || !to_read_.empty(); }
-  // How many it looked at.
+  // Returns the number of changes processed.
   size_t look_at_changed(Instant now, const keyspace::View& view, size_t keys_max);
   void look_at(Instant now, const keyspace::View& view, const Changed& changed, Planner::Cause cause);
   void look_at_settings(const keyspace::View& view, const std::string& name);
@@ -105,14 +104,14 @@ class Pools {
 
   std::map<std::string, std::unique_ptr<Pool>, std::less<>> pools_;
   uint64_t last_number_ = 0;
-  std::deque<Changed> lost_;  // first: that a session expired is known of these now, and not afterwards
+  std::deque<Changed> lost_;  // items of expired sessions; processed first, so that their delay is applied
   std::deque<Changed> changed_;
   MayWork may_work_;
   Term term_;
-  std::set<std::string> to_decide_;  // pools of which something changed
+  std::set<std::string> to_decide_;  // pools that changed since they were last planned
   std::set<std::pair<Instant, std::string>> due_;
 
-  // Of the rebuilding.
+  // These fields track the progress of a rebuild.
   bool is_listing_ = false;
   std::string list_from_;
   std::deque<std::string> to_read_;

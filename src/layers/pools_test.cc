@@ -1,4 +1,4 @@
-// Pools, as the sessions of one server and its leader have them.
+// Tests of pools through the session protocol.
 #include <gtest/gtest.h>
 
 #include "layers/command_builder.h"
@@ -165,7 +165,7 @@ TEST_F(PoolsTest, NoTwoDecisionsAreMadeOnOneState) {
   stream_.ask(serve_of(1, 1, "w1", 1));
   EXPECT_TRUE(world_.step());
   ASSERT_EQ(world_.writes_waiting(), 1U) << "it gets an item";
-  // What becomes of that is not known here, and forgotten.
+  // The grant stays in flight while a snapshot makes the server forget it.
   world_.delay_write();
   world_.sessions().on_state_replaced(world_.now);
   world_.settle();

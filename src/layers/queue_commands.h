@@ -1,5 +1,4 @@
-// What operators do with queues: the commands, made from a look at the state; each has an effect only while what was
-// looked at stands. Decides nothing.
+// Builds the commands with which operators manage queues. Each is guarded by the state from which it was built.
 #pragma once
 
 #include <string>
@@ -10,11 +9,11 @@
 
 namespace conclave::layers {
 
-// Appends what makes a failed or dead task due at once, as if it had never been tried. False: there is none of that
-// name, or a worker has it.
+// Appends operations that make a failed or dead task ready again and reset its attempts. Returns false if there is no
+// such task or a worker is running it.
 [[nodiscard]] bool add_retry(const keyspace::View& view, ByteView queue, ByteView task, CommandBuilder& command);
 
-// Of a queue that nobody consumes from.
+// The caller must have checked that the queue has no consumers.
 [[nodiscard]] std::string encode_delete_queue(const keyspace::View& view, ByteView queue);
 
 }  // namespace conclave::layers

@@ -15,7 +15,7 @@ using enum keyspace::GrpcCode;
 constexpr Refusal kNotOwner{kFailedPrecondition, "NOT_OWNER",
                             "the session does not have the task under that token, or not any more"};
 constexpr Refusal kNotYet{kFailedPrecondition, "NOT_YET", "not all servers of the cluster know queues"};
-// Between a failure and the next attempt; doubled each time.
+// The delay between a failure and the next attempt doubles each time.
 constexpr uint64_t kRetryMsFirst = 1000;
 constexpr uint64_t kRetryMsMax = 600'000;
 
@@ -27,7 +27,7 @@ std::string_view fault_of_task(ByteView queue, ByteView task) {
   return {};
 }
 
-// Keeps the task from everybody for so long.
+// Appends operations that keep the task from being assigned for `delay_ms`.
 void delay(CommandBuilder& command, const keyspace::View& view, SessionId by, ByteView queue, ByteView task,
            Revision created, uint64_t delay_ms) {
   const LeaseId lease = lease_of_cluster(lease_of(by), view.index(), delay_ms);
@@ -36,7 +36,7 @@ void delay(CommandBuilder& command, const keyspace::View& view, SessionId by, By
       .put_record(later_record_key(queue, task), encode_later(created), lease);
 }
 
-// The task that a session says to have ended.
+// The task that a Done or Failed request refers to.
 struct Claimed {
   const std::string& queue;
   const std::string& task;
@@ -82,7 +82,7 @@ Plan ConsumeOperation::plan(const Asking& asking) {
     if (!is_queue(view, queue) && ++queues > kQueuesMax) {
       refusal = {kResourceExhausted, "TOO_MANY_QUEUES", "there are 1,000 queues"};
     }
-    // Also where it is one: who would delete the queue sees that somebody came since the look.
+    // Rewrite the declaration even if it exists, so that a concurrent deletion of the queue fails its guard.
     command.if_created(pool_key(queue), Revision()).put(queue_key(queue), "{}", {});
   }
   if (!refusal.reason.empty()) {
@@ -132,9 +132,9 @@ Plan EndTaskOperation::plan(const Asking& asking) {
   const std::optional<keyspace::KeyValue> task = view.get(key);
   CommandBuilder command;
   command.if_created(owner, Revision(token)).if_on_lease(owner, lease_of(asking.session)).erase(owner);
-  // What follows is about the task as it is seen here.
+  // The rest of the command is correct only if the task has not changed since we read it.
   command.if_written_at(key, task ? task->mod : Revision());
-  // Put again since it was handed out, it is another task, to be done as it is now.
+  // A task that was overwritten after it was assigned must run again with its new value.
   const bool is_same = task && !task->lease.is_set() && task->mod.value() < token;
   if (!is_same) REACHED(queue_task_put_again);
   if (!is_same || asking.request.has_done()) {

@@ -1,4 +1,4 @@
-// What workers and others ask of queues: Consume, Done, Failed and Enqueue (conclave/v1/queue.proto).
+// Implements Consume, Done, Failed and Enqueue (conclave/v1/queue.proto).
 #pragma once
 
 #include "layers/operation.h"
@@ -6,7 +6,7 @@
 
 namespace conclave::layers {
 
-// Puts the record by which the leader hands tasks to the session, or ends it.
+// Registers the session as a consumer, or unregisters it if the requested capacity is zero.
 class ConsumeOperation final : public Operation {
  public:
   ConsumeOperation(SessionsWorld& world, SessionItems& items) : world_(world), items_(items) {}
@@ -22,7 +22,7 @@ class ConsumeOperation final : public Operation {
   SessionItems& items_;
 };
 
-// Done and Failed: the session's claim on the task ends, and with it the task, or an attempt.
+// Implements Done and Failed. Both release the task. Done also deletes it, and Failed counts an attempt.
 class EndTaskOperation final : public Operation {
  public:
   EndTaskOperation(SessionsWorld& world, SessionItems& items) : world_(world), items_(items) {}

@@ -11,7 +11,7 @@ constexpr uint8_t kVersion = 1;
 constexpr std::string_view kDeadSuffix = ".dead";
 constexpr std::string_view kZero("\0", 1);
 
-// Whether a record that names this create revision speaks of the task.
+// Returns whether a record with this create revision applies to the task.
 bool is_of(Revision created, const keyspace::KeyValue& task) {
   return created == Revision() || created == task.create;
 }

@@ -10,14 +10,14 @@
 namespace conclave::layers {
 namespace {
 
-// An entry of more events is not queued for watchers (keyspace/limits.h).
+// A command's events must fit into the watchers' queues (keyspace/limits.h).
 constexpr size_t kEventsMax = keyspace::kQueuedRevisionEventsMax;
-// Tasks that are moved to a dead queue take their payloads with them, so there are few in one command.
+// Moving a task to the dead-letter queue copies its payload, so it counts as many events to keep commands small.
 constexpr size_t kBurialCounts = kEventsMax / 4;
-// A decision that could not be written is made anew after this.
+// A failed proposal is planned again after this delay.
 constexpr Duration kAgain = std::chrono::milliseconds(100);
 
-// A key on a lease is somebody's claim or membership.
+// A key with a lease is a lock claim or a group member, not a task.
 bool is_task(const std::optional<keyspace::KeyValue>& key) {
   return key && !key->lease.is_set();
 }
@@ -64,14 +64,14 @@ void Queues::note(const keyspace::Version& event, bool ended) {
     changed.is_lost = ended && event.is_tombstone();
   } else {
     const keyspace::Version* const before = event.previous;
-    // Put again: it waits where it waited, and who has it in hand learns of it at the end.
+    // Ignore an overwritten task. It keeps its place in the queue, and Done detects the change if it is running.
     if (event.version > 1 && event.lease() == 0 && before != nullptr && before->lease() == 0) return;
     changed.created = Revision(event.is_tombstone() && before != nullptr ? before->create : event.create);
   }
   note_changed(std::move(changed));
 }
 
-// A task that is done, its key and that of its owner, is looked at once.
+// Completing a task deletes two keys. Merging consecutive changes avoids reading the task twice.
 void Queues::note_changed(Changed changed) {
   if (!changed_.empty()) {
     Changed& last = changed_.back();
@@ -198,7 +198,7 @@ void Queues::look_at(const keyspace::View& view, const Changed& changed) {
   const bool waits = stands && !owner && !is_to_come;
   if (changed.created != created_of(task)) queue.waiting.erase({.created = changed.created, .name = name});
   if (waits) {
-    // Mostly it is the youngest.
+    // The task is usually the newest, so the end is a good insertion hint.
     queue.waiting.insert(queue.waiting.end(), {.created = task->create, .name = name});
     to_decide_.insert(found->first);
   } else if (task) {
@@ -210,7 +210,7 @@ void Queues::look_at(const keyspace::View& view, const Changed& changed) {
     queue.later.erase(name);
   }
 
-  // An owner whose task is gone, or was made anew since; and records of a task that is gone.
+  // A deleted or recreated task can leave an ownership key or records behind, which the leader must clean up.
   const bool is_left = owner ? !stands || task->create > owner->create
                              : !task && (view.record(task_record_key(changed.queue, name)) != nullptr ||
                                          view.record(later_record_key(changed.queue, name)) != nullptr);
@@ -244,9 +244,9 @@ size_t Queues::look_at_changed(const keyspace::View& view, size_t keys_max) {
   return looked_at;
 }
 
-// ---- Reading the state ----
+// ---- Loading the index ----
 
-// First the consumers, then which queues there are.
+// Loads the consumers first and then the names of the queues.
 void Queues::list(const keyspace::View& view, size_t keys_max) {
   if (list_from_.starts_with(kConsumerRecords)) {
     std::vector<std::string> records;
@@ -276,7 +276,7 @@ void Queues::go_on_reading(Reading what) {
   read_from_.clear();
 }
 
-// The queue that is the first to be read: its tasks, who has which, and records of some whose key is gone.
+// Loads a batch of the next queue: first its tasks, then their owners, then failure and delay records.
 void Queues::read(const keyspace::View& view, size_t keys_max) {
   const std::string queue = to_read_.front();
   std::vector<std::string> names;
@@ -319,19 +319,19 @@ void Queues::lead(Term term) {
   for (const auto& [name, queue] : queues_) to_decide_.insert(name);
 }
 
-// The command that is being made.
+// A command under construction.
 struct Queues::Command {
   CommandBuilder builder;
-  size_t left = 0;           // events that it may have yet
-  std::set<LeaseId> takers;  // those looked at
+  size_t left = 0;           // the number of events that still fit
+  std::set<LeaseId> takers;  // the consumers whose records are already guarded
 };
 
 std::optional<Queues::Decision> Queues::decide(Instant now, const keyspace::View& view) {
-  // On what is so, not on some of it.
+  // Plan only when the index has caught up with all changes.
   if (!may_decide() || (again_at_ != kNever && now < again_at_)) return std::nullopt;
   again_at_ = kNever;
   Command command{.builder = {}, .left = most_, .takers = {}};
-  // Of a decision whose outcome is not known the effect may come yet: then this one has none.
+  // An earlier command with an unknown outcome may still be applied. This guard lets only one of the two take effect.
   const keyspace::Record* const last = view.record(kHandedOutRecord);
   command.builder.if_record_at(kHandedOutRecord, last == nullptr ? LogIndex() : last->written_at)
       .put_record(kHandedOutRecord, "\1", {});
@@ -373,7 +373,7 @@ bool Queues::hand_out(const keyspace::View& view, const std::string& name, Comma
   if (line == takers_.end() || !has_any(name)) return false;
   const LeaseId lease = line->second.begin()->second;
   Consumer& consumer = consumers_.at(lease);
-  // It may have something more urgent to take.
+  // The consumer may also serve a queue of higher priority that has tasks.
   const std::string from =
       *std::ranges::find_if(consumer.record.queues, [this](const std::string& queue) { return has_any(queue); });
   Queue& queue = queues_.find(from)->second;
@@ -432,7 +432,7 @@ void Queues::on_decided(Instant now, uint64_t number, Decided outcome) {
       --consumers_.at(each.to).promised;
       settle(each.to);
     }
-    // As they are, and not as it would have been.
+    // The index assumed that the command would succeed, so read its tasks again.
     if (outcome != Decided::kDone) {
       changed_.push_back({.queue = std::move(each.queue), .task = std::move(each.task), .created = {}});
     }
@@ -440,7 +440,7 @@ void Queues::on_decided(Instant now, uint64_t number, Decided outcome) {
   if (outcome == Decided::kDone) {
     most_ = std::min(2 * most_, kEventsMax);
   } else if (outcome == Decided::kNotSo) {
-    // Where users end tasks all the time, a smaller one gets through.
+    // A smaller batch is less likely to conflict with users who keep deleting tasks.
     REACHED(queue_steps_not_so);
     most_ = std::max<size_t>(1, most_ / 2);
   } else {
@@ -448,7 +448,7 @@ void Queues::on_decided(Instant now, uint64_t number, Decided outcome) {
   }
 }
 
-// ---- For people ----
+// ---- Status and metrics ----
 
 std::optional<Queues::Standing> Queues::standing(const std::string& queue) const {
   const auto found = queues_.find(queue);

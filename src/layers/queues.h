@@ -1,8 +1,8 @@
-// Queues: the tasks of all queues and the sessions that take them, as the state has them, and what the leader decides:
-// the oldest task that waits goes to the consumer that has the fewest. Every server keeps this index, so that each can
-// say how queues stand and a new leader goes on at once; only the one that leads writes, one command at a time.
+// Indexes the tasks and consumers of all queues, and assigns the oldest waiting task to the consumer with the fewest
+// tasks. Every server maintains the index, so that it can report status and take over at once. Only the leader proposes
+// commands, one at a time.
 //
-// As of pools (pools.h) what an entry changed is noted as names, and looked up in the state some at a time.
+// As in pools.h, events only queue the names of changed tasks, which are read from the keyspace later.
 #pragma once
 
 #include <compare>
@@ -36,17 +36,17 @@ class Queues {
   explicit Queues(MayWork may_work = anybody_may_work) : may_work_(std::move(may_work)) {}
 
   // ---- The index ----
-  // From nothing; some keys at a time, and entries may be applied between.
+  // Clears the index. work() then reloads it in batches, and entries may be applied between batches.
   void begin_rebuild();
   [[nodiscard]] bool has_interest() const { return !queues_.empty(); }
   void note_revision(Instant now, Revision revision) { times_.note(now, revision); }
-  // Events of an entry, one by one. `ended`: leases ended by it.
+  // Queues the task that the event changed. `ended` is true if the event's entry ended leases.
   void note(const keyspace::Version& event, bool ended);
   void on_record(const keyspace::View& view, ByteView key);
   [[nodiscard]] bool has_work() const { return !changed_.empty() || is_reading(); }
-  // After an entry: looks at what changed, unless that is more than so many keys, which is left to work().
+  // Processes the queued changes after an entry. A backlog of more than `keys_max` is left to work().
   void follow(const keyspace::View& view, size_t keys_max);
-  // Looks at up to so many keys of those that changed, or of those not read yet.
+  // Processes up to `keys_max` keys that have changed or have not been loaded yet.
   void work(const keyspace::View& view, size_t keys_max);
 
   // ---- The leader's decisions ----
@@ -56,7 +56,7 @@ class Queues {
     uint64_t number = 0;
     std::string command;
   };
-  // The next, if this server leads, the one before was answered and there is one.
+  // Returns the next command to propose, if this server is the leader and its previous command has completed.
   [[nodiscard]] std::optional<Decision> decide(Instant now, const keyspace::View& view);
   void on_decided(Instant now, uint64_t number, Decided outcome);
   [[nodiscard]] Instant next_deadline() const { return term_ == Term() ? kNever : again_at_; }
@@ -64,17 +64,17 @@ class Queues {
     return may_decide() && again_at_ == kNever && (!to_decide_.empty() || !left_.empty());
   }
 
-  // ---- For people ----
+  // ---- Status and metrics ----
   struct Standing {
     size_t waiting = 0;
     size_t running = 0;
     size_t later = 0;
     size_t workers = 0;
-    Revision oldest;           // that waits: the revision that made it; zero: none waits
-    std::string longest;       // the task that runs for the longest time; empty: none runs
-    Revision longest_token{};  // which was handed out by this revision
+    Revision oldest;           // the create revision of the oldest waiting task; zero if none waits
+    std::string longest;       // the name of the longest-running task; empty if none runs
+    Revision longest_token{};  // the revision at which the longest-running task was assigned
   };
-  // Nothing: there is no such queue, or it is not read yet.
+  // Returns nullopt if the queue does not exist or is still being loaded.
   [[nodiscard]] std::optional<Standing> standing(const std::string& queue) const;
   void each(const std::function<void(const std::string& queue, const Standing& standing)>& visit) const;
   [[nodiscard]] Duration age_of(Instant now, Revision revision) const { return times_.age_of(now, revision); }
@@ -93,28 +93,28 @@ class Queues {
     std::set<Task> waiting;
     std::set<std::string, std::less<>> later;
     std::map<std::string, Running, std::less<>> running;
-    std::set<std::pair<Revision, std::string>> handed_out;  // the same by their tokens
-    // Of tasks whose worker was lost: the attempts that failed, that one included. In the state from the next on.
+    std::set<std::pair<Revision, std::string>> handed_out;  // the running tasks, ordered by fencing token
+    // Counts the failed attempts of tasks whose worker was lost. The count is stored when the task is next assigned.
     std::map<std::string, uint32_t, std::less<>> lost;
     bool is_read = false;
   };
   struct Consumer {
-    ConsumerRecord record{.capacity = 0};  // as long as there is none
+    ConsumerRecord record{.capacity = 0};  // the capacity is zero while the consumer has no record
     LogIndex record_at;
     uint32_t running = 0;
-    uint32_t promised = 0;         // by the decision under way
-    std::optional<uint32_t> rank;  // as it stands in takers_
+    uint32_t promised = 0;         // tasks assigned by the command in flight
+    std::optional<uint32_t> rank;  // the task count under which available_workers_ lists this consumer
   };
   struct Changed {
     std::string queue;
-    std::string task;      // empty: the queue itself
-    Revision created;      // of the key when that was noted, or before it was deleted
-    bool is_lost = false;  // the session that had it has ended
+    std::string task;      // empty if the queue's declaration changed
+    Revision created;      // the task's create revision at the time of the event
+    bool is_lost = false;  // the session that was running the task has ended
   };
   struct UnderWay {
     std::string queue;
     std::string task;
-    LeaseId to;  // not set: to nobody
+    LeaseId to;  // unset for a clean-up, which assigns nothing
   };
   enum class Reading : uint8_t { kTasks, kOwners, kFailures, kDelays };
 
@@ -130,7 +130,7 @@ class Queues {
   void read(const keyspace::View& view, size_t keys_max);
   void go_on_reading(Reading what);
   void end_running(Queue& queue, const std::string& task);
-  // After its numbers changed. One that neither takes nor has anything is gone afterwards.
+  // Updates the consumer's rank after its counts changed. Erases a consumer that has no capacity and no tasks.
   void settle(LeaseId lease);
   void leave_line(LeaseId lease, Consumer& consumer);
   void set_record(LeaseId lease, Consumer& consumer, ConsumerRecord record);
@@ -138,31 +138,32 @@ class Queues {
   [[nodiscard]] bool has_any(const std::string& queue) const;
   struct Command;
   void clean_up(const keyspace::View& view, Command& out);
-  // False: there is nothing to hand out of that queue, or nobody takes it.
+  // Assigns one task. Returns false if the queue has no waiting task or no available consumer.
   [[nodiscard]] bool hand_out(const keyspace::View& view, const std::string& name, Command& out);
   void bury(const keyspace::View& view, const std::string& name, const Task& task, Command& out);
 
   std::map<std::string, Queue, std::less<>> queues_;
   std::map<LeaseId, Consumer> consumers_;
-  // Consumers with room, by queue, first who has the fewest tasks.
+  // For each queue, lists the consumers with spare capacity, ordered by their number of tasks.
   std::map<std::string, std::set<std::pair<uint32_t, LeaseId>>, std::less<>> takers_;
-  std::map<std::string, size_t, std::less<>> consumers_of_;  // by queue
+  std::map<std::string, size_t, std::less<>> consumers_of_;
   std::deque<Changed> changed_;
-  std::set<std::pair<std::string, std::string>> left_;  // queues and tasks of which more is there than should be
+  // deleted tasks whose ownership key or records must be cleaned up
+  std::set<std::pair<std::string, std::string>> left_;
   RevisionTimes times_;
 
   MayWork may_work_;
   Term term_;
-  std::set<std::string> to_decide_;  // queues with new tasks or room
+  std::set<std::string> to_decide_;  // queues that gained tasks or capacity
   bool is_under_way_ = false;
   std::vector<UnderWay> under_way_;
   uint64_t number_ = 0;
-  size_t most_ = keyspace::kQueuedRevisionEventsMax;  // events of the next command
+  size_t most_ = keyspace::kQueuedRevisionEventsMax;  // the maximum number of events in the next command
   Instant again_at_ = kNever;
 
-  // Of the reading.
+  // These fields track the progress of a rebuild.
   bool is_listing_ = false;
-  bool is_complete_ = false;  // all was read once: before, it is not known what consumers have
+  bool is_complete_ = false;  // the index is fully loaded, so the consumers' task counts are correct
   std::string list_from_;
   std::deque<std::string> to_read_;
   Reading reading_ = Reading::kTasks;

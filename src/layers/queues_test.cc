@@ -1,4 +1,4 @@
-// Queues, as the sessions of one server and its leader have them.
+// Tests of queues through the session protocol.
 #include <gtest/gtest.h>
 
 #include "layers/command_builder.h"
@@ -18,7 +18,7 @@ class QueuesTest : public testing::Test {
     for (const int64_t session : {1, 2, 3}) stream_.open(session);
     world_.sessions().set_leading(Term(1));
   }
-  // As any client of etcd does.
+  // Writes a key with a plain etcd Put.
   void put(const std::string& key, const std::string& value = "") {
     std::string body;
     keyspace::append_bytes_field(body, 1, key);
@@ -140,12 +140,12 @@ TEST_F(QueuesTest, ATaskMayBeEndedByATransactionOfItsWorker) {
   (void)consume(1, 1);
   put("q/a");
   const int64_t token = token_of("a");
-  // As etcd's clients do; that is guarded by the token is their affair.
+  // An etcd client completes the task by deleting its key.
   world_.erase("q/a");
   put("q/b");
   EXPECT_EQ(worker_of("a"), "none") << "the leader cleans up";
   EXPECT_EQ(worker_of("b"), "w1");
-  // The same name once more, before that was seen.
+  // The task is deleted and recreated before the leader notices.
   world_.erase("q/b");
   put("q/b", "new");
   EXPECT_EQ(worker_of("b"), "w1");
@@ -285,7 +285,7 @@ TEST_F(QueuesTest, NoTwoDecisionsAreMadeOnOneState) {
   request.mutable_consume()->set_capacity(1);
   stream_.ask(request);
   while (world_.writes_waiting() == 0 || !world_.sessions().queues().standing("q")) ASSERT_TRUE(world_.step());
-  // What becomes of that is not known here, and forgotten.
+  // The assignment stays in flight while a snapshot makes the server forget it.
   world_.delay_write();
   world_.sessions().on_state_replaced(world_.now);
   put("urgent/b");

@@ -32,7 +32,7 @@ void append_compare_value(std::string& out, ByteView key, ByteView value) {
   std::string compare;
   append_int64_field(compare, 2, static_cast<int64_t>(keyspace::CompareTarget::kValue));
   append_bytes_field(compare, 3, key);
-  // Present even when empty: it is a choice of a oneof.
+  // The value belongs to a protobuf oneof, so it must be encoded even when it is empty.
   append_message_field(compare, 7, value);
   append_message_field(out, kCompareField, compare);
 }
@@ -65,7 +65,7 @@ std::string claim_key(ByteView name, LeaseId lease) {
 
 std::string claim_prefix_end(ByteView prefix) {
   std::string end(prefix);
-  // A claim prefix ends in '/', which has a successor.
+  // The prefix ends in '/', so incrementing its last byte cannot overflow.
   end.back() = static_cast<char>(end.back() + 1);
   return end;
 }
@@ -93,7 +93,7 @@ ByteView name_of(ByteView key) {
 
 std::optional<keyspace::KeyValue> oldest_child(const keyspace::View& view, ByteView prefix, ByteView prefix_end) {
   const keyspace::KeyRange range = keyspace::KeyRange::of(prefix, prefix_end);
-  // Nearly always the oldest of all is one. Otherwise so many of the oldest are looked at, then more.
+  // The oldest key is nearly always a claim. If it is not, search in batches of growing size.
   for (size_t count = 1;; count *= 16) {
     const std::vector<keyspace::KeyValue> oldest = view.oldest_of(range, count);
     for (const keyspace::KeyValue& key : oldest) {

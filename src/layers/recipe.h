@@ -1,7 +1,6 @@
-// The keys and commands of etcd's recipes for locks and elections, so that those who use them natively and those who
-// follow the recipe queue together. A claim on NAME is the key NAME/LEASEHEX, attached to that lease; the oldest claim
-// under NAME/ by create revision owns. Pure: encodes etcdserverpb.TxnRequests, which the caller puts into the log;
-// looks at a view, decides nothing.
+// Builds the keys and transactions of etcd's lock and election recipes, so that native clients and etcd clients share
+// one queue. A claim on NAME is the key NAME/LEASEHEX, attached to that lease. The claim with the lowest create
+// revision owns the lock.
 #pragma once
 
 #include <optional>
@@ -14,7 +13,7 @@
 
 namespace conclave::layers {
 
-// A session's lease has its number.
+// A session and its lease have the same id.
 [[nodiscard]] constexpr LeaseId lease_of(SessionId session) {
   return LeaseId(static_cast<int64_t>(session.value()));
 }
@@ -22,42 +21,41 @@ namespace conclave::layers {
   return SessionId(static_cast<uint64_t>(lease.value()));
 }
 
-// For a lease that the cluster grants itself: a number nobody else has, as long as a guard says so. Another one with
-// each entry applied.
+// Derives an id for a lease that the cluster grants to itself. The caller must guard against a collision. A retry at a
+// later log index gets a different id.
 [[nodiscard]] constexpr LeaseId lease_of_cluster(LeaseId about, LogIndex index, uint64_t salt) {
   const uint64_t mixed = mix64(static_cast<uint64_t>(about.value()) ^ index.value() * 0x9e3779b97f4a7c15ULL ^ salt);
   return LeaseId(static_cast<int64_t>(mixed >> 1 | 1));
 }
 
-// Where the claims on a name stand: all keys that begin with "NAME/".
+// Returns "NAME/", the prefix of all claims on the name.
 [[nodiscard]] std::string claim_prefix(ByteView name);
-// The lease in hex without leading zeros, "-" in front if negative, as Go prints it.
+// Returns "NAME/LEASEHEX". As in Go, the lease has no leading zeros, and a minus sign if it is negative.
 [[nodiscard]] std::string claim_key(ByteView name, LeaseId lease);
-// The end of the range of all keys that begin with a claim prefix.
+// Returns the exclusive end of the key range that starts with `prefix`.
 [[nodiscard]] std::string claim_prefix_end(ByteView prefix);
-// The oldest claim: a range of one key. Views its arguments.
+// Builds a request for the oldest claim. The arguments must outlive the request.
 [[nodiscard]] keyspace::RangeRequest oldest_claim(ByteView prefix, ByteView prefix_end);
 
-// A key directly below the prefix that ends with a lease. What somebody keeps there without one is no claim: it would
-// hold the name for ever.
+// A claim is a key directly below the prefix that is attached to a lease. A key without a lease does not count, because
+// it would hold the lock for ever.
 [[nodiscard]] bool is_claim(ByteView prefix, const keyspace::KeyValue& key);
-// The oldest of these: what owns a native lock (locks `orders` and `orders/42` are two). Where
-// more than kElderBelowMax keys of deeper names are older than it, the oldest of those is told instead, which errs to
-// waiting.
+// oldest_child() returns the owner of a native lock. It skips at most this many older keys of nested locks, such as
+// `orders/42` below `orders`. Beyond that it returns one of those keys, so that the caller waits, which is safe.
 inline constexpr size_t kElderBelowMax = 4096;
 [[nodiscard]] std::optional<keyspace::KeyValue> oldest_child(const keyspace::View& view, ByteView prefix,
                                                              ByteView prefix_end);
 [[nodiscard]] bool is_child(ByteView prefix, ByteView key);
-// NAME of NAME/HEX, by the last slash; empty if there is none.
+// Returns the part of the key before its last slash, or an empty view if there is no slash.
 [[nodiscard]] ByteView name_of(ByteView key);
 
-// Puts the claim if the key does not stand; otherwise changes nothing.
+// Builds a transaction that creates the claim unless its key already exists.
 [[nodiscard]] std::string encode_claim(ByteView key, ByteView value, LeaseId lease);
-// The same; a claim that stands with another value takes this one and keeps its place.
+// Works like encode_claim(), but updates the value of an existing claim, which keeps its place in the queue.
 [[nodiscard]] std::string encode_campaign(ByteView key, ByteView value, LeaseId lease);
-// A new value for the claim created at `create`, if it stands. Lease zero: the key keeps the one it has.
+// Builds a transaction that updates the claim created at revision `create`. A zero lease keeps the current lease.
 [[nodiscard]] std::string encode_proclaim(ByteView key, Revision create, ByteView value, LeaseId lease);
-// Ends the claim created at `create`, if it stands.
+// Builds a transaction that deletes the claim if it still has the create revision `create`.
 [[nodiscard]] std::string encode_release(ByteView key, Revision create);
 
 }  // namespace conclave::layers

@@ -13,7 +13,7 @@ using keyspace::ErrorId;
 
 class RecipeTest : public testing::Test {
  protected:
-  // Applies it as a transaction; the body must be what may enter the log as it is.
+  // Applies `body` as a transaction, and checks that it is already in canonical form.
   keyspace::Reply& txn(const std::string& body) {
     std::string storage;
     ByteView canonical;
@@ -57,7 +57,7 @@ TEST_F(RecipeTest, AKeyWithoutALeaseIsNoClaim) {
   ASSERT_EQ(txn(encode_claim("a/config", "", LeaseId())).error, ErrorId::kNone);
   EXPECT_FALSE(oldest_child(view_, "a/", "a0"));
   grant(7);
-  // One whose name is not that of its lease holds the name, as a lock delay does.
+  // A claim holds the lock even if its key does not name its lease, as during a lock delay.
   for (const std::string key : {"a/other", "a/7"}) {
     ASSERT_EQ(txn(encode_claim(key, "", LeaseId(7))).error, ErrorId::kNone);
     EXPECT_EQ(oldest_child(view_, "a/", "a0")->key, "a/other");
@@ -73,7 +73,7 @@ TEST_F(RecipeTest, ACampaignTakesItsNewValueAndKeepsItsPlace) {
   ASSERT_EQ(txn(encode_campaign("e/7", "two", LeaseId(7))).error, ErrorId::kNone);
   EXPECT_EQ(get("e/7")->value, "two");
   EXPECT_EQ(get("e/7")->create, create);
-  // An empty value is a value.
+  // An empty value also replaces the previous one.
   ASSERT_EQ(txn(encode_campaign("e/7", "", LeaseId(7))).error, ErrorId::kNone);
   EXPECT_EQ(get("e/7")->value, "");
   EXPECT_EQ(get("e/7")->version, 3);

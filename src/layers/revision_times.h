@@ -1,5 +1,5 @@
-// RevisionTimes: for how long a revision has been there, which the state itself does not say. From what its server saw:
-// to a tenth of a second of what is young, and to a fiftieth of the age of what is old.
+// Estimates the age of a revision from when this server applied it, because the keyspace stores no times. The error is
+// at most 100 ms or 2 % of the age, whichever is larger.
 #pragma once
 
 #include <algorithm>
@@ -15,7 +15,7 @@ namespace conclave::layers {
 
 class RevisionTimes {
  public:
-  // The state is at this revision.
+  // Records that the keyspace has reached `revision`.
   void note(Instant now, Revision revision) {
     if (!samples_.empty() && now < samples_.back().since + kStep) {
       samples_.back().last = revision;
@@ -24,7 +24,7 @@ class RevisionTimes {
     if (samples_.size() >= kSamplesMax) thin_out(now);
     samples_.push_back({.last = revision, .since = now});
   }
-  // Of one that was there before this server looked: since then.
+  // A revision that predates the first sample gets the age of that sample.
   [[nodiscard]] Duration age_of(Instant now, Revision revision) const {
     const auto found = std::ranges::lower_bound(samples_, revision, {}, &Sample::last);
     return found == samples_.end() ? Duration() : now - found->since;
@@ -33,13 +33,13 @@ class RevisionTimes {
  private:
   static constexpr Duration kStep = std::chrono::milliseconds(100);
   static constexpr int kPrecision = 50;
-  static constexpr size_t kSamplesMax = 4096;  // a year's are a thousand
-  // Revisions up to `last`, behind the sample before.
+  static constexpr size_t kSamplesMax = 4096;  // a year needs about a thousand samples
+  // A sample covers the revisions after the previous sample, up to `last`.
   struct Sample {
     Revision last;
     Instant since{};
   };
-  // A sample that is close to the one before, for its age, is joined to that.
+  // Merges neighbouring samples whose distance is small compared with their age.
   void thin_out(Instant now) {
     size_t kept = 1;
     for (size_t at = 1; at < samples_.size(); ++at) {

@@ -21,7 +21,7 @@ void erase_claim(CommandBuilder& command, const keyspace::View& view, SessionId 
   }
 }
 
-// ---- What is known ----
+// ---- Tracking claims ----
 
 const SessionClaims::Claim* SessionClaims::find(SessionId session, const std::string& name) const {
   const auto of_session = sessions_.find(session);
@@ -54,7 +54,7 @@ const SessionClaims::Claim& SessionClaims::track(SessionId session, const std::s
     claim.waiter = ++last_waiter_;
     const ClaimQueue::Outcome outcome =
         queue_.wait(world_.view(), claim.waiter, claim_prefix(name), claim.key, token, ClaimQueue::Until::kLost);
-    ASSERT(outcome != ClaimQueue::Outcome::kLost);  // it was looked at just now
+    ASSERT(outcome != ClaimQueue::Outcome::kLost);  // the caller has just read the claim
     claim.granted = outcome == ClaimQueue::Outcome::kGranted;
     waiters_[claim.waiter] = {session, name};
   }
@@ -84,7 +84,7 @@ void SessionClaims::forget(SessionId session) {
 
 void SessionClaims::forget_ended(SessionId session, const std::vector<std::string>& names) {
   for (const std::string& name : names) {
-    // Of another operation, where the one that was cancelled never happened.
+    // If the cancelled operation never took effect, the claim belongs to another operation and must stay.
     const Claim* const claim = find(session, name);
     if (claim == nullptr) continue;
     const std::optional<keyspace::KeyValue> own = world_.view().get(claim->key);
@@ -128,7 +128,7 @@ void SessionClaims::describe(SessionId session, v1::SessionAttached& out) {
   }
 }
 
-// ---- Taking back ----
+// ---- Withdrawing claims ----
 
 void SessionClaims::erase(SessionId session, const v1::Cancel& cancel, CommandBuilder& command) const {
   if (!cancel.member().empty()) {
@@ -137,23 +137,23 @@ void SessionClaims::erase(SessionId session, const v1::Cancel& cancel, CommandBu
   }
   for (const std::string& name : cancel.names()) {
     erase_claim(command, world_.view(), session, name);
-    // A candidate may be bound or elected while this is under way, or become one again: either goes.
+    // The leader can convert between a candidate record and a claim while this command is in flight, so delete both.
     command.erase_record(candidate_record_key(name, session));
   }
 }
 
-// A grant is never taken back: the session's client may have been told of it, here or at another server. So the command
-// is guarded by claims before this one: while those stand, this one still waits at the moment of the entry.
+// A granted claim must never be withdrawn, because another server may already have notified the client. Each deletion
+// is therefore guarded by the earlier claims that keep this one waiting.
 class SessionClaims::Remnant final : public Remains {
  public:
   struct Name {
     std::string name;
-    Revision token;  // zero: a candidate's, or not known
-    // A campaign's: bound, elected or a candidate again, it may stand by another token by now, or by its record.
+    Revision token;  // zero if unknown or if the candidate has no claim yet
+    // An election claim may since have become a candidate record, or a new claim with another token.
     bool may_be_candidate = true;
   };
 
-  // `is_void`: some of it was lost while the rest waited. It never was granted as a whole, and will not be.
+  // `is_partly_lost` means that one of several claims was lost, so the operation can never be granted as a whole.
   Remnant(SessionClaims& claims, SessionId session, std::vector<Name> names, bool is_void)
       : claims_(claims), session_(session), names_(std::move(names)), is_void_(is_void) {}
 
@@ -175,7 +175,7 @@ class SessionClaims::Remnant final : public Remains {
       const std::string candidate = candidate_record_key(name, session_);
       const keyspace::Record* record = view.record(candidate);
       if (record == nullptr || !may_be_candidate) continue;
-      // One that never was bound is not that which was.
+      // Our candidate had a claim. A record that was not converted from a claim belongs to a later campaign.
       CandidateRecord decoded;
       if (token != Revision() && (!decode(record->value, decoded) || decoded.since == LogIndex())) continue;
       return CommandBuilder().if_record_at(candidate, record->written_at).erase_record(candidate);
@@ -193,7 +193,7 @@ class SessionClaims::Remnant final : public Remains {
   bool finish() override;
 
  private:
-  // The claims that it waits for; empty: it holds the name.
+  // Returns the claims that block `own`. The result is empty if `own` holds the lock.
   [[nodiscard]] std::vector<SharedLine::Claim> ahead_of(const keyspace::View& view, const std::string& name,
                                                         const keyspace::KeyValue& own) {
     const std::optional<keyspace::KeyValue> owner = owner_of(view, name);
@@ -208,7 +208,7 @@ class SessionClaims::Remnant final : public Remains {
   const SessionId session_;
   std::vector<Name> names_;
   const bool is_void_;
-  std::vector<std::pair<std::string, Revision>> standing_;  // as next() found them: name and token
+  std::vector<std::pair<std::string, Revision>> standing_;  // the name and token of each claim that next() found
 };
 
 bool SessionClaims::Remnant::finish() {
@@ -229,7 +229,7 @@ std::unique_ptr<Remains> SessionClaims::take_back(SessionId session, uint64_t se
   bool is_void = false;
   for (const std::string& name : names) {
     const Claim* const claim = find(session, name);
-    // Another operation's, or known from an attachment: whoever waits for that hears what becomes of it.
+    // Leave a claim alone if it belongs to another operation or was loaded when the session attached.
     const bool is_its = claim != nullptr && claim->operation == sequence;
     if (!is_its && !may_happen) {
       is_void = true;
@@ -246,7 +246,7 @@ std::unique_ptr<Remains> SessionClaims::take_back(SessionId session, uint64_t se
   return std::make_unique<Remnant>(*this, session, std::move(remaining), is_void);
 }
 
-// ---- What the state has ----
+// ---- Loading claims from the keyspace ----
 
 void SessionClaims::list(Instant now, SessionId session, std::move_only_function<void(Instant now)> then) {
   Listing listing{.session = session, .from = {}, .names = {}, .then = std::move(then)};
@@ -255,17 +255,17 @@ void SessionClaims::list(Instant now, SessionId session, std::move_only_function
     return;
   }
   REACHED(session_listed_in_pieces);
-  // Only of the first it is noted what entries put there: others begin when it is their turn.
+  // Only the first scan sees concurrent changes, so a scan that has to wait must restart from the beginning.
   if (!listings_.empty()) listing.from.clear();
   listings_.push_back(std::move(listing));
 }
 
-// True: all was looked through.
+// Scans one batch of the lease's keys. Returns true when the scan is complete.
 bool SessionClaims::step(Listing& listing) const {
   const LeaseId lease = lease_of(listing.session);
-  const std::string suffix = claim_key("", lease);  // "/HEX"
+  const std::string suffix = claim_key("", lease);  // a slash and the lease id in hexadecimal
   const std::vector<std::string> keys = world_.view().lease_keys(lease, listing.from, lease_keys_per_turn_);
-  // The session's other keys hang on its lease as well.
+  // The lease can also have keys that are not claims.
   for (const std::string& key : keys) {
     if (key.size() > suffix.size() && key.ends_with(suffix)) {
       listing.names.insert(key.substr(0, key.size() - suffix.size()));
@@ -276,13 +276,13 @@ bool SessionClaims::step(Listing& listing) const {
   return false;
 }
 
-// By the state as it is now: some of the names may have ended meanwhile.
+// Reads each claim again, because some may have been deleted during the scan.
 void SessionClaims::finish(Instant now, Listing listing) {
   const keyspace::View& view = world_.view();
   const SessionId session = listing.session;
   struct Standing {
     ClaimKind kind = ClaimKind::kElection;
-    Revision token;  // zero: a candidacy
+    Revision token;  // zero for a candidate that has no claim yet
   };
   std::map<std::string, Standing> found;
   for (const std::string& name : listing.names) {
@@ -362,7 +362,7 @@ void SessionClaims::on_too_many_events() {
   for (const auto& [key, candidacy] : candidacies_) all.push_back(candidacy);
   std::ranges::sort(all);
   for (const auto& [session, name] : all) follow_candidate(session, name);
-  // From the beginning: what was put where it had been looked through is not known.
+  // Restart the scan, because the entry may have created claims in the part that was already scanned.
   if (!listings_.empty()) listings_.front().from.clear();
 }
 
@@ -372,11 +372,11 @@ void SessionClaims::on_state_replaced() {
 }
 
 void SessionClaims::on_candidate_record(SessionId session, const std::string& name) {
-  // Its own withdrawal has been taken note of already.
+  // A candidacy that the session withdrew itself is no longer tracked, so it is not reported as lost.
   if (sessions_.contains(session)) follow_candidate(session, name);
 }
 
-// A candidate of a session here: its claim stands, or its record, or neither.
+// Checks whether a tracked candidate has received a claim, is still waiting, or has been removed.
 void SessionClaims::follow_candidate(SessionId session, const std::string& name) {
   const Claim* const known = find(session, name);
   if (known == nullptr || known->token != Revision()) return;
@@ -408,7 +408,7 @@ void SessionClaims::take_decisions() {
   }
 }
 
-// ---- What is told ----
+// ---- Notifications ----
 
 void SessionClaims::tell_granted(SessionId session, const std::string& name, const Claim& claim) {
   v1::SessionResponse out = speakers_.response(session, 0);
@@ -438,14 +438,14 @@ void SessionClaims::tell_lost(SessionId session, const std::string& name) {
   }
   forget(session, name);
   const std::vector<std::string>* const names = operations_->waits_for(session, claim.operation);
-  // The claims on its other names stand on, until the client or its time limit takes them back.
+  // The operation's other claims remain until the client cancels them or the wait times out.
   const auto stands = [&](const std::string& other) { return find(session, other) != nullptr; };
   if (names != nullptr && std::ranges::none_of(*names, stands)) operations_->end_wait(session, claim.operation);
   speakers_.push(session, out);
 }
 
-// What it had was ended by decision while it was not attached. Told again with each attachment; of what its client does
-// not hold by that token it says nothing.
+// Reports claims that an operator released by force. This is repeated on every attachment, and the client ignores
+// tokens that it does not hold.
 void SessionClaims::tell_forced(StreamId stream, SessionId session) {
   world_.view().scan_lease_records(
       lease_of(session), kRequestRecords, SIZE_MAX, [&](ByteView key, const keyspace::Record& record) {

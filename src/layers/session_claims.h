@@ -1,6 +1,5 @@
-// SessionClaims: what the sessions that are spoken for here have in line, of locks and elections: claims, and
-// candidacies that have no claim yet. Follows applied entries, and tells the clients of grants, losses and requests to
-// release. What it says follows from the state; it decides nothing.
+// Tracks the lock claims and election candidacies of the sessions attached to this server. It follows applied entries
+// and notifies clients of grants, losses and release requests. It proposes nothing itself.
 #pragma once
 
 #include <cstddef>
@@ -24,22 +23,23 @@ namespace conclave::layers {
 
 class SessionClaims final : public InLine {
  public:
-  // What a session has in line for a name.
+  // A session's claim on one lock or election.
   struct Claim {
     ClaimKind kind = ClaimKind::kLock;
     std::string key;
-    Revision token;  // zero: a candidate whose claim was not put yet
+    Revision token;  // zero for a candidate that has no claim key yet
     bool granted = false;
-    ClaimQueue::WaiterId waiter = 0;  // zero with a candidate
-    uint64_t operation = 0;           // by which it came, if that was asked here
+    ClaimQueue::WaiterId waiter = 0;  // zero for a candidate that has no claim key yet
+    // the sequence number of the operation that created the claim; zero if another server ran it
+    uint64_t operation = 0;
   };
 
   SessionClaims(size_t lease_keys_per_turn, SessionsWorld& world, Speakers& speakers)
       : lease_keys_per_turn_(lease_keys_per_turn), world_(world), speakers_(speakers), shared_(lease_keys_per_turn) {}
-  // Before anything else: who is told that what it waits for has come.
+  // Must be called before any other function. The two objects refer to each other, so the constructor cannot do it.
   void set_operations(Operations& operations) { operations_ = &operations; }
 
-  // ---- InLine ----
+  // ---- ClaimTracker ----
   [[nodiscard]] size_t count_of(SessionId session) const override;
   [[nodiscard]] bool has_all(SessionId session, const std::vector<std::string>& names) const override;
   [[nodiscard]] v1::SessionResponse state_of(SessionId session, const std::vector<std::string>& names) const override;
@@ -50,33 +50,34 @@ class SessionClaims final : public InLine {
                                                    const std::vector<std::string>& names, bool may_happen) override;
   void list(Instant now, SessionId session, std::move_only_function<void(Instant now)> then) override;
 
-  // ---- For the kinds of operations ----
+  // ---- Used by operations ----
   [[nodiscard]] const Claim* find(SessionId session, const std::string& name) const;
-  // Whether all that the state had of the session when it was listed is known here; false where it had nothing.
+  // Returns whether the session's claims have been loaded from the keyspace. It is false for a session without claims.
   [[nodiscard]] bool is_listed(SessionId session) const;
-  // From now on it is followed, instead of what was known of the name. `operation` zero: none here waits for it.
+  // Starts tracking a claim, replacing the session's earlier claim on the name. `operation` is the sequence number of
+  // the operation that waits for it, or zero.
   const Claim& track(SessionId session, const std::string& name, ClaimKind kind, Revision token, uint64_t operation);
   void forget(SessionId session, const std::string& name);
-  // The lines of names that several sessions may hold at once.
+  // Returns the wait queues of shared locks and semaphores.
   [[nodiscard]] SharedLines& shared() { return shared_; }
 
-  // ---- For who attaches a session ----
-  // In the form of the wire: what holds its name by the state as it is counts as granted, though it may not be told
-  // yet.
+  // ---- Used when a session attaches ----
+  // Lists the session's claims in `out`. A claim that holds its lock counts as granted, even if the notification has
+  // not been sent yet.
   void describe(SessionId session, v1::SessionAttached& out);
-  // What its owner was asked or told while nobody heard: ends by decision, and after them requests to release.
+  // These resend the forced releases and release requests that the client may have missed while it was detached.
   void tell_forced(StreamId stream, SessionId session);
   void tell_requests(SessionId session);
 
   // ---- Applied entries ----
-  // Events of keys, one by one, and then what they mean; or, where there are too many, that all is to be looked at
-  // again.
+  // Call on_event() for each event of an entry and then finish_entry(). For a very large entry, call
+  // on_too_many_events() instead, which rechecks all claims.
   void note(const keyspace::Version& event);
   void take_noted();
   void on_too_many_events();
   void on_candidate_record(SessionId session, const std::string& name);
   void on_request_record(ByteView key);
-  // Listings under way begin again, from the new state.
+  // Restarts the scans in progress, because a snapshot has replaced the keyspace.
   void on_state_replaced();
 
   [[nodiscard]] bool has_interest() const {
@@ -84,17 +85,17 @@ class SessionClaims final : public InLine {
   }
   [[nodiscard]] size_t waiting() const { return queue_.waiting(); }
   [[nodiscard]] bool has_work() const { return queue_.is_rechecking() || !listings_.empty() || shared_.has_work(); }
-  // Some of it; the state is settled.
+  // Does one batch of background work. It must not be called while a large entry is being applied.
   void work(Instant now, size_t rechecks_max);
 
  private:
   class Remnant;
   struct Session {
-    std::map<std::string, Claim> claims;  // by name
+    std::map<std::string, Claim> claims;  // by the name of the lock or election
     bool is_listed = false;
   };
-  // The keys of a session's lease are looked through, some in each turn: there may be very many that are no claims.
-  // What entries put there meanwhile is noted, of the first.
+  // Scans a session's lease for claims in batches, because the lease may have many other keys. Only the first scan in
+  // the queue runs, and it also picks up claims that are created meanwhile.
   struct Listing {
     SessionId session;
     std::string from;
@@ -119,18 +120,19 @@ class SessionClaims final : public InLine {
   SessionsWorld& world_;
   Speakers& speakers_;
   Operations* operations_ = nullptr;
-  std::unordered_map<SessionId, Session> sessions_;  // those with claims; never walked
+  std::unordered_map<SessionId, Session> sessions_;  // only sessions that have claims
   SharedLines shared_;
   ClaimQueue queue_{ClaimQueue::Line::kDirectChildren, &shared_};
-  std::unordered_map<ClaimQueue::WaiterId, std::pair<SessionId, std::string>> waiters_;  // never walked
+  std::unordered_map<ClaimQueue::WaiterId, std::pair<SessionId, std::string>> waiters_;
   ClaimQueue::WaiterId last_waiter_ = 0;
-  // Candidates, by the key that their claim will have; walked only to be sorted.
+  // Indexes candidates by the key that their claim will have. Sort before iterating, to stay deterministic.
   std::unordered_map<std::string, std::pair<SessionId, std::string>, Hash, std::equal_to<>> candidacies_;
-  std::vector<std::pair<SessionId, std::string>> noted_candidacies_;  // of the entry that is applied
+  // the candidates whose claim the current entry created
+  std::vector<std::pair<SessionId, std::string>> noted_candidacies_;
   std::deque<Listing> listings_;
 };
 
-// The claim, and the records that say something of it.
+// Appends deletions for the claim's key and its system records.
 void erase_claim(CommandBuilder& command, const keyspace::View& view, SessionId session, ByteView name);
 
 }  // namespace conclave::layers

@@ -12,13 +12,12 @@
 namespace conclave::layers {
 namespace {
 
-// Of a session's claims at most so many linger: what a session may have (SessionsOptions) is less.
+// Limits the delayed claims of one session. SessionsOptions allows a session fewer claims than this.
 constexpr size_t kClaimsMax = 4000;
-// Claims of a shared name that are looked at, the oldest first. One behind more holders than that is taken for a
-// holder's.
+// Limits the scan of a shared lock's queue. To be safe, a claim behind this many holders is treated as a holder.
 constexpr size_t kElderMax = 1024;
 
-// The delays of a lease's claims, by key.
+// Returns the lock delays of the lease's claims, by key.
 std::map<std::string, uint32_t> delays_of(const keyspace::View& view, LeaseId lease, size_t count) {
   std::map<std::string, uint32_t> out;
   view.scan_lease_records(lease, kClaimRecords, kClaimsMax, [&](ByteView key, const keyspace::Record& record) {
@@ -32,7 +31,7 @@ std::map<std::string, uint32_t> delays_of(const keyspace::View& view, LeaseId le
   return out;
 }
 
-// For whom the claim waits, so that it goes at once; empty: it holds its name, and lingers.
+// Returns the claims that block `own`. If there are none, `own` holds the lock and its lock delay applies.
 std::vector<SharedLine::Claim> ahead_of(const keyspace::View& view, const keyspace::KeyValue& own) {
   const ByteView name = name_of(own.key);
   const std::string prefix = claim_prefix(name);
@@ -60,7 +59,7 @@ bool may_linger(const keyspace::View& view, LeaseId lease) {
 std::optional<std::string> encode_lingering_end(const keyspace::View& view, LeaseId lease) {
   CommandBuilder command;
   command.if_lease(lease);
-  std::map<uint32_t, std::vector<std::string>> owned;  // by delay
+  std::map<uint32_t, std::vector<std::string>> owned;  // the keys of held claims, grouped by lock delay
   for (const auto& [key, delay_ms] : delays_of(view, lease, kClaimsMax)) {
     const std::optional<keyspace::KeyValue> own = view.get(key);
     if (!own || own->lease != lease) continue;

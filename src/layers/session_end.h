@@ -1,8 +1,6 @@
-// How a session ends whose owned locks have a delay (lock-delay of `Acquire`): by one command instead of the plain end
-// of its lease. A linger lease of the delay is granted, the owned claims that have one are moved to it, create revision
-// kept, and the session's lease is revoked; so nobody gets the lock before the linger lease has ended by itself.
-// Decided by the leader, on what it sees: a claim that waits with a delay goes at once, guarded by that its owner still
-// stands.
+// Expires a session that holds locks with a lock delay. One command grants a new lease for the length of the delay,
+// moves the held claims to it, and revokes the session's lease. The locks therefore stay taken until the new lease
+// expires. Claims that are still waiting are deleted at once.
 #pragma once
 
 #include <optional>
@@ -13,9 +11,9 @@
 
 namespace conclave::layers {
 
-// Whether anything the lease has may linger; looks at system records only, so at any time.
+// Returns whether any claim on the lease has a lock delay. It reads no keys, so it is safe during a large entry.
 [[nodiscard]] bool may_linger(const keyspace::View& view, LeaseId lease);
-// The body of the internal command; nothing where the plain end is as good.
+// Returns the command, or nullopt if an ordinary lease expiry has the same effect.
 [[nodiscard]] std::optional<std::string> encode_lingering_end(const keyspace::View& view, LeaseId lease);
 
 }  // namespace conclave::layers

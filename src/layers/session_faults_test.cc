@@ -4,7 +4,7 @@
 namespace conclave::layers {
 namespace {
 
-// ---- The delay after an owner that was lost ----
+// ---- Lock delay ----
 
 TEST_F(SessionsTest, AnOwnersClaimLingersAndAWaitersDoesNot) {
   for (const int64_t session : {1, 2, 3}) open(session);
@@ -17,7 +17,7 @@ TEST_F(SessionsTest, AnOwnersClaimLingersAndAWaitersDoesNot) {
   EXPECT_EQ(settled(), "1#1 claimed orders@2+; 2#1 claimed orders@3; 3#1 claimed orders@4");
   EXPECT_FALSE(may_linger(world_.view(), LeaseId(3)));
   EXPECT_TRUE(may_linger(world_.view(), LeaseId(2)));
-  EXPECT_FALSE(encode_lingering_end(world_.view(), LeaseId(2)));  // it waits: it goes at once
+  EXPECT_FALSE(encode_lingering_end(world_.view(), LeaseId(2)));  // the delay does not apply to a waiter
   const auto body = encode_lingering_end(world_.view(), LeaseId(1));
   ASSERT_TRUE(body);
   world_.apply({.kind = keyspace::CommandKind::kInternal, .term = Term(1), .lease = LeaseId(1)}, *body);
@@ -31,8 +31,7 @@ TEST_F(SessionsTest, AnOwnersClaimLingersAndAWaitersDoesNot) {
   EXPECT_EQ(said(), "2 granted orders@3");
 }
 
-// The owner before it goes between the leader's look and its entry: it has the lock by then, and its end is decided
-// anew.
+// The waiter gets the lock after its expiry was planned, so the expiry must fail and be planned again with the delay.
 TEST_F(SessionsTest, AWaiterThatBecameOwnerIsNotEndedAsOne) {
   for (const int64_t session : {1, 2}) open(session);
   ask(acquire_of(1, 1, "a"));
@@ -60,7 +59,7 @@ TEST_F(SessionsTest, ALaggingServerHandsItsSessionsOverStreamByStream) {
   for (const int64_t session : {1, 2, 3}) open(session);
   const StreamId second = world_.sessions().open_stream();
   const StreamId third = world_.sessions().open_stream();
-  (void)world_.sessions().open_stream();  // speaks for nobody
+  (void)world_.sessions().open_stream();  // a stream without sessions
   for (const int64_t session : {4, 5}) ask_at(second, open_of(session));
   ask_at(third, open_of(6));
   world_.settle();
@@ -77,9 +76,9 @@ TEST_F(SessionsTest, ALaggingServerHandsItsSessionsOverStreamByStream) {
   world_.sessions().tick(world_.now);
   EXPECT_EQ(said(), "1 ended MOVED; 2 ended MOVED; 3 ended MOVED");
   EXPECT_EQ(said_to(second), "");
-  // Three cost a hundredth of three hundred a second.
+  // At 300 sessions a second, redirecting three takes 10 ms.
   EXPECT_EQ(world_.sessions().next_deadline(), world_.now + milliseconds(10));
-  // One that comes back found no better server, and stays; what it has stands.
+  // A session that attaches again stays on this server and keeps its lock.
   ask(attach_of(1, 2));
   EXPECT_EQ(settled(), "1 attached orders@2+");
   world_.now += milliseconds(10);
@@ -91,13 +90,13 @@ TEST_F(SessionsTest, ALaggingServerHandsItsSessionsOverStreamByStream) {
   ask_at(second, acquire_of(4, 2, "other"));
   world_.settle();
   EXPECT_EQ(said_to(second), "4#2 error NOT_ATTACHED");
-  // It has caught up: nobody else goes.
+  // Once the server has caught up, it redirects no more sessions.
   world_.sessions().set_lagging(world_.now, false);
   EXPECT_EQ(world_.sessions().next_deadline(), kNever);
   EXPECT_EQ(said_to(third), "");
   EXPECT_EQ(world_.sessions().handed_over(), 5U);
   EXPECT_EQ(world_.sessions().attached(), 2U);
-  // Again, and within the time that the last one cost.
+  // If the server lags again, the rate limit from the last redirect still applies.
   world_.sessions().set_lagging(world_.now, true);
   EXPECT_GT(world_.sessions().next_deadline(), world_.now);
   world_.now += milliseconds(10);
@@ -155,7 +154,7 @@ TEST(ClaimRecord, RecordsAreReadBackAndOthersRefused) {
     CandidateRecord back;
     ASSERT_TRUE(decode(encode(candidate), back));
     EXPECT_EQ(candidate, back);
-    // Of one that was bound: both say what it was. An entry that is none is no part of either.
+    // Both record types keep the candidate's priority and age, and reject an encoded log index of zero.
     const ClaimRecord bound{.kind = ClaimKind::kElection, .priority = priority, .since = LogIndex(300)};
     ASSERT_TRUE(decode(encode(bound), claim_back));
     EXPECT_EQ(bound, claim_back);

@@ -8,10 +8,8 @@
 namespace conclave::layers {
 namespace {
 
-// Of one message.
 constexpr int kItemsTold = 1000;
 constexpr size_t kBytesTold = size_t{1} << 20;
-// Keys of a lease looked up at once.
 constexpr size_t kKeysPerLook = 1024;
 constexpr size_t kSessionsPerLook = 256;
 
@@ -38,10 +36,10 @@ PoolItemName name_in(ByteView owner_key) {
 
 }  // namespace
 
-// What a client is told of one pool or queue: as many messages as it takes.
+// Splits the updates for one pool or queue into messages of limited size.
 class SessionItems::Messages {
  public:
-  // For what comes next.
+  // Returns the message to append to, and starts a new one if the last is full.
   [[nodiscard]] v1::Items& last() {
     if (all_.empty() || all_.back().yours_size() == kItemsTold || bytes_ > kBytesTold) {
       bytes_ = 0;
@@ -59,7 +57,7 @@ class SessionItems::Messages {
 
  private:
   std::vector<v1::Items> all_;
-  size_t bytes_ = 0;  // of the last
+  size_t bytes_ = 0;  // the size of the last message
 };
 
 void SessionItems::list(SessionId session, const std::string& serves) {
@@ -91,7 +89,7 @@ void SessionItems::forget(SessionId session) {
   sessions_.erase(found);
 }
 
-// ---- All there is ----
+// ---- Full lists ----
 
 void SessionItems::work() {
   for (size_t left = kSessionsPerLook; left > 0 && !to_check_.empty(); --left) {
@@ -105,7 +103,7 @@ void SessionItems::work() {
   forget(session);
   const keyspace::View& view = world_.view();
   std::set<std::string>& own = sessions_[session];
-  // In the order of their keys, so that each pool's are together.
+  // Group the items by pool or queue.
   std::map<std::string, Messages> pools;
   for (const std::string& pool : next.mapped()) (void)pools[pool].last();
   view.scan_lease_records(lease_of(session), kWorkerRecords, SIZE_MAX, [&](ByteView key, const keyspace::Record&) {
@@ -154,7 +152,7 @@ void SessionItems::tell(SessionId session, const std::string& name, Messages& me
   }
 }
 
-// ---- What changes ----
+// ---- Incremental updates ----
 
 void SessionItems::note(const keyspace::Version& event) {
   const ByteView key = event.key->bytes();
@@ -170,7 +168,7 @@ void SessionItems::tell_noted() {
   for (auto& [to, messages] : news) tell(to.first, to.second, messages, false);
 }
 
-// An owner's key is made, changed or gone: whoever had it before has lost it.
+// Compares an ownership key with its tracked state, and reports any loss, grant or recall.
 void SessionItems::check(const std::string& key, News& news) {
   const keyspace::View& view = world_.view();
   const std::optional<keyspace::KeyValue> now = view.get(key);
@@ -188,7 +186,7 @@ void SessionItems::check(const std::string& key, News& news) {
   if (!speakers_.is_spoken_for(session)) return;
   const auto owner = sessions_.find(session);
   if (owner == sessions_.end()) {
-    // Its `serve` was taken back after it had been done, or is answered elsewhere.
+    // The session has had no full list from this server, because its Serve was cancelled or ran on another server.
     REACHED(session_item_unexpected);
     list(session);
     return;

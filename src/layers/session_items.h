@@ -1,5 +1,5 @@
-// SessionItems: which items of pools and tasks of queues the sessions that are spoken for here own, and what their
-// clients are told of them: all there are after an attachment, a `serve` or a `consume`, and then what changes.
+// Tracks the pool items and queue tasks that the attached sessions own. A client receives the full list after Attach,
+// Serve or Consume, and incremental changes after that.
 #pragma once
 
 #include <cstddef>
@@ -22,18 +22,19 @@ class SessionItems {
  public:
   SessionItems(SessionsWorld& world, Speakers& speakers) : world_(world), speakers_(speakers) {}
 
-  // Tells all that the session owns, with the next turn. `serves`: of this pool or queue also where that is nothing.
+  // Schedules sending the session's full list. The pool or queue `serves` is included even if its list is empty.
   void list(SessionId session, const std::string& serves = {});
-  // It was given back by the session itself.
+  // Stops tracking an item that the session has released itself, so that no loss is reported.
   void forget(SessionId session, const std::string& key);
   void forget(SessionId session);
 
-  // Events of keys, one by one, and then what they mean; or, where there are too many, that all is to be told again.
+  // Call on_event() for each event of an entry and then finish_entry(). For a very large entry, call
+  // on_too_many_events() instead, which resends all lists.
   void note(const keyspace::Version& event);
   void tell_noted();
   void on_too_many_events();
   [[nodiscard]] bool has_work() const { return !to_list_.empty() || !to_check_.empty(); }
-  // Lists the next session, or looks which of some have anything.
+  // Sends the next scheduled list, or checks a batch of sessions for items.
   void work();
 
  private:
@@ -47,17 +48,18 @@ class SessionItems {
     size_t operator()(std::string_view key) const { return std::hash<std::string_view>()(key); }
   };
   class Messages;
-  using News = std::map<std::pair<SessionId, std::string>, Messages>;  // by pool or queue
+  using News = std::map<std::pair<SessionId, std::string>, Messages>;  // by session and the name of the pool or queue
   void check(const std::string& key, News& news);
   void tell(SessionId session, const std::string& name, Messages& messages, bool whole);
 
   SessionsWorld& world_;
   Speakers& speakers_;
-  std::unordered_map<SessionId, std::set<std::string>> sessions_;        // listed once, with the keys of what they own
-  std::unordered_map<std::string, Owned, Hash, std::equal_to<>> owned_;  // by the owner's key; never walked
+  std::unordered_map<SessionId, std::set<std::string>> sessions_;        // the ownership keys of each session
+  std::unordered_map<std::string, Owned, Hash, std::equal_to<>> owned_;  // by ownership key
   std::vector<std::string> noted_;
   std::vector<SessionId> to_check_;
-  std::map<SessionId, std::set<std::string>> to_list_;  // with the pools that they have just begun to serve
+  // sessions that await a full list, with the pools they just joined
+  std::map<SessionId, std::set<std::string>> to_list_;
 };
 
 }  // namespace conclave::layers

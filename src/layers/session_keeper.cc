@@ -10,7 +10,7 @@ namespace {
 
 using enum keyspace::GrpcCode;
 
-// Messages of one stream: each may be of all its sessions, and one every third of the TTL is enough.
+// This limit per stream is generous, because one message can renew all of a stream's sessions.
 constexpr size_t kMessagesUnderWayMax = 64;
 
 }  // namespace
@@ -59,7 +59,7 @@ void SessionKeeper::work() {
     const auto count = static_cast<ptrdiff_t>(std::min(to_ask.size(), under_way_max_ - under_way_));
     Batch batch{.message = number, .sessions = {to_ask.end() - count, to_ask.end()}};
     to_ask.erase(to_ask.end() - count, to_ask.end());
-    // Before the question: an answer that comes at once may end the message.
+    // Dequeue before sending, because a synchronous result can destroy the message.
     if (to_ask.empty()) to_ask_.pop_front();
     std::vector<LeaseId> leases;
     leases.reserve(batch.sessions.size());

@@ -105,7 +105,7 @@ void SessionLifecycle::on_opened(StreamId id, SessionId session, const Answer& a
   }
   const keyspace::Session* known = world_.view().session(session);
   const std::optional<keyspace::LeaseInfo> lease = world_.view().lease(lease_of(session));
-  // A repeated one finds a session that has done something meanwhile.
+  // A retried Open can find a session whose incarnation has already advanced.
   const uint64_t incarnation = known == nullptr ? 1 : std::max<uint64_t>(1, known->incarnation);
   if (!check_user(id, session) || !speak_for(id, session, incarnation)) return;
   v1::SessionResponse out = speakers_.response(session, 0);
@@ -144,7 +144,7 @@ void SessionLifecycle::introduce(Instant now, StreamId stream, const v1::Session
                         .secret_hash = world_.hash_of(identity.secret()),
                         .incarnation = identity.incarnation(),
                         .lists = false};
-  // It may be younger than what is known here; what is known stands.
+  // A session that is unknown here may have just been opened elsewhere, so that case needs a read round.
   if (world_.view().session(session) != nullptr) {
     begin_attachment(now, attachment);
   } else {
@@ -171,7 +171,7 @@ void SessionLifecycle::attach_after_read(Attachment attachment) {
   }));
 }
 
-// The state includes what anybody was told before the attachment was asked for, where it lists.
+// For a full Attach, a read round has confirmed that the state is no older than the request.
 void SessionLifecycle::begin_attachment(Instant now, const Attachment& attachment) {
   const StreamId stream = attachment.stream;
   const SessionId session = attachment.session;
@@ -185,7 +185,7 @@ void SessionLifecycle::begin_attachment(Instant now, const Attachment& attachmen
     speakers_.refuse(stream, session, 0, {kUnauthenticated, "WRONG_SECRET", "that is not the session's secret"});
     return;
   }
-  // A single call is checked by what it asks, since giving back needs only the secret.
+  // A unary call is authorised per operation instead, because releasing needs only the session's secret.
   if (attachment.lists && !check_user(stream, session)) return;
   const v1::Place& place = attachment.asked.place();
   if (place.index() > view.index().value() || place.revision() > view.revision().value()) {
@@ -212,7 +212,7 @@ void SessionLifecycle::begin_attachment(Instant now, const Attachment& attachmen
 
 void SessionLifecycle::finish_attachment(const Attachment& attachment) {
   const SessionId session = attachment.session;
-  // While its claims were listed it may have been taken over, or ended.
+  // The session may have ended or been taken over while its claims were loading.
   if (!speakers_.speaks(attachment.stream, session)) return;
   v1::SessionResponse out = speakers_.response(session, 0);
   v1::SessionAttached& attached = *out.mutable_attached();
@@ -222,7 +222,7 @@ void SessionLifecycle::finish_attachment(const Attachment& attachment) {
   if (attachment.lists) {
     claims_.describe(session, attached);
     members_.describe(session, attachment.asked, attached);
-    // First: from the list alone the client would not know why.
+    // Report forced releases first. Otherwise the client would see a claim missing from the list without the reason.
     claims_.tell_forced(attachment.stream, session);
   }
   speakers_.send(attachment.stream, std::move(out));
@@ -231,7 +231,7 @@ void SessionLifecycle::finish_attachment(const Attachment& attachment) {
   items_.list(session);
 }
 
-// False if the session is another user's; the stream has then been told so.
+// Sends an error and returns false if the session belongs to another user.
 bool SessionLifecycle::check_user(StreamId stream, SessionId session) {
   v1::SessionRequest request;
   request.set_session(lease_of(session).value());
@@ -241,7 +241,7 @@ bool SessionLifecycle::check_user(StreamId stream, SessionId session) {
   return !denial;
 }
 
-// False: it must not, which was said.
+// Sends an error and returns false if the session cannot be attached.
 bool SessionLifecycle::speak_for(StreamId stream, SessionId session, uint64_t incarnation) {
   const std::optional<std::vector<StreamId>> before = speakers_.add(stream, session, incarnation);
   if (!before) return false;
@@ -254,7 +254,7 @@ void SessionLifecycle::close(StreamId stream, SessionId session) {
   keyspace::append_int64_field(body, 1, lease_of(session).value());
   const Ticket ticket = asked_.add([this, stream, session](Instant, Ticket, const Answer& answer) {
     if (answer.what == Answer::What::kApplied) {
-      // That it is gone already is as good.
+      // Closing also succeeds if the session had already ended.
       end_session(session, v1::SessionEnded::CLOSED);
       v1::SessionResponse out = speakers_.response(session, 0);
       out.mutable_closed();
@@ -267,7 +267,7 @@ void SessionLifecycle::close(StreamId stream, SessionId session) {
   world_.write(ticket, {.kind = CommandKind::kLeaseRevoke}, body);
 }
 
-// ---- Ends ----
+// ---- Detaching and ending ----
 
 void SessionLifecycle::detach(StreamId stream, SessionId session) {
   observers_.stop(stream, session);
@@ -275,7 +275,7 @@ void SessionLifecycle::detach(StreamId stream, SessionId session) {
   drop_if_unheard(session);
 }
 
-// Nobody speaks for it here: it is known no longer, but for what is still to be taken back.
+// Forgets a session that has no stream left on this server. Pending withdrawals continue.
 void SessionLifecycle::drop_if_unheard(SessionId session) {
   if (speakers_.is_spoken_for(session)) return;
   operations_.forget_unheard(session);

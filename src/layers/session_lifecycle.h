@@ -48,14 +48,14 @@ class SessionLifecycle {
   [[nodiscard]] uint64_t handed_over() const { return handed_over_; }
 
  private:
-  // Of whoever is to speak for a session.
+  // A pending request to attach a session to a stream.
   struct Attachment {
     StreamId stream = 0;
     SessionId session;
     std::string secret_hash;
     uint64_t incarnation = 0;
-    v1::AttachSession asked;  // without its secret
-    bool lists = true;        // it is told all that the session owns
+    v1::AttachSession asked;  // the secret has been removed
+    bool lists = true;        // the response lists everything that the session owns; false for a unary call
   };
 
   void propose_open(StreamId stream, SessionId session, const std::string& body, bool is_proven);

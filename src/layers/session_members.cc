@@ -23,7 +23,7 @@ std::string member_key(ByteView group, ByteView member) {
 void erase_member(CommandBuilder& command, const keyspace::View& view, SessionId session, const std::string& key) {
   if (!is_member(view, session, key)) return;
   command.if_on_lease(key, lease_of(session)).erase(key);
-  // A worker of a pool is a member that has a record too.
+  // If the member is a pool's worker, its worker record must be deleted too.
   const ByteView group = name_of(key);
   if (!group.ends_with(kWorkersSuffix)) return;
   const std::string record =

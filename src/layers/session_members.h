@@ -1,5 +1,5 @@
-// SessionMembers: of which groups the sessions that are spoken for here are members, as far as they joined by this
-// server or asked about it when they were attached. Tells their clients when that is over and the session stands.
+// Tracks the group memberships of attached sessions, and notifies a client when its membership is replaced or deleted.
+// It knows the memberships that were created through this server or named in an Attach.
 #pragma once
 
 #include <cstddef>
@@ -17,10 +17,10 @@
 
 namespace conclave::layers {
 
-inline constexpr size_t kMembershipsMax = 1024;  // of one session
+inline constexpr size_t kMembershipsMax = 1024;  // per session
 
 [[nodiscard]] std::string member_key(ByteView group, ByteView member);
-// Where the session has it, as it looks.
+// Appends a deletion of the member's key if the session currently owns it.
 void erase_member(CommandBuilder& command, const keyspace::View& view, SessionId session, const std::string& key);
 
 class SessionMembers {
@@ -28,15 +28,15 @@ class SessionMembers {
   SessionMembers(SessionsWorld& world, Speakers& speakers) : world_(world), speakers_(speakers) {}
 
   [[nodiscard]] size_t count_of(SessionId session) const;
-  // It is a member, by the state as it is. Nothing is done for a session that nobody speaks for here.
+  // Starts tracking an existing membership. Does nothing if the session is not attached to this server.
   void follow(SessionId session, const std::string& key);
   void forget(SessionId session, const std::string& key);
   void forget(SessionId session);
-  // Of the memberships that a client asks about, those that stand, which are followed from then on.
+  // Reports which of the memberships named in the request still exist, and starts tracking those.
   void describe(SessionId session, const v1::AttachSession& asked, v1::SessionAttached& out);
 
-  // Events of keys, one by one, and then what they mean; or, where there are too many, that all is to be looked at
-  // again.
+  // Call on_event() for each event of an entry and then finish_entry(). For a very large entry, call
+  // on_too_many_events() instead, which rechecks all memberships.
   void note(const keyspace::Version& event);
   void tell_noted();
   void on_too_many_events();
@@ -53,10 +53,11 @@ class SessionMembers {
 
   SessionsWorld& world_;
   Speakers& speakers_;
-  std::unordered_map<SessionId, std::set<std::string>> keys_;                           // never walked
-  std::unordered_map<std::string, std::set<SessionId>, Hash, std::equal_to<>> by_key_;  // walked only to be sorted
-  std::vector<std::string> noted_;                                                      // of the entry that is applied
-  std::vector<std::string> to_check_;                                                   // the next at the back
+  std::unordered_map<SessionId, std::set<std::string>> keys_;
+  // sort before iterating, to stay deterministic
+  std::unordered_map<std::string, std::set<SessionId>, Hash, std::equal_to<>> by_key_;
+  std::vector<std::string> noted_;     // the tracked keys that the current entry changed
+  std::vector<std::string> to_check_;  // processed from the back
 };
 
 }  // namespace conclave::layers

@@ -38,11 +38,11 @@ using keyspace::CommandKind;
 using keyspace::ErrorId;
 using enum keyspace::GrpcCode;
 
-// Opens, attachments and observations of one stream that have no answer yet.
+// Limits the unanswered Open, Attach and Observe requests of one stream.
 constexpr size_t kRequestsUnderWayMax = 32'768;
-// A decision that could not be written is made anew after this.
+// A failed proposal is planned again after this delay.
 constexpr Duration kAgain = std::chrono::milliseconds(100);
-// Candidates read from the records in one turn when the index is made.
+// Limits the candidate records read per turn of the event loop while the election index is rebuilt.
 constexpr size_t kRecordsPerTurn = 1024;
 
 MayWork may_work_in(SessionsWorld& world) {
@@ -55,7 +55,7 @@ Decided decided_by(const Answer& answer) {
 
 }  // namespace
 
-// Streams, and for which sessions they speak; the rest is done by the parts.
+// Owns the components and routes requests, applied entries and timers to them.
 class Sessions::Impl {
  public:
   Impl(const SessionsOptions& options, SessionsWorld& world);
@@ -80,7 +80,7 @@ class Sessions::Impl {
   [[nodiscard]] SessionLifecycle& lifecycle() { return lifecycle_; }
 
  private:
-  // Whether somebody here may have to do with an entry's events.
+  // Returns whether any component needs to see an entry's events.
   [[nodiscard]] bool has_interest() {
     return claims_.has_interest() || members_.has_interest() || !operations_.parked().empty() || !watch_.empty();
   }
@@ -160,7 +160,7 @@ void Sessions::Impl::request(Instant now, StreamId id, const v1::SessionRequest&
                      {kResourceExhausted, "OVERLOADED", "too many requests under way"});
     return;
   }
-  // Elections are observed by whoever wants to.
+  // Observing an election does not require a session.
   const bool observes = what == What::kObserve || what == What::kStopObserving;
   if (what != What::kKeepAlive && request.session() <= (observes ? -1 : 0)) {
     speakers_.refuse(id, session, request.sequence(), invalid_request("a session's number is above zero"));
@@ -207,10 +207,10 @@ void Sessions::Impl::request(Instant now, StreamId id, const v1::SessionRequest&
   }
 }
 
-// ---- The state ----
+// ---- State changes ----
 
 void Sessions::Impl::on_applied(Instant now, const keyspace::Applied& applied) {
-  // An end decided by the leader's clock carries its term, and one that is to be taken for it is of that kind.
+  // Only the leader's own commands carry a term, so a lease that such a command ends has expired.
   const keyspace::CommandHeader& header = applied.reply.header;
   const bool expired = header.term != Term() || header.kind == CommandKind::kLeaseExpire;
   for (const LeaseId lease : applied.effects.leases_ended) {
@@ -268,7 +268,7 @@ void Sessions::Impl::on_applied(Instant now, const keyspace::Applied& applied) {
   decide_queues(now);
 }
 
-// What pools and queues are made of. Only their own commands make them.
+// Passes the entry's events to pools and queues. While none exist, only an internal command can create one.
 void Sessions::Impl::note_owned(const keyspace::Applied& applied, bool expired) {
   if (applied.event_count == 0) return;
   const bool has_interest = pools_.has_interest() || queues_.has_interest();
@@ -289,8 +289,7 @@ void Sessions::Impl::note_owned(const keyspace::Applied& applied, bool expired) 
   items_.tell_noted();
 }
 
-// Nothing of the old state may be referred to. All sessions are to be attached anew, from the new one: what happened
-// between the two was not seen here.
+// The events between the old state and the snapshot were never seen here, so all sessions must attach again.
 void Sessions::Impl::on_state_replaced() {
   REACHED(sessions_state_replaced);
   for (const SessionId session : speakers_.all_sessions()) lifecycle_.end_session(session, v1::SessionEnded::MOVED);
@@ -310,7 +309,7 @@ void Sessions::Impl::set_leading(Term term) {
   } else {
     elections_.lead(term);
   }
-  // What was to be asked again is decided anew.
+  // Elections that were waiting for a retry can be planned again immediately.
   for (const auto& [at, name] : std::exchange(elections_again_, {})) elections_.on_decided(name);
 }
 
@@ -349,7 +348,7 @@ void Sessions::Impl::decide_queues(Instant now) {
   world_.write(ticket, {.kind = CommandKind::kInternal, .term = queues_.term()}, decision->command);
 }
 
-// ---- Time and work ----
+// ---- Timers and background work ----
 
 void Sessions::Impl::tick(Instant now) {
   if (pools_.next_deadline() <= now) decide_pools(now);
@@ -401,7 +400,7 @@ void Sessions::Impl::run_settled(Instant now) {
   operations_.run_settled(now);
 }
 
-// ---- The face ----
+// ---- Public interface ----
 
 Sessions::Sessions(const SessionsOptions& options, SessionsWorld& world)
     : impl_(std::make_unique<Impl>(options, world)) {}

@@ -1,16 +1,9 @@
-// Sessions: what one server knows and does of sessions whose clients speak to it: opens and attaches them, renews them,
-// does their operations on locks and elections, and tells them what happens to what they own. Values in, values out:
-// the messages of conclave.v1 (session.proto) from streams and to them; commands, reads and keep-alives to the replica,
-// and what became of each. Owns nothing that is replicated: a stream that ends, or this server, leaves all as it is,
-// and the client attaches its sessions elsewhere.
+// The server side of the session protocol (conclave/v1/session.proto). It opens, attaches and renews sessions, runs
+// their operations, and notifies clients of changes to what they own. It does no I/O and runs on the replica's thread.
 //
-// What is said here is proven (architecture section 1, rule 5). A grant follows from the applied state: once oldest, a
-// claim stays oldest until it is deleted. All else is said of a session only after a round of reads begun after its
-// attachment was asked for. One thread, the replica's.
-//
-// What becomes of an operation (rule 4): its command carries session, incarnation and sequence. Applied: it is answered
-// from that entry; applied before: from the state. Refused: known not done, and the same sequence may be asked again.
-// Unknown: said so, and to be asked again.
+// None of its own state is replicated. If a stream or this server fails, the client attaches its sessions elsewhere and
+// loses nothing. Two rules of docs/internals/safety.md apply: a retried operation takes effect at most once (rule 4),
+// and a loss is reported only from a state that a read round has confirmed since the session attached (rule 5).
 #pragma once
 
 #include <cstddef>
@@ -30,22 +23,20 @@ namespace conclave::layers {
 
 struct SessionsOptions {
   size_t sessions_per_stream_max = 16'384;
-  // Operations under way of one session: the client's window (kSessionWindow) is the bound, and this checks it.
+  // Limits a session's operations in flight. A correct client never exceeds kSessionWindow.
   size_t operations_per_session_max = 64;
   size_t claims_per_session_max = 1024;
-  // Sessions whose renewal is asked of the replica at once: more wait here, rather than being refused there.
+  // Renewals beyond this limit wait here, so that the replica does not refuse them.
   size_t keep_alives_under_way_max = 16'384;
-  // Keys of a session's lease looked through in one turn, to find its claims: it may have very many others. And claims
-  // of a lock that several hold, to find out who does.
+  // Limits the keys scanned per turn of the event loop when loading a session's claims or a shared lock's queue.
   size_t lease_keys_per_turn = 256;
-  // Claims looked at again in one turn, where an entry had too many events to follow them one by one.
+  // Limits the claims rechecked per turn after an entry with more than events_per_entry_max events.
   size_t rechecks_per_turn = 256;
   size_t events_per_entry_max = 4096;
-  // Of pools and queues more are followed, since a worker may have that many items; and so many keys are looked at in
-  // one turn, of each of the two.
+  // Pools and queues have a higher limit, because a single expired worker can release thousands of items.
   size_t pool_events_per_entry_max = 65'536;
   size_t pool_keys_per_turn = 256;
-  // Told to go to another server, of one that lags: each is attached there at the cost of an opening.
+  // A lagging server redirects sessions at this rate, because each one costs the receiving server an attachment.
   size_t handed_over_per_second = 2000;
 };
 
@@ -58,52 +49,50 @@ class Sessions {
 
   // ---- Streams ----
   [[nodiscard]] StreamId open_stream();
-  // Nothing more is sent to it. What is under way may still happen.
+  // Operations of the stream that are in flight may still take effect.
   void close_stream(StreamId stream);
-  // Answered by send(), possibly before it returns; whatever is wrong with it is an answer too.
+  // The response, including any error, goes to SessionsBackend::send(), possibly before this function returns.
   void request(Instant now, StreamId stream, const v1::SessionRequest& request);
-  // For one operation without a stream of its own: the stream speaks for the session from `attached` (without claims)
-  // on, without a round where the session stands here. Others of the same incarnation are not disturbed.
+  // Attaches a session for the duration of one unary call. Unlike Attach, it lists no claims, and it needs no read
+  // round if this server already knows the session. Other streams of the same incarnation stay attached.
   void introduce(Instant now, StreamId stream, const v1::SessionIdentity& identity);
-  // The one who asked for this operation is gone: nothing of it is to stay. Of acquire and campaign; for a client that
-  // cannot cancel any more. No answer.
+  // Removes the waiting claims of an Acquire or Campaign whose client has disconnected. No response is sent.
   void withdraw(Instant now, StreamId stream, SessionId session, uint64_t sequence);
 
-  // ---- Answers ----
-  void on_written(Instant now, Ticket ticket, const keyspace::Reply& reply);  // the state is as right after the entry
+  // ---- Results from the replica ----
+  void on_written(Instant now, Ticket ticket, const keyspace::Reply& reply);  // call right after applying the entry
   void on_write_refused(Instant now, Ticket ticket, NotDone reason);
   void on_write_unknown(Instant now, Ticket ticket);
   void on_read(Instant now, Ticket ticket);
   void on_read_refused(Instant now, Ticket ticket, NotDone reason);
-  void on_kept_alive(Ticket ticket, std::span<const int64_t> ttl_ms);  // of each lease; zero: gone
+  void on_kept_alive(Ticket ticket, std::span<const int64_t> ttl_ms);  // a TTL of zero means that the lease has ended
   void on_keep_alive_refused(Ticket ticket);
 
-  // ---- The state ----
-  // After each entry, after its on_written.
+  // ---- State changes ----
+  // Call this for every applied entry, after on_written() if this server proposed the entry.
   void on_applied(Instant now, const keyspace::Applied& applied);
   // The answers of SessionsWorld::may_work may have changed. Called before that entry's on_applied.
   void on_access_changed();
-  // Another state took the place of the one before; all that streams speak for is attached again.
+  // Call this when a snapshot has replaced the keyspace. All clients are asked to attach their sessions again.
   void on_state_replaced(Instant now);
-  // This server leads in `term`, and has applied the term's first entry; zero: it does not.
+  // Pass the current term once this server is the leader and has applied the term's first entry. Otherwise pass zero.
   void set_leading(Term term);
-  // Whether this server lags behind its leader. From when it begins to, the streams that speak for sessions then
-  // are handed over, by tick(): all sessions of one are told MOVED, and the next follows at the rate of the options.
-  // Who attaches meanwhile stays: it found no better server, and what it was shown was as new as its asking.
+  // When this server starts to lag behind the leader, tick() sends MOVED to the sessions attached at that moment, one
+  // stream at a time. Sessions that attach later stay, because their clients found no better server.
   void set_lagging(Instant now, bool lagging);
 
-  // ---- Time and work ----
+  // ---- Timers and background work ----
   void tick(Instant now);
   [[nodiscard]] Instant next_deadline() const;
-  // There is something to do at once, by work().
+  // Returns whether work() should be called without delay.
   [[nodiscard]] bool has_work() const;
   void work(Instant now);
 
-  // For people and metrics.
+  // ---- Status and metrics ----
   [[nodiscard]] size_t streams() const;
   [[nodiscard]] size_t attached() const;
-  [[nodiscard]] uint64_t handed_over() const;  // sessions, in all
-  [[nodiscard]] size_t waiters() const;        // claims and candidacies that wait, of sessions attached here
+  [[nodiscard]] uint64_t handed_over() const;  // the total number of sessions redirected to other servers
+  [[nodiscard]] size_t waiters() const;        // the number of waiting claims of attached sessions
   [[nodiscard]] const Pools& pools() const;
   [[nodiscard]] const Queues& queues() const;
 

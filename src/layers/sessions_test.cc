@@ -7,7 +7,7 @@ namespace {
 TEST_F(SessionsTest, OpensOnceAndSaysWhyNot) {
   open(7);
   const Revision revision = world_.view().revision();
-  ask(open_of(7));  // repeated: the same
+  ask(open_of(7));  // a retry gets the same response
   EXPECT_EQ(settled(), "7 opened 10000");
   EXPECT_EQ(world_.view().revision(), revision);
   v1::SessionRequest other = open_of(7);
@@ -40,14 +40,14 @@ TEST_F(SessionsTest, OnlyWhoAttachedIsHeard) {
   ask_at(other, attach_of(8, 1));
   world_.settle();
   EXPECT_EQ(said_to(other), "7 error WRONG_SECRET; 8 error SESSION_EXPIRED");
-  // A later incarnation takes over; the earlier is told, and refused from then on.
+  // A later incarnation takes over. The earlier one is notified and refused from then on.
   ask_at(other, attach_of(7, 2));
   world_.settle();
   EXPECT_EQ(said_to(other), "7 attached");
   EXPECT_EQ(said(), "7 ended TAKEN_OVER");
   ask(attach_of(7, 1));
   EXPECT_EQ(settled(), "7 error TAKEN_OVER");
-  // What it saw elsewhere is not known here: the cluster was restored.
+  // The client has seen a log index that this cluster never reached, as happens after a restore.
   v1::SessionRequest ahead = attach_of(7, 3);
   ahead.mutable_attach()->mutable_place()->set_index(world_.index() + 1);
   ask(ahead);
@@ -60,7 +60,7 @@ TEST_F(SessionsTest, OnesWaitInLineAndEachReleaseWakesTheNext) {
   EXPECT_EQ(settled(), "1#1 claimed orders@2+; 2#1 claimed orders@3; 3#1 claimed orders@4");
   ask(release_of(1, 2, "orders", 2));
   EXPECT_EQ(settled(), "1#2 released; 2 granted orders@3");
-  // Once more: it was done, and is not done again.
+  // A retry of the release succeeds without a second effect.
   ask(release_of(1, 2, "orders", 2));
   EXPECT_EQ(settled(), "1#2 released");
   ask(release_of(1, 3, "orders", 2));
@@ -181,8 +181,7 @@ TEST_F(SessionsTest, SeveralLocksAtOnce) {
   EXPECT_EQ(settled(), "2#4 error INVALID_REQUEST");
 }
 
-// An entry had too many events to follow them one by one, and before all that wait were looked at again one attaches:
-// what it is told of its claims is so at the place it is told of.
+// A session attaches while claims are still being rechecked after a large entry. Its list of claims must be current.
 TEST_F(SessionsTest, WhatIsListedIsSoWhileClaimsAreLookedAtAgain) {
   TestWorld world({.events_per_entry_max = 1});
   const StreamId stream = world.sessions().open_stream();
@@ -203,7 +202,7 @@ TEST_F(SessionsTest, WhatIsListedIsSoWhileClaimsAreLookedAtAgain) {
   EXPECT_EQ(said, "1 ended EXPIRED; 2 attached a@3+; 2 granted a@3; ");
 }
 
-// What is under way may be done before it: the session would hold that when it asks.
+// An Acquire in flight counts as held when the session requests several more locks.
 TEST_F(SessionsTest, SeveralLocksTwiceAtOnce) {
   open(1);
   v1::SessionRequest both = acquire_of(1, 1, "a");
@@ -230,20 +229,19 @@ TEST_F(SessionsTest, CancelTakesBackWhatWaitsAndWhatIsUnderWay) {
   ask(cancel_of(2, 2, 1, "orders"));
   EXPECT_EQ(settled(), "2#1 error CANCELLED; 2#2 cancelled");
   EXPECT_EQ(create_of("orders/2"), 0);
-  // Before its entry is applied.
+  // Cancel the operation before its entry is applied.
   ask(acquire_of(2, 3, "orders"));
   ask(cancel_of(2, 4, 3, "orders"));
   EXPECT_EQ(said(), "");
   EXPECT_EQ(settled(), "2#3 error CANCELLED; 2#4 cancelled");
   EXPECT_EQ(create_of("orders/2"), 0);
-  // Again: nothing more.
+  // A retry of the cancellation has no further effect.
   ask(cancel_of(2, 4, 3, "orders"));
   EXPECT_EQ(settled(), "2#4 cancelled");
   EXPECT_EQ(world_.sessions().waiters(), 0U);
 }
 
-// 1. An acquire is under way, and its server does not know any more what became of it. 2. It is cancelled. 3. Its entry
-// comes after all: it must do nothing.
+// An Acquire with an unknown outcome is cancelled. If its entry is applied afterwards, it must have no effect.
 TEST_F(SessionsTest, WhatWasCancelledDoesNotHappenLater) {
   open(1);
   ask(acquire_of(1, 1, "orders"));
@@ -255,8 +253,8 @@ TEST_F(SessionsTest, WhatWasCancelledDoesNotHappenLater) {
   EXPECT_EQ(create_of("orders/1"), 0);
 }
 
-// 1. A try is under way, its outcome unknown. 2. The client attaches anew and asks again; somebody else has the lock by
-// then, and a look says so. 3. That is told only once the first entry cannot do anything any more.
+// A try-lock has an unknown outcome, and the client retries after another session took the lock. The refusal may be
+// sent only once the first attempt can no longer take effect.
 TEST_F(SessionsTest, WhatWasRefusedDoesNotHappenLater) {
   open(1);
   ask(acquire_of(1, 1, "orders", true));
@@ -309,7 +307,7 @@ TEST_F(SessionsTest, WhoIsGoneIsWithdrawn) {
   world_.sessions().withdraw(world_.now, stream_, SessionId(2), 1);
   world_.settle();
   EXPECT_EQ(create_of("orders/2"), 0);
-  // Its entry is under way when its stream ends; and once more, with an outcome nobody knows.
+  // The client disconnects while the entry is in flight, once with a known outcome and once with an unknown one.
   for (const bool knows : {true, false}) {
     ask(acquire_of(2, knows ? 2 : 3, "orders"));
     world_.sessions().withdraw(world_.now, stream_, SessionId(2), knows ? 2 : 3);
@@ -322,8 +320,7 @@ TEST_F(SessionsTest, WhoIsGoneIsWithdrawn) {
   EXPECT_EQ(world_.sessions().waiters(), 0U);
 }
 
-// A cancel waits for an operation whose call ends while its entry is under way: it is answered, whatever became of
-// that.
+// A Cancel gets a response even if its target's client disconnects while the target is in flight.
 TEST_F(SessionsTest, ACancelOfWhatIsWithdrawnIsAnswered) {
   stand_in_line();
   (void)said();
@@ -332,7 +329,7 @@ TEST_F(SessionsTest, ACancelOfWhatIsWithdrawnIsAnswered) {
     SCOPED_TRACE(how);
     const StreamId call = call_of(2);
     const uint64_t target = ++sequence;
-    ask_at(call, acquire_of(2, target, how == 'g' ? "orders" : "other"));  // stands in line for orders already
+    ask_at(call, acquire_of(2, target, how == 'g' ? "orders" : "other"));  // the session is already queued for "orders"
     ask(cancel_of(2, ++sequence, target, "other"));
     world_.sessions().withdraw(world_.now, call, SessionId(2), target);
     world_.sessions().close_stream(call);
@@ -342,12 +339,12 @@ TEST_F(SessionsTest, ACancelOfWhatIsWithdrawnIsAnswered) {
   }
 }
 
-// Whatever the operation that it waits for comes to.
+// A Cancel gets a response whatever the result of its target is.
 TEST_F(SessionsTest, ACancelIsAnsweredWhateverIsDecided) {
   open(1);
   ask(acquire_of(1, 1, "orders"));
   EXPECT_EQ(settled(), "1#1 claimed orders@2+");
-  // Nothing of it stands any more when it is answered again.
+  // The claim has been deleted by the time the Acquire is retried.
   const StreamId other = attached_elsewhere(1);
   (void)said_to(other);
   world_.erase("orders/1");
@@ -355,14 +352,14 @@ TEST_F(SessionsTest, ACancelIsAnsweredWhateverIsDecided) {
   ask_at(other, cancel_of(1, 2, 1, "orders"));
   world_.settle();
   EXPECT_EQ(said_to(other), "1 lost orders@2 DELETED; 1#1 error CLAIM_LOST; 1#2 cancelled");
-  // Two of them, of one operation.
+  // Two cancellations target the same operation.
   ask_at(other, acquire_of(1, 3, "orders"));
   ask_at(other, cancel_of(1, 4, 3, "orders"));
   ask_at(other, cancel_of(1, 5, 3, "orders"));
   world_.settle();
   EXPECT_EQ(said_to(other), "1#3 error CANCELLED; 1#4 cancelled; 1#5 cancelled");
   EXPECT_EQ(create_of("orders/1"), 0);
-  // What is no acquire is done all the same.
+  // An operation that creates no claim takes effect despite the cancellation.
   ask_at(other, acquire_of(1, 6, "orders"));
   world_.settle();
   (void)said_to(other);
@@ -372,7 +369,7 @@ TEST_F(SessionsTest, ACancelIsAnsweredWhateverIsDecided) {
   EXPECT_EQ(said_to(other), "1#7 released; 1#8 cancelled");
 }
 
-// What another operation of the session waits for is told, whatever a single call for the same name comes to.
+// A waiting operation is still notified after a unary call for the same lock is withdrawn.
 TEST_F(SessionsTest, WhatAnotherOperationWaitsForIsToldOf) {
   stand_in_line();
   (void)said();
@@ -381,7 +378,7 @@ TEST_F(SessionsTest, WhatAnotherOperationWaitsForIsToldOf) {
   world_.sessions().withdraw(world_.now, call, SessionId(2), 2);
   world_.lose_write();
   world_.settle();
-  // And once more, overtaken by a later incarnation.
+  // The same holds if a later incarnation overtakes the unary call.
   ask_at(call, acquire_of(2, 3, "orders"));
   world_.sessions().withdraw(world_.now, call, SessionId(2), 3);
   world_.apply({.kind = keyspace::CommandKind::kInternal, .session = SessionId(2), .incarnation = 2, .sequence = 9},
@@ -391,8 +388,7 @@ TEST_F(SessionsTest, WhatAnotherOperationWaitsForIsToldOf) {
   EXPECT_EQ(settled(), "1 lost orders@2 DELETED; 2 granted orders@3");
 }
 
-// The session was attached at another server meanwhile, and was told of its grant there: what this one wants to take
-// back is not what waited.
+// Another server may already have reported the grant to the client, so this server must not withdraw the claim.
 TEST_F(SessionsTest, WhatWasGrantedMeanwhileIsNotTakenBack) {
   stand_in_line();
   world_.sessions().withdraw(world_.now, stream_, SessionId(2), 1);
@@ -405,7 +401,7 @@ TEST_F(SessionsTest, WhatWasGrantedMeanwhileIsNotTakenBack) {
   EXPECT_EQ(settled(), "2#2 released");
 }
 
-// Its time is over in the moment it is granted: it is told so, and not that nothing is left of it.
+// If the timeout and the grant coincide, the client gets the grant.
 TEST_F(SessionsTest, AWaitThatEndsInItsGrantIsGranted) {
   open(1);
   open(2);
@@ -424,7 +420,7 @@ TEST_F(SessionsTest, AWaitThatEndsInItsGrantIsGranted) {
   world_.sessions().tick(world_.now);
   world_.erase("b/1");
   EXPECT_EQ(settled(), "1 lost b@3 DELETED; 2 granted a@4; 2 granted b@4");
-  // Granted in part only, all of it goes.
+  // If only some of the locks were granted at the timeout, all claims are withdrawn.
   request.set_sequence(2);
   ask(release_of(2, 3, "a", 4));
   ask(release_of(2, 4, "b", 4));
@@ -440,7 +436,7 @@ TEST_F(SessionsTest, AWaitThatEndsInItsGrantIsGranted) {
   EXPECT_EQ(create_of("b/2"), 0);
 }
 
-// Of several one was lost, and asked for again: the time limit of the first says nothing of that.
+// One of several claims is lost and acquired again. The first operation's timeout must not withdraw the new claim.
 TEST_F(SessionsTest, AWaitThatEndsTakesOnlyWhatIsItsOwn) {
   open(1);
   open(2);
@@ -466,7 +462,7 @@ TEST_F(SessionsTest, AWaitThatEndsTakesOnlyWhatIsItsOwn) {
   EXPECT_EQ(settled(), "1 lost a@2 DELETED; 2 granted a@6");
 }
 
-// A later incarnation asked again for what an earlier one's call left: that is the later one's.
+// A claim that a later incarnation has requested again is not withdrawn for the earlier incarnation.
 TEST_F(SessionsTest, WhatALaterIncarnationAskedForIsNotTakenBack) {
   open(1);
   open(2);
@@ -475,7 +471,7 @@ TEST_F(SessionsTest, WhatALaterIncarnationAskedForIsNotTakenBack) {
   ask(acquire_of(2, 1, "orders"));
   world_.sessions().withdraw(world_.now, stream_, SessionId(2), 1);
   world_.delay_write();
-  ASSERT_EQ(world_.writes_waiting(), 1U);  // the mark of it
+  ASSERT_EQ(world_.writes_waiting(), 1U);  // the empty command that uses up the sequence number
   CommandBuilder elsewhere;
   elsewhere.put("orders/2", {}, LeaseId(2));
   world_.apply({.kind = keyspace::CommandKind::kInternal, .session = SessionId(2), .incarnation = 2, .sequence = 2},
@@ -487,7 +483,7 @@ TEST_F(SessionsTest, WhatALaterIncarnationAskedForIsNotTakenBack) {
   EXPECT_EQ(create_of("orders/2"), 3);
 }
 
-// What gives back is not refused for what there is.
+// The limit on claims never blocks a release.
 TEST_F(SessionsTest, AtTheBoundOfClaimsWhatIsHeldCanBeReleased) {
   TestWorld world({.claims_per_session_max = 2});
   const StreamId stream = world.sessions().open_stream();
@@ -506,7 +502,7 @@ TEST_F(SessionsTest, AtTheBoundOfClaimsWhatIsHeldCanBeReleased) {
   EXPECT_EQ(ask(acquire_of(1, 5, "c")), "1#5 claimed c@5+");
 }
 
-// Other keys may hang on a session's lease, and before its claims.
+// A session's lease can have other keys that sort before its claims.
 TEST_F(SessionsTest, AllClaimsAreListedAmongManyKeys) {
   open(1);
   ask(acquire_of(1, 1, "orders"));
@@ -519,14 +515,14 @@ TEST_F(SessionsTest, AllClaimsAreListedAmongManyKeys) {
   EXPECT_EQ(settled(), "1 attached orders@2+");
 }
 
-// The keys of its lease may be very many, and are looked through some in a turn.
+// A lease with many keys is scanned over several turns of the event loop.
 TEST_F(SessionsTest, AClaimMadeWhileTheKeysAreLookedThroughIsListed) {
   open(1);
   for (int i = 0; i < 600; ++i) world_.put(fmt::format("key{:03}", i), LeaseId(1));
   ask(attach_of(1, 2));
   ASSERT_TRUE(world_.step());
   EXPECT_EQ(said(), "") << "it was asked for the first of them";
-  // Behind what was looked through, and before it.
+  // Create claims both before and after the scan's current position.
   world_.put("a/1", LeaseId(1));
   world_.put("z/1", LeaseId(1));
   world_.put("b/2", LeaseId(1));
@@ -604,14 +600,14 @@ TEST_F(SessionsTest, AnOwnerIsAskedAndForced) {
       .erase("orders/1");
   world_.apply({.kind = keyspace::CommandKind::kInternal}, force.build());
   EXPECT_EQ(said(), "1 lost orders@2 FORCED now");
-  // Who was away is told with its attachment, until it has that name again.
+  // A forced release is reported on every attachment until the session acquires the lock again.
   ask(attach_of(1, 2));
   EXPECT_EQ(settled(), "1 lost orders@2 FORCED now; 1 attached");
   ask(acquire_of(1, 9, "orders"));
   (void)settled();
   ask(attach_of(1, 3));
   EXPECT_EQ(settled(), "1 attached orders@4+");
-  // With the claim goes what was asked of it.
+  // Releasing the claim also deletes its release request.
   ask(release_of(1, 10, "orders", 4));
   EXPECT_EQ(settled(), "1#10 released");
   EXPECT_EQ(world_.view().record(record), nullptr);

@@ -1,4 +1,4 @@
-// What the sessions of a server ask of their host.
+// The interface through which Sessions reaches the replica and its clients.
 #pragma once
 
 #include <cstdint>
@@ -34,29 +34,29 @@ struct Refusal {
   return {keyspace::GrpcCode::kInvalidArgument, "INVALID_REQUEST", message};
 }
 
-// Each ticket is answered once, by the function of Sessions named for it, possibly before the call returns.
+// Each request gets exactly one result through the matching callback of Sessions, possibly before the call returns.
 class SessionsWorld {
  public:
   virtual ~SessionsWorld() = default;
-  // Of the state as it is. Keys must not be looked at while `is_settled()` is false: the replica is in the middle of a
-  // large entry, and tells of it when it is done.
+  // Returns the applied state. Keys must not be read while is_readable() is false, which means that a large entry is
+  // only partly applied.
   [[nodiscard]] virtual const keyspace::View& view() const = 0;
   [[nodiscard]] virtual bool is_settled() const = 0;
-  // The cluster's: what of the state all its servers understand (node/features.h).
+  // Returns the feature level that all servers of the cluster support (node/features.h).
   [[nodiscard]] virtual uint64_t feature_level() const = 0;
   virtual void write(Ticket ticket, const keyspace::CommandHeader& header, ByteView body) = 0;
-  // Answered when the state includes all that anybody was told before this was asked.
+  // Starts a linearizable read round. It completes once the state includes every write acknowledged before this call.
   virtual void read(Ticket ticket) = 0;
-  // Answered with the time of each.
+  // Renews the leases. The result contains the TTL of each.
   virtual void keep_alive(Ticket ticket, std::vector<LeaseId> leases) = 0;
-  // kSecretHashBytes.
+  // Returns a hash of kSecretHashBytes bytes.
   [[nodiscard]] virtual std::string hash_of(ByteView secret) const = 0;
-  // To a stream that is open. Must not call back.
+  // Sends a response on an open stream. It must not call back into Sessions.
   virtual void send(StreamId stream, v1::SessionResponse&& response) = 0;
 
-  // ---- Access control, by the state as it is. The defaults allow everything. ----
-  // Why the stream's caller may not ask this. A client hears of a refusal only if the state `is_proven` to be no older
-  // than its request; the host records those.
+  // ---- Access control. The defaults allow everything. ----
+  // Returns a refusal if the stream's caller may not make this request. A refusal is audited and sent to the client
+  // only if `is_fresh` is set, which means that the state is no older than the request.
   [[nodiscard]] virtual std::optional<Refusal> check_access(StreamId, const v1::SessionRequest&, bool /*is_proven*/) {
     return std::nullopt;
   }

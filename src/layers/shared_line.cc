@@ -59,7 +59,7 @@ std::vector<keyspace::KeyValue> holders_of(const keyspace::View& view, ByteView 
   }
 }
 
-// ---- One line ----
+// ---- The queue of one lock ----
 
 void SharedLine::uncount(Numbers& numbers, uint32_t number) {
   const auto found = numbers.find(number);
@@ -84,8 +84,8 @@ void SharedLine::put(const Claim& claim, uint32_t at_once) {
   created_[claim.key] = claim.create;
   count(numbers_, at_once);
   if (std::next(at) != line_.end()) {
-    // Not at the tail: while the line is read, in the order of keys, or where somebody wrote another number into a
-    // claim.
+    // A change before the tail can affect the holders. That happens during loading, or if a claim's value is
+    // overwritten.
     begin_anew();
   } else if (next_ == line_.end()) {
     next_ = at;
@@ -125,7 +125,7 @@ bool SharedLine::holds(const Claim& claim) const {
 }
 
 std::vector<SharedLine::Claim> SharedLine::ahead(const Claim& claim, uint32_t at_once) const {
-  // The strictest claim up to this one decides: while as many stand before this one as it allows, this one waits.
+  // The claim is blocked as long as the number of earlier claims reaches the lowest holder limit among them and itself.
   uint32_t least = at_once;
   Line::const_iterator strictest = line_.end();
   for (Line::const_iterator at = line_.begin(); at != line_.end() && at->first < claim; ++at) {
@@ -138,7 +138,7 @@ std::vector<SharedLine::Claim> SharedLine::ahead(const Claim& claim, uint32_t at
   std::vector<Claim> out;
   if (strictest != line_.end()) out.push_back(strictest->first);
   for (Line::const_iterator at = line_.begin(); out.size() < least; ++at) {
-    ASSERT(at != line_.end() && at->first < claim);  // it waits
+    ASSERT(at != line_.end() && at->first < claim);  // a waiting claim has enough claims before it
     if (at != strictest) out.push_back(at->first);
   }
   return out;
@@ -152,7 +152,7 @@ void SharedLine::visit(const std::function<bool(const Claim& claim, bool holds)>
   }
 }
 
-// ---- All lines ----
+// ---- The cache of queues ----
 
 SharedLines::Name& SharedLines::of(ByteView name) {
   const auto found = names_.find(name);
@@ -197,7 +197,7 @@ const SharedLine& SharedLines::know(const keyspace::View& view, ByteView name) {
 
 bool SharedLines::holds(const keyspace::View& view, ByteView name, const SharedLine::Claim& claim) {
   (void)of(name);
-  // It may be of the entry whose events come next.
+  // The claim may come from an entry whose events have not been processed yet.
   note(view, claim.key);
   const SharedLine* const line = find(view, name);
   return line != nullptr && line->holds(claim);

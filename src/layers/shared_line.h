@@ -1,10 +1,10 @@
-// The holders of a lock that several may hold at once. Each claim says how many may (`at_once`, in its value): in the
-// order of tokens the i-th holds the name if neither it nor any before it allows less than i. So the holders are the
-// head of the line, and who holds goes on holding until it lets go. Claims that say nothing, of etcd's recipe and of
-// exclusive locks, allow one.
+// Determines the holders of shared locks and semaphores. Each claim states how many holders it allows (`at_once`). In
+// token order, the i-th claim holds the lock if it and all earlier claims allow at least i holders. The holders are
+// therefore the head of the queue and keep the lock until they release it. Exclusive claims and etcd's claims allow one
+// holder.
 //
-// Where the oldest claim allows one, it alone holds, and nothing of this is needed. Otherwise the line is read from the
-// state, some keys at a time, and follows it from then on until nobody stands in it.
+// A queue is built only if its oldest claim allows several holders. It is loaded in batches and then kept up to date
+// until it is empty.
 #pragma once
 
 #include <cstddef>
@@ -24,17 +24,16 @@
 
 namespace conclave::layers {
 
-// What claims may allow: 1, up to this, or any number. The end of a wait is proven by as many claims that stand
-// (ahead()).
+// A semaphore's size is limited because withdrawing a waiter needs one guard for each claim that blocks it.
 inline constexpr uint32_t kAtOnceMax = 1000;
 inline constexpr uint32_t kAnyNumber = UINT32_MAX;
 
-// The value of a claim that allows so many: empty, or a zero byte and the number in decimal.
+// Returns the claim's value: empty for an exclusive lock, otherwise a zero byte followed by the decimal number.
 [[nodiscard]] std::string encode_at_once(uint32_t at_once);
-// An election's claim allows one, whatever its value is.
+// Returns how many holders the claim allows. An election's claim allows one, whatever its value.
 [[nodiscard]] uint32_t at_once_of(const keyspace::View& view, const keyspace::KeyValue& claim);
 
-// Those that hold a name, the oldest first: at most `count`, and none created after `last`.
+// Returns up to `count` holders of the lock, oldest first, ignoring claims created after revision `last`.
 [[nodiscard]] std::vector<keyspace::KeyValue> holders_of(const keyspace::View& view, ByteView name,
                                                          size_t count = SIZE_MAX, Revision last = Revision(INT64_MAX));
 
@@ -50,21 +49,21 @@ class SharedLine {
   SharedLine(const SharedLine&) = delete;
   SharedLine& operator=(const SharedLine&) = delete;
 
-  // Of a claim that stands, again if it changed.
+  // Adds a claim or updates an existing one.
   void put(const Claim& claim, uint32_t at_once);
   void erase(const std::string& key);
-  // Finds out who holds the name, looking at `count` claims at most. True: that is known.
+  // Computes the holders, examining at most `count` claims. Returns true when all holders are known.
   bool settle(size_t count);
 
-  // ---- Once it is settled ----
+  // ---- Valid after compute_holders() has returned true ----
   [[nodiscard]] bool holds(const Claim& claim) const;
   [[nodiscard]] size_t claims() const { return line_.size(); }
   [[nodiscard]] size_t holders() const { return holders_; }
   [[nodiscard]] uint32_t smallest() const { return numbers_.empty() ? kAnyNumber : numbers_.begin()->first; }
-  // Of a claim that waits, and allows `at_once`: as long as all these stand, it does.
+  // Returns claims that block the waiting `claim`: it cannot be granted while all of them exist.
   [[nodiscard]] std::vector<Claim> ahead(const Claim& claim, uint32_t at_once) const;
   void visit(const std::function<bool(const Claim& claim, bool holds)>& visit) const;
-  // Those that settle() found to hold the name, since the last call.
+  // Returns the keys of the claims that have become holders since the last call.
   [[nodiscard]] std::vector<std::string> take_new_holders() { return std::exchange(new_holders_, {}); }
 
  private:
@@ -75,41 +74,41 @@ class SharedLine {
   void begin_anew();
 
   Line line_;
-  std::unordered_map<std::string, Revision> created_;  // by key
-  Line::iterator next_ = line_.end();                  // the first that does not hold it, as far as that is known
+  std::unordered_map<std::string, Revision> created_;  // the create revision of each claim's key
+  Line::iterator next_ = line_.end();                  // the first claim that is not known to be a holder
   size_t holders_ = 0;
-  Numbers numbers_;       // of all
-  Numbers held_numbers_;  // of those that hold it
+  Numbers numbers_;       // counts all claims by their holder limit
+  Numbers held_numbers_;  // counts the holders by their holder limit
   std::vector<std::string> new_holders_;
 };
 
-// The lines that a server had to know, by name.
+// Caches the queues of the shared locks that this server has needed, by lock name.
 class SharedLines {
  public:
-  // Claims of one line that are looked at in one turn.
+  // `claims_per_turn` limits the work on each queue in one turn of the event loop.
   explicit SharedLines(size_t claims_per_turn) : claims_per_turn_(claims_per_turn) {}
 
-  // Whether the claim holds the name, whose oldest claim allows several. False as well while the line is not known:
-  // then take_new_holders() names it later.
+  // Returns whether the claim holds the shared lock. While the queue is still loading it returns false, and
+  // take_new_holders() reports the claim later.
   [[nodiscard]] bool holds(const keyspace::View& view, ByteView name, const SharedLine::Claim& claim);
-  // Null: it is not known yet.
+  // Returns null while the queue is still loading.
   [[nodiscard]] const SharedLine* find(const keyspace::View& view, ByteView name);
-  // At once, however long the line is.
+  // Loads the whole queue immediately, however long it is.
   [[nodiscard]] const SharedLine& know(const keyspace::View& view, ByteView name);
 
-  // An event of the entry that was applied. Nothing happens for names that have no line here.
+  // Updates the cached queue, if any, that the changed key belongs to.
   void note(const keyspace::View& view, ByteView key);
-  // Goes on reading lines, and tells whose claims hold their names since the last call.
+  // Continues loading queues, and returns the claims that have become holders since the last call.
   [[nodiscard]] std::vector<std::string> take_new_holders(const keyspace::View& view);
   [[nodiscard]] bool has_work() const { return !unsettled_.empty(); }
   [[nodiscard]] bool empty() const { return names_.empty(); }
-  // They are read anew when they are asked for.
+  // Drops all queues. They are reloaded on demand.
   void clear();
 
  private:
   struct Name {
     SharedLine line;
-    std::string from;  // the next key to be read; empty: all were
+    std::string from;  // the next key to load; empty once all are loaded
     bool is_settled = false;
   };
   struct Hash {
@@ -120,7 +119,7 @@ class SharedLines {
   void step(const keyspace::View& view, const std::string& name, Name& state);
 
   const size_t claims_per_turn_;
-  std::unordered_map<std::string, Name, Hash, std::equal_to<>> names_;  // never walked
+  std::unordered_map<std::string, Name, Hash, std::equal_to<>> names_;
   std::set<std::string> unsettled_;
 };
 

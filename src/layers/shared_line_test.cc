@@ -1,4 +1,4 @@
-// The holders of a lock that several may hold at once: the rule by itself, and as sessions meet it.
+// Tests of shared locks and semaphores, both of the rule for holders and through the session protocol.
 #include "layers/shared_line.h"
 
 #include <gtest/gtest.h>
@@ -15,7 +15,7 @@ SharedLine::Claim claim_at(int64_t create) {
   return {.create = Revision(create), .key = fmt::format("k{}", create)};
 }
 
-// The i-th holds if neither it nor any before it allows less than i.
+// The i-th claim holds the lock if it and all earlier claims allow at least i holders.
 TEST(SharedLine, HoldersAreAsTheRuleSays) {
   Random random(7);
   SharedLine line;
@@ -41,7 +41,7 @@ TEST(SharedLine, HoldersAreAsTheRuleSays) {
       const bool holds = ++place <= least;
       ASSERT_EQ(line.holds(claim_at(create)), holds) << step << " " << create;
       if (holds) continue;
-      // Those that it waits for stand before it, and are as many as the strictest of them or it allows.
+      // The blocking claims precede the waiter, and their number equals the lowest holder limit involved.
       const std::vector<SharedLine::Claim> ahead = line.ahead(claim_at(create), at_once);
       uint32_t allowed = at_once;
       for (const SharedLine::Claim& elder : ahead) {
@@ -150,7 +150,7 @@ TEST_F(SharedLocksTest, AWaitThatIsOverTakesBackWhatWaitsAndNothingElse) {
   v1::SessionRequest wait = acquire_of(3, 2);
   wait.mutable_acquire()->set_up_to_ms(100);
   EXPECT_EQ(asked(wait), "3#1 claimed orders@4");
-  // While it is taken back the lock becomes free.
+  // The lock becomes free while the claim is being withdrawn.
   world_.now += std::chrono::milliseconds(100);
   world_.sessions().tick(world_.now);
   EXPECT_EQ(world_.writes_waiting(), 1U);

@@ -118,7 +118,7 @@ std::vector<StreamId> Speakers::end(SessionId session) {
   return std::move(found.mapped().streams);
 }
 
-// ---- What is said ----
+// ---- Responses ----
 
 v1::SessionResponse Speakers::addressed(v1::SessionResponse&& response, SessionId session, uint64_t sequence) const {
   response.set_session(static_cast<int64_t>(session.value()));

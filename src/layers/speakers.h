@@ -1,5 +1,5 @@
-// Speakers: the streams of one server, and for which sessions each speaks: mostly one stream for a session, the single
-// calls of its client beside. All that is said to clients goes through here.
+// Records which sessions are attached to which streams of this server, and sends all responses. A session usually has
+// one long-lived stream, plus one for each unary call in progress.
 #pragma once
 
 #include <cstddef>
@@ -26,7 +26,7 @@ class Speakers {
  public:
   struct Stream {
     std::set<SessionId> sessions;
-    size_t requests_under_way = 0;  // opens, attachments and observations
+    size_t requests_under_way = 0;  // counts Open, Attach and Observe requests
     size_t keep_alives_under_way = 0;
   };
 
@@ -35,7 +35,7 @@ class Speakers {
 
   // ---- Streams ----
   [[nodiscard]] StreamId open();
-  // The sessions it spoke for.
+  // Returns the sessions that were attached to the stream.
   [[nodiscard]] std::set<SessionId> close(StreamId stream);
   [[nodiscard]] Stream* find(StreamId stream);
   [[nodiscard]] const std::map<StreamId, Stream>& streams() const { return streams_; }
@@ -43,19 +43,19 @@ class Speakers {
   // ---- Sessions ----
   [[nodiscard]] bool speaks(StreamId stream, SessionId session) const;
   [[nodiscard]] bool is_spoken_for(SessionId session) const { return sessions_.contains(session); }
-  // Zero: nobody speaks for it here.
+  // Returns zero if the session is not attached to this server.
   [[nodiscard]] uint64_t incarnation_of(SessionId session) const;
   [[nodiscard]] size_t sessions() const { return sessions_.size(); }
-  [[nodiscard]] std::vector<SessionId> all_sessions() const;  // in order
-  // From now on this stream speaks for the session, too. Streams of an earlier incarnation do not any more: they are
-  // told, and returned. Nothing: it must not, which was said.
+  [[nodiscard]] std::vector<SessionId> all_sessions() const;  // sorted by id
+  // Attaches the session to the stream. Streams of an earlier incarnation are notified, detached and returned. If
+  // attaching is not allowed, it sends an error and returns nullopt.
   [[nodiscard]] std::optional<std::vector<StreamId>> add(StreamId stream, SessionId session, uint64_t incarnation);
   void remove(StreamId stream, SessionId session);
-  // The streams that spoke for it.
+  // Detaches the session from all its streams and returns them.
   std::vector<StreamId> end(SessionId session);
 
-  // ---- What is said ----
-  // With the place of the state as it is.
+  // ---- Responses ----
+  // Adds the session, the sequence number, and the current log index and revision to a response.
   [[nodiscard]] v1::SessionResponse addressed(v1::SessionResponse&& response, SessionId session,
                                               uint64_t sequence) const;
   [[nodiscard]] v1::SessionResponse response(SessionId session, uint64_t sequence) const {
@@ -63,7 +63,7 @@ class Speakers {
   }
   void send(StreamId stream, v1::SessionResponse&& response);
   void refuse(StreamId stream, SessionId session, uint64_t sequence, const Refusal& refusal);
-  // To all who speak for the session.
+  // Sends the response on every stream that the session is attached to.
   void push(SessionId session, const v1::SessionResponse& response);
 
  private:
@@ -76,7 +76,7 @@ class Speakers {
   SessionsWorld& world_;
   std::map<StreamId, Stream> streams_;
   StreamId last_stream_ = 0;
-  std::unordered_map<SessionId, Session> sessions_;  // walked only to be sorted
+  std::unordered_map<SessionId, Session> sessions_;  // sort before iterating, to stay deterministic
 };
 
 }  // namespace conclave::layers

@@ -9,9 +9,9 @@ using keyspace::CommandKind;
 using keyspace::ErrorId;
 using enum keyspace::GrpcCode;
 
-// What the server does by itself is tried again after this.
+// A failed proposal is retried after this delay.
 constexpr Duration kAgain = std::chrono::milliseconds(100);
-// While the state cannot be looked at.
+// A withdrawal is postponed by this delay while a large entry is being applied.
 constexpr Duration kUnsettledAgain = std::chrono::milliseconds(1);
 
 }  // namespace
@@ -33,7 +33,7 @@ void Withdrawals::tick(Instant now) {
   }
 }
 
-// One command at a time, until nothing stands that may be taken back.
+// Proposes one command at a time until no waiting claim is left.
 void Withdrawals::run_withdrawal(Instant now, uint64_t number) {
   Withdrawal& withdrawal = withdrawals_.at(number);
   if (!world_.is_settled()) {
@@ -48,8 +48,8 @@ void Withdrawals::run_withdrawal(Instant now, uint64_t number) {
         retries_.emplace(at + kAgain, number);
         return;
       }
-      // Of the mark: only where it was applied before is there anything of it. Otherwise it never happened, and will
-      // not; or a later incarnation has asked for something, and what it asks for again is its own.
+      // kRepeated means that the operation had been applied. With any other result there is nothing to delete: the
+      // operation never took effect, or a later incarnation now owns its claims.
       if (marks) {
         Withdrawal& marked = withdrawals_.at(number);
         marked.may_happen = false;
@@ -66,7 +66,7 @@ void Withdrawals::run_withdrawal(Instant now, uint64_t number) {
     world_.write(ticket, header, command->build());
     return;
   }
-  // The answer goes to all streams of the session: it may have been attached anew since it asked.
+  // Respond on all of the session's streams, because the client may have reattached since its request.
   if (withdrawal.remains->finish() && withdrawal.tells) {
     v1::SessionResponse out = speakers_.response(withdrawal.session, withdrawal.sequence);
     set_error(out, {kAborted, "WOULD_BLOCK", "not granted in time; nothing of it is left"});

@@ -14,15 +14,15 @@
 
 namespace conclave::layers {
 
-// What an operation has in line that nobody waits for any more.
+// The claims of an operation that no client is waiting for any more.
 class Remains {
  public:
   virtual ~Remains() = default;
-  // It turned out that there is none: the operation was not done, and will not be.
+  // Called when the operation turns out never to have taken effect, so that there is nothing to delete.
   virtual void clear() = 0;
-  // The command that takes back what stands and may be taken back; nothing: there is no more of that.
+  // Returns the next command that deletes waiting claims, or nullopt if none are left.
   [[nodiscard]] virtual std::optional<CommandBuilder> next() = 0;
-  // After that. True: nothing is left. What is left was granted, and is told to whoever speaks for the session.
+  // Returns true if no claim remains. Remaining claims have been granted, and the client is notified of them.
   [[nodiscard]] virtual bool finish() = 0;
 };
 
@@ -30,8 +30,8 @@ struct Withdrawal {
   SessionId session;
   uint64_t sequence = 0;
   uint64_t incarnation = 0;
-  bool may_happen = false;  // to be marked first
-  bool tells = false;       // its client waits for it: the time it gave is over
+  bool may_happen = false;  // the operation could still be applied, so its sequence number must be used up first
+  bool tells = false;       // the wait timed out, and the client expects a response
   std::unique_ptr<Remains> remains;
 };
 

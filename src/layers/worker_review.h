@@ -27,7 +27,7 @@ class WorkerReview {
 
   Pools& pools_;
   Queues& queues_;
-  std::string next_;  // the key from which to go on: first consumers, then workers
+  std::string next_;  // the next record to review; consumer records come before worker records
 };
 
 }  // namespace conclave::layers

@@ -38,7 +38,7 @@ class AccessFixture : public ::testing::Test {
   void log_in(const std::string& user) {
     tokens_[user] = authenticate(user, user)->answer<etcdserverpb::AuthenticateResponse>().token();
   }
-  // These are about the keys below NAME/.
+  // These grant and revoke a permission on the keys below NAME/.
   void grant(const std::string& role, const std::string& name, const std::string& type = "READWRITE") {
     must("root", kRoleGrantPermission,
          fmt::format("name: '{0}' perm {{ permType: {2} key: '{1}/' range_end: '{1}0' }}", role, name, type));
@@ -47,7 +47,7 @@ class AccessFixture : public ::testing::Test {
     must("root", kRoleRevokePermission, fmt::format("role: '{0}' key: '{1}/' range_end: '{1}0'", role, name));
   }
 
-  // Sends the request to server at_, and lets no turn pass.
+  // Sends the request to server at_ without running the event loop.
   std::unique_ptr<FakeCall> send(const std::string& user, Method method, const std::string& request) {
     auto sent = cluster_.open(std::string(path_of(method)), at_, {{"token", tokens_[user]}});
     sent->address = address_;

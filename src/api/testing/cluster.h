@@ -1,5 +1,4 @@
-// For tests of the API: servers in one thread, each a replica and its service, with a clock and a disk in the test's
-// hands; and calls as net would make them.
+// A cluster for API tests. All servers run in one thread, and the test controls the clock, the disks and the calls.
 #pragma once
 
 #include <deque>
@@ -30,7 +29,7 @@ class FakeClock final : public env::Clock {
   Instant instant{seconds(1000)};
 };
 
-// One call, client's side and wire in one. Ends by itself what the test leaves open.
+// Plays both the client and the transport for one call. The destructor cancels a call that is still open.
 class FakeCall final : public net::ServerCall {
  public:
   FakeCall(net::Service& service, std::string path, std::map<std::string, std::string> headers = {},
@@ -44,11 +43,11 @@ class FakeCall final : public net::ServerCall {
     if (calls_ != nullptr) calls_->erase(this);
   }
 
-  // What net does in a later step of the loop.
+  // Destroys the handler of a finished call, as the network layer would.
   void reap() {
     if (status || cancelled) handler_.reset();
   }
-  // Whether there is such a method.
+  // Returns whether the service knows the method.
   [[nodiscard]] bool is_served() const { return handler_ != nullptr || status; }
   void say(const std::string& message) {
     if (!status && !cancelled) handler_->on_message(message);
@@ -65,7 +64,7 @@ class FakeCall final : public net::ServerCall {
     cancelled = true;
     handler_->on_cancel();
   }
-  // The connection took everything.
+  // Simulates the client reading all queued responses.
   void drain() {
     const bool was_full = queued_ > (size_t{64} << 10);
     queued_ = 0;
@@ -94,7 +93,7 @@ class FakeCall final : public net::ServerCall {
 
   [[nodiscard]] bool ended() const { return status.has_value(); }
   [[nodiscard]] bool ok() const { return status && status->ok(); }
-  // "3 etcdserver: ...", "open".
+  // Returns "open", "OK", or the error's code and message.
   [[nodiscard]] std::string outcome() const {
     if (!status) return "open";
     return status->ok() ? "OK" : std::to_string(status->code) + " " + status->message;
@@ -105,7 +104,7 @@ class FakeCall final : public net::ServerCall {
     EXPECT_LT(which, sent.size()) << outcome();
     if (which >= sent.size()) return message;
     EXPECT_TRUE(message.ParseFromString(sent[which]));
-    // What this client does not know, no client knows.
+    // A hand-encoded response must not contain fields that the schema lacks.
     EXPECT_TRUE(message.GetReflection()->GetUnknownFields(message).empty()) << message.DebugString();
     return message;
   }
@@ -114,7 +113,7 @@ class FakeCall final : public net::ServerCall {
   std::vector<std::string> sent;
   std::optional<net::GrpcStatus> status;
   bool cancelled = false;
-  bool is_slow = false;  // what is sent stays queued until drain()
+  bool is_slow = false;  // responses stay queued until drain() is called
 
  private:
   std::string path_;
@@ -128,7 +127,7 @@ class Cluster {
  public:
   struct Options {
     uint64_t servers = 1;
-    bool has_learner = false;  // the last of them
+    bool has_learner = false;  // makes the last server a learner
     node::ReplicaOptions replica;
     Duration watch_progress_interval = std::chrono::minutes(10);
   };
@@ -146,16 +145,16 @@ class Cluster {
     std::deque<WriteSequence> writes;
     std::unique_ptr<node::Replica> replica;
     std::unique_ptr<Service> service;
-    bool cut_off = false;  // nothing comes, nothing goes
+    bool cut_off = false;  // drops all messages to and from this server
     bool disk_stopped = false;
   };
 
   static constexpr GroupId kGroup{3};
   static constexpr ClusterId kCluster{0xc1};
-  DiskMetrics disk;                // of all servers
-  NetworkMetrics network;          // likewise
-  ProcessMetrics process;          // likewise
-  std::vector<std::string> audit;  // likewise: "user|call|range|verdict"
+  DiskMetrics disk;  // all servers report these fake metrics
+  NetworkMetrics network;
+  ProcessMetrics process;
+  std::vector<std::string> audit;  // the audit events of all servers, as "user|call|range|verdict"
 
   Cluster() : Cluster(Options{}) {}
   explicit Cluster(const Options& options) {
@@ -200,7 +199,7 @@ class Cluster {
   Service& service(uint64_t id = 1) { return *server(id).service; }
   keyspace::Keyspace& keyspace(uint64_t id = 1) { return server(id).replica->keyspace(); }
 
-  // One turn of one server's loop.
+  // Runs one turn of the server's event loop.
   void turn(Server& server) {
     server.replica->tick(clock.instant);
     server.replica->flush(clock.instant);
@@ -210,7 +209,7 @@ class Cluster {
     for (FakeCall* call : calls_) call->reap();
   }
   void turn(uint64_t id = 1) { turn(server(id)); }
-  // Turns, writes and messages, until there is nothing more to do at this time.
+  // Runs servers, disks and the network until all are idle, without advancing the clock.
   void settle() {
     for (int rounds = 0;; ++rounds) {
       ASSERT_LT(rounds, 100'000) << "never comes to rest";
@@ -252,7 +251,7 @@ class Cluster {
     }
     clock.instant = end;
   }
-  // Until there is a leader that has applied its first entry, and all names are published.
+  // Advances time until a leader is established and all members have published their records.
   uint64_t elect() {
     for (int i = 0; i < 100 && leader() == 0; ++i) advance(milliseconds(50));
     EXPECT_NE(leader(), 0U);
@@ -273,7 +272,7 @@ class Cluster {
     EXPECT_TRUE(call->is_served()) << path;
     return call;
   }
-  // A unary call, as far as it gets without time passing.
+  // Makes a unary call and runs the cluster until it is idle. The call may still be open afterwards.
   template <class Request>
   std::unique_ptr<FakeCall> call(const std::string& path, const Request& request, uint64_t at = 1,
                                  std::map<std::string, std::string> headers = {}) {

@@ -1,4 +1,4 @@
-// For tests of sessions, locks and elections through the API: clients that speak by single calls or by a stream.
+// Test clients for sessions: one uses unary calls, and the other uses the bidirectional stream.
 #pragma once
 
 #include <memory>
@@ -18,7 +18,7 @@ inline std::string secret_of(int64_t session) {
   return "the secret of " + std::to_string(1'000'000 + session);
 }
 
-// One session's client that speaks by single calls. Its number, its secret, and what it counts.
+// A client that uses unary calls. It keeps the session's id, secret and sequence number.
 class SingleCalls {
  public:
   SingleCalls(Cluster& cluster, int64_t session, uint64_t at = 1) : cluster_(cluster), session_(session), at_(at) {}
@@ -38,7 +38,7 @@ class SingleCalls {
     identity.set_incarnation(1);
     return identity;
   }
-  // As the next operation.
+  // Sends the request with the session's next sequence number.
   template <class Request>
   std::unique_ptr<FakeCall> operate(const std::string& method, Request request) {
     *request.mutable_identity() = identity();
@@ -53,7 +53,7 @@ class SingleCalls {
     if (up_to_ms > 0) request.mutable_acquire()->set_up_to_ms(up_to_ms);
     return operate("Locks/Acquire", request);
   }
-  // Granted at once, or it is an error.
+  // Acquires a free lock and returns its token. The test fails if the lock is not granted immediately.
   int64_t hold(const std::string& name) {
     const auto done = acquire({name});
     EXPECT_EQ(done->outcome(), "OK");
@@ -82,7 +82,7 @@ class SingleCalls {
   uint64_t sequence_ = 0;
 };
 
-// A stream of sessions, its client's side.
+// The client side of a session stream.
 class SessionStream {
  public:
   explicit SessionStream(Cluster& cluster, uint64_t at = 1)
@@ -110,14 +110,14 @@ class SessionStream {
     request.mutable_acquire()->add_names(name);
     return request;
   }
-  // All that came since the last time.
+  // Returns the responses received since the last call.
   std::vector<v1::SessionResponse> heard() {
     cluster_.settle();
     std::vector<v1::SessionResponse> out;
     for (; read_ < call_->sent.size(); ++read_) out.push_back(call_->answer<v1::SessionResponse>(read_));
     return out;
   }
-  // The only one that came, or a failure.
+  // Returns the next response. The test fails unless exactly one has arrived.
   v1::SessionResponse answer() {
     const std::vector<v1::SessionResponse> all = heard();
     EXPECT_EQ(all.size(), 1U);

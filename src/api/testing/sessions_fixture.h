@@ -17,7 +17,7 @@ using testing::secret_of;
 using testing::SessionStream;
 using testing::SingleCalls;
 
-// "9 TAKEN_OVER" of "9 TAKEN_OVER: ...".
+// Returns the call's code and reason without the message, for example "9 TAKEN_OVER".
 inline std::string brief(const FakeCall& call) {
   const std::string outcome = call.outcome();
   if (call.status && !call.ok()) {

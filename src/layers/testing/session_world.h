@@ -1,5 +1,4 @@
-// A world for Sessions in tests: one keyspace, and a log whose entries are applied when the test says so. What goes out
-// is kept for the test to look at.
+// A fake backend for Sessions. It applies entries only when the test says so, and records all responses.
 #pragma once
 
 #include <deque>
@@ -49,7 +48,7 @@ class TestWorld final : public SessionsWorld {
   void send(StreamId stream, v1::SessionResponse&& response) override { sent[stream].push_back(std::move(response)); }
 
   // ---- The log ----
-  // Applies all that is proposed, answers all that is asked, until nothing is left.
+  // Applies proposals and answers requests until none are pending.
   void settle() {
     while (step()) {
     }
@@ -89,13 +88,13 @@ class TestWorld final : public SessionsWorld {
     }
     return false;
   }
-  // The oldest write is lost on the way: nobody will know.
+  // Drops the oldest proposal and reports its outcome as unknown.
   void lose_write() {
     const Ticket ticket = writes_.front().ticket;
     writes_.pop_front();
     sessions_.on_write_unknown(now, ticket);
   }
-  // It is applied, later than its answer.
+  // Reports the oldest proposal's outcome as unknown, and keeps the proposal for apply_late().
   void delay_write() {
     late_.push_back(std::move(writes_.front()));
     writes_.pop_front();
@@ -110,7 +109,7 @@ class TestWorld final : public SessionsWorld {
     if (ticket != 0) sessions_.on_written(now, ticket, keyspace_.reply());
     sessions_.on_applied(now, keyspace::applied_of(keyspace_));
   }
-  // As etcd's clients do: on the lease that is given, or one that does not end.
+  // Writes a key as an etcd client would. The default lease never expires.
   void put(const std::string& key, LeaseId lease = {}, const std::string& value = {}) {
     if (!lease.is_set()) {
       lease = kTheirLease;
@@ -138,7 +137,7 @@ class TestWorld final : public SessionsWorld {
   keyspace::Keyspace& keyspace() { return keyspace_; }
   size_t writes_waiting() const { return writes_.size(); }
   size_t reads_waiting() const { return reads_.size(); }
-  // Sessions, in how many messages ever.
+  // Counts the sessions in all pending renewal batches.
   size_t keep_alives_waiting() const {
     size_t count = 0;
     for (const auto& [ticket, leases] : keep_alives_) count += leases.size();
@@ -169,7 +168,7 @@ class TestWorld final : public SessionsWorld {
   Sessions sessions_;
 };
 
-// One line for what a response says: "7 granted orders@12", "7#3 error WOULD_BLOCK".
+// Formats a response on one line, such as "7 granted orders@12" or "7#3 error WOULD_BLOCK".
 inline std::string describe(const v1::SessionResponse& response) {
   std::string out = fmt::format("{}", response.session());
   if (response.sequence() != 0) out += fmt::format("#{}", response.sequence());
@@ -255,7 +254,7 @@ inline std::string describe(const v1::SessionResponse& response) {
   return out;
 }
 
-// A stream in a test's hands, that speaks for sessions.
+// A client stream that a test controls.
 class TestStream {
  public:
   explicit TestStream(TestWorld& world) : world_(world), id_(world.sessions().open_stream()) {}
@@ -282,7 +281,7 @@ class TestStream {
     request.set_sequence(sequence);
     return request;
   }
-  // Lets the world finish, and returns all that this stream was told since the last call.
+  // Runs the backend until it is idle, and returns the stream's responses since the last call.
   [[nodiscard]] std::string said() {
     world_.settle();
     std::string out;

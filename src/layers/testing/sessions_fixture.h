@@ -94,7 +94,7 @@ class SessionsTest : public testing::Test {
     request.set_again(true);
     return request;
   }
-  // Of a stream of its own, that a single call is.
+  // Opens a stream that is attached to the session the way a unary call is.
   StreamId call_of(int64_t session) {
     const StreamId call = world_.sessions().open_stream();
     v1::SessionIdentity identity;
@@ -104,14 +104,14 @@ class SessionsTest : public testing::Test {
     world_.sessions().introduce(world_.now, call, identity);
     return call;
   }
-  // Another stream, where the session goes on.
+  // Attaches the session to a new stream with a higher incarnation.
   StreamId attached_elsewhere(int64_t session) {
     const StreamId other = world_.sessions().open_stream();
     ask_at(other, attach_of(session, 2));
     world_.settle();
     return other;
   }
-  // Session 1 owns `orders`, and 2 waits.
+  // Makes session 1 hold the lock `orders` and session 2 wait for it.
   void stand_in_line() {
     open(1);
     open(2);
@@ -119,7 +119,7 @@ class SessionsTest : public testing::Test {
     ask(acquire_of(2, 1, "orders"));
     world_.settle();
   }
-  // What was said to the stream since, in order.
+  // Returns the stream's responses since the last call, in order.
   std::string said() { return said_to(stream_); }
   std::string said_to(StreamId stream) {
     std::string out;
