@@ -32,7 +32,4 @@ class Http {
   uint64_t last_ = 0;
 };
 
-// Returns all metrics in Prometheus' text format.
-[[nodiscard]] std::string metrics_text(Context& context, const SessionsHost& sessions);
-
 }  // namespace conclave::api
