@@ -35,7 +35,8 @@ class InspectionCall : public UnaryCall, public Job {
     finish(status);
   }
   void refused(keyspace::ErrorId error) override {
-    fail(is_writing_ && error == keyspace::ErrorId::kTimeout ? unknown_outcome() : session_error(error));
+    fail(is_writing_ && error == keyspace::ErrorId::kTimeout ? session_error(layers::kUnknownOutcome)
+                                                             : session_error(error));
   }
   void write_command(const keyspace::CommandHeader& header, ByteView body) {
     is_writing_ = true;

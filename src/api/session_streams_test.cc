@@ -204,5 +204,31 @@ TEST_F(SessionsTest, ManySessionsAreAttachedAtOnce) {
   EXPECT_EQ(std::ranges::count_if(all, [](const v1::SessionResponse& each) { return each.has_attached(); }), kSessions);
 }
 
+TEST_F(SessionsTest, TheCorruptAlarmIsReportedAsTheCause) {
+  SessionStream stream(cluster_);
+  ASSERT_TRUE(stream.ask(SessionStream::open_request(1)).has_opened());
+  SingleCalls calls(cluster_, 2);
+  ASSERT_EQ(calls.open(), "OK");
+  etcdserverpb::AlarmRequest alarm;
+  alarm.set_action(etcdserverpb::AlarmRequest::ACTIVATE);
+  alarm.set_alarm(etcdserverpb::CORRUPT);
+  alarm.set_memberid(1);
+  ASSERT_EQ(cluster_.call("/etcdserverpb.Maintenance/Alarm", alarm)->outcome(), "OK");
+
+  EXPECT_EQ(brief(*calls.acquire({"a"})), "15 CORRUPT");
+  EXPECT_EQ(stream.ask(SessionStream::open_request(3)).error().reason(), "CORRUPT");
+  v1::SessionRequest request = SessionStream::acquire_request(1, 1, "a");
+  EXPECT_EQ(stream.ask(request).error().reason(), "CORRUPT");
+
+  // A client must keep retrying an operation that may have been applied, and any release.
+  request.set_again(true);
+  EXPECT_EQ(stream.ask(request).error().reason(), "NO_QUORUM");
+  request.set_again(false);
+  request.mutable_release()->set_name("a");
+  const v1::Error error = stream.ask(request).error();
+  EXPECT_EQ(error.reason(), "NO_QUORUM");
+  EXPECT_TRUE(error.message().contains("CORRUPT")) << error.message();
+}
+
 }  // namespace
 }  // namespace conclave::api

@@ -11,25 +11,8 @@
 #include "keyspace/limits.h"
 
 namespace conclave::api {
-namespace {
 
 using keyspace::ErrorId;
-using layers::NotDone;
-
-NotDone not_done(ErrorId error) {
-  switch (error) {
-    case ErrorId::kTooManyRequests:
-    case ErrorId::kRequestTooLarge:
-      return NotDone::kOverloaded;
-    case ErrorId::kNoSpace:
-    case ErrorId::kDiskFull:
-      return NotDone::kNoSpace;
-    default:
-      return NotDone::kNoQuorum;
-  }
-}
-
-}  // namespace
 
 SessionsHost::SessionsHost(Context& context, const layers::SessionsOptions& options)
     : context_(context), sessions_(options, *this) {
@@ -162,7 +145,7 @@ void SessionsHost::write_checked(StreamId stream, layers::Ticket ticket, const k
 void SessionsHost::propose(layers::Ticket ticket, const Gate::Admission& admission,
                            const keyspace::CommandHeader& header, ByteView body) {
   if (!admission) {
-    const NotDone why = not_done(admission.error());
+    const keyspace::ErrorId why = admission.error();
     enter([this, ticket, why](Instant now) { sessions_.on_write_refused(now, ticket, why); });
     return;
   }
@@ -197,13 +180,13 @@ void SessionsHost::on_refused(node::Ticket ticket, ErrorId error) {
   const layers::Ticket asked = redeem(ticket);
   enter([this, what, asked, error](Instant now) {
     if (what == Asked::What::kRead) {
-      sessions_.on_read_refused(now, asked, not_done(error));
+      sessions_.on_read_refused(now, asked, error);
     } else if (what == Asked::What::kKeepAlive) {
       sessions_.on_keep_alive_refused(asked);
     } else if (error == ErrorId::kTimeout) {
       sessions_.on_write_unknown(now, asked);
     } else {
-      sessions_.on_write_refused(now, asked, not_done(error));
+      sessions_.on_write_refused(now, asked, error);
     }
   });
 }
@@ -223,7 +206,7 @@ std::optional<layers::Refusal> SessionsHost::check_access(StreamId stream, const
   add_needs(check, request);
   if (!check.allows()) {
     if (Call* const call = streams_.call_of(stream); call != nullptr && is_proven) call->record_denial(check);
-    return denial_of(check.error());
+    return layers::refusal_of(check.error());
   }
   // A request that names a session comes here only after its secret was shown.
   if (check.rights() != nullptr && request.session() != 0) {

@@ -70,57 +70,12 @@ v1::Error session_error(keyspace::GrpcCode code, std::string_view reason, std::s
   return error;
 }
 
+v1::Error session_error(const layers::Refusal& refusal) {
+  return session_error(refusal.code, refusal.reason, refusal.message);
+}
+
 v1::Error session_error(keyspace::ErrorId error) {
-  using keyspace::ErrorId;
-  using keyspace::GrpcCode;
-  switch (error) {
-    case ErrorId::kNoLeader:
-    case ErrorId::kTimeout:
-      return session_error(GrpcCode::kUnavailable, kNoQuorumReason,
-                           "no leader was found in time; nothing was done: ask again");
-    case ErrorId::kTooManyRequests:
-      return session_error(GrpcCode::kResourceExhausted, kOverloadedReason,
-                           "a queue is full; nothing was done: ask again, later");
-    case ErrorId::kNoSpace:
-      return session_error(GrpcCode::kResourceExhausted, kNoSpaceReason,
-                           "the quota is used up; nothing was done: delete something, or raise the quota");
-    case ErrorId::kDiskFull:
-      return session_error(GrpcCode::kResourceExhausted, kNoSpaceReason,
-                           "the leader's disk is full; nothing was done: make room there");
-    case ErrorId::kLeaderChanged:
-      return session_error(GrpcCode::kUnavailable, kNoQuorumReason,
-                           "this server took over a newer state meanwhile; nothing was done: ask again");
-    case ErrorId::kPermissionDenied:
-    case ErrorId::kUserEmpty:
-    case ErrorId::kInvalidAuthToken:
-    case ErrorId::kAuthOldRevision: {
-      const layers::Refusal denial = denial_of(error);
-      return session_error(denial.code, denial.reason, denial.message);
-    }
-    case ErrorId::kMalformed:
-      return session_error(GrpcCode::kInvalidArgument, kInvalidRequestReason, "the bytes are not of such a request");
-    default:
-      return session_error(keyspace::grpc_code(error), kInvalidRequestReason, keyspace::error_text(error));
-  }
-}
-
-layers::Refusal denial_of(keyspace::ErrorId error) {
-  using enum keyspace::GrpcCode;
-  switch (error) {
-    case keyspace::ErrorId::kPermissionDenied:
-      return {kPermissionDenied, "PERMISSION_DENIED", "the user does not have the permission that this needs"};
-    case keyspace::ErrorId::kUserEmpty:
-      return {kUnauthenticated, "UNAUTHENTICATED", "access control is enabled, and the call names no user"};
-    case keyspace::ErrorId::kAuthOldRevision:
-      return {kUnauthenticated, "UNAUTHENTICATED", "users or roles changed during the call: log in and ask again"};
-    default:
-      return {kUnauthenticated, "UNAUTHENTICATED", "the token or password is not valid: log in again"};
-  }
-}
-
-v1::Error unknown_outcome() {
-  return session_error(keyspace::GrpcCode::kUnavailable, kUnknownOutcomeReason,
-                       "no answer came in time; whether it was done is not known: ask again");
+  return session_error(layers::refusal_of(error));
 }
 
 }  // namespace conclave::api

@@ -6,7 +6,7 @@
 
 #include "conclave/v1/session.pb.h"
 #include "keyspace/errors.h"
-#include "layers/sessions_world.h"
+#include "layers/refusal.h"
 #include "net/grpc.h"
 #include "node/replica.h"
 
@@ -20,16 +20,11 @@ namespace conclave::api {
 // The status of a native call has the text "REASON: message" and repeats the reason in its details.
 [[nodiscard]] net::GrpcStatus status_of(const v1::Error& error);
 [[nodiscard]] v1::Error session_error(keyspace::GrpcCode code, std::string_view reason, std::string_view message);
-// What conclave.v1 says where the keyspace or the replica refused; and of a write whose outcome is not known.
+[[nodiscard]] v1::Error session_error(const layers::Refusal& refusal);
 [[nodiscard]] v1::Error session_error(keyspace::ErrorId error);
-[[nodiscard]] v1::Error unknown_outcome();
-// How conclave.v1 words the error of an access check.
-[[nodiscard]] layers::Refusal denial_of(keyspace::ErrorId error);
 
-// Reasons of session.proto that are given here too.
 inline constexpr std::string_view kNoQuorumReason = "NO_QUORUM";
 inline constexpr std::string_view kOverloadedReason = "OVERLOADED";
-inline constexpr std::string_view kNoSpaceReason = "NO_SPACE";
 inline constexpr std::string_view kUnknownOutcomeReason = "UNKNOWN_OUTCOME";
 inline constexpr std::string_view kInvalidRequestReason = "INVALID_REQUEST";
 inline constexpr std::string_view kInvalidNameReason = "INVALID_NAME";

@@ -2,7 +2,7 @@ conclave_library(conclave_layers
   SOURCES claim_queue.cc claim_record.cc command_builder.cc election_observers.cc election_operations.cc elections.cc
     group_operations.cc listing.cc lock_operations.cc name_watch.cc operations.cc owned_claim.cc parked_operations.cc
     planner.cc pool_commands.cc pool_operations.cc pool_records.cc pools.cc queue_commands.cc queue_operations.cc
-    queue_records.cc queues.cc recipe.cc session_claims.cc session_end.cc session_items.cc session_keeper.cc
+    queue_records.cc queues.cc recipe.cc refusal.cc session_claims.cc session_end.cc session_items.cc session_keeper.cc
     session_lifecycle.cc session_members.cc sessions.cc shared_line.cc speakers.cc withdrawals.cc worker_review.cc
   DEPENDS conclave_base conclave_keyspace conclave_proto
   PRECOMPILES layers/operations.h)

@@ -20,7 +20,7 @@ struct Answer {
     kUnknown   // the write may or may not take effect
   } what = What::kUnknown;
   const keyspace::Reply* reply = nullptr;
-  NotDone reason{};
+  keyspace::ErrorId reason{};
 };
 
 class Asked {

@@ -16,18 +16,6 @@ using enum keyspace::GrpcCode;
 
 constexpr size_t kNamesMax = 128;
 
-Refusal refusal_of(ErrorId error) {
-  switch (error) {
-    case ErrorId::kSessionExpired:
-    case ErrorId::kLeaseNotFound:
-      return {kNotFound, "SESSION_EXPIRED", "the session has ended"};
-    case ErrorId::kStaleIncarnation:
-      return {kFailedPrecondition, "TAKEN_OVER", "a later incarnation speaks for the session"};
-    default:
-      return {kInvalidArgument, "INVALID_REQUEST", keyspace::error_text(error)};
-  }
-}
-
 std::string_view fault_of_cancel(const v1::SessionRequest& request) {
   const uint64_t target = request.cancel().operation();
   if (target != 0 && target <= kProtocolNumberMax && target != request.sequence()) return {};
@@ -55,6 +43,14 @@ std::optional<Refusal> validate_request(const Operation* kind, const v1::Session
   std::ranges::sort(sorted);
   if (std::ranges::adjacent_find(sorted) != sorted.end()) return invalid_request("a name is given twice");
   return std::nullopt;
+}
+
+// A client library abandons an operation on any reason that is not retryable. That is safe only for the first attempt
+// to get something new. The caller of a unary call decides about retries itself.
+bool may_give_up(const Speakers::Stream* stream, const v1::SessionRequest& request) {
+  if (stream != nullptr && stream->is_unary_call) return true;
+  return !request.again() &&
+         (request.has_acquire() || request.has_campaign() || request.has_join() || request.has_enqueue());
 }
 
 }  // namespace
@@ -385,14 +381,17 @@ void Operations::on_refused_entry(Instant now, SessionId session, uint64_t seque
 }
 
 void Operations::on_not_written(Instant now, SessionId session, uint64_t sequence, Entry& entry,
-                                std::optional<NotDone> reason) {
+                                std::optional<keyspace::ErrorId> reason) {
   if (entry.is_cancelled) {
     fail_cancelled(now, session, sequence);
   } else if (entry.is_withdrawn && entry.kind->stands_in_line()) {
     // If only a read round failed, the command was never proposed.
     take_back(now, session, sequence, entry.stage != Stage::kProve);
+  } else if (!reason) {
+    fail(now, session, sequence, kUnknownOutcome);
   } else {
-    fail(now, session, sequence, layers::refusal_of(reason));
+    const bool is_final = may_give_up(speakers_.find(entry.stream), *entry.request);
+    fail(now, session, sequence, is_final ? refusal_of(*reason) : retryable_refusal_of(*reason));
   }
 }
 

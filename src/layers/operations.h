@@ -137,7 +137,8 @@ class Operations {
 
   void on_answer(Instant now, SessionId session, uint64_t sequence, Ticket ticket, const Answer& answer);
   void on_written(Instant now, SessionId session, uint64_t sequence, Entry& entry, const keyspace::Reply& reply);
-  void on_not_written(Instant now, SessionId session, uint64_t sequence, Entry& entry, std::optional<NotDone> reason);
+  void on_not_written(Instant now, SessionId session, uint64_t sequence, Entry& entry,
+                      std::optional<keyspace::ErrorId> reason);
   void on_refused_entry(Instant now, SessionId session, uint64_t sequence, Entry& entry, keyspace::ErrorId error);
   void on_applied(Instant now, SessionId session, uint64_t sequence, Entry& entry, bool repeated);
   void on_guard_failed(Instant now, SessionId session, uint64_t sequence, Entry& entry, uint64_t guard);

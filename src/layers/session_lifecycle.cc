@@ -89,7 +89,7 @@ void SessionLifecycle::propose_open(StreamId id, SessionId session, const std::s
 void SessionLifecycle::on_opened(StreamId id, SessionId session, const Answer& answer) {
   if (answer.what != Answer::What::kApplied) {
     const bool is_known = answer.what == Answer::What::kRefused;
-    speakers_.refuse(id, session, 0, refusal_of(is_known ? std::optional(answer.reason) : std::nullopt));
+    speakers_.refuse(id, session, 0, is_known ? refusal_of(answer.reason) : kUnknownOutcome);
     return;
   }
   const ErrorId error = answer.reply->error;
@@ -144,6 +144,7 @@ void SessionLifecycle::introduce(Instant now, StreamId stream, const v1::Session
                         .secret_hash = world_.hash_of(identity.secret()),
                         .incarnation = identity.incarnation(),
                         .lists = false};
+  if (Speakers::Stream* const call = speakers_.find(stream)) call->is_unary_call = true;
   // A session that is unknown here may have just been opened elsewhere, so that case needs a read round.
   if (world_.view().session(session) != nullptr) {
     begin_attachment(now, attachment);
@@ -161,7 +162,7 @@ void SessionLifecycle::attach_after_read(Attachment attachment) {
     if (asking == nullptr) return;
     --asking->requests_under_way;
     if (answer.what != Answer::What::kReady) {
-      speakers_.refuse(attachment.stream, attachment.session, 0, refusal_of(answer.reason));
+      speakers_.refuse(attachment.stream, attachment.session, 0, retryable_refusal_of(answer.reason));
     } else if (world_.is_settled()) {
       begin_attachment(now, attachment);
     } else {
@@ -196,8 +197,7 @@ void SessionLifecycle::begin_attachment(Instant now, const Attachment& attachmen
     return;
   }
   if (attachment.incarnation < known->incarnation) {
-    speakers_.refuse(stream, session, 0,
-                     {kFailedPrecondition, "TAKEN_OVER", "a later incarnation speaks for the session"});
+    speakers_.refuse(stream, session, 0, refusal_of(keyspace::ErrorId::kStaleIncarnation));
     return;
   }
   const bool is_later = attachment.incarnation > speakers_.incarnation_of(session);
@@ -261,7 +261,7 @@ void SessionLifecycle::close(StreamId stream, SessionId session) {
       speakers_.send(stream, std::move(out));
     } else {
       const bool is_known = answer.what == Answer::What::kRefused;
-      speakers_.refuse(stream, session, 0, refusal_of(is_known ? std::optional(answer.reason) : std::nullopt));
+      speakers_.refuse(stream, session, 0, is_known ? retryable_refusal_of(answer.reason) : kUnknownOutcome);
     }
   });
   world_.write(ticket, {.kind = CommandKind::kLeaseRevoke}, body);

@@ -423,7 +423,7 @@ void Sessions::withdraw(Instant now, StreamId stream, SessionId session, uint64_
 void Sessions::on_written(Instant now, Ticket ticket, const keyspace::Reply& reply) {
   impl_->asked().answer(now, ticket, {.what = Answer::What::kApplied, .reply = &reply});
 }
-void Sessions::on_write_refused(Instant now, Ticket ticket, NotDone reason) {
+void Sessions::on_write_refused(Instant now, Ticket ticket, keyspace::ErrorId reason) {
   impl_->asked().answer(now, ticket, {.what = Answer::What::kRefused, .reason = reason});
 }
 void Sessions::on_write_unknown(Instant now, Ticket ticket) {
@@ -432,7 +432,7 @@ void Sessions::on_write_unknown(Instant now, Ticket ticket) {
 void Sessions::on_read(Instant now, Ticket ticket) {
   impl_->asked().answer(now, ticket, {.what = Answer::What::kReady});
 }
-void Sessions::on_read_refused(Instant now, Ticket ticket, NotDone reason) {
+void Sessions::on_read_refused(Instant now, Ticket ticket, keyspace::ErrorId reason) {
   impl_->asked().answer(now, ticket, {.what = Answer::What::kRefused, .reason = reason});
 }
 void Sessions::on_kept_alive(Ticket ticket, std::span<const int64_t> ttl_ms) {

@@ -61,10 +61,10 @@ class Sessions {
 
   // ---- Results from the replica ----
   void on_written(Instant now, Ticket ticket, const keyspace::Reply& reply);  // call right after applying the entry
-  void on_write_refused(Instant now, Ticket ticket, NotDone reason);
+  void on_write_refused(Instant now, Ticket ticket, keyspace::ErrorId reason);
   void on_write_unknown(Instant now, Ticket ticket);
   void on_read(Instant now, Ticket ticket);
-  void on_read_refused(Instant now, Ticket ticket, NotDone reason);
+  void on_read_refused(Instant now, Ticket ticket, keyspace::ErrorId reason);
   void on_kept_alive(Ticket ticket, std::span<const int64_t> ttl_ms);  // a TTL of zero means that the lease has ended
   void on_keep_alive_refused(Ticket ticket);
 

@@ -11,28 +11,12 @@
 #include "base/types.h"
 #include "conclave/v1/session.pb.h"
 #include "keyspace/interface.h"
+#include "layers/refusal.h"
 
 namespace conclave::layers {
 
 using Ticket = uint64_t;
 using StreamId = uint64_t;
-
-// Why something was not done, known so.
-enum class NotDone : uint8_t {
-  kNoQuorum,    // no leader in time
-  kOverloaded,  // a queue is full
-  kNoSpace,     // of memory's quota or the disk
-};
-
-// Why something is not done, for a client.
-struct Refusal {
-  keyspace::GrpcCode code = keyspace::GrpcCode::kOk;
-  std::string_view reason;
-  std::string_view message;
-};
-[[nodiscard]] inline Refusal invalid_request(std::string_view message) {
-  return {keyspace::GrpcCode::kInvalidArgument, "INVALID_REQUEST", message};
-}
 
 // Each request gets exactly one result through the matching callback of Sessions, possibly before the call returns.
 class SessionsWorld {

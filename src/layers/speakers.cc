@@ -10,21 +10,6 @@ namespace conclave::layers {
 
 using enum keyspace::GrpcCode;
 
-Refusal refusal_of(std::optional<NotDone> reason) {
-  if (!reason) {
-    return {kUnavailable, "UNKNOWN_OUTCOME", "whether it was done is not known: ask again, under the same sequence"};
-  }
-  switch (*reason) {
-    case NotDone::kNoQuorum:
-      return {kUnavailable, "NO_QUORUM", "not done: no leader in time"};
-    case NotDone::kOverloaded:
-      return {kResourceExhausted, "OVERLOADED", "not done: a queue is full"};
-    case NotDone::kNoSpace:
-      return {kResourceExhausted, "NO_SPACE", "not done: there is no space for more"};
-  }
-  UNREACHABLE();
-}
-
 void set_error(v1::SessionResponse& response, const Refusal& refusal) {
   response.mutable_error()->set_code(static_cast<uint32_t>(refusal.code));
   response.mutable_error()->set_reason(std::string(refusal.reason));
@@ -78,7 +63,7 @@ std::optional<std::vector<StreamId>> Speakers::add(StreamId id, SessionId sessio
   Stream* const stream = find(id);
   if (stream == nullptr) return std::nullopt;
   if (incarnation_of(session_id) > incarnation) {
-    refuse(id, session_id, 0, {kFailedPrecondition, "TAKEN_OVER", "a later incarnation speaks for the session"});
+    refuse(id, session_id, 0, refusal_of(keyspace::ErrorId::kStaleIncarnation));
     return std::nullopt;
   }
   if (!stream->sessions.contains(session_id) && stream->sessions.size() >= sessions_per_stream_max_) {

@@ -18,8 +18,6 @@
 
 namespace conclave::layers {
 
-// Nothing: whether it was done is not known.
-[[nodiscard]] Refusal refusal_of(std::optional<NotDone> reason);
 void set_error(v1::SessionResponse& response, const Refusal& refusal);
 
 class Speakers {
@@ -28,6 +26,7 @@ class Speakers {
     std::set<SessionId> sessions;
     size_t requests_under_way = 0;  // counts Open, Attach and Observe requests
     size_t keep_alives_under_way = 0;
+    bool is_unary_call = false;
   };
 
   Speakers(size_t sessions_per_stream_max, SessionsWorld& world)

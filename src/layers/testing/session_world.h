@@ -57,7 +57,7 @@ class TestWorld final : public SessionsWorld {
     if (!refused_.empty()) {
       const Ticket ticket = refused_.front();
       refused_.pop_front();
-      sessions_.on_write_refused(now, ticket, NotDone::kNoQuorum);
+      sessions_.on_write_refused(now, ticket, keyspace::ErrorId::kNoLeader);
       return true;
     }
     if (!writes_.empty()) {
