@@ -20,6 +20,12 @@ namespace {
 using keyspace::CommandKind;
 using keyspace::ErrorId;
 
+// The cluster uses leases of its own as timers. Renewing or revoking one would change when a delayed task becomes due.
+bool is_hidden(const keyspace::Keyspace& keyspace, LeaseId id) {
+  const keyspace::Lease* const lease = keyspace.tables().visible_lease(id);
+  return lease != nullptr && keyspace::is_cluster_lease(*lease);
+}
+
 class GrantCall final : public UnaryCall {
  public:
   using UnaryCall::UnaryCall;
@@ -56,7 +62,11 @@ class RevokeCall final : public UnaryCall {
   void on_request(ByteView message) override {
     std::string storage;
     ByteView canonical;
-    const ErrorId error = keyspace::normalise(CommandKind::kLeaseRevoke, message, storage, canonical);
+    ErrorId error = keyspace::normalise(CommandKind::kLeaseRevoke, message, storage, canonical);
+    keyspace::LeaseRevokeRequest request;
+    if (error == ErrorId::kNone) error = keyspace::parse(canonical, request);
+    if (error == ErrorId::kNone && is_hidden(context().keyspace(), LeaseId(request.id)))
+      error = ErrorId::kLeaseNotFound;
     if (error != ErrorId::kNone) {
       fail(error);
     } else {
@@ -92,6 +102,11 @@ class KeepAliveCall final : public StreamCall {
     const LeaseId lease(request.id());
     const node::Ticket ticket = context().requests().issue(*this);
     waiting_.push_back({.ticket = ticket, .lease = lease, .revision = context().keyspace().revision()});
+    if (is_hidden(context().keyspace(), lease)) {
+      context().requests().forget(ticket);
+      constexpr int64_t kNoTimeLeft[] = {0};
+      return on_kept_alive(ticket, kNoTimeLeft);
+    }
     context().requests().keep_alive(ticket, {lease});
   }
   void on_requests_end() override {
@@ -191,7 +206,7 @@ class TimeToLiveCall final : public UnaryCall, public Job {
     read();
   }
   void ready() override {
-    if (context().keyspace().lease(lease_)) {
+    if (context().keyspace().lease(lease_) && !is_hidden(context().keyspace(), lease_)) {
       // Only the leader knows the remaining time.
       ask_lease_time(lease_);
     } else {

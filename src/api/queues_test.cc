@@ -2,6 +2,7 @@
 #include "api/testing/sessions.h"
 #include "conclave/v1/cluster.pb.h"
 #include "conclave/v1/queue.pb.h"
+#include "layers/queue_records.h"
 
 namespace conclave::api {
 namespace {
@@ -202,6 +203,19 @@ TEST_F(QueuesTest, HowQueuesStandIsMeasured) {
         "conclave_queue_longest_run_seconds{queue=\"emails\"} 10."}) {
     EXPECT_NE(metrics.find(line), std::string::npos) << line;
   }
+}
+
+TEST_F(QueuesTest, TheLeaseOfADelayDoesNotExistForEtcdClients) {
+  cluster_.put("emails/a", "");
+  ASSERT_EQ(failed(take(calls_)->answer<v1::TasksTaken>().tasks(0))->outcome(), "OK");
+  // All three requests have the lease's id in field 1.
+  etcdserverpb::LeaseRevokeRequest request;
+  request.set_id(cluster_.keyspace().record(layers::later_record_key("emails", "a"))->lease.value());
+  const auto call = [&](const std::string& method) { return cluster_.call("/etcdserverpb.Lease/" + method, request); };
+  EXPECT_EQ(call("LeaseKeepAlive")->answer<etcdserverpb::LeaseKeepAliveResponse>().ttl(), 0);
+  EXPECT_EQ(call("LeaseTimeToLive")->answer<etcdserverpb::LeaseTimeToLiveResponse>().ttl(), -1);
+  EXPECT_EQ(call("LeaseRevoke")->outcome(), "5 etcdserver: requested lease not found");
+  EXPECT_EQ(ask<v1::QueueDescription>("Describe", v1::DescribeQueue()).later(), 1);
 }
 
 }  // namespace
