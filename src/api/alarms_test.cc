@@ -174,7 +174,7 @@ TEST_F(AlarmsTest, AnAlarmRaisedByAClientStaysUntilItIsTakenBack) {
   EXPECT_EQ(alarms(), "");
   EXPECT_EQ(put("a", 1), "OK");
   auto odd = alarm_request(Request::GET, static_cast<etcdserverpb::AlarmType>(9));
-  EXPECT_EQ(alarms(odd), "3 there is no such alarm, or nothing that is done with it");
+  EXPECT_EQ(alarms(odd), "3 unknown alarm type or action");
 }
 
 TEST_F(AlarmsTest, ACorruptClusterTakesReadsAlone) {

@@ -121,7 +121,7 @@ TEST_F(ErrorsTest, EachOfTheTable) {
       {"Maintenance/Downgrade", "version: '3.4.0'", "3 etcdserver: invalid downgrade target version"},
       {"Maintenance/Downgrade", "action: ENABLE version: '2.5'", "3 etcdserver: invalid downgrade target version"},
       {"Maintenance/Downgrade", "version: '3.5'", "OK"},
-      {"Maintenance/Downgrade", "action: ENABLE version: '3.5'", "12 there is no version to go down to"},
+      {"Maintenance/Downgrade", "action: ENABLE version: '3.5'", "12 downgrades are not supported"},
       // These fail with the code OutOfRange.
       {"KV/Range", "key: 'a' revision: 2", "11 etcdserver: mvcc: required revision has been compacted"},
       {"KV/Compact", "revision: 3", "11 etcdserver: mvcc: required revision has been compacted"},

@@ -31,7 +31,7 @@ constexpr size_t kHistoryBytesMax = size_t{4} << 20;
 constexpr size_t kPageBytesMax = size_t{1} << 20;
 
 std::optional<std::string_view> why_no_group(const std::string& group) {
-  if (group.ends_with('/')) return "a group's name does not end with a slash";
+  if (group.ends_with('/')) return "a group's name must not end with a slash";
   // The owners of a pool's items can be watched as a group.
   if (group.starts_with(layers::kOwnedKeys)) return layers::why_no_pool_name(group.substr(layers::kOwnedKeys.size()));
   return layers::why_no_name(group);
@@ -39,10 +39,11 @@ std::optional<std::string_view> why_no_group(const std::string& group) {
 
 v1::Error read_error(ErrorId error) {
   if (error == ErrorId::kCompacted) {
-    return session_error(GrpcCode::kOutOfRange, "COMPACTED", "that number is too long ago: begin with the first page");
+    return session_error(GrpcCode::kOutOfRange, "COMPACTED",
+                         "that revision has been compacted: start again at the first page");
   }
   if (error == ErrorId::kFutureRevision) {
-    return session_error(GrpcCode::kOutOfRange, "PLACE_UNKNOWN", "the cluster never was at that number");
+    return session_error(GrpcCode::kOutOfRange, "PLACE_UNKNOWN", "the cluster has not reached that revision");
   }
   return session_error(error);
 }
@@ -107,7 +108,7 @@ class ViewGroupCall final : public UnaryCall, public Job, public StateUser {
       fail(session_error(GrpcCode::kInvalidArgument, kInvalidNameReason, *why));
     } else if (request_.count() > kViewMembersMax || request_.number() < 0) {
       fail(session_error(GrpcCode::kInvalidArgument, kInvalidRequestReason,
-                         "at most 10,000 members are told at once, and numbers are above zero"));
+                         "at most 10,000 members fit into one page, and the number must not be negative"));
     } else {
       count_ = static_cast<int>(request_.count() == 0 ? kViewMembers : request_.count());
       read();
@@ -160,7 +161,7 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
     } else if (const auto why = why_no_group(request.group())) {
       fail(session_error(GrpcCode::kInvalidArgument, kInvalidNameReason, *why));
     } else if (request.number() < 0) {
-      fail(session_error(GrpcCode::kInvalidArgument, kInvalidRequestReason, "a number is above zero"));
+      fail(session_error(GrpcCode::kInvalidArgument, kInvalidRequestReason, "the number must not be negative"));
     } else if (feeds_.watchers() >= kWatchStreamsMax) {
       fail(session_error(ErrorId::kTooManyRequests));
     } else {

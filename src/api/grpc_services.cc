@@ -175,7 +175,7 @@ class ReflectionCall final : public StreamCall {
         return;
       }
       case Request::MESSAGE_REQUEST_NOT_SET:
-        return refuse(GrpcCode::kUnimplemented, "not a known question", response);
+        return refuse(GrpcCode::kUnimplemented, "unknown kind of reflection request", response);
     }
   }
 };

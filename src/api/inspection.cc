@@ -30,7 +30,7 @@ constexpr std::string_view kNotHeldReason = "NOT_HELD";
 constexpr std::string_view kNotASessionReason = "NOT_A_SESSION";
 
 v1::Error no_such_session() {
-  return session_error(GrpcCode::kNotFound, kSessionExpiredReason, "there is no such session, or not any more");
+  return session_error(GrpcCode::kNotFound, kSessionExpiredReason, "the session does not exist or has ended");
 }
 
 // ---- Sessions ----
@@ -43,7 +43,7 @@ class DescribeSessionCall final : public InspectionCall {
   void on_request(ByteView message) override {
     v1::DescribeSession request;
     if (!parse_request(message, request)) return;
-    if (!check(request.session() > 0, "a session's number is above zero")) return;
+    if (!check(request.session() > 0, "a session id must be positive")) return;
     session_ = SessionId(static_cast<uint64_t>(request.session()));
     scan_.emplace(session_);
     read();
@@ -85,8 +85,8 @@ class ListSessionsCall final : public InspectionCall {
   void on_request(ByteView message) override {
     v1::ListSessions request;
     if (!parse_request(message, request)) return;
-    if (!check(request.after() >= 0, "sessions have numbers above zero")) return;
-    if (!check(request.count() <= layers::kListedSessionsMax, "at most 1,000 sessions are told at once")) return;
+    if (!check(request.after() >= 0, "a session id must be positive")) return;
+    if (!check(request.count() <= layers::kListedSessionsMax, "at most 1,000 sessions fit into one page")) return;
     after_ = SessionId(static_cast<uint64_t>(request.after()));
     count_ = static_cast<int>(request.count() == 0 ? layers::kListedSessionsMax : request.count());
     read();
@@ -126,7 +126,7 @@ class KillSessionCall final : public InspectionCall {
   void on_request(ByteView message) override {
     v1::KillSession request;
     if (!parse_request(message, request)) return;
-    if (!check(request.session() > 0, "a session's number is above zero") ||
+    if (!check(request.session() > 0, "a session id must be positive") ||
         !check(request.reason().size() <= layers::kNoteBytesMax, "a reason has at most 256 bytes")) {
       return;
     }
@@ -268,7 +268,7 @@ class ListNamesCall : public InspectionCall {
     if (!parse_request(message, request)) return;
     const bool is_short = std::max(request.prefix().size(), request.after().size()) <= layers::kNameBytesMax;
     if (!check(is_short, "a name has at most 512 bytes")) return;
-    if (!check(request.count() <= layers::kListedNamesMax, "at most 1,000 names are told at once")) return;
+    if (!check(request.count() <= layers::kListedNamesMax, "at most 1,000 names fit into one page")) return;
     scan_.emplace(layers::NameScan::Options{.what = what(),
                                             .prefix = request.prefix(),
                                             .after = request.after(),
@@ -331,7 +331,7 @@ class RequestReleaseCall final : public NameCall<v1::RequestReleaseOfLock> {
  protected:
   bool is_acceptable() override {
     return check(request().note().size() <= layers::kNoteBytesMax, "a note has at most 256 bytes") &&
-           check(request().token() >= 0, "a token is above zero");
+           check(request().token() >= 0, "a token must be positive");
   }
   bool look(uint32_t&) override {
     claim_ = layers::owned_claim_of(view(), request().name(), request().token());
@@ -387,7 +387,7 @@ class ForceReleaseCall final : public NameCall<v1::ForceReleaseLock>, public Tim
 
  protected:
   bool is_acceptable() override {
-    return check(request().token() > 0, "a token is above zero") &&
+    return check(request().token() > 0, "a token must be positive") &&
            check(request().reason().size() <= layers::kNoteBytesMax, "a reason has at most 256 bytes");
   }
   bool look(uint32_t&) override {

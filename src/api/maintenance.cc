@@ -64,7 +64,7 @@ class AlarmCall final : public UnaryCall {
     if (!parse(message, request_)) return;
     if (!etcdserverpb::AlarmRequest::AlarmAction_IsValid(request_.action()) ||
         !etcdserverpb::AlarmType_IsValid(request_.alarm())) {
-      fail(GrpcCode::kInvalidArgument, "there is no such alarm, or nothing that is done with it");
+      fail(GrpcCode::kInvalidArgument, "unknown alarm type or action");
       return;
     }
     read();
@@ -339,7 +339,7 @@ class DowngradeCall final : public UnaryCall {
       response.set_version(context().options().cluster_version());
       answer(context().response() + response.SerializeAsString());
     } else {
-      fail(GrpcCode::kUnimplemented, "there is no version to go down to");
+      fail(GrpcCode::kUnimplemented, "downgrades are not supported");
     }
   }
 

@@ -102,7 +102,7 @@ class CreatePoolCall final : public PoolCall<v1::CreatePool>, public Timed {
   bool is_acceptable() override {
     return check(request().settings().delay_ms() <= layers::kPoolDelayMsMax, "a delay is at most a minute") &&
            check(request().settings().rejoin_ms() <= layers::kPoolRejoinMsMax, "rejoin is at most ten minutes") &&
-           check(!request().settings().ends(), "a pool is deleted by Delete");
+           check(!request().settings().ends(), "use Delete instead of setting `ends`");
   }
   bool needs_pool() const override { return false; }
   bool look_at_pool(uint32_t&, const v1::PoolSettings& settings) override {
@@ -117,7 +117,7 @@ class CreatePoolCall final : public PoolCall<v1::CreatePool>, public Timed {
       size_t count = 0;
       pools().each([&](const std::string&, const Planner&) { ++count; });
       if (count >= layers::kPoolsMax) {
-        fail(session_error(GrpcCode::kResourceExhausted, "TOO_MANY_POOLS", "there are 1,000 pools"));
+        fail(session_error(GrpcCode::kResourceExhausted, "TOO_MANY_POOLS", "the limit of 1,000 pools is reached"));
       } else {
         write_command(layers::encode_create_pool(pool(), request().settings()));
       }
@@ -204,7 +204,7 @@ class ListItemsCall final : public PoolCall<v1::ListItems> {
 
  protected:
   bool is_acceptable() override {
-    return check(request().count() <= kListedMax, "at most 1,000 items are told at once");
+    return check(request().count() <= kListedMax, "at most 1,000 items fit into one page");
   }
   bool look_at_pool(uint32_t& units, const v1::PoolSettings&) override {
     const std::string prefix = layers::item_key(pool(), {});
@@ -275,7 +275,7 @@ class MoveItemCall final : public PoolCall<v1::MoveItem> {
                          fmt::format("nobody serves {} as {}", pool(), request().to())));
     } else if (!owner) {
       fail(session_error(GrpcCode::kFailedPrecondition, "NOT_OWNED",
-                         fmt::format("{} of {} has no owner who could be asked for it", item, pool())));
+                         fmt::format("{} of {} has no owner to recall it from", item, pool())));
     } else if (moved_.set_from(owner->worker); owner->worker == request().to() || owner->next == request().to()) {
       done();
     } else {
@@ -322,7 +322,7 @@ class ListPoolsCall final : public InspectionCall {
  protected:
   void on_request(ByteView message) override {
     if (!parse_request(message, request_)) return;
-    if (check(request_.count() <= kListedMax, "at most 1,000 pools are told at once")) read();
+    if (check(request_.count() <= kListedMax, "at most 1,000 pools fit into one page")) read();
   }
   bool look(uint32_t&) override {
     const int most = static_cast<int>(request_.count() == 0 ? kListedMax : request_.count());

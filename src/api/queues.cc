@@ -64,7 +64,7 @@ class QueueCall : public DecidedCall {
     const std::optional<std::string_view> why = layers::why_no_pool_name(queue());
     if (why) return fail(session_error(GrpcCode::kInvalidArgument, kInvalidNameReason, *why));
     if constexpr (requires { request_.count(); }) {
-      if (!check(request_.count() <= kListedMax, "at most 1,000 tasks are told at once")) return;
+      if (!check(request_.count() <= kListedMax, "at most 1,000 tasks fit into one page")) return;
     }
     read();
   }
@@ -272,7 +272,7 @@ class ListQueuesCall final : public InspectionCall {
  protected:
   void on_request(ByteView message) override {
     if (!parse_request(message, request_)) return;
-    if (check(request_.count() <= kListedMax, "at most 1,000 queues are told at once")) read();
+    if (check(request_.count() <= kListedMax, "at most 1,000 queues fit into one page")) read();
   }
   bool look(uint32_t&) override {
     const int most = static_cast<int>(request_.count() == 0 ? kListedMax : request_.count());

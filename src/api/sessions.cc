@@ -29,7 +29,7 @@ using keyspace::ErrorId;
 using keyspace::GrpcCode;
 
 constexpr std::string_view kClaimLostReason = "CLAIM_LOST";
-constexpr std::string_view kDoesNotRead = "the client sends, or is told, more than it reads";
+constexpr std::string_view kDoesNotRead = "the client does not read its responses fast enough";
 
 // Converts an error to a status, and adds a retry delay if the server is overloaded.
 net::GrpcStatus status_with_hint(Context& context, const v1::Error& error) {
@@ -43,10 +43,10 @@ v1::Error error_of(const v1::SessionEnded& ended) {
   switch (ended.reason()) {
     case v1::SessionEnded::TAKEN_OVER:
       return session_error(GrpcCode::kFailedPrecondition, kTakenOverReason,
-                           "a later incarnation speaks for the session");
+                           "a later incarnation has taken over the session");
     case v1::SessionEnded::MOVED:
       return session_error(GrpcCode::kUnavailable, kUnknownOutcomeReason,
-                           "the session goes on at another server: ask again there, under the same sequence");
+                           "retry on another server with the same sequence number");
     default:
       return session_error(GrpcCode::kNotFound, kSessionExpiredReason,
                            "the session has ended, and with it all it owned");
@@ -76,7 +76,7 @@ class PushCall : public StreamCall, public SessionsHost::Listener {
   // Ends the call and returns false if there are too many streams.
   [[nodiscard]] bool open_stream() {
     stream_ = host_.open(*this, this);
-    if (!stream_) fail(overloaded("too many streams speak for sessions here"));
+    if (!stream_) fail(overloaded("this server has too many session streams"));
     return stream_.has_value();
   }
   using StreamCall::fail;
@@ -335,7 +335,7 @@ class SessionCall : public UnaryCall, public SessionsHost::Listener {
  private:
   [[nodiscard]] bool open_stream() {
     stream_ = host_.open(*this, this);
-    if (!stream_) fail(overloaded("too many streams speak for sessions here"));
+    if (!stream_) fail(overloaded("this server has too many session streams"));
     return stream_.has_value();
   }
 

@@ -124,11 +124,11 @@ bool decode(ByteView bytes, RequestRecord& out) {
 }
 
 std::optional<std::string_view> why_no_name(ByteView name) {
-  if (name.empty()) return "a name is not empty";
+  if (name.empty()) return "a name must not be empty";
   if (name.size() > kNameBytesMax) return "a name has at most 512 bytes";
   if (name.find('\0') != ByteView::npos || !is_utf8(name)) return "a name is UTF-8 without zeros";
   if (name.starts_with(kReservedKeys) || name == kReservedKeys.substr(0, kReservedKeys.size() - 1))
-    return "names below /.conclave/ are the cluster's own";
+    return "names below /.conclave/ are reserved";
   return std::nullopt;
 }
 

@@ -14,7 +14,7 @@ using enum keyspace::GrpcCode;
 // After this many conflicts with concurrent changes, Resign stops trying to elect a successor in the same entry.
 constexpr uint32_t kLooksMax = 8;
 
-constexpr Refusal kNotOwner{kFailedPrecondition, "NOT_OWNER", "the token does not lead"};
+constexpr Refusal kNotOwner{kFailedPrecondition, "NOT_OWNER", "the token is not that of the current leader"};
 
 int64_t token_of(const v1::SessionRequest& request) {
   return request.has_transfer() ? request.transfer().token() : request.resign().token();
@@ -81,7 +81,8 @@ Outcome ProclaimOperation::on_guard_failed(const Asking&, uint64_t) {
 std::string_view EndTermOperation::fault_of(const v1::SessionRequest& request) const {
   if (!request.has_transfer()) return {};
   const int64_t to = request.transfer().to();
-  return to > 0 && to != request.session() ? std::string_view() : "a term is transferred to another session";
+  return to > 0 && to != request.session() ? std::string_view()
+                                           : "leadership can only be transferred to another session";
 }
 
 Plan EndTermOperation::plan(const Asking& asking) {
@@ -123,9 +124,10 @@ Plan EndTermOperation::plan(const Asking& asking) {
   if (!asking.is_proven) return ProveFirst{};
   if (!leads) return kNotOwner;
   if (line.claims > 1) {
-    return Refusal{kFailedPrecondition, "FOREIGN_WAITERS", "others stand in line who cannot be passed over"};
+    return Refusal{kFailedPrecondition, "FOREIGN_WAITERS",
+                   "clients of etcd's recipe are waiting and cannot be bypassed"};
   }
-  return Refusal{kNotFound, "NO_CANDIDATE", "that session is no candidate of the election"};
+  return Refusal{kNotFound, "NO_CANDIDATE", "that session is not a candidate in the election"};
 }
 
 Outcome EndTermOperation::on_applied(const Asking& asking, bool repeated) {
@@ -143,11 +145,11 @@ std::optional<Refusal> EndTermOperation::refusal_of_repeated(const Asking& askin
   const auto own = world_.view().get(claim_key(transfer.name(), lease_of(asking.session)));
   if (own && own->create.value() == transfer.token()) {
     REACHED(session_refused_before);
-    return Refusal{kNotFound, "NO_CANDIDATE", "it was refused before: that session was no candidate"};
+    return Refusal{kNotFound, "NO_CANDIDATE", "it was refused before: that session was not a candidate"};
   }
   const auto owner = oldest_child(world_.view(), prefix, claim_prefix_end(prefix));
   if (owner && owner->lease.value() == transfer.to()) return std::nullopt;
-  return Refusal{kNotFound, "CLAIM_LOST", "it was decided before, and the term is over"};
+  return Refusal{kNotFound, "CLAIM_LOST", "the operation completed earlier, and the session is no longer the leader"};
 }
 
 Outcome EndTermOperation::on_guard_failed(const Asking& asking, uint64_t guard) {

@@ -12,8 +12,7 @@ namespace {
 
 using enum keyspace::GrpcCode;
 
-constexpr Refusal kNotMember{kFailedPrecondition, "NOT_MEMBER",
-                             "the session is no member under that name, or not any more"};
+constexpr Refusal kNotMember{kFailedPrecondition, "NOT_MEMBER", "the session is not a member under that name"};
 
 struct Named {
   const std::string& group;
@@ -37,13 +36,13 @@ bool is_claimed(const keyspace::View& view, ByteView name) {
 
 std::string_view MemberOperation::fault_of(const v1::SessionRequest& request) const {
   const auto [group, member, value] = named_in(request);
-  if (group.ends_with('/')) return "a group's name does not end with a slash";
+  if (group.ends_with('/')) return "a group's name must not end with a slash";
   if (member.empty() || member.size() > kMemberBytesMax) return "a member's name has 1 to 128 bytes";
   if (member.find_first_of(std::string_view("/\0", 2)) != std::string::npos || !is_utf8(member)) {
     return "a member's name is UTF-8 without slashes and zeros";
   }
   if (member == fmt::format("{:x}", request.session()))
-    return "a member's name is not its session's number: locks have that";
+    return "a member's name must not be its session's id, which is reserved for locks";
   if (value.size() > kMemberValueBytesMax) return "a member's value has at most 4 KiB";
   return {};
 }
@@ -78,7 +77,7 @@ Plan JoinOperation::plan(const Asking& asking) {
   if (is_kept || (!is_member && is_claimed(view, join.group()))) {
     if (!asking.is_proven) return ProveFirst{};
     return Refusal{kFailedPrecondition, "NAME_TAKEN",
-                   is_kept ? "a key of that name is there, and hangs on no lease: it is not a member's"
+                   is_kept ? "a key of that name exists without a lease, so it is not a member"
                            : "the group's name is in use as a lock's or an election's"};
   }
   if (own && !is_member && join.if_free()) {

@@ -43,7 +43,7 @@ Outcome claimed(SessionsWorld& world, SessionClaims& claims, const Asking& askin
   }
   if (!stands) {
     REACHED(session_claim_lost_before_answer);
-    return Refusal{kNotFound, "CLAIM_LOST", "it was decided before, and nothing of it stands"};
+    return Refusal{kNotFound, "CLAIM_LOST", "the operation completed earlier, and its claims no longer exist"};
   }
   if (waits) return Waits{.response = std::move(out)};
   return out;
@@ -119,7 +119,7 @@ Plan AcquireOperation::plan(const Asking& asking) {
       if (claims_.find(asking.session, name) != nullptr) {
         return Refusal{kAlreadyExists, "ALREADY_HELD", "the session has a claim on that name"};
       }
-      return Refusal{kAborted, "WOULD_BLOCK", "the lock is held or wanted"};
+      return Refusal{kAborted, "WOULD_BLOCK", "the lock is held or has waiters"};
     }
   }
   CommandBuilder command;
@@ -154,7 +154,7 @@ Outcome AcquireOperation::on_guard_failed(const Asking& asking, uint64_t guard) 
     return Refusal{kAlreadyExists, "ALREADY_HELD", "the session has a claim on that name"};
   }
   if (asking.failed_looks + 1 < kLooksMax) return LookAgain{};
-  return Refusal{kAborted, "WOULD_BLOCK", "the lock is held or wanted"};
+  return Refusal{kAborted, "WOULD_BLOCK", "the lock is held or has waiters"};
 }
 
 // ---- Release ----

@@ -19,15 +19,15 @@ constexpr size_t kNamesMax = 128;
 std::string_view fault_of_cancel(const v1::SessionRequest& request) {
   const uint64_t target = request.cancel().operation();
   if (target != 0 && target <= kProtocolNumberMax && target != request.sequence()) return {};
-  return "what is cancelled is another operation's sequence";
+  return "a cancellation must name the sequence number of another operation";
 }
 
 std::optional<Refusal> validate_request(const Operation* kind, const v1::SessionRequest& request,
                                         std::vector<std::string>& names) {
   if (request.sequence() == 0 || request.sequence() > kProtocolNumberMax) {
-    return invalid_request("an operation has a sequence, counted from 1");
+    return invalid_request("an operation needs a sequence number, starting at 1");
   }
-  if (kind == nullptr && !request.has_cancel()) return invalid_request("that is no operation of a session");
+  if (kind == nullptr && !request.has_cancel()) return invalid_request("unknown session operation");
   const std::string_view fault = kind == nullptr ? fault_of_cancel(request) : kind->fault_of(request);
   if (!fault.empty()) return invalid_request(fault);
   if (kind == nullptr) {
@@ -35,7 +35,7 @@ std::optional<Refusal> validate_request(const Operation* kind, const v1::Session
   } else {
     names = kind->names_of(request);
   }
-  if (names.empty() || names.size() > kNamesMax) return invalid_request("1 to 128 names");
+  if (names.empty() || names.size() > kNamesMax) return invalid_request("an operation needs 1 to 128 names");
   for (const std::string& name : names) {
     if (const auto why = why_no_name(name)) return Refusal{kInvalidArgument, "INVALID_NAME", *why};
   }
@@ -99,7 +99,7 @@ void Operations::ask(Instant now, StreamId stream, const v1::SessionRequest& req
     if (entries.empty()) entries_.erase(session);
     speakers_.refuse(
         stream, session, sequence,
-        {kResourceExhausted, "OVERLOADED", "the session has too many operations under way, or too many claims"});
+        {kResourceExhausted, "OVERLOADED", "the session has too many operations in flight, or too many claims"});
     return;
   }
   Entry& entry = entries[sequence];
@@ -465,7 +465,7 @@ void Operations::fail(Instant now, SessionId session, uint64_t sequence, const R
 }
 
 void Operations::fail_cancelled(Instant now, SessionId session, uint64_t sequence) {
-  fail(now, session, sequence, {kCanceled, "CANCELLED", "by its client"});
+  fail(now, session, sequence, {kCanceled, "CANCELLED", "the client cancelled the operation"});
 }
 
 void Operations::erase(SessionId session, uint64_t sequence) {

@@ -14,8 +14,7 @@ using enum keyspace::GrpcCode;
 
 constexpr Refusal kNotOwner{kFailedPrecondition, "NOT_OWNER",
                             "the session does not own the item under that token, or not any more"};
-constexpr Refusal kReplaced{kFailedPrecondition, "NOT_MEMBER",
-                            "the session is no worker under that name, or not any more"};
+constexpr Refusal kReplaced{kFailedPrecondition, "NOT_MEMBER", "the session is not a worker under that name"};
 
 WorkerRecord record_of(const v1::Serve& serve) {
   return {.capacity = serve.has_capacity() ? serve.capacity() : kItemsPerWorkerMax,
@@ -76,10 +75,9 @@ Plan ServeOperation::plan(const Asking& asking) {
     refusal = {kNotFound, "NO_POOL", "there is no such pool, or it is being deleted"};
   } else if (!other.empty()) {
     refusal = {kFailedPrecondition, "ALREADY_SERVES",
-               "the session serves the pool under another name, or has items of it still that it got under one"};
+               "the session serves the pool under another name, or still owns items under another name"};
   } else if (own && !own->lease.is_set()) {
-    refusal = {kFailedPrecondition, "NAME_TAKEN",
-               "a key of that name is there, and hangs on no lease: it is not a worker's"};
+    refusal = {kFailedPrecondition, "NAME_TAKEN", "a key of that name exists without a lease, so it is not a worker"};
   } else if (!is_its && members_.count_of(asking.session) >= kMembershipsMax) {
     refusal = {kFailedPrecondition, "TOO_MANY_GROUPS", "a session is a member of at most 1,024 groups"};
   }
@@ -170,7 +168,7 @@ std::string_view GiveBackOperation::fault_of(const v1::SessionRequest& request) 
   if (!is_item_name(back.item()) || back.item().find('/') != std::string::npos) {
     return "an item's name has 1 to 512 bytes of UTF-8, without slashes";
   }
-  return back.token() > 0 ? std::string_view() : "a token is above zero";
+  return back.token() > 0 ? std::string_view() : "a token must be positive";
 }
 
 std::vector<std::string> GiveBackOperation::names_of(const v1::SessionRequest& request) const {

@@ -22,7 +22,7 @@ constexpr std::string_view kZero("\0", 1);
 std::optional<std::string_view> why_no_pool_name(ByteView name) {
   if (const auto why = why_no_name(name)) return why;
   if (name.size() > kPoolNameBytesMax) return "a pool's name has at most 500 bytes";
-  if (name.ends_with('/')) return "a pool's name does not end with a slash";
+  if (name.ends_with('/')) return "a pool's name must not end with a slash";
   return std::nullopt;
 }
 

@@ -80,7 +80,7 @@ Plan ConsumeOperation::plan(const Asking& asking) {
   for (const std::string& queue : consume.queues()) {
     if (view.get(pool_key(queue))) refusal = {kFailedPrecondition, "IS_A_POOL", "a pool has that name"};
     if (!is_queue(view, queue) && ++queues > kQueuesMax) {
-      refusal = {kResourceExhausted, "TOO_MANY_QUEUES", "there are 1,000 queues"};
+      refusal = {kResourceExhausted, "TOO_MANY_QUEUES", "the limit of 1,000 queues is reached"};
     }
     // Rewrite the declaration even if it exists, so that a concurrent deletion of the queue fails its guard.
     command.if_created(pool_key(queue), Revision()).put(queue_key(queue), "{}", {});
@@ -113,9 +113,9 @@ Outcome ConsumeOperation::on_guard_failed(const Asking&, uint64_t) {
 std::string_view EndTaskOperation::fault_of(const v1::SessionRequest& request) const {
   const Claimed claimed = claimed_in(request);
   if (const std::string_view fault = fault_of_task(claimed.queue, claimed.task); !fault.empty()) return fault;
-  if (claimed.token <= 0) return "a token is above zero";
+  if (claimed.token <= 0) return "a token must be positive";
   if (request.failed().error().size() > kTaskErrorBytesMax) return "an error has at most 256 bytes";
-  return request.failed().retry_after_ms() > kTaskDelayMsMax ? "a task is tried again within 30 days"
+  return request.failed().retry_after_ms() > kTaskDelayMsMax ? "the retry delay must not exceed 30 days"
                                                              : std::string_view();
 }
 

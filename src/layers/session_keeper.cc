@@ -18,7 +18,7 @@ constexpr size_t kMessagesUnderWayMax = 64;
 void SessionKeeper::keep(StreamId id, const v1::KeepSessions& request) {
   Speakers::Stream& stream = *speakers_.find(id);
   if (stream.keep_alives_under_way >= kMessagesUnderWayMax) {
-    speakers_.refuse(id, SessionId(), 0, {kResourceExhausted, "OVERLOADED", "too many keep-alives under way"});
+    speakers_.refuse(id, SessionId(), 0, {kResourceExhausted, "OVERLOADED", "too many keep-alives in flight"});
     return;
   }
   const uint64_t number = ++last_message_;

@@ -39,8 +39,7 @@ void SessionLifecycle::open(StreamId id, const v1::SessionRequest& request) {
     return;
   }
   if (open.ttl_ms() < kTtlMsMin || open.ttl_ms() > kTtlMsMax) {
-    speakers_.refuse(id, session, 0,
-                     {kInvalidArgument, "INVALID_TTL", "a session's time is 1 s to 30 days, in milliseconds"});
+    speakers_.refuse(id, session, 0, {kInvalidArgument, "INVALID_TTL", "ttl_ms must be between 1 second and 30 days"});
     return;
   }
   if (open.description().size() > keyspace::kSessionDescriptionBytesMax) {
@@ -136,7 +135,7 @@ void SessionLifecycle::introduce(Instant now, StreamId stream, const v1::Session
   if (identity.session() <= 0 || identity.incarnation() == 0 || identity.incarnation() > kProtocolNumberMax ||
       identity.secret().size() > kSecretBytesMax) {
     speakers_.refuse(stream, session, 0,
-                     invalid_request("session and incarnation are above zero, a secret has at most 64 bytes"));
+                     invalid_request("session and incarnation must be positive, and the secret at most 64 bytes"));
     return;
   }
   Attachment attachment{.stream = stream,
@@ -179,7 +178,7 @@ void SessionLifecycle::begin_attachment(Instant now, const Attachment& attachmen
   const keyspace::View& view = world_.view();
   const keyspace::Session* known = view.session(session);
   if (known == nullptr) {
-    speakers_.refuse(stream, session, 0, {kNotFound, "SESSION_EXPIRED", "there is no such session, or not any more"});
+    speakers_.refuse(stream, session, 0, {kNotFound, "SESSION_EXPIRED", "the session does not exist or has ended"});
     return;
   }
   if (ByteView(known->secret_hash.data(), known->secret_hash.size()) != attachment.secret_hash) {
@@ -193,7 +192,7 @@ void SessionLifecycle::begin_attachment(Instant now, const Attachment& attachmen
     REACHED(session_place_unknown);
     speakers_.refuse(stream, session, 0,
                      {kOutOfRange, "PLACE_UNKNOWN",
-                      "the cluster never was at the place named: it was restored from an older state"});
+                      "the client has seen a newer state than the cluster's, which must have been restored"});
     return;
   }
   if (attachment.incarnation < known->incarnation) {

@@ -157,13 +157,13 @@ void Sessions::Impl::request(Instant now, StreamId id, const v1::SessionRequest&
   if ((what == What::kOpen || what == What::kAttach || what == What::kObserve) &&
       stream->requests_under_way >= kRequestsUnderWayMax) {
     speakers_.refuse(id, session, request.sequence(),
-                     {kResourceExhausted, "OVERLOADED", "too many requests under way"});
+                     {kResourceExhausted, "OVERLOADED", "too many requests in flight"});
     return;
   }
   // Observing an election does not require a session.
   const bool observes = what == What::kObserve || what == What::kStopObserving;
   if (what != What::kKeepAlive && request.session() <= (observes ? -1 : 0)) {
-    speakers_.refuse(id, session, request.sequence(), invalid_request("a session's number is above zero"));
+    speakers_.refuse(id, session, request.sequence(), invalid_request("a session id must be positive"));
     return;
   }
   const bool is_attached = speakers_.speaks(id, session);
@@ -181,15 +181,14 @@ void Sessions::Impl::request(Instant now, StreamId id, const v1::SessionRequest&
       if (is_attached) lifecycle_.detach(id, session);
       return;
     case What::WHAT_NOT_SET:
-      speakers_.refuse(id, session, request.sequence(), invalid_request("nothing is asked"));
+      speakers_.refuse(id, session, request.sequence(), invalid_request("the request is empty"));
       return;
     default:
       break;
   }
   if (!is_attached && !(observes && request.session() == 0)) {
-    speakers_.refuse(
-        id, session, request.sequence(),
-        {kFailedPrecondition, "NOT_ATTACHED", "the stream does not speak for the session: attach it first"});
+    speakers_.refuse(id, session, request.sequence(),
+                     {kFailedPrecondition, "NOT_ATTACHED", "the session is not attached to this stream"});
     return;
   }
   switch (what) {

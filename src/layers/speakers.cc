@@ -67,7 +67,7 @@ std::optional<std::vector<StreamId>> Speakers::add(StreamId id, SessionId sessio
     return std::nullopt;
   }
   if (!stream->sessions.contains(session_id) && stream->sessions.size() >= sessions_per_stream_max_) {
-    refuse(id, session_id, 0, {kResourceExhausted, "OVERLOADED", "the stream speaks for too many sessions"});
+    refuse(id, session_id, 0, {kResourceExhausted, "OVERLOADED", "too many sessions are attached to this stream"});
     return std::nullopt;
   }
   Session& session = sessions_[session_id];

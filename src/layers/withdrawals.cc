@@ -69,7 +69,7 @@ void Withdrawals::run_withdrawal(Instant now, uint64_t number) {
   // Respond on all of the session's streams, because the client may have reattached since its request.
   if (withdrawal.remains->finish() && withdrawal.tells) {
     v1::SessionResponse out = speakers_.response(withdrawal.session, withdrawal.sequence);
-    set_error(out, {kAborted, "WOULD_BLOCK", "not granted in time; nothing of it is left"});
+    set_error(out, {kAborted, "WOULD_BLOCK", "the lock was not granted in time, and the claim was withdrawn"});
     speakers_.push(withdrawal.session, out);
   }
   withdrawals_.erase(number);
