@@ -1,4 +1,4 @@
-// What a lock's claim says of how many may hold it, as it was frozen with feature level 2.
+// The encoding of a claim's holder limit, as frozen with feature level 2.
 #include <gtest/gtest.h>
 
 #include "layers/shared_line.h"

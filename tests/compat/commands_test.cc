@@ -71,7 +71,7 @@ TEST(Commands, BodiesOfOurOwnAreReadAsTheyWereMeant) {
   EXPECT_EQ(internal.operations[8].kind, Kind::kLeaseRevoke);
 }
 
-// Apply refuses it without effect, the same on every server.
+// The state machine refuses such a command without any effect, identically on every server.
 TEST(Commands, ALaterVersionAKindAndAFlagNotKnownAreRefused) {
   for (const auto& [name, bytes] : read_golden_text(kCommands)) {
     for (const auto& [at, value] : {std::pair<size_t, char>{0, 2}, {1, 8}, {1, 11}, {2, '\x80'}}) {

@@ -1,6 +1,6 @@
-// A data directory as a server of level 1 left it: identity, segments with a vote, entries and a commit mark, a
-// snapshot. It is written here by the calls that the server makes, so that it can be written again; what lies in
-// golden/1/data was written once, and is opened by each later build. server_test.py starts the server itself on it.
+// Opens golden/1/data, a data directory that a server of feature level 1 wrote. It has an identity, a snapshot, and
+// segments with a vote, entries and a commit mark. This file also has the calls that produced it. server_test.py starts
+// a real server on it.
 #include <gtest/gtest.h>
 
 #include "base/crc32c.h"
@@ -24,7 +24,7 @@ const NodeId kSelf = node_id_of("n1");
 const wal::Owner kOwner{.cluster = ClusterId(0x1122334455667788), .node = kSelf};
 constexpr Boot kBoot{1'764'115'200'000};
 constexpr Term kVoteTerm{2};
-// As many commands as the snapshot holds; those behind it are in the log alone.
+// The snapshot covers this many commands. The rest are only in the log.
 constexpr size_t kInSnapshot = 9;
 constexpr LogIndex kReleased{4};
 
@@ -102,7 +102,7 @@ TraceImage write_directory() {
     }
   }
   TraceImage image = disk.current();
-  // Space for the next one, and no part of the format.
+  // This file only reserves space and is not part of the format.
   image.files.erase("identity.new");
   return image;
 }
@@ -153,7 +153,7 @@ TEST(Directory, WhatWasWrittenIsOpened) {
   EXPECT_EQ(recovered.last, (Position{.term = kVoteTerm, .index = command_at(count).index}));
   EXPECT_EQ(found.keyspace->applied(), command_at(kInSnapshot - 1).index);
 
-  // The state of the snapshot and the log's entries behind it are the state of all commands.
+  // Replaying the log on top of the snapshot must give the state after all commands.
   for (const Entry& entry : recovered.entries) {
     if (entry.index <= found.keyspace->applied() || entry.type != EntryType::kCommand) continue;
     bool done = found.keyspace->apply(entry.index, entry.term, entry.payload);
@@ -166,14 +166,14 @@ TEST(Directory, WhatWasWrittenIsOpened) {
   EXPECT_EQ(keyspace::KeyspaceView(*found.keyspace).get("last")->value, "the newest");
 }
 
-// The checksum behind the manifest's length, made right again as a later build would have it.
+// Raises the version and corrects the checksum, as if a later release had written the manifest.
 void raise_manifest_version(std::string& bytes) {
   ++bytes[4];
   const size_t covered = load_le<uint32_t>(bytes.data() + 8) - 4;
   store_le(bytes.data() + covered, crc32c(ByteView(bytes).substr(0, covered)));
 }
 
-// It is not damage, so nothing is thrown away: the build that wrote it goes on.
+// A later version is not corruption, so the directory must stay usable for the release that wrote it.
 TEST(Directory, OneOfALaterVersionIsRefusedAndLeftAsItIs) {
   TraceImage image = golden_directory();
   raise_manifest_version(image.files.at("wal/manifest-a"));

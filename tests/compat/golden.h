@@ -1,6 +1,6 @@
-// Golden files: bytes that a build of an earlier day wrote, by feature level. What a person should be able to read is
-// hexadecimal text: a line each, a name and its bytes. CONCLAVE_REWRITE=1 writes them: for a level that is new, never
-// for one that `frozen` names.
+// Golden files hold the bytes that an earlier release wrote, by feature level. Text files have one name and its
+// hexadecimal bytes per line. CONCLAVE_REWRITE=1 writes the files of a new level; never use it for a level that the
+// file `frozen` lists.
 #pragma once
 
 #include <map>
@@ -15,9 +15,9 @@ namespace conclave::compat {
 
 [[nodiscard]] bool is_rewriting();
 
-// Of golden/1, or of the level that the name begins with: `2/claims.txt`. Empty if there is none.
+// Reads from golden/1 unless the name starts with a level, as in `2/claims.txt`. A missing file reads as empty.
 [[nodiscard]] std::string read_golden(std::string_view name);
-// Says by an expectation whether the bytes are the golden file's; writes them where that is asked for.
+// Expects the bytes to equal the golden file, or writes the file if CONCLAVE_REWRITE is set.
 void expect_golden(std::string_view name, ByteView bytes);
 // All files below golden/1/`directory`, by their path in it.
 [[nodiscard]] std::map<std::string, std::string> read_golden_directory(std::string_view directory);
@@ -26,9 +26,8 @@ void expect_golden(std::string_view name, ByteView bytes);
 using Named = std::vector<std::pair<std::string, std::string>>;
 [[nodiscard]] std::string to_text(std::string_view comment, const Named& values);
 [[nodiscard]] Named parse_text(std::string_view text);
-// The same of a file of hexadecimal text.
+// Works like expect_golden() for a text file.
 void expect_golden_text(std::string_view name, std::string_view comment, const Named& values);
-// By name.
 [[nodiscard]] std::map<std::string, std::string> read_golden_text(std::string_view name);
 
 }  // namespace conclave::compat

@@ -1,5 +1,4 @@
-// What is frozen, and that its record is whole: each feature level that this build knows has its golden files, and the
-// file `frozen` says which commit wrote them.
+// Checks that every feature level has golden files, and that the file `frozen` names the commit that wrote them.
 #include <algorithm>
 #include <filesystem>
 #include <fstream>

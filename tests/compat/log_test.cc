@@ -36,7 +36,7 @@ Entry entry(uint64_t index, uint64_t term, EntryType type, std::string_view payl
   return {.index = LogIndex(index), .term = Term(term), .type = type, .payload = SharedBytes::copy_of(payload)};
 }
 
-// Every kind of record once.
+// Writes every kind of record once.
 TraceImage write_all() {
   TraceDisk disk;
   {
@@ -158,7 +158,7 @@ GroupState written_group() {
   return state;
 }
 
-// A change of each kind.
+// Returns a record header with one change of each kind.
 Head written_head(bool base) {
   Head head{.base = base, .full = base, .number = 90'001, .previous_number = 90'000, .sequence = 301, .slot = 200};
   head.start_sector = 16;
@@ -279,7 +279,7 @@ TEST(LogParts, WhatWasWrittenIsRead) {
   }
 }
 
-// The checksum made right again, as a later build would have it.
+// Corrects the checksum, as if a later release had written the bytes.
 void seal(std::string& bytes, uint32_t seed) {
   const size_t covered = bytes.size() - 4;
   store_le(bytes.data() + covered, crc32c(ByteView(bytes).substr(0, covered), seed));
@@ -312,14 +312,14 @@ SnapshotHeader snapshot_header() {
           .mark = {.last = {.term = Term(2), .index = LogIndex(3)}, .membership = joint_membership()}};
 }
 constexpr std::string_view kCompressed = "log/compressed.snapshot";
-// Two blocks and a part of one, which shrink to little.
+// Returns a little over two blocks of highly compressible content.
 std::string snapshot_content() {
   std::string content;
   while (content.size() < 2 * kSnapshotBlockBytes + 1000) content += "the state of the keyspace, again and again; ";
   return content;
 }
 
-// What a compressor makes of the content may change with its version, so these bytes are only read.
+// A compressor's output can change between its versions, so this file is only read, not compared.
 TEST(SnapshotFile, ACompressedOneIsRead) {
   if (is_rewriting()) {
     TraceDisk disk;

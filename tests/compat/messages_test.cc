@@ -1,5 +1,5 @@
-// What servers say to each other, as it was frozen: consensus messages, the node's frames, the link's hello and frames,
-// and the wiring's two kinds of frames. Each kind has at least one golden value.
+// The frozen formats between servers: Raft messages, node frames, link frames and bootstrap frames. Each kind has at
+// least one golden value.
 #include <array>
 #include <set>
 #include <tuple>
@@ -198,7 +198,7 @@ std::vector<std::pair<std::string, node::Frame>> written_frames() {
   return all;
 }
 
-// Of each kind all fields, to be compared.
+// These return all fields of a frame for comparison.
 auto fields(const node::Forward& frame) {
   return std::tie(frame.group, frame.term, frame.boot, frame.first, frame.commands);
 }
@@ -234,7 +234,7 @@ auto fields(const node::Standing& frame) {
   return std::tie(frame.group, frame.disk_full, frame.ending);
 }
 
-// These came after the level was frozen: who does not know them passes them over, and nothing hangs on them.
+// These frames were added after the level was frozen. Older servers ignore them, which is safe.
 const std::string kLaterFrames = "later-frames.txt";
 constexpr std::string_view kLaterFramesAre =
     "Frames of the node that builds may not know: docs/internals/formats/peer.md";
@@ -279,7 +279,7 @@ TEST(Frames, WhatWasWrittenIsRead) {
   }
 }
 
-// They have no version of their own: a kind that is not known is what a later one would add.
+// Frames have no version, so a later release extends them by adding kinds.
 TEST(Frames, AKindThatIsNotKnownIsRefused) {
   const auto decoded = node::decode_frame(std::string("\x0d\x01", 2));
   ASSERT_FALSE(decoded);
@@ -366,12 +366,12 @@ TEST(Link, ALaterVersionIsRefused) {
   }
 }
 
-// ---- The wiring's frames ----
+// ---- Bootstrap frames ----
 
 const std::string kWiring = "wiring.txt";
 constexpr std::string_view kWiringIs = "Beginning a cluster, and introductions: docs/internals/formats/peer.md";
 
-// One of two servers that begin a cluster, with what it says.
+// One of two servers that bootstrap a cluster. It records the frames that it sends.
 struct Beginner {
   server::BootstrapState state = server::BootstrapState::kEmpty;
   std::vector<std::string> said;
@@ -395,7 +395,7 @@ std::vector<net::PeerAddress> introduced() {
           {.id = NodeId(2), .host = "192.0.2.7", .port = 65'535, .name = ""}};
 }
 
-// Of a whole beginning, and of one who was asked too late.
+// Returns the frames of a complete bootstrap, and the response of a server that already has a cluster.
 Named written_wiring() {
   Named written;
   Beginner first(1, 2);
@@ -417,7 +417,7 @@ Named written_wiring() {
   return written;
 }
 
-// Pings came after the level was frozen: who does not know them passes them over, and nothing hangs on them.
+// Pings were added after the level was frozen. Older servers ignore them, which is safe.
 const std::string kPings = "pings.txt";
 constexpr std::string_view kPingsAre = "Pings and their answers: docs/internals/formats/peer.md";
 

@@ -1,4 +1,4 @@
-// What pools are made of, as it was frozen with feature level 3.
+// The keys and records of pools, as frozen with feature level 3.
 #include <gtest/gtest.h>
 
 #include "layers/pool_records.h"

@@ -1,4 +1,4 @@
-// What queues are made of, as it was frozen with feature level 4.
+// The keys and records of queues, as frozen with feature level 4.
 #include <gtest/gtest.h>
 
 #include "layers/queue_records.h"

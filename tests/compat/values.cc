@@ -32,7 +32,7 @@ std::string grant(int64_t lease, int64_t ttl_seconds) {
   return request.SerializeAsString();
 }
 
-// A greeting that is there is replaced, one that is not is left alone.
+// Builds a transaction that overwrites the greeting only if it exists.
 std::string txn() {
   etcdserverpb::TxnRequest request;
   auto& compare = *request.add_compare();
@@ -56,7 +56,7 @@ std::string session_open() {
   return body;
 }
 
-// Every guard, every operation.
+// Builds a command with every kind of guard and operation.
 std::string internal() {
   etcdserverpb::Compare compare;
   compare.set_result(etcdserverpb::Compare::EQUAL);

@@ -1,5 +1,4 @@
-// What the golden files hold: commands of every kind, in an order in which each has its effect, and the memberships
-// around them.
+// The contents of the golden files: memberships, and commands of every kind in an order in which each takes effect.
 #pragma once
 
 #include <string>
@@ -19,14 +18,14 @@ struct WrittenCommand {
   [[nodiscard]] SharedBytes bytes() const { return keyspace::encode_command(header, body); }
 };
 [[nodiscard]] std::vector<WrittenCommand> written_commands();
-// The first is entry 2 of the log: a configuration stands before it. All are of this term.
+// The commands start at log index 2, after the configuration, and all have this term.
 inline constexpr Term kTerm{1};
 inline constexpr LogIndex kFirstCommand{2};
 
 // Applies commands begin..end of the list; each must succeed.
 void apply_commands(keyspace::Keyspace& keyspace, size_t begin, size_t end);
 
-// Three voters; and one with every role, in the middle of a change.
+// These return three plain voters, and a joint configuration with every role.
 [[nodiscard]] Membership three_voters();
 [[nodiscard]] Membership joint_membership();
 

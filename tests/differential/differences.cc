@@ -21,7 +21,7 @@ std::array<Difference, static_cast<size_t>(Differs::kCount)>& differences() {
       {.what = "Range: whom of the last equals a limit leaves, where more than 12 are sorted",
        .why =
            "as above; asked again without limit, each must be one of these equals. Not of a Txn: what it saw is gone"},
-      // Not asked from here on. The generator ends such a delete behind its last key instead.
+      // The remaining cases are never sent. For this one, the generator gives the delete an explicit end instead.
       {.what = "Txn: a put within a delete of everything from a key on",
        .why = "etcd takes the end \"\\0\" for a key, sees no duplicate, and puts and deletes in one revision"},
       {.what = "JSON: an error's empty \"details\"", .why = "of etcd since 3.6, beside the fields of those before"},

@@ -1,5 +1,5 @@
-// The written list of what may differ between the two servers, each with its reason and how often it did: in an answer,
-// or in what would have been asked. Nothing here is about keys, values, codes or texts of errors.
+// Lists the allowed differences between the two servers, with the reason for each and how often it occurred. None
+// concerns keys, values, error codes or error texts.
 #pragma once
 
 #include <array>

@@ -1,7 +1,6 @@
-// The same random requests to two servers of etcd's API, one after the other, over gRPC or as JSON over HTTP/1.1;
-// answers are compared field by field, and what watches say, before the next is asked. Left out of the comparison is
-// only what differences.cc lists. Ends with 1 at the first difference that is not listed, and prints the request and
-// both answers; the same seed asks the same again.
+// Sends the same random requests to two servers, over gRPC or as JSON, and compares responses and watch events field by
+// field. At the first difference that differences.cc does not allow, it prints the request and both responses and exits
+// with 1. The same seed repeats the same requests.
 #include <algorithm>
 #include <array>
 #include <functional>
@@ -74,16 +73,16 @@ constexpr std::string_view kJsonPaths[][2] = {
 constexpr std::string_view kRangeStream = "/etcdserverpb.KV/RangeStream";
 constexpr std::string_view kStatus = "/etcdserverpb.Maintenance/Status";
 
-// The watch of everything, behind those that the generator asks for.
+// The index of an extra stream that watches all keys.
 constexpr size_t kEverything = kWatchStreams;
 constexpr Duration kPatience = std::chrono::seconds(30);
 constexpr Duration kWatchPatience = std::chrono::seconds(30);
 constexpr Duration kShortLease = std::chrono::seconds(1);
-// Go's sort takes so few by insertion, which keeps the order of equals.
+// Go uses a stable insertion sort for up to this many elements.
 constexpr int64_t kSortedStablyMax = 12;
-// Of a body with several requests.
+// Limits an HTTP body with several requests to what etcd reads at once.
 constexpr size_t kReadBytes = 500;
-// Of a text that is printed.
+// These limit the output about a difference.
 constexpr size_t kLineBytesMax = 400;
 constexpr ptrdiff_t kLinesBefore = 20;
 constexpr ptrdiff_t kLinesAfter = 20;
@@ -120,7 +119,7 @@ std::string to_json(const Message& message, const Ask& ask) {
   return json;
 }
 
-// What gRPC said, as JSON would say it.
+// Converts a gRPC response to the tree of its JSON form.
 std::optional<Json> to_tree(ByteView bytes, const Message& type) {
   const std::unique_ptr<Message> message(type.New());
   if (!message->ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) return std::nullopt;
@@ -143,7 +142,7 @@ std::string shortened(std::string_view text) {
   return out;
 }
 
-// Both texts around where they part, and which line that is.
+// Shows both texts around the first line that differs.
 std::string side_by_side(const std::string& ours, const std::string& theirs) {
   const auto parted = std::ranges::mismatch(ours, theirs).in1 - ours.begin();
   const auto line = std::count(ours.begin(), ours.begin() + parted, '\n');
@@ -160,25 +159,25 @@ std::string side_by_side(const std::string& ours, const std::string& theirs) {
                      std::max<ptrdiff_t>(line - kLinesBefore, 0) + 1, line + 1, around(ours), around(theirs));
 }
 
-// A server.
+// One of the two servers under comparison.
 struct System {
   std::string name;
   std::unique_ptr<net::Channel> channel;
   std::unique_ptr<HttpClient> http;
-  std::unique_ptr<net::ClientCall> call;               // of Ask::Shape::kStream
-  std::unordered_map<int64_t, int64_t> leases;         // that it chose, by the generator's name
-  std::unordered_map<std::string, std::string> names;  // the other way
+  std::unique_ptr<net::ClientCall> call;        // used for streaming requests
+  std::unordered_map<int64_t, int64_t> leases;  // maps the generator's placeholders to the ids that the server chose
+  std::unordered_map<std::string, std::string> names;  // the inverse of `leases`
   std::array<SaidStream, kWatchStreams + 1> streams;
-  // The answer to the request under way.
+  // These hold the response to the current request.
   bool answered = false;
   std::string error;
   std::vector<Json> messages;
-  // Of a range whose request leaves its order open: what it said, and then the whole.
+  // For a range with an unspecified order, these hold the limited result and the full result.
   std::vector<Json> said;
   std::vector<Json> whole;
 };
 
-// Ids of leases that the generator knows by names of its own.
+// Replaces the generator's placeholder lease ids with the server's real ones.
 void name_leases(Message& message, const std::unordered_map<int64_t, int64_t>& leases) {
   if (leases.empty()) return;
   const auto& reflection = *message.GetReflection();
@@ -226,7 +225,7 @@ std::string sort_target_of(const etcdserverpb::RangeRequest& request) {
   return std::string(kNames[request.sort_target()]);
 }
 
-// What is sorted are then the first keys, and the one behind them that says whether there are more.
+// Returns whether etcd applies the limit before sorting. It then sorts only the first limit + 1 keys.
 bool is_limited_first(const etcdserverpb::RangeRequest& request) {
   const bool filters = request.min_mod_revision() != 0 || request.max_mod_revision() != 0 ||
                        request.min_create_revision() != 0 || request.max_create_revision() != 0;
@@ -239,7 +238,7 @@ bool leaves_order_open(const etcdserverpb::RangeRequest& request, const Json& re
   return (is_limited_first(request) ? std::min(count, request.limit() + 1) : count) > kSortedStablyMax;
 }
 
-// True if anything was.
+// Puts keys that sort equally into a canonical order. Returns whether the response had any.
 bool settle_ties(const etcdserverpb::RangeRequest& request, Json& response) {
   if (!leaves_order_open(request, response)) return false;
   std::vector<Json>& kvs = response.find("kvs")->list;
@@ -265,7 +264,7 @@ bool settle_ties(const etcdserverpb::RangeRequest& request, Json& response) {
   return any || any_left;
 }
 
-// Each range that a transaction answered, with its request.
+// Visits each range response of a transaction together with its request.
 template <class Visit>
 void each_range(const etcdserverpb::TxnRequest& request, Json& response, const Visit& visit) {
   const auto& operations = response.is_true("succeeded") ? request.success() : request.failure();
@@ -308,7 +307,7 @@ void settle_leases(const Message& request, Json& response) {
   }
 }
 
-// Numbers that are a server's own: that it tells them is compared.
+// Masks server-specific numbers, so that only their presence is compared.
 void hide_server(Json& status) {
   for (const std::string name :
        {"version", "dbSize", "leader", "raftIndex", "raftTerm", "raftAppliedIndex", "dbSizeInUse", "storageVersion"}) {
@@ -320,11 +319,11 @@ void hide_server(Json& status) {
 class Comparison {
  public:
   struct Options {
-    std::vector<uint16_t> ports;  // of conclave and of etcd
+    std::vector<uint16_t> ports;  // Conclave's port, then etcd's
     uint64_t seed = 1;
     uint64_t requests = 0;
     bool over_json = false;
-    bool is_new = false;  // this etcd: 3.6 or later
+    bool is_new = false;  // etcd is version 3.6 or later
   };
   Comparison(net::Loop& loop, const Options& options)
       : loop_(loop), options_(options), generator_(options.seed, options.is_new), left_(options.requests) {
@@ -375,7 +374,7 @@ class Comparison {
     send();
   }
 
-  // ---- Requests with an end ----
+  // ---- Requests other than watches ----
 
   [[nodiscard]] bool is_asked_as_json() const {
     const bool has_path = !json_path_of(ask_.path).empty();
@@ -413,7 +412,7 @@ class Comparison {
     return body;
   }
 
-  // etcd reads no more of a body once its answer begins. What it reads at a time is not lost.
+  // etcd stops reading a body once it starts to respond, so the body must fit into its first read.
   void shorten_body() {
     const auto is_long = [this] {
       return std::ranges::any_of(systems_,
@@ -511,7 +510,7 @@ class Comparison {
     }
   }
 
-  // As text, without what may differ.
+  // Formats the response without the fields that may differ.
   std::string comparable(System& system) {
     if (!system.error.empty()) return system.error;
     std::string text;
@@ -537,7 +536,7 @@ class Comparison {
     return text;
   }
 
-  // Of a streamed range: as one answer, since where it is cut is up to the server.
+  // Joins the parts of a streamed range, because each server chooses its own boundaries.
   static void join_parts(System& system) {
     if (system.messages.empty()) return;
     std::vector<Json> kvs;
@@ -558,7 +557,7 @@ class Comparison {
     system.messages = {std::move(whole)};
   }
 
-  // What is left open by its request and is not compared is looked at once the whole is known.
+  // Saves the part of a result whose order is unspecified, to check it against the full range later.
   void settle_range(const etcdserverpb::RangeRequest& request, System& system) {
     const Json* const kvs = system.messages[0].find("kvs");
     std::vector<Json> said = kvs == nullptr ? std::vector<Json>() : kvs->list;
@@ -568,7 +567,7 @@ class Comparison {
     is_left_open_ = true;
   }
 
-  // Without a limit and with values, of the same revision: nothing was written since.
+  // Repeats the range with values and without a limit. Nothing has been written in between.
   void ask_again() {
     auto whole = std::make_unique<etcdserverpb::RangeRequest>(*sorted_);
     whole->clear_limit();
@@ -580,8 +579,8 @@ class Comparison {
     send();
   }
 
-  // What was said before is the beginning of a sort of the whole: each is in it, once, and at each place is what
-  // belongs there by what is sorted by. Empty: so it is.
+  // Checks that the limited result is a prefix of some valid order of the full result. Returns an empty string if it
+  // is.
   static std::string misplaced(const etcdserverpb::RangeRequest& request, const System& system) {
     const std::string target = sort_target_of(request);
     std::map<std::string, const Json*> by_key;
@@ -643,7 +642,7 @@ class Comparison {
     settle();
   }
 
-  // Of a transaction with several operations that the state refuses, for one of them.
+  // Returns whether the servers merely reported different ones of a transaction's several errors.
   [[nodiscard]] bool is_other_refusal(const std::string& ours, const std::string& theirs) const {
     const auto is_of_state = [](const std::string& text) {
       constexpr std::string_view kTexts[] = {"key not found", "lease not found", "has been compacted",
@@ -797,7 +796,7 @@ class Comparison {
     for (const Json& event : events.list) {
       const Json* const kv = event.find("kv");
       const int64_t revision = kv == nullptr ? 0 : kv->number("mod_revision");
-      // One revision is in one response, unless it says that it is a part.
+      // A revision must not span responses unless they are marked as fragments.
       const bool is_first = &event == &events.list.front();
       if (is_first && revision == stream.newest[id] && stream.parts[id] != revision) {
         return complain(fmt::format("a watch of {} has revision {} in several responses", system.name, revision));
@@ -816,7 +815,7 @@ class Comparison {
     stream.parts[id] = is_part ? stream.newest[id] : 0;
   }
 
-  // Waits for all that the watches owe, compares it, and goes on.
+  // Waits for all expected watch events, compares them, and continues.
   void settle() {
     if (over_) return;
     settling_ = true;
@@ -849,7 +848,7 @@ class Comparison {
     loop_.post([this] { next(); });
   }
 
-  // Who has said how much of what is due, where anything is missing.
+  // Describes which streams are still missing events.
   std::string owed() const {
     std::string all;
     for (size_t at = 0; at < expected_.size(); ++at) {
@@ -864,14 +863,14 @@ class Comparison {
                              compacted_);
   }
 
-  // Empty: all said the same.
+  // Returns an empty string if both servers sent the same.
   std::string compare_streams() {
     std::string all;
     for (size_t at = 0; at < expected_.size(); ++at) {
       std::array<std::string, 2> texts;
       for (size_t i = 0; i < 2; ++i) {
         for (auto& [id, lines] : systems_[i].streams[at].lines) {
-          // Refusals, and answers to requests for progress, which wait for those that are behind.
+          // Errors and progress responses have no fixed order, because progress waits for lagging watchers.
           if (id == -1) std::ranges::sort(lines);
           for (const std::string& line : lines) texts[i] += line + "\n";
         }
@@ -884,7 +883,7 @@ class Comparison {
     return all;
   }
 
-  // ---- The end ----
+  // ---- Reporting ----
 
   void complain(const std::string& what) {
     if (over_) return;
@@ -923,17 +922,17 @@ class Comparison {
   std::array<System, 2> systems_;
   std::array<ExpectedStream, kWatchStreams + 1> expected_;
   std::vector<WrittenEvent> written_;
-  std::array<int64_t, 2> seen_ = {1, 1};  // newest revision of an event, by the watch of everything
+  std::array<int64_t, 2> seen_ = {1, 1};  // the newest revision that each server's all-keys watch has reported
   Ask ask_;
   Instant asked_at_{};
-  Instant skip_{};  // when what the request under way rests on was asked
+  Instant skip_{};  // when the request that the current one depends on was sent
   uint64_t left_;
   uint64_t asked_ = 0;
   uint64_t refused_ = 0;
-  int64_t revision_ = 1;  // newest that wrote something
+  int64_t revision_ = 1;  // the revision of the last write
   int64_t compacted_ = 0;
-  std::optional<etcdserverpb::RangeRequest> sorted_;  // asked again, since its order is open
-  bool is_left_open_ = false;                         // the answer being compared
+  std::optional<etcdserverpb::RangeRequest> sorted_;  // a range that is repeated because its order is unspecified
+  bool is_left_open_ = false;                         // the current response has an unspecified order
   bool settling_ = false;
   bool over_ = false;
   net::TimerId patience_ = 0;

@@ -12,7 +12,7 @@
 namespace conclave::differential {
 namespace {
 
-const std::string kFrom(1, '\0');  // as the end of a range
+const std::string kFrom(1, '\0');  // a range end that means "all keys from here on"
 constexpr size_t kLargeValueBytes = 700'000;
 constexpr uint64_t kLargeEvery = 5000;
 
@@ -177,7 +177,8 @@ etcdserverpb::RangeRequest Generator::range() {
   return request;
 }
 
-// What a transaction saw cannot be asked again: Differs::kTiesLeft. Without the values nobody sees which are equal.
+// A range in a transaction cannot be repeated to resolve ties (Differs::kTiesLeft), so ties must be visible in its
+// values.
 etcdserverpb::RangeRequest Generator::range_within() {
   etcdserverpb::RangeRequest request = range();
   if (request.keys_only() && request.sort_target() == etcdserverpb::RangeRequest::VALUE) request.clear_limit();
@@ -219,7 +220,7 @@ etcdserverpb::Compare Generator::compare() {
       compare.set_lease(lease());
       break;
   }
-  // What it compares with left out is zero, or the empty value.
+  // An omitted operand counts as zero or the empty value.
   if (one_in(20)) compare.clear_target_union();
   return compare;
 }
@@ -260,7 +261,7 @@ etcdserverpb::TxnRequest Generator::txn(int depth) {
   return request;
 }
 
-// Around the bound of 128, which nested ones share.
+// Builds a transaction near the limit of 128 operations, which includes nested ones.
 etcdserverpb::TxnRequest Generator::large_txn() {
   etcdserverpb::TxnRequest request;
   const uint64_t all = 127 + random_.below(3);
@@ -276,7 +277,7 @@ etcdserverpb::TxnRequest Generator::large_txn() {
   return request;
 }
 
-// A lease with the least time there is, which is soon over: revoked at once.
+// Grants a lease with the minimum TTL, and revokes it before it can expire.
 void Generator::short_lease() {
   constexpr int64_t kId = 50;
   etcdserverpb::LeaseGrantRequest grant;
@@ -291,7 +292,7 @@ void Generator::short_lease() {
   next_.back().is_of_short_lease = true;
 }
 
-// The servers choose its id. The one before ends, so that there are not ever more of them.
+// Grants a lease whose id the server chooses, and revokes the previous one.
 void Generator::chosen_lease() {
   etcdserverpb::LeaseGrantRequest grant;
   grant.set_ttl(100'000);
@@ -321,7 +322,7 @@ etcdserverpb::WatchRequest Generator::create() {
   return request;
 }
 
-// Over HTTP/1.1 all requests of a stream come first; there each is a new one.
+// HTTP/1.1 sends all of a stream's requests up front, so each watch needs a new stream there.
 Ask Generator::watch() {
   Ask watch = ask<etcdserverpb::WatchRequest, etcdserverpb::WatchResponse>("/etcdserverpb.Watch/Watch", create());
   watch.shape = Ask::Shape::kWatch;
@@ -339,14 +340,14 @@ Ask Generator::watch() {
       default:
         request = create();
     }
-    // Cancels first: a watcher that is behind may or may not have said something before it is canceled.
+    // Cancellations go first, because a lagging watcher may or may not send events before it is cancelled.
     const auto at = request.has_cancel_request() ? watch.requests.begin() : watch.requests.end();
     watch.requests.insert(at, std::make_unique<etcdserverpb::WatchRequest>(request));
   }
   return watch;
 }
 
-// Three keys whose deletion is one revision of more than a response should hold, watched by one who takes it in parts.
+// Deletes three large keys in one revision, so that a watcher receives it in fragments.
 void Generator::large() {
   const int64_t begin = revision_ + 1;
   for (const std::string key : {"L0", "L1", "L2"}) {
@@ -378,7 +379,7 @@ void Generator::large() {
 Ask Generator::newer() {
   switch (random_.below(8)) {
     case 0: {
-      // Refuses all that grows until it is taken back, which is next.
+      // The alarm blocks writes until the next request clears it.
       etcdserverpb::AlarmRequest request;
       request.set_action(etcdserverpb::AlarmRequest::ACTIVATE);
       request.set_alarm(etcdserverpb::NOSPACE);
@@ -395,7 +396,7 @@ Ask Generator::newer() {
     case 1:
       return ask<etcdserverpb::AlarmRequest, etcdserverpb::AlarmResponse>("/etcdserverpb.Maintenance/Alarm", {});
     case 2:
-      if (!one_in(10)) break;  // etcd writes its whole file anew
+      if (!one_in(10)) break;  // rare, because etcd rewrites its whole database
       return ask<etcdserverpb::DefragmentRequest, etcdserverpb::DefragmentResponse>(
           "/etcdserverpb.Maintenance/Defragment", {});
     case 3:
@@ -421,7 +422,7 @@ Ask Generator::newer() {
   return stream;
 }
 
-// What is refused whatever the state; and what else there is to ask of a server alone.
+// Generates requests that are invalid in any state, and rarely used ones.
 Ask Generator::odd() {
   if (is_new_ && one_in(4)) return newer();
   switch (random_.below(23)) {
@@ -517,8 +518,7 @@ Ask Generator::odd() {
                              "/etcdserverpb.Auth/RoleList", {});
     case 18: {
       v3lockpb::UnlockRequest request;
-      // Not without a key: etcd's code is then 2, since its lock service asks as a client would and passes on what it
-      // got.
+      // The key is never empty, because etcd's lock service would then return code 2 instead of the documented one.
       request.set_key("k" + key());
       return ask<v3lockpb::UnlockRequest, v3lockpb::UnlockResponse>("/v3lockpb.Lock/Unlock", request);
     }

@@ -1,5 +1,5 @@
-// Makes requests by a seed and by what it is told of the answers: few keys, so that requests meet; revisions around the
-// newest; leases that stand, stood, or never did; watches of what is written; and what must be refused.
+// Generates requests from a seed and from earlier responses. It uses few keys so that requests interact, revisions near
+// the newest, live, revoked and unknown leases, and some invalid requests.
 #pragma once
 
 #include <cstdint>
@@ -15,26 +15,26 @@
 
 namespace conclave::differential {
 
-// Leases whose ids the server chooses are called this and more in requests.
+// Lease ids from this value on are placeholders for ids that the server chooses.
 inline constexpr int64_t kChosenLease = 1'000'000;
 inline constexpr size_t kWatchStreams = 3;
 
 struct Ask {
   enum class Shape : uint8_t {
     kUnary,
-    kStream,  // some requests, and as many answers
-    kWatch,   // requests to a stream that stands until another takes its place
+    kStream,  // several requests with one response each
+    kWatch,   // requests on a long-lived watch stream
   };
   Shape shape = Shape::kUnary;
-  std::string path;  // of gRPC
+  std::string path;  // the gRPC method's path
   std::vector<std::unique_ptr<google::protobuf::Message>> requests;
   const google::protobuf::Message* response = nullptr;
-  int64_t chosen_lease = 0;        // what the answer's ID is called from now on
-  bool is_of_short_lease = false;  // of one that ends by itself soon
-  // Of a watch.
+  int64_t chosen_lease = 0;        // the placeholder for the lease id in the response
+  bool is_of_short_lease = false;  // the request uses a lease that expires soon
+  // These apply only to watches.
   size_t stream = 0;
   bool begins_stream = false;
-  // How it is written in JSON.
+  // These select variants of the JSON encoding.
   bool in_camel_case = false;
   bool enums_as_numbers = false;
   bool with_defaults = false;
@@ -42,7 +42,7 @@ struct Ask {
 
 class Generator {
  public:
-  // `is_new`: of etcd 3.6 or later, what those before have not or do otherwise is asked too.
+  // `is_new` adds requests that need etcd 3.6 or later.
   Generator(uint64_t seed, bool is_new) : random_(seed), is_new_(is_new) {}
   void see_revision(int64_t revision) { revision_ = std::max(revision_, revision); }
   void see_compaction(int64_t revision) { compacted_ = revision; }
@@ -77,7 +77,7 @@ class Generator {
 
   Random random_;
   bool is_new_;
-  std::deque<Ask> next_;  // what belongs behind the last
+  std::deque<Ask> next_;  // queued follow-up requests
   int64_t revision_ = 1;
   int64_t compacted_ = 0;
   int64_t leases_chosen_ = 0;

@@ -100,7 +100,7 @@ bool HttpClient::take_head() {
   return true;
 }
 
-// A chunk as it comes: its end is awaited, since a line of a stream is one chunk or two.
+// Consumes one chunk of a chunked body once it is complete.
 bool HttpClient::take_chunk() {
   const size_t line_end = input_.find("\r\n");
   if (line_end == std::string::npos) return false;

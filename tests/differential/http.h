@@ -1,5 +1,5 @@
-// A client of HTTP/1.1 over one connection: one request at a time, its answer whole or in pieces as they come. Connects
-// when first used, and again where the connection has ended. On the loop's thread.
+// A minimal HTTP/1.1 client that sends one request at a time and can stream the response. It connects on demand and
+// runs on the event loop's thread.
 #pragma once
 
 #include <functional>
@@ -14,15 +14,15 @@
 namespace conclave::differential {
 
 struct HttpReply {
-  int status = 0;                             // zero: it never came, or cannot be understood
+  int status = 0;                             // zero if no valid response arrived
   std::map<std::string, std::string> fields;  // names in lower case
-  std::string body;                           // what has come of it
+  std::string body;                           // the bytes received so far
   bool whole = false;
 };
 
 class HttpClient final : private net::TcpEvents {
  public:
-  // Called with each piece of the answer, and last when it is whole, or will never be.
+  // Called for each piece of the response, and finally on completion or failure.
   using OnReply = std::function<void(HttpReply& reply)>;
   HttpClient(net::Loop& loop, uint16_t port) : loop_(loop), port_(port) {}
   HttpClient(const HttpClient&) = delete;
@@ -49,11 +49,11 @@ class HttpClient final : private net::TcpEvents {
   bool connected_ = false;
   std::string output_;
   std::string input_;
-  OnReply on_reply_;  // of the request under way
+  OnReply on_reply_;
   HttpReply reply_;
   bool headed_ = false;
   bool chunked_ = false;
-  size_t left_ = 0;  // of the body, or of the chunk with its end
+  size_t left_ = 0;  // the remaining bytes of the body or the current chunk
 };
 
 }  // namespace conclave::differential

@@ -108,7 +108,7 @@ class Reader {
     const auto [at, error] = std::from_chars(digits.data(), digits.data() + digits.size(), code, 16);
     if (error != std::errc() || at != digits.data() + digits.size()) return false;
     rest_.remove_prefix(4);
-    // Halves of a pair stay halves: they compare as well.
+    // Surrogate pairs are not combined, which does not affect comparison.
     if (code < 0x80) {
       out += static_cast<char>(code);
     } else if (code < 0x800) {

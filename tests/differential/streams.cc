@@ -43,7 +43,7 @@ void ExpectedStream::take(const etcdserverpb::WatchRequest& request, int64_t rev
   if (!request.has_create_request()) return;
   ++lines_;
   const etcdserverpb::WatchCreateRequest& create = request.create_request();
-  if (create.start_revision() < 0) return;  // refused
+  if (create.start_revision() < 0) return;  // the server refuses this watch
   Watcher watcher{.key = create.key(), .end = create.range_end(), .start = create.start_revision()};
   if (watcher.key.empty()) watcher.key = std::string(1, '\0');
   if (!watcher.end.empty() && watcher.end != std::string(1, '\0') && watcher.key >= watcher.end) return;

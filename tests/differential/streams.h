@@ -1,5 +1,5 @@
-// What the watches must have said so far, and what one server's streams did say. The first is computed from the events
-// of a watch of everything, so that both streams are compared when, and only when, all has come.
+// Tracks the expected and the received output of watch streams. The expectation comes from a watch of all keys, so that
+// the streams are compared only when everything has arrived.
 #pragma once
 
 #include <cstdint>
@@ -21,8 +21,8 @@ struct WrittenEvent {
   std::string key;
 };
 
-// One stream as it must be on both servers: its watchers, and how many lines they are due. A line is an event, or a
-// response without one.
+// Models one stream's watchers and counts the lines that they must produce. A line is an event or a response without
+// events.
 class ExpectedStream {
  public:
   void begin() { *this = {}; }
@@ -30,13 +30,13 @@ class ExpectedStream {
             const std::vector<WrittenEvent>& written);
   void written(const WrittenEvent& event);
   [[nodiscard]] uint64_t lines() const { return lines_; }
-  // A watcher from before `revision` that has said nothing yet: nobody sees how far it has come.
+  // Returns whether a watcher that started before `revision` may still be catching up.
   [[nodiscard]] bool may_be_behind(int64_t revision) const;
-  // False: it is about the id of a watcher that a compaction ended.
+  // Returns false if the request uses the id of a watcher that compaction ended.
   [[nodiscard]] bool may_take(const etcdserverpb::WatchRequest& request) const;
-  // It has watchers, and all began with the next event.
+  // Returns whether the stream has watchers and none of them started in the past.
   [[nodiscard]] bool is_from_now() const;
-  // A watcher begins behind this revision: the stream is told of no progress, which etcd 3.4 does not mind.
+  // Returns whether a watcher starts after `revision`. That suppresses progress responses, except in etcd 3.4.
   [[nodiscard]] bool begins_ahead(int64_t revision) const;
 
  private:
@@ -47,8 +47,8 @@ class ExpectedStream {
     bool no_put = false;
     bool no_delete = false;
     bool is_from_now = false;
-    bool is_silent = false;  // from a past revision, and has had nothing to say
-    bool is_ended = false;   // by a compaction: etcd goes on to know its id
+    bool is_silent = false;  // started in the past and has had no events
+    bool is_ended = false;   // ended by compaction, although etcd keeps its id reserved
     [[nodiscard]] bool wants(const WrittenEvent& event) const;
   };
   [[nodiscard]] bool is_ended(int64_t id) const;
@@ -58,14 +58,14 @@ class ExpectedStream {
   uint64_t lines_ = 0;
 };
 
-// One server's end of a stream.
+// The output that one server has sent on a stream.
 struct SaidStream {
   std::unique_ptr<net::ClientCall> call;
   std::unique_ptr<HttpClient> http;
-  std::map<int64_t, std::vector<std::string>> lines;  // since they were last compared, by watcher
-  std::map<int64_t, int64_t> parts;   // the revision of which a watcher is owed more, since only a part of it came
-  std::map<int64_t, int64_t> newest;  // revision that a watcher was told of
-  uint64_t count = 0;                 // of all lines
+  std::map<int64_t, std::vector<std::string>> lines;  // each watcher's lines since the last comparison
+  std::map<int64_t, int64_t> parts;                   // each watcher's partly received revision
+  std::map<int64_t, int64_t> newest;                  // each watcher's newest revision
+  uint64_t count = 0;                                 // the total number of lines
 };
 
 }  // namespace conclave::differential

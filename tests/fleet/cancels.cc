@@ -55,7 +55,7 @@ class Client {
     connect();
     plan();
   }
-  // No word to anybody.
+  // Disconnects without closing the session.
   void vanish() {
     call_.reset();
     core_.reset();
@@ -218,7 +218,7 @@ int run(const std::vector<std::string>& endpoints, uint64_t count, uint64_t seed
   int64_t keys = -1;
   int64_t sessions = -1;
   const Instant began = clock.now();
-  // What is left once every session that vanished has ended by its time; which a new leader may have begun anew.
+  // Check for leftovers once all abandoned sessions have expired. A new leader may have restarted their TTLs.
   Instant gives_up_at = kNever;
   Instant closed_at;
   const std::function<void()> look = [&] {

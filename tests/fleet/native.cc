@@ -26,7 +26,8 @@ constexpr auto kTtl = 5s;
 constexpr int kWrites = 4;
 constexpr auto kPause = 15ms;
 
-// Where it is gone, so is this, at once: the client's thread is in the middle of something.
+// A connection to the guarded resource. If it breaks, the process exits without running destructors, because the
+// client's thread is still active.
 class Resource {
  public:
   Resource(const std::string& where, std::string id) : id_(std::move(id)) {
@@ -42,7 +43,7 @@ class Resource {
   Resource& operator=(const Resource&) = delete;
   ~Resource() { close(socket_); }
 
-  // False where it refuses the token.
+  // Returns false if the resource refuses the token.
   bool ask(const std::string& what, int64_t token) {
     const std::string line = what + " " + std::to_string(token) + " " + id_ + "\n";
     if (send(socket_, line.data(), line.size(), MSG_NOSIGNAL) != static_cast<ssize_t>(line.size())) std::_Exit(1);
@@ -70,7 +71,7 @@ class Resource {
   int socket_ = -1;
 };
 
-// Where a candidate says which session it has, for who would hand its term to it.
+// A candidate publishes its session id under this key, so that a leader can transfer to it.
 std::string session_key(const std::string& id) {
   return "fleet-candidates/" + id.substr(0, id.rfind('.'));
 }
@@ -81,7 +82,7 @@ std::string other_of(const std::string& id) {
   return "fleet-candidates/" + other;
 }
 
-// Whether to go on with this session.
+// Returns whether the session can still be used.
 bool lock_once(Session& session, const std::string& name, Resource& resource) {
   std::expected<Hold, Error> hold = session.lock(name);
   if (!hold) return false;
