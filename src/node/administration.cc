@@ -1,8 +1,3 @@
-// Changes of membership that operators ask for, on any server: forwarded to the leader, made one at a time, followed in
-// the log until the configuration that carries each is applied. The answer is done, refused, or unknown, as for writes.
-//
-// A leader that is deposed goes on following what it proposed: the entry at that place tells, once applied, whether the
-// change is made (a joint change once committed always ends, under whichever leader) or never will be.
 #include <algorithm>
 #include <utility>
 
@@ -26,11 +21,11 @@ void Replica::administer(Instant now, Ticket ticket, const MemberChange& change)
 void Replica::flush_changes(Instant now) {
   if (changes_.empty()) return;
   const raft::Status status = raft_.status();
-  // One at a time in a term: the leader takes ascending ids.
+  // Only one change per term is forwarded at a time, because the leader accepts only increasing ids.
   bool is_forwarding = std::ranges::any_of(changes_, [&](const PendingChange& change) {
     return change.state == PendingChange::State::kForwarded && change.term == status.term;
   });
-  // Answered when all were looked at: whoever is may ask again at once.
+  // Respond after the loop, because the callbacks may submit new changes.
   std::vector<std::pair<PendingChange, ChangeRefusal>> refused;
   std::vector<PendingChange> lost;
   for (auto at = changes_.begin(); at != changes_.end();) {
@@ -46,7 +41,7 @@ void Replica::flush_changes(Instant now) {
     } else if (waits && leads()) {
       refusal = propose_change(now, change);
     } else if (waits && change.ticket == 0) {
-      // Whom it was sent to leads no more, and it was never proposed: its sender asks the next one.
+      // This server lost leadership before proposing the forwarded change. The sender retries with the next leader.
       refusal = ChangeRefusal::kNoLeader;
     } else if (waits && status.leader.is_set() && !is_forwarding) {
       is_forwarding = true;
@@ -65,7 +60,7 @@ void Replica::flush_changes(Instant now) {
   for (const PendingChange& change : lost) lose_change(change);
 }
 
-// Again and again to the leader of its term, as long as there is one; another one cannot know what became of it.
+// Sends or resends a change to the leader of the change's term. A later leader could not detect a duplicate.
 void Replica::send_change(Instant now, PendingChange& change) {
   const raft::Status status = raft_.status();
   change.retry_at = now + options_.forward_retry;
@@ -80,7 +75,7 @@ void Replica::send_change(Instant now, PendingChange& change) {
 
 void Replica::on(Instant now, NodeId from, const ChangeRequest& frame) {
   const Term term = raft_.term();
-  // Not to be answered: it may have been taken while this server led in that term.
+  // Do not send a refusal, because this server may have accepted the change while it led that term.
   if (!leads() || frame.term != term) return;
   if (!raft_.membership().contains(from)) {
     ++counters_.frames_refused;
@@ -94,7 +89,7 @@ void Replica::on(Instant now, NodeId from, const ChangeRequest& frame) {
   if (frame.boot < source.boot) return;
   if (frame.boot > source.boot) source = {.boot = frame.boot};
   if (frame.id <= source.id) {
-    // Taken before, and never again. Its answer, where there is one, was lost.
+    // This is a duplicate. If the change has finished, the reply was lost, so resend it.
     if (frame.id == source.id && !source.reply.empty()) {
       REACHED(change_answered_again);
       world_.send(from, env::Lane::kForward, source.reply);
@@ -132,9 +127,9 @@ void Replica::on(Instant, NodeId, const ChangeReply& frame) {
   end_change(change, frame.refusal);
 }
 
-// kNone: it is proposed, or waits on.
+// Returns kNone if the change was proposed or has to keep waiting.
 ChangeRefusal Replica::propose_change(Instant now, PendingChange& change) {
-  // One under way, of an operator or of the leader itself, is waited for.
+  // Wait until the change in progress has finished.
   if (raft_.membership().is_joint()) return ChangeRefusal::kNone;
   Membership target;
   if (const ChangeRefusal refusal = target_of(now, change.change, target); refusal != ChangeRefusal::kNone) {
@@ -153,7 +148,7 @@ ChangeRefusal Replica::propose_change(Instant now, PendingChange& change) {
     case raft::Refusal::kBadMembership:
       return ChangeRefusal::kTooManyMembers;
     default:
-      return ChangeRefusal::kNone;  // handing over, or not yet sure of what came before its term
+      return ChangeRefusal::kNone;  // retry after the transfer, the previous change or the term's first commit
   }
 }
 
@@ -167,7 +162,7 @@ ChangeRefusal Replica::target_of(Instant now, const MemberChange& change, Member
       const bool promotable = change.kind == MemberChangeKind::kAddPromotable;
       const bool has_learner = std::ranges::any_of(
           target.members(), [](const Member& member) { return member.role == MemberRole::kLearner; });
-      // etcd's bound: a learner is for a while, and one that is forgotten costs every leader its share.
+      // Like etcd, allow only one learner. A forgotten learner costs every leader replication work.
       if (!promotable && has_learner) return ChangeRefusal::kTooManyLearners;
       const MemberRole role = promotable ? MemberRole::kPromotable : MemberRole::kLearner;
       return target.set({.id = change.id, .role = role}) ? ChangeRefusal::kNone : ChangeRefusal::kTooManyMembers;
@@ -197,8 +192,7 @@ ChangeRefusal Replica::target_of(Instant now, const MemberChange& change, Member
   return is_safe_without(now, target) ? ChangeRefusal::kNone : ChangeRefusal::kTooFewActive;
 }
 
-// The voters that are left can decide: as many of them as a quorum takes were heard of late. One that is away is taken
-// out without asking it; one that is there is not where that would leave too few.
+// Returns true if a majority of the voters in `target` have responded recently.
 bool Replica::is_safe_without(Instant now, const Membership& target) const {
   size_t voters = 0;
   size_t active = 0;
@@ -226,7 +220,7 @@ void Replica::follow_changes(const Entry& entry) {
       if (change.term == entry.term) {
         change.state = PendingChange::State::kCarried;
       } else {
-        // Another leader's entry stands there: it was never made, and may be asked for again.
+        // Another leader overwrote the entry, so the change was not made and can be retried.
         REACHED(change_passed_by);
         change.state = PendingChange::State::kWaiting;
         dirty_ = true;
@@ -237,7 +231,7 @@ void Replica::follow_changes(const Entry& entry) {
   for (const PendingChange& change : done) end_change(change, ChangeRefusal::kNone);
 }
 
-// The state was replaced by a later one: what became of proposals cannot be seen any more.
+// Reports proposed changes as unknown after a snapshot has replaced the log entries that would show their outcome.
 void Replica::abandon_changes() {
   std::vector<PendingChange> lost;
   std::erase_if(changes_, [&](const PendingChange& change) {
@@ -267,7 +261,7 @@ void Replica::end_change(const PendingChange& change, ChangeRefusal refusal) {
   world_.send(change.from, env::Lane::kForward, std::move(reply));
 }
 
-// Another server's: it has its own deadline.
+// Only local clients are notified. A peer that forwarded the change has its own deadline.
 void Replica::lose_change(const PendingChange& change) {
   if (change.ticket == 0) return;
   REACHED(change_outcome_unknown);

@@ -25,8 +25,8 @@ std::optional<uint64_t> feature_level(const keyspace::Keyspace& keyspace) {
   return level;
 }
 
-// What is asked for is due as soon as its leader knows that all have it: it asks those it knows nothing of, again and
-// again, and forgets all with its term, since a member may come back with an older build.
+// Makes the leader query the members' feature levels and propose the highest level that all support. Replies are
+// discarded when the term changes, because a member may restart with an older build.
 void Replica::raise_feature_level(Instant now) {
   const Term term = raft_.term();
   if (!leads() || applied_term_ != term || feature_level_ >= options_.feature_level_max) return;
@@ -52,7 +52,7 @@ void Replica::raise_feature_level(Instant now) {
     world_.send(member.id, env::Lane::kForward, encode(FeatureQuery{.group = options_.raft.group, .term = term}));
   }
   if (!all_told) return;
-  // Asked anew the next time: a build may be exchanged at any moment.
+  // Query again next time, because a member can be upgraded or downgraded at any moment.
   features_.clear();
   if (level <= feature_level_) return;
   const keyspace::Record* record = keyspace_->record(kFeatureLevelRecord);
@@ -89,7 +89,7 @@ void Replica::on(Instant, NodeId from, const Features& frame) {
   if (!leads() || frame.term != raft_.term() || features_term_ != frame.term) return;
   if (!raft_.membership().contains(from)) return;
   features_[from] = frame.level;
-  // Looked at with this turn once the last one has told.
+  // Once all members have replied, evaluate the replies in this turn.
   const bool all_told = std::ranges::all_of(raft_.membership().members(), [this](const Member& member) {
     return member.id == options_.raft.self || features_.contains(member.id);
   });

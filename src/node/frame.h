@@ -1,6 +1,6 @@
-// Frames between the replicas of one group beside consensus messages: proposals, keep-alives and changes of membership
-// on their way to the leader, and what comes back. Version 1; docs/internals/formats/peer.md. Bounded decoders; what
-// decodes is well-formed, no more.
+// The frames that replicas exchange in addition to Raft messages, such as forwarded writes, keep-alives and membership
+// changes. docs/internals/formats/peer.md specifies the format. The decoder limits its allocations and checks only that
+// a frame is well-formed.
 #pragma once
 
 #include <cstdint>
@@ -15,7 +15,7 @@
 
 namespace conclave::node {
 
-// In front of each frame. 1 is a consensus message (raft/codec.h), whole.
+// The first byte of each frame. kConsensus is followed by a Raft message (raft/codec.h).
 enum class FrameKind : uint8_t {
   kConsensus = 1,
   kForward = 2,
@@ -31,137 +31,136 @@ enum class FrameKind : uint8_t {
   kStanding = 12,
 };
 
-// Commands for the leader of this term, numbered by the sender from 1 in each term. A leader takes only its own term's,
-// in order, each number once (architecture section 1, rule 4); what it takes may still be lost with its term.
+// Commands forwarded to the leader of `term`. The sender numbers them from 1 in each term, and the leader accepts each
+// number once, in order (docs/internals/safety.md, rule 4). Accepted commands can still be lost if the term ends.
 struct Forward {
   GroupId group;
   Term term;
-  Boot boot;           // of the sender
-  uint64_t first = 0;  // number of the first; the others follow
+  Boot boot;           // the sender's boot
+  uint64_t first = 0;  // the sequence number of the first command
   std::vector<ByteView> commands;
 };
 
-// Sent when something was not taken.
+// Sent only if the leader did not accept some commands of a Forward.
 struct ForwardReply {
   GroupId group;
   Term term;
-  Boot boot;          // of the server answered
-  uint64_t next = 0;  // the number the leader waits for: what is below was taken or refused, what is not was lost
-  // Refused for overload or want of space, known not applied: the leader has passed over these numbers and will not
-  // take them again.
+  Boot boot;          // the requester's boot
+  uint64_t next = 0;  // the sequence number that the leader expects; all lower ones were accepted or refused
+  // The range of commands refused due to overload or a full disk. The leader will never accept these numbers.
   uint64_t refused_first = 0;
   uint64_t refused_count = 0;
-  bool no_space = false;  // refused for want of space on the leader's disk
+  bool no_space = false;  // true if the reason is a full disk
 };
 
 struct KeepAlive {
   GroupId group;
   Term term;
   Boot boot;
-  uint64_t id = 0;     // fresh for each frame of the sender's boot
-  bool renews = true;  // otherwise it only asks for the time left
+  uint64_t id = 0;     // unique within the sender's boot
+  bool renews = true;  // false to only query the remaining time
   std::vector<LeaseId> leases;
 };
 
 struct KeepAliveReply {
   GroupId group;
-  Boot boot;  // of the server answered
+  Boot boot;  // the requester's boot
   uint64_t id = 0;
-  bool ok = false;              // otherwise: not the leader, or not proven to be
-  std::vector<int64_t> ttl_ms;  // per lease as asked, or what is left of it; zero: gone
+  bool ok = false;              // false if the sender could not confirm that it is the leader
+  std::vector<int64_t> ttl_ms;  // the TTL or remaining time of each lease; zero if the lease does not exist
 };
 
-// The sender's state after the entry at `index` (keyspace/keyspace.h).
+// The digest of the sender's keyspace after applying the entry at `index`.
 struct StateDigest {
   GroupId group;
   LogIndex index;
   uint64_t digest = 0;
 };
 
-// What an operator asks of the membership. The numbers are wire format.
+// The membership changes that an operator can request. The values are part of the wire format.
 enum class MemberChangeKind : uint8_t {
-  kAddLearner = 1,     // stays a learner
-  kAddPromotable = 2,  // becomes a voter by itself once caught up
+  kAddLearner = 1,     // adds a learner that is not promoted automatically
+  kAddPromotable = 2,  // adds a learner that becomes a voter once it has caught up
   kRemove = 3,
-  kPromote = 4,  // a learner whose log is there
-  kReplace = 5,  // one leaves, and one that is promotable comes, in one change
+  kPromote = 4,  // makes a caught-up learner a voter
+  kReplace = 5,  // removes one member and adds a promotable learner in a single change
 };
 struct MemberChange {
   MemberChangeKind kind = MemberChangeKind::kAddLearner;
   NodeId id;
-  NodeId replaced;  // of kReplace: who leaves; else not set
+  NodeId replaced;  // the member to remove; set only for kReplace
   friend bool operator==(const MemberChange&, const MemberChange&) = default;
 };
 
-// Why a change was not made: known not done, now or later. The numbers are wire format.
+// The reason why a change was refused. A refused change never takes effect. The values are part of the wire format.
 enum class ChangeRefusal : uint8_t {
   kNone = 0,
-  kNoLeader = 1,    // none was known within the request's time, or who was asked leads no more
-  kOverloaded = 2,  // too many wait
+  kNoLeader = 1,    // no leader was found in time, or the receiver is no longer the leader
+  kOverloaded = 2,  // too many changes are queued
   kAlreadyMember = 3,
   kNotMember = 4,
-  kNotLearner = 5,    // to be promoted, but a voter
-  kNotCaughtUp = 6,   // to be promoted, but its log is not there yet
-  kLastVoter = 7,     // nobody would be left to decide anything
-  kTooFewActive = 8,  // fewer voters than a quorum would be left of those that answer
+  kNotLearner = 5,    // the member to promote is already a voter
+  kNotCaughtUp = 6,   // the member to promote is too far behind
+  kLastVoter = 7,     // the change would remove the last voter
+  kTooFewActive = 8,  // the remaining reachable voters would not form a quorum
   kTooManyMembers = 9,
   kTooManyLearners = 10,
-  kChangePending = 11,  // another one was under way for all of the request's time
+  kChangePending = 11,  // another change was in progress until the deadline
 };
 [[nodiscard]] std::string_view to_string(ChangeRefusal refusal);
 
-// A change for the leader of this term. A sender has one under way at a time in a term; sent again under its id.
+// A change forwarded to the leader of `term`. A sender has at most one in flight per term, and retries with the same
+// id.
 struct ChangeRequest {
   GroupId group;
   Term term;
-  Boot boot;        // of the sender
-  uint64_t id = 0;  // fresh and ascending in the sender's boot
+  Boot boot;        // the sender's boot
+  uint64_t id = 0;  // increases within the sender's boot
   MemberChange change;
 };
 
 struct ChangeReply {
   GroupId group;
-  Boot boot;  // of the server answered
+  Boot boot;  // the requester's boot
   uint64_t id = 0;
-  ChangeRefusal refusal = ChangeRefusal::kNone;  // none: done, and applied at the leader
+  ChangeRefusal refusal = ChangeRefusal::kNone;  // kNone if the leader has applied the change
 };
 
-// Asked by the leader of this term: what the receiver's build knows (features.h).
+// The leader's request for the highest feature level that the receiver supports (features.h).
 struct FeatureQuery {
   GroupId group;
   Term term;
 };
 struct Features {
   GroupId group;
-  Term term;           // of the query
-  uint64_t level = 0;  // the highest it knows
+  Term term;           // copied from the query
+  uint64_t level = 0;  // the highest level that the sender supports
 };
 
-// Told by the leader of this term, now and then (follower_lag.h): what it has applied.
+// The leader's periodic announcement of its applied index (follower_lag.h).
 struct AppliedUpTo {
   GroupId group;
   Term term;
   LogIndex index;
 };
 
-// Told by every server to every other, when it changes, on a new link, and now and then: why it should not lead while
-// another can.
+// Announces whether the sender is fit to lead. It is sent to all members on a change, on a new link and periodically.
 struct Standing {
   GroupId group;
   bool disk_full = false;
-  bool ending = false;  // it was asked to end
+  bool ending = false;
   [[nodiscard]] bool is_willing() const { return !disk_full && !ending; }
 };
 
 using Frame = std::variant<Forward, ForwardReply, KeepAlive, KeepAliveReply, StateDigest, ChangeRequest, ChangeReply,
                            FeatureQuery, Features, AppliedUpTo, Standing>;
 
-// In one frame; more go with the next.
+// Limits per frame.
 inline constexpr size_t kForwardCommandsMax = 1024;
 inline constexpr size_t kKeepAliveLeasesMax = 65'536;
 
 [[nodiscard]] std::string encode(const Frame& frame);
-// kMalformed with the reason. Views point into `bytes`. Not for kConsensus.
+// Decodes any frame except kConsensus, or fails with kMalformed. Views in the result point into `bytes`.
 [[nodiscard]] Result<Frame> decode_frame(ByteView bytes);
 
 }  // namespace conclave::node

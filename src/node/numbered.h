@@ -1,5 +1,5 @@
-// Numbered: values under numbers that grow by one, of which the oldest nearly always go first. As a map, without an
-// allocation and a search for each. One that stays keeps the places of those behind it.
+// A map keyed by consecutive sequence numbers, for values that are mostly erased oldest first. It is a ring buffer, so
+// it needs no allocation or search per value. A slot is freed only when all older values have been erased.
 #pragma once
 
 #include <cstddef>
@@ -19,14 +19,14 @@ class Numbered {
 
   [[nodiscard]] size_t size() const { return count_; }
   [[nodiscard]] bool empty() const { return count_ == 0; }
-  // `number` is the last one's next; any where there is none.
+  // `number` must follow the previously added number, unless the map is empty.
   void add(uint64_t number, Value value) {
     if (places_.empty()) first_ = number;
     ASSERT_CMP(number, ==, first_ + places_.size());
     places_.push_back(std::move(value));
     ++count_;
   }
-  // Good until the next is added.
+  // The pointer is valid until the next add().
   [[nodiscard]] Value* find(uint64_t number) {
     if (number < first_ || number - first_ >= places_.size()) return nullptr;
     std::optional<Value>& place = places_[number - first_];
@@ -37,14 +37,14 @@ class Numbered {
     ASSERT(found != nullptr);
     return *found;
   }
-  // The first number from `from` on that has a value; kNone: there is none.
+  // Returns the lowest number >= `from` that has a value, or kNone.
   [[nodiscard]] uint64_t next(uint64_t from) const {
     for (size_t i = from > first_ ? from - first_ : 0; i < places_.size(); ++i) {
       if (places_[i]) return first_ + i;
     }
     return kNone;
   }
-  // Where there is one.
+  // Does nothing if the number has no value.
   void erase(uint64_t number) {
     if (find(number) == nullptr) return;
     places_[number - first_].reset();
@@ -60,8 +60,8 @@ class Numbered {
   }
 
  private:
-  Ring<std::optional<Value>> places_;  // the first has a value
-  uint64_t first_ = 0;                 // its number
+  Ring<std::optional<Value>> places_;  // the first slot is never empty
+  uint64_t first_ = 0;                 // the sequence number of the first slot
   size_t count_ = 0;
 };
 

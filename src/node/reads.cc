@@ -1,5 +1,3 @@
-// Reads and keep-alives: rounds of consensus prove that their answers are of the state as it was when they came, or
-// later. One round confirms all that came in one turn.
 #include <algorithm>
 #include <functional>
 #include <iterator>
@@ -11,9 +9,8 @@
 namespace conclave::node {
 namespace {
 
-// What time_of() says of a lease that has been renewed, where that may not be said yet.
 constexpr int64_t kNotYet = -1;
-// Reads and keep-alives that found no leader, or lost it, try again after this.
+// The delay before retrying reads and keep-alives that failed for lack of a leader.
 constexpr Duration kRoundRetry = std::chrono::milliseconds(50);
 
 }  // namespace
@@ -46,7 +43,7 @@ void Replica::read(Instant now, Ticket ticket) {
 
 void Replica::read_here(Instant now, Ticket ticket) {
   if (!admit_read(ticket)) return;
-  // By a proven read: what was answered before the start was committed before the read came.
+  // A linearizable read is sufficient, because everything served before the restart was committed.
   new_reads_.push_back({.ticket = ticket, .deadline = std::max(now, catch_up_until_), .is_here = true});
 }
 
@@ -70,8 +67,8 @@ void Replica::ask_of_leases(Instant now, Ticket ticket, std::vector<LeaseId> lea
       {.ticket = ticket, .deadline = now + options_.request_timeout, .renews = renews, .leases = std::move(leases)});
 }
 
-// The TTL, or what is left of it; zero if the lease is gone or its end already proposed; kNotYet: it has its time, and
-// that may not be said before what was written down of it is erased (lease_checkpoints.h).
+// Renews the lease and returns its TTL, or only returns its remaining time. Returns zero if the lease is gone or its
+// expiry has been proposed. Returns kRenewalPending if the lease's checkpoint must be erased first.
 int64_t Replica::time_of(Instant now, LeaseId lease, bool renews) {
   const auto info = keyspace_->lease(lease);
   if (!info) return 0;
@@ -82,12 +79,12 @@ int64_t Replica::time_of(Instant now, LeaseId lease, bool renews) {
     const bool stands = keyspace_->record(remaining_record_key(lease)) != nullptr;
     if (!stands && !lease_checkpoints_.is_under_way(lease)) return info->ttl_ms;
     REACHED(long_lease_renewed);
-    // One that is under way may be what writes it.
+    // Erase the checkpoint even if it is not applied yet, because an in-flight proposal may write it.
     (void)propose_remaining(now, lease, std::nullopt);
     return kNotYet;
   }
   const auto left = lease_clock_.remaining_ms(lease, now);
-  // Due, and held back by the rate: it is there. The clock runs a little longer than was granted.
+  // An overdue lease still exists until it is expired, and the drift margin can push the time above the TTL.
   return left ? std::clamp<int64_t>(*left, 1, info->ttl_ms) : 0;
 }
 
@@ -122,8 +119,8 @@ void Replica::put_off(Instant now, KeepAlives asked) {
   retry_rounds_at_ = std::min(retry_rounds_at_, now + kRoundRetry);
 }
 
-// One round of consensus confirms all reads and keep-alives that came in one turn; a keep-alive moves its deadline now
-// and is acknowledged when the round has proven that this server led when it came.
+// Starts one read-index round for all reads and keep-alives of this turn. A keep-alive extends its lease now, but is
+// acknowledged only after the round has confirmed this server's leadership.
 void Replica::flush_round(Instant now) {
   retry_rounds(now);
   if (new_reads_.empty() && new_keep_alives_.empty()) return;
@@ -132,7 +129,7 @@ void Replica::flush_round(Instant now) {
   Round round;
   if (keeps_leases()) {
     for (KeepAlives& asked : std::exchange(new_keep_alives_, {})) {
-      // Those of other servers were looked up as they came.
+      // Keep-alives from peers were processed on arrival.
       if (asked.from.is_set() || look_up(now, asked)) {
         round.keep_alives.push_back(std::move(asked));
       } else {
@@ -142,7 +139,7 @@ void Replica::flush_round(Instant now) {
   } else if (reachable && !leading) {
     forward_keep_alives(now);
   }
-  // Without a leader; or this one has not applied its first entry yet.
+  // Keep-alives remain here if there is no leader, or if this leader is not yet ready to renew leases.
   for (KeepAlives& asked : std::exchange(new_keep_alives_, {})) put_off(now, std::move(asked));
   if (reachable) round.reads = std::exchange(new_reads_, {});
   if (!new_reads_.empty()) {
@@ -151,7 +148,7 @@ void Replica::flush_round(Instant now) {
     new_reads_.clear();
   }
   if (clock_lease_reads_ && !round.reads.empty()) {
-    // On the leader's clock lease, if it has one. Keep-alives rest on no clock but the lease's own (rule 1).
+    // Reads may use the leader's clock lease, but keep-alives always need a round (docs/internals/safety.md, rule 1).
     REACHED(reads_apart_from_keep_alives);
     const uint64_t context = ++last_round_;
     rounds_.emplace(context, Round{.reads = std::exchange(round.reads, {})});
@@ -171,7 +168,7 @@ void Replica::retry_rounds(Instant now) {
   std::ranges::move(std::exchange(failed_keep_alives_, {}), std::back_inserter(new_keep_alives_));
 }
 
-// As few frames as take them.
+// Forwards the new keep-alives to the leader in as few frames as possible.
 void Replica::forward_keep_alives(Instant now) {
   const raft::Status status = raft_.status();
   std::vector<KeepAlives> all = std::exchange(new_keep_alives_, {});
@@ -185,7 +182,7 @@ void Replica::forward_keep_alives(Instant now) {
     for (; at != all.end() && at->renews == frame.renews; ++at) {
       if (frame.leases.size() + at->leases.size() > kKeepAliveLeasesMax) break;
       if (at->from.is_set()) {
-        put_off(now, std::move(*at));  // it took this server for the leader
+        put_off(now, std::move(*at));  // the sender mistook this server for the leader
         continue;
       }
       frame.leases.insert(frame.leases.end(), at->leases.begin(), at->leases.end());
@@ -229,7 +226,7 @@ void Replica::on_round(Instant now, const raft::ReadResult& result) {
   if (node.empty()) return;
   Round& round = node.mapped();
   if (result.refusal != raft::Refusal::kNone) {
-    // The leader changed or did not answer: asked again, with a round begun later still.
+    // The leader changed or did not respond. Retry in a new round.
     for (KeepAlives& asked : round.keep_alives) put_off(now, std::move(asked));
     failed_reads_.insert(failed_reads_.end(), round.reads.begin(), round.reads.end());
     retry_rounds_at_ = std::min(retry_rounds_at_, now + kRoundRetry);
@@ -247,8 +244,8 @@ void Replica::on_round(Instant now, const raft::ReadResult& result) {
   if (!unknown.keep_alives.empty()) unknown_leases_.emplace(result.index, std::move(unknown));
 }
 
-// Another server may have answered the grant of a lease before it was applied here: what the round proved is applied
-// now, and with it every grant answered before the keep-alive came.
+// Checks again the leases that were not found. Another server may have acknowledged a grant before this server applied
+// it. Once the read index is applied, every grant that preceded the keep-alive is visible.
 void Replica::look_again(Instant now) {
   while (!unknown_leases_.empty() && unknown_leases_.begin()->first <= applied_) {
     UnknownLeases unknown = std::move(unknown_leases_.begin()->second);
@@ -270,7 +267,7 @@ void Replica::look_again(Instant now) {
 }
 
 void Replica::release_reads() {
-  // In the middle of a large command the state is the one before it.
+  // While a large command is being applied, reads see the state before the command.
   uint32_t count = 0;
   if (!confirmed_reads_.empty() && confirmed_reads_.begin()->first <= applied_) has_caught_up_ = true;
   release_from(confirmed_reads_, applied_, count);
@@ -281,7 +278,7 @@ template <class Place>
 void Replica::release_from(std::multimap<Place, WaitingRead>& waiting, Place reached, uint32_t& count) {
   while (!waiting.empty() && waiting.begin()->first <= reached) {
     if (count++ >= options_.reads_per_turn) {
-      dirty_ = true;  // the rest with the next turn, at once
+      dirty_ = true;  // serve the remaining reads in the next turn
       return;
     }
     const Ticket ticket = waiting.begin()->second.ticket;
@@ -292,8 +289,8 @@ void Replica::release_from(std::multimap<Place, WaitingRead>& waiting, Place rea
 }
 
 void Replica::expire_rounds(Instant now) {
-  // Frames whose answer was lost are asked again; first, so that what has waited too long is told below. A leader that
-  // hears this server and is not heard would otherwise be asked for ever, and the leases with it would never end.
+  // Requeue forwarded keep-alives that got no reply. This comes first so that they can time out below. Otherwise a
+  // leader whose replies are lost would receive retries forever, and the leases would never expire.
   for (auto at = forwarded_keep_alives_.begin(); at != forwarded_keep_alives_.end();) {
     if (at->second.deadline > now && at->second.term == raft_.term()) {
       ++at;
@@ -303,7 +300,7 @@ void Replica::expire_rounds(Instant now) {
     std::ranges::move(waiting, std::back_inserter(new_keep_alives_));
     at = forwarded_keep_alives_.erase(at);
   }
-  // Taken out first: who is refused may ask again at once.
+  // Dequeue first, because the callbacks may submit new requests.
   std::vector<WaitingRead> late_reads;
   std::vector<KeepAlives> late_keep_alives;
   const auto take_late = [now](auto& all, auto& late, auto&& waiting_of) {
@@ -331,7 +328,7 @@ void Replica::expire_rounds(Instant now) {
 void Replica::give_up_reads(Instant now, const std::vector<WaitingRead>& late) {
   for (const WaitingRead& read : late) {
     if (read.is_here && !removed_) {
-      // Nobody leads, or this server is far behind: the state that it remembers has to do.
+      // There is no leader, or this server is far behind. Fall back to the commit index found on disk.
       REACHED(read_here_without_leader);
       confirmed_reads_.emplace(commit_found_,
                                WaitingRead{.ticket = read.ticket, .deadline = now + options_.request_timeout});

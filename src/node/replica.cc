@@ -15,24 +15,25 @@
 namespace conclave::node {
 namespace {
 
-// Requests past their time are looked for this often.
+// How often pending requests are checked for timeouts.
 constexpr Duration kRequestCheck = std::chrono::milliseconds(100);
-// A commit mark tells a server after a restart what it may have answered. With other writes it costs some bytes; where
-// nothing else is written for so long it is a write of its own.
+// The commit index is persisted so that a restarted server knows which entries it may have served. It is added to other
+// writes at the first interval, and written by itself after the second.
 constexpr Duration kCommitMark = std::chrono::milliseconds(50);
 constexpr Duration kCommitMarkAlone = std::chrono::milliseconds(100);
-// After a start: for a leader to be found, before the state is read as it is.
+// How long after startup local reads wait for a leader before they use the state on disk.
 constexpr Duration kCatchUpMax = std::chrono::seconds(2);
-// History grows for minutes before it is due.
+// History takes minutes to reach its budget, so checking once a second is enough.
 constexpr Duration kHistoryCheck = std::chrono::seconds(1);
-// Ends of leases that consensus did not take are proposed again after this: while it hands over, it takes none.
+// The delay before retrying an expiry that Raft rejected, for example during a leadership transfer.
 constexpr Duration kExpiryRetry = std::chrono::milliseconds(10);
-// Ends of sessions with delayed locks in one turn, each some ten microseconds; and when the next are looked at.
+// Expiring a session that holds locks with a lock delay takes tens of microseconds, so only this many expire per turn.
+// The rest follow after the retry delay.
 constexpr size_t kLingeringEndsPerTurn = 64;
 constexpr Duration kLingeringRetry = std::chrono::milliseconds(1);
-// Of long leases, written in one turn: more are written with the next ones.
+// The limit on lease checkpoints proposed per turn.
 constexpr size_t kCheckpointsPerTurn = 64;
-// Leases of a new leader are walked in pieces of this many.
+// A new leader loads this many leases per turn.
 constexpr size_t kLeasesPerStep = 4096;
 
 }  // namespace
@@ -79,8 +80,6 @@ Replica::Replica(const ReplicaOptions& options, Recovered&& recovered, std::uniq
   standing_.group = options_.raft.group;
 }
 
-// ---- The world ----
-
 void Replica::start(Instant now) {
   catch_up_until_ = now + kCatchUpMax;
   commit_written_ = commit_found_;
@@ -121,7 +120,7 @@ void Replica::on_link_up(Instant now, NodeId peer) {
 }
 
 void Replica::on_link_broken(Instant now, NodeId peer) {
-  // Its next life tells anew.
+  // The peer announces its eligibility again when it reconnects.
   if (willing_.erase(peer) > 0) step(now, raft::Willing{.server = peer});
   step(now, raft::LinkBroken{.peer = peer});
 }
@@ -152,7 +151,7 @@ void Replica::flush(Instant now) {
   expire_requests(now);
   apply_committed(now);
   if (lease_walk_) walk_leases(now);
-  // In the order of the lanes: leases, reads, what gives back, then all else.
+  // Work is done in priority order: membership, leases, reads, writes, background tasks.
   flush_changes(now);
   expire_leases(now);
   checkpoint_leases(now);
@@ -163,7 +162,7 @@ void Replica::flush(Instant now) {
   tell_applied(now);
   tell_standing(now);
   hand_over(now);
-  // Alone in its cluster a leader commits in the very turn.
+  // Apply again in case the steps above committed entries, as can happen in a single-server cluster.
   apply_committed(now);
   look_again(now);
   release_reads();
@@ -196,8 +195,6 @@ bool Replica::has_work() const {
   return !install_ && (applying_ || applied_ < raft_.commit());
 }
 
-// ---- Consensus ----
-
 void Replica::step(Instant now, const raft::Input& input) {
   raft_.step(now, input, output_);
   take_output(now);
@@ -210,7 +207,6 @@ void Replica::take_output(Instant now) {
         .group = options_.raft.group, .sequence = output_.write->sequence, .batch = batch_of(*output_.write, now)});
   }
   if (output_.install) {
-    // What was read of the state before it, and the reading of it, are of no use any more.
     install_ = {.mark = *output_.install, .after = output_.write->sequence};
   }
   if (output_.chunk) store_chunk(*output_.chunk);
@@ -227,7 +223,7 @@ void Replica::take_output(Instant now) {
     if (outgoing.after.value() == 0) {
       world_.send(to, lane, std::move(frame));
     } else {
-      // Waits only for writes not yet done; those come in order, so this is nearly always the end.
+      // Keep the queue sorted by write sequence. The insertion point is almost always the end.
       auto at = held_.end();
       while (at != held_.begin() && std::prev(at)->after > outgoing.after) --at;
       held_.insert(at, {.after = outgoing.after, .to = to, .lane = lane, .frame = std::move(frame)});
@@ -242,7 +238,7 @@ void Replica::take_output(Instant now) {
       if (knows_willing()) hand_over_at_ = now;
       handed_to_ = options_.raft.self;
     }
-    // Reads and keep-alives that wait for a leader may go now.
+    // Retry the reads and keep-alives that were waiting for a leader.
     if (raft_.leader().is_set() && retry_rounds_at_ != kNever) retry_rounds_at_ = now;
     clients_->on_role_changed(raft_.status());
   }
@@ -266,7 +262,7 @@ wal::Batch Replica::batch_of(const raft::Write& write, Instant now) {
     }
   }
   if (write.vote) batch.vote(group, *write.vote);
-  // With a configuration stands what was committed before it: its members' addresses, to be applied at a start.
+  // A configuration is always written with the commit index, so that a restart applies the members' addresses.
   const bool mark_now = write.snapshot || has_configuration;
   if (write.commit > commit_written_ && (now >= commit_written_at_ + kCommitMark || mark_now)) {
     std::vector<Floor> floors = raft_.floors();
@@ -276,8 +272,8 @@ wal::Batch Replica::batch_of(const raft::Write& write, Instant now) {
     commit_written_at_ = now;
     commit_unwritten_since_ = kNever;
   }
-  // What moves no data may use the space kept in reserve; and what a leader takes while its disk is full, which is
-  // releases only.
+  // Writes without entries may use the reserved disk space. So may a leader with a full disk, because it accepts only
+  // commands that free space.
   if ((write.entries.empty() && write.fills.empty()) || (disk_full_ && leads())) {
     batch.set_urgency(wal::Urgency::kUrgent);
   }
@@ -299,10 +295,8 @@ raft::Refusal Replica::transfer(Instant now, NodeId to) {
   return output_.refused;
 }
 
-// ---- Applying ----
-
 void Replica::apply_committed(Instant now) {
-  // A later state is on its way, and the log may not lead to it.
+  // A snapshot is about to replace the state, and the log may no longer continue from the applied index.
   if (install_) return;
   const LogIndex commit = raft_.commit();
   for (uint32_t count = 0; applied_ < commit && count < options_.entries_per_turn; ++count) {
@@ -311,7 +305,7 @@ void Replica::apply_committed(Instant now) {
     if (entry.type == EntryType::kCommand) {
       const bool done = applying_ ? keyspace_->run_slice() : keyspace_->apply(entry.index, entry.term, entry.payload);
       applying_ = !done;
-      // A large command goes on with the next turn: heartbeats, votes and keep-alives must not wait for it.
+      // A large command continues in the next turn, so that it does not delay heartbeats, votes and keep-alives.
       if (!done) return;
     } else {
       keyspace_->skip(entry.index);
@@ -320,7 +314,7 @@ void Replica::apply_committed(Instant now) {
   }
 }
 
-// The next ones that will be applied: of a single one nothing could be done sooner.
+// Passes the next committed commands to the keyspace for prefetching. A single command would not benefit.
 void Replica::expect_committed(LogIndex commit) const {
   std::array<ByteView, keyspace::Keyspace::kExpectedMax> commands;
   size_t count = 0;
@@ -378,11 +372,11 @@ void Replica::finish_entry(Instant now, const Entry& entry) {
   }
   if (!changes_.empty()) follow_changes(entry);
   if (entry.index.value() % options_.entries_per_digest == 0) tell_digest();
-  // Rule 2: a new leader acknowledges nothing and expires nothing before it has applied its own first entry.
+  // A new leader renews and expires leases only after applying its first entry (docs/internals/safety.md, rule 2).
   if (leads() && applied_term_ == raft_.term() && !lease_clock_.is_leading()) lead_leases(now);
 }
 
-// As they are in the state applied.
+// Reloads the feature level and the settings from the keyspace.
 void Replica::take_settings(Instant now) {
   const std::optional<uint64_t> level = node::feature_level(*keyspace_);
   feature_level_ = std::max(feature_level_, level.value_or(0));
@@ -398,10 +392,10 @@ void Replica::lead_leases(Instant now) {
   lease_walk_ = LeaseId(INT64_MIN);
 }
 
-// A slice per turn. Leases granted meanwhile are started when they are applied; one that is met twice gets its full
-// time twice, which is never early.
+// Sets the deadlines of the next batch of existing leases. A lease granted during the load may get its full TTL twice,
+// which is safe because it can only expire later.
 void Replica::walk_leases(Instant now) {
-  // In the middle of a large command they are shown as before it, which would bring ended ones back.
+  // During a large command the keyspace shows the old state, which would revive leases that the command ended.
   if (keyspace_->is_busy()) return;
   const std::vector<keyspace::LeaseInfo> leases = keyspace_->leases(*lease_walk_, kLeasesPerStep);
   for (const keyspace::LeaseInfo& lease : leases) {
@@ -429,12 +423,10 @@ void Replica::follow_leases() {
   expiry_armed_ = false;
 }
 
-// ---- Leases ----
-
 void Replica::expire_leases(Instant now) {
   if (!keeps_leases() || std::max(lease_clock_.next_deadline(), expiry_not_before_) > now) return;
   if (!expiry_armed_) {
-    // What has arrived already is taken in first: a keep-alive may be among it (rule 2).
+    // Process one more turn of input first, which may contain a keep-alive (docs/internals/safety.md, rule 2).
     expiry_armed_ = true;
     return;
   }
@@ -464,15 +456,15 @@ bool Replica::propose_end(Instant now, const keyspace::CommandHeader& header, By
   return true;
 }
 
-// Sessions whose locks have a delay end by a command each (layers/session_end.h); they are taken out of `due`. The
-// command names the lease, so that the clock counts on should its guards fail.
+// Removes from `due` the sessions whose locks have a lock delay, and proposes a separate command to end each
+// (layers/session_end.h). The command names the lease, so that the expiry is retried if its guards fail.
 void Replica::end_lingering(Instant now, std::vector<LeaseId>& due) {
   const keyspace::KeyspaceView view(*keyspace_);
   std::vector<LeaseId> later;
   size_t ended = 0;
   std::erase_if(due, [&](LeaseId lease) {
     if (!layers::may_linger(view, lease)) return false;
-    // Keys are not looked at in the middle of a large command.
+    // Keys cannot be inspected while a large command is being applied.
     if (keyspace_->is_busy() || ended == kLingeringEndsPerTurn) {
       later.push_back(lease);
       return true;
@@ -494,11 +486,11 @@ void Replica::end_lingering(Instant now, std::vector<LeaseId>& due) {
   expiry_not_before_ = std::max(expiry_not_before_, now + kLingeringRetry);
 }
 
-// What is left of long leases, written down for a leader after this one.
+// Replicates the remaining time of long leases for the benefit of the next leader.
 void Replica::checkpoint_leases(Instant now) {
   if (!keeps_leases() || lease_checkpoints_.next_deadline() > now) return;
   for (const LeaseId lease : lease_checkpoints_.take_due(now, kCheckpointsPerTurn)) {
-    // One that is due is about to end.
+    // A lease without remaining time is about to expire and needs no checkpoint.
     const auto remaining_ms = lease_clock_.remaining_ms(lease, now);
     if (remaining_ms) (void)propose_remaining(now, lease, remaining_ms);
   }
@@ -522,9 +514,7 @@ bool Replica::propose_remaining(Instant now, LeaseId lease, std::optional<int64_
   return true;
 }
 
-// ---- History ----
-
-// A decision of the leader: its command carries the term (architecture section 1, rule 6).
+// Proposes a compaction if one is due. The command is valid only in this term (docs/internals/safety.md, rule 6).
 void Replica::compact_history(Instant now) {
   const Term term = raft_.term();
   if (!leads() || now < history_checked_at_ + kHistoryCheck) return;
@@ -539,12 +529,10 @@ void Replica::compact_history(Instant now) {
   writer.varint(static_cast<uint64_t>(revision->value()));
   const SharedBytes command = keyspace::encode_command({.kind = keyspace::CommandKind::kCompact, .term = term}, body);
   step(now, raft::Propose{.commands = {&command, 1}});
-  if (output_.proposal->refusal != raft::Refusal::kNone) return;  // due again with the next mark
+  if (output_.proposal->refusal != raft::Refusal::kNone) return;  // a later check retries
   note_proposed(now, command.size());
   ++counters_.compactions_proposed;
 }
-
-// ---- Comparing states ----
 
 void Replica::tell_digest() {
   const StateDigest state{.group = options_.raft.group, .index = applied_, .digest = keyspace_->digest()};
@@ -569,14 +557,12 @@ void Replica::take_verdict(DigestComparison::Verdict verdict, LogIndex index) {
   if (verdict == DigestComparison::Verdict::kOdd) world_.on_diverged(index);
 }
 
-// ---- Lag ----
-
 bool Replica::is_lagging(Instant now) const {
   const raft::Status status = raft_.status();
   return !leads() && status.leader.is_set() && lag_.is_lagging(now, status.term, applied_);
 }
 
-// Before all that is under way to whom it tells: what waits in a full link is what the other has not applied.
+// Broadcasts the leader's applied index. It uses the consensus lane so that it overtakes queued bulk data.
 void Replica::tell_applied(Instant now) {
   if (!tells_applied() || now < applied_told_at_ + kAppliedToldEvery) return;
   applied_told_at_ = now;
@@ -589,12 +575,10 @@ void Replica::on(Instant now, NodeId from, const AppliedUpTo& frame) {
   lag_.note(now, frame.term, frame.index);
 }
 
-// ---- Time ----
-
 void Replica::expire_requests(Instant now) {
   if (removed_) {
     requests_checked_at_ = now;
-    // Entries that come after its removal are not sent here: nothing that waits will ever be met.
+    // A removed server receives no more entries, so its pending requests can never complete.
     expire_writes(kNever);
     expire_rounds(kNever);
     return;

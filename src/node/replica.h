@@ -1,13 +1,12 @@
-// One replica of one group: joins consensus, the log and the keyspace. Takes what clients and peers say and what the
-// disk has finished, proposes or forwards, applies what is committed, answers. Owns no thread, clock, socket or disk:
-// its host is the server or the simulator, and any number of replicas may stand in one process.
+// One replica of one group. It connects Raft, the write-ahead log and the keyspace: it accepts requests, proposes or
+// forwards them, applies committed entries and responds. It owns no thread, clock, socket or disk. The host, which is
+// the server or the simulator, provides those and may run any number of replicas in one process.
 //
-// A turn of the host's loop: hand over all that arrived, then call flush() once. What came in one turn is proposed,
-// forwarded and confirmed together; there is no timer that trades latency for batching.
+// In each turn of its event loop, the host delivers all pending input and then calls flush() once. Requests from one
+// turn are batched, so no timer trades latency for batching.
 //
-// What becomes of a write (architecture section 1, rule 4): it is answered from the entry this server applies, or
-// refused as known not applied, or, when this server cannot tell any more, its outcome is unknown; one of the three,
-// once. A proposal that a later term's first entry passed by was never applied and is proposed again.
+// Every write gets exactly one outcome: applied, refused (certainly not applied) or unknown (docs/internals/safety.md,
+// rule 4).
 #pragma once
 
 #include <array>
@@ -41,67 +40,67 @@
 
 namespace conclave::node {
 
-// The host's number for a request; unique among those not yet answered.
+// Identifies a request. The host chooses it, and it must be unique among pending requests.
 using Ticket = uint64_t;
 
 enum class RequestRefusal : uint8_t {
-  kNoLeader,    // none was known within the request's time; known not applied
-  kOverloaded,  // a queue is full here or at the leader; known not applied
-  kTooLarge,    // the command is above the log's limit
-  kNoSpace,     // the leader's disk is full, and this would need more of it; known not applied
-  kTimedOut,    // a read or keep-alive that could not be proven in time
+  kNoLeader,    // no leader was found before the deadline; not applied
+  kOverloaded,  // a queue on this server or on the leader is full; not applied
+  kTooLarge,    // the command exceeds the entry size limit
+  kNoSpace,     // the leader's disk is full; not applied
+  kTimedOut,    // a read or keep-alive was not confirmed before the deadline
 };
 [[nodiscard]] std::string_view to_string(RequestRefusal refusal);
 
-// Where a write stands in line. What gives something back goes first and is taken when other writes no longer are: a
-// full queue or disk must not keep what would relieve it.
+// The priority class of a write. Writes that free resources go first and are still accepted when others are refused, so
+// that a full queue or disk does not block its own remedy.
 enum class WriteLane : uint8_t {
-  kRelease = 0,  // of leases, of keys deleted, of history
+  kRelease = 0,  // lease revocations, deletions and compactions
   kWrite = 1,
 };
 inline constexpr size_t kWriteLanes = 2;
 [[nodiscard]] WriteLane lane_of(keyspace::CommandKind kind, ByteView body);
 
-// What a replica asks of the world. Called from within the replica's functions; must not call back into them.
+// The services that the host provides to a replica. Implementations must not call back into the replica.
 class ReplicaWorld {
  public:
   virtual ~ReplicaWorld() = default;
-  // For the disk (storage.h); what comes of it goes to Replica::on_storage, in the order it happened.
+  // Queues a disk job (storage.h). The host passes the results to Replica::on_storage() in order.
   virtual void store(StorageJob job) = 0;
   virtual void send(NodeId to, env::Lane lane, std::string frame) = 0;
-  // A majority of the members agrees that the state after this entry is another one than here: by a fault of memory, or
-  // a defect. The host says so and ends the process: what this server answers may be wrong.
+  // Called if the state after entry `index` differs from the majority's, due to a memory fault or a bug. The host must
+  // report this and exit, because its responses may be wrong.
   virtual void on_diverged(LogIndex index) = 0;
-  // The cluster's feature level is above what this build knows (features.h; zero: not even the record is): what stands
-  // in the log behind it may mean something else here. The host says so and ends the process.
+  // Called if the cluster's feature level (features.h) is too high for this build; `level` is zero if its record is
+  // unreadable. The host must report this and exit, because it might misinterpret later entries.
   virtual void on_outdated(uint64_t level) = 0;
 };
 
-// Whom a replica answers. Called from within the replica's functions, mostly flush(). Of the replica's functions these
-// may call write(), read(), read_here(), read_at_least(), keep_alive() and administer() back, and no other.
+// The callbacks through which a replica responds, mostly during flush(). A callback may call only these functions of
+// the replica: write(), read(), read_local(), read_at_least(), keep_alive() and change_members().
 class ReplicaClients {
  public:
   virtual ~ReplicaClients() = default;
   virtual void on_write_applied(Ticket ticket, const keyspace::Reply& reply) = 0;
-  virtual void on_write_refused(Ticket ticket, RequestRefusal refusal) = 0;  // known not applied
+  virtual void on_write_refused(Ticket ticket, RequestRefusal refusal) = 0;  // certainly not applied
   virtual void on_write_unknown(Ticket ticket) = 0;
-  // The keyspace, as it is now, includes everything acknowledged before the read arrived; or the revision it asked for.
+  // The keyspace now includes every write acknowledged before the read arrived, or the requested revision.
   virtual void on_read_ready(Ticket ticket) = 0;
   virtual void on_read_refused(Ticket ticket, RequestRefusal refusal) = 0;
-  // Of each lease, in the order they were given: of keep_alive() its whole time, of lease_time() what is left of it;
-  // zero: the lease is gone.
+  // `ttl_ms` has one value per requested lease: the full TTL for keep_alive(), the remaining time for lease_time(), or
+  // zero if the lease does not exist.
   virtual void on_kept_alive(Ticket ticket, std::span<const int64_t> ttl_ms) = 0;
   virtual void on_keep_alive_refused(Ticket ticket, RequestRefusal refusal) = 0;
-  // The configuration that carries the change, not a joint one, is applied at the leader.
+  // The leader has applied the final, non-joint configuration of the change.
   virtual void on_change_done(Ticket ticket) = 0;
-  virtual void on_change_refused(Ticket ticket, ChangeRefusal refusal) = 0;  // known not done
+  virtual void on_change_refused(Ticket ticket, ChangeRefusal refusal) = 0;  // certainly not applied
   virtual void on_change_unknown(Ticket ticket) = 0;
-  // After each entry: replies were given, watches have what they watch.
+  // Called after each command, once the reply and the watch events have been delivered.
   virtual void on_applied(const keyspace::Effects& effects) = 0;
-  // The keyspace is about to be destroyed; another, of a later state, takes its place. Whatever refers to it (watch
-  // streams, reads under way) must end within the call.
+  // Called before the keyspace is destroyed and replaced by a snapshot. Everything that refers to the keyspace, such as
+  // watch streams and running reads, must end during this call.
   virtual void on_state_replaced() = 0;
-  // The other one stands. What was derived from the one before is read anew.
+  // Called once the new keyspace is in place. State derived from the old keyspace must be rebuilt.
   virtual void on_state_loaded() = 0;
   virtual void on_role_changed(const raft::Status& status) = 0;
 };
@@ -109,45 +108,42 @@ class ReplicaClients {
 struct ReplicaOptions {
   raft::Options raft;
   LeaseClock::Options leases;
-  // Writes that wait here for a leader or their entry, and their bytes: beyond it they are refused at once. Releases
-  // may take a quarter more. The same holds of what a leader has proposed and not applied: three quarters of
-  // raft.uncommitted_bytes_max, and for releases all of it; and none of it older than half a request may take, for
-  // releases all of that: who asked for what comes behind would have given up.
+  // Limits on pending requests, beyond which new requests are refused. WriteLane::kRelease may exceed the write limits
+  // by a quarter. The leader also limits its backlog; see RaftDriver::check_admission().
   size_t writes_pending_max = 65'536;
   size_t write_bytes_pending_max = size_t{64} << 20;
   size_t reads_pending_max = 65'536;
   size_t keep_alives_pending_max = 65'536;
-  // One is made at a time: whoever asks for more is no operator.
+  // Membership changes run one at a time, so a short queue is enough.
   size_t changes_pending_max = 16;
-  // etcd's: 5 s and two election timeouts.
+  // The same as in etcd: 5 s plus two election timeouts.
   Duration request_timeout = std::chrono::seconds(7);
-  // A forwarded command not met for so long is sent again, under the same number.
+  // A forwarded command that has not been applied after this time is resent with the same sequence number.
   Duration forward_retry = std::chrono::milliseconds(500);
-  // Entries applied in one turn, and commands proposed: about 2 ms of small ones.
+  // The limit on entries applied, and on commands proposed, per turn. Small entries take about 2 ms in total.
   uint32_t entries_per_turn = 2048;
-  // Bytes of commands in one write of the log, but for a single larger one: a write must fit into a segment, and what
-  // is written behind it waits for it.
+  // The limit on command bytes per log write, unless a single command is larger. A write must fit into a segment, and a
+  // large write delays the following ones.
   size_t batch_bytes_max = size_t{1} << 20;
-  // Reads made ready in one turn; each looks for a key or begins a walk.
+  // The limit on reads served per turn.
   uint32_t reads_per_turn = 2048;
-  // The highest this build knows; a simulated build may know another one.
+  // The highest feature level that this build supports. Simulations override it.
   uint64_t feature_level_max = kFeatureLevelMax;
-  // When the leader has history compacted. On by default: keyspace/history_budget.h.
+  // Controls the leader's automatic compaction of history, which is on by default.
   keyspace::HistoryBudget::Options history;
-  // A snapshot is taken once the log behind the last one has this many bytes, and a quarter of what the state takes in
-  // memory: what is kept of the log and read at a start stays in proportion to the state, and the work of snapshots in
-  // proportion to what is written.
+  // A snapshot is taken when the log since the last snapshot exceeds both this size and a quarter of the state's size.
+  // This keeps the log proportional to the state, and the cost of snapshots proportional to the writes.
   uint64_t snapshot_log_bytes = uint64_t{64} << 20;
-  // Content handed to the disk and not yet taken.
+  // The limit on snapshot bytes that are queued for the disk.
   size_t snapshot_bytes_pending_max = size_t{1} << 20;
-  // Replicas compare their states after every so many entries.
+  // Replicas compare digests of their states at this interval.
   uint64_t entries_per_digest = 1024;
 };
 
-// For people and metrics.
+// Counters for metrics and diagnostics.
 struct ReplicaCounters {
-  uint64_t frames_refused = 0;                         // malformed or unbelievable
-  std::map<raft::Refusal, uint64_t> messages_refused;  // consensus messages, by what consensus said to them
+  uint64_t frames_refused = 0;                         // malformed or invalid frames
+  std::map<raft::Refusal, uint64_t> messages_refused;  // rejected Raft messages, by reason
   uint64_t writes_proposed = 0;
   uint64_t writes_forwarded = 0;
   uint64_t entries_applied = 0;
@@ -155,10 +151,10 @@ struct ReplicaCounters {
   uint64_t snapshots_installed = 0;
   uint64_t leases_expired = 0;
   uint64_t compactions_proposed = 0;
-  uint64_t digests_different = 0;  // of peers, or of this server: see DigestComparison
+  uint64_t digests_different = 0;  // mismatches with any peer; see DigestComparison
 };
 
-// A frame that only a leader sends: whoever sent it says that the cluster has one.
+// Returns true for frames that only a leader sends.
 [[nodiscard]] bool is_from_leader(ByteView frame);
 
 class Replica {
@@ -166,71 +162,69 @@ class Replica {
   // `keyspace` holds the state of recovered.snapshot (empty if there is none).
   Replica(const ReplicaOptions& options, Recovered&& recovered, std::unique_ptr<keyspace::Keyspace> keyspace,
           ReplicaWorld& world);
-  // Before the first input. Must outlive this.
+  // Must be called before any input. `clients` must outlive the replica.
   void set_clients(ReplicaClients& clients) { clients_ = &clients; }
   Replica(const Replica&) = delete;
   Replica& operator=(const Replica&) = delete;
 
-  // ---- The world ----
+  // ---- Events from the host ----
   void start(Instant now);
   void on_frame(Instant now, NodeId from, ByteView frame);
   void on_link_up(Instant now, NodeId peer);
   void on_link_broken(Instant now, NodeId peer);
   void on_storage(Instant now, StorageResult result);
-  // A deadline has come.
+  // Must be called when next_deadline() is reached.
   void tick(Instant now);
-  // The end of a turn.
+  // Processes the input of this turn. Must be called at the end of every turn.
   void flush(Instant now);
   [[nodiscard]] Instant next_deadline() const;
-  // There is more to apply or requests came since the last flush(): another turn is due at once.
+  // Returns true if the host should run another turn immediately.
   [[nodiscard]] bool has_work() const;
 
-  // ---- Clients; each is answered through ReplicaClients once, a refusal possibly within the call ----
-  // header: kind, session and lease fields are the caller's, origin is set here. The body is canonical
-  // (keyspace/validate.h).
+  // ---- Client requests. Each gets one callback, which for a refusal may run before the call returns. ----
+  // The caller sets the kind, session and lease in `header`, and the replica sets the origin. The body must be
+  // canonical (keyspace/validate.h).
   void write(Instant now, Ticket ticket, keyspace::CommandHeader header, ByteView body);
   void read(Instant now, Ticket ticket);
-  // Ready once the state here is as new as what this server had answered before it was started, which it learns from a
-  // leader. Where it finds none within two seconds the state is that of the last commit mark on its disk, 100 ms old
-  // at most. Not asked where has_caught_up(): then the keyspace is read as it is.
+  // Starts a local read after a restart. The read waits until the state includes everything that this server served
+  // before the restart. If no leader confirms that within two seconds, the read uses the commit index on disk, which
+  // lags by at most 100 ms. Once has_caught_up() is true, callers read the keyspace directly.
   void read_here(Instant now, Ticket ticket);
   [[nodiscard]] bool has_caught_up() const { return has_caught_up_; }
-  // Ready once the state here includes this revision; no round, so it may be older than what others have acknowledged.
+  // Waits until the local state includes `revision`. The read is not linearizable.
   void read_at_least(Instant now, Ticket ticket, Revision revision);
-  // Together they travel to the leader and back, and have one answer.
+  // Renews the leases as one batch with one response.
   void keep_alive(Instant now, Ticket ticket, std::vector<LeaseId> leases) {
     ask_of_leases(now, ticket, std::move(leases), true);
   }
-  // How long it has to go, by the leader's clock. Answered as a keep-alive, and limited with them.
+  // Requests the lease's remaining time from the leader. It shares its callbacks and limits with keep_alive().
   void lease_time(Instant now, Ticket ticket, LeaseId lease) { ask_of_leases(now, ticket, {lease}, false); }
 
   // ---- Operators ----
-  // What raft says to it: kNone, or why not.
+  // Starts a leadership transfer. Returns kNone on success.
   [[nodiscard]] raft::Refusal transfer(Instant now, NodeId to);
-  // This server is about to end: it hands its term over, and tells the others that it takes none.
+  // Prepares for shutdown: transfers leadership and announces that this server no longer wants to lead.
   void retire(Instant now);
-  // It leads, and somebody is there who can take over.
+  // Returns true if this server is the leader and a peer is able to take over.
   [[nodiscard]] bool can_hand_over() const { return raft_.can_transfer(); }
-  // On any server; answered through ReplicaClients like a request of a client.
+  // Requests a membership change, on any server. The result arrives through ReplicaClients.
   void administer(Instant now, Ticket ticket, const MemberChange& change);
 
   [[nodiscard]] const raft::Raft& raft() const { return raft_; }
-  // Good until ReplicaClients::on_state_replaced.
+  // The reference is valid until ReplicaClients::on_state_replaced().
   [[nodiscard]] keyspace::Keyspace& keyspace() { return *keyspace_; }
   [[nodiscard]] const keyspace::Keyspace& keyspace() const { return *keyspace_; }
   [[nodiscard]] LogIndex applied() const { return applied_; }
-  // Of the newest entry applied.
   [[nodiscard]] Term applied_term() const { return applied_term_; }
   [[nodiscard]] const LeaseClock& lease_clock() const { return lease_clock_; }
   [[nodiscard]] const ReplicaCounters& counters() const { return counters_; }
-  // The cluster's, as applied.
   [[nodiscard]] uint64_t feature_level() const { return feature_level_; }
   [[nodiscard]] size_t writes_pending() const { return writes_.size(); }
-  // It follows, and is behind what its leader had applied a second ago. Judged anew with each turn.
+  // Returns true if this follower is behind the index that the leader had applied a second ago.
   [[nodiscard]] bool is_lagging(Instant now) const;
-  // It was a member in this life and was removed: what it is asked is refused at once.
+  // Returns true if this server was removed from the cluster while running. It then refuses all requests.
   [[nodiscard]] bool is_removed() const { return removed_; }
-  // A snapshot from a peer is being loaded.
+  // Returns true while a snapshot from a peer is being loaded.
   [[nodiscard]] bool is_installing() const { return install_.has_value(); }
 
  private:
@@ -239,34 +233,34 @@ class Replica {
     SharedBytes command;
     Instant deadline;
     WriteLane lane = WriteLane::kWrite;
-    Term term;            // proposed or forwarded in; zero: waits for a leader
-    uint64_t number = 0;  // forwarded under
+    Term term;            // the term in which the write was proposed or forwarded; zero while it is queued
+    uint64_t number = 0;  // the forwarding sequence number, or zero
   };
   struct WaitingRead {
     Ticket ticket = 0;
     Instant deadline;
-    bool is_here = false;  // by read_here(): not refused when its time is over
+    bool is_here = false;  // from read_local(): falls back to the local state at the deadline
   };
-  // Leases whose time is asked for, and told, together.
+  // A batch of leases to renew or query, which gets one response.
   struct KeepAlives {
-    // Either a client of this server asked, by ticket; or another server, by a frame.
+    // A local request has a ticket and a deadline. A request from a peer has `from`, `boot` and `id`.
     Ticket ticket = 0;
     Instant deadline = kNever;
     NodeId from;
     Boot boot;
     uint64_t id = 0;
 
-    bool renews = true;  // otherwise only the time left is asked for
+    bool renews = true;  // false to only query the remaining time
     std::vector<LeaseId> leases;
-    std::vector<int64_t> ttl_ms;  // of each, once the leader looked at them
+    std::vector<int64_t> ttl_ms;  // the result for each lease, filled in by the leader
   };
-  // All that one round of consensus will confirm.
+  // The requests that one read-index round confirms.
   struct Round {
     std::vector<WaitingRead> reads;
     std::vector<KeepAlives> keep_alives;
   };
-  // Keep-alives of leases that were not there when they came: this server may not have applied the grant yet. Looked at
-  // again once it has applied what the round proved, in the same term.
+  // Keep-alives for leases that were not found, perhaps because this server had not yet applied the grant. They are
+  // checked again, in the same term, once the round's read index is applied.
   struct UnknownLeases {
     Term term;
     std::vector<KeepAlives> keep_alives;
@@ -276,7 +270,7 @@ class Replica {
     Term term;
     Instant deadline;
   };
-  // What a leader knows of a server that forwards to it.
+  // The next sequence number that the leader expects from a follower.
   struct ForwardSource {
     Boot boot;
     uint64_t next = 1;
@@ -371,15 +365,15 @@ class Replica {
   // administration.cc
   struct PendingChange {
     enum class State : uint8_t {
-      kWaiting,    // for a leader, or for the change before it
-      kForwarded,  // in `term` under `id`
-      kProposed,   // as the entry at `index` of `term`
-      kCarried,    // that entry is applied: the change is made, and ends with the next configuration
+      kWaiting,    // waiting for a leader or for the previous change
+      kForwarded,  // sent to the leader of `term` under `id`
+      kProposed,   // appended to the log at `index` in `term`
+      kCarried,    // the joint configuration is applied; the next configuration completes the change
     };
     MemberChange change;
     Instant deadline;
     State state = State::kWaiting;
-    // Of a client here; zero: of another server, with the boot and the id of its request.
+    // A local request has a ticket. A request from a peer has `from`, `boot` and `id` instead.
     Ticket ticket = 0;
     NodeId from;
     Boot boot;
@@ -388,7 +382,7 @@ class Replica {
     LogIndex index;
     Instant retry_at = kNever;
   };
-  // What a leader remembers of a server that forwards changes to it: the newest one, and what it was answered.
+  // The latest change that a follower forwarded to this leader, and the reply to it.
   struct ChangeSource {
     Boot boot;
     uint64_t id = 0;
@@ -436,7 +430,7 @@ class Replica {
   LeaseCheckpoints lease_checkpoints_;
   ReplicaCounters counters_;
 
-  // Messages that wait for a write.
+  // A message that must not be sent until a write is durable.
   struct Held {
     WriteSequence after;
     NodeId to;
@@ -459,18 +453,18 @@ class Replica {
   Instant catch_up_until_{};
   bool has_caught_up_ = false;
 
-  // A snapshot of our own, being read into the disk's hands.
+  // A snapshot of the local state that is being written.
   struct Taking {
     SnapshotMark mark;
-    std::unique_ptr<keyspace::SnapshotReader> reader;  // null once all was read
-    size_t pending = 0;                                // bytes the disk has not taken yet
+    std::unique_ptr<keyspace::SnapshotReader> reader;  // null once everything has been read
+    size_t pending = 0;                                // bytes queued for the disk
   };
   std::optional<Taking> taking_;
   uint64_t applied_bytes_ = 0;     // of commands since the last snapshot was begun
   Instant snapshot_not_before_{};  // after one that found no space
   bool retake_snapshot_ = false;   // the last one's file is no good any more
   Instant retaken_at_{};           // when that was last the reason
-  // A peer's snapshot: to be loaded once `write` is durable.
+  // A snapshot from a peer, which is loaded once write `after` is durable.
   struct Install {
     SnapshotMark mark;
     WriteSequence after;

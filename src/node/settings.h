@@ -1,5 +1,5 @@
-// Settings of the cluster: system records that every replica acts on once it has applied them, so that a change has its
-// place in the log. What is not set, or not understood, is as by default.
+// Cluster settings. They are stored as system records, so every replica changes its behavior at the same log index. A
+// missing or unrecognized value means the default.
 #pragma once
 
 #include <string_view>
@@ -8,13 +8,12 @@
 
 namespace conclave::node {
 
-// Reads may rest on the leader's clock lease (architecture section 1, rule 1). Off by default.
+// Allows reads on the leader's clock lease (docs/internals/safety.md, rule 1). Off by default.
 inline constexpr std::string_view kClockLeaseReadsRecord = "setting/clock-lease-reads";
 inline constexpr std::string_view kSettingOn = "on";
 inline constexpr std::string_view kSettingOff = "off";
 
-// The feature level (features.h) stays where it is, so that the build of before can still be started again. Off by
-// default.
+// Keeps the feature level (features.h) from rising, so that a downgrade stays possible. Off by default.
 inline constexpr std::string_view kFeatureLevelHeldRecord = "setting/feature-level-held";
 
 [[nodiscard]] inline bool is_on(const keyspace::Keyspace& keyspace, std::string_view setting) {

@@ -1,5 +1,3 @@
-// Snapshots: taken of this state in slices, sent and taken in chunks, and the state of a peer's put in the place of
-// this one.
 #include <algorithm>
 #include <utility>
 
@@ -10,15 +8,15 @@
 namespace conclave::node {
 namespace {
 
-// After a snapshot for which there was no space.
+// The delay before another snapshot is taken after one failed.
 constexpr Duration kSnapshotRetry = std::chrono::seconds(5);
-// Chunks of snapshots being read for peers: one each under way, and some that were asked for again.
+// The limit on concurrent chunk reads. It allows one per peer, plus some retries.
 constexpr size_t kChunksPendingMax = 16;
 
 }  // namespace
 
-// The members of a cluster apply the same bytes. Each takes its first snapshot earlier by its place among them, and all
-// later ones, too: so they do not write theirs at the same time.
+// Returns the number of applied bytes that triggers a snapshot. The first threshold depends on the server's position in
+// the member list, which staggers the members' snapshots from then on.
 uint64_t Replica::snapshot_due_bytes() const {
   const uint64_t due = std::max<uint64_t>(options_.snapshot_log_bytes, keyspace_->store().used_bytes() / 4);
   if (counters_.snapshots_taken > 0) return due;
@@ -31,7 +29,7 @@ uint64_t Replica::snapshot_due_bytes() const {
 void Replica::begin_snapshot(Instant now) {
   if (taking_ || install_ || keyspace_->is_busy() || now < snapshot_not_before_) return;
   if (!retake_snapshot_ && applied_bytes_ < snapshot_due_bytes()) return;
-  // A server that does not know its members yet cannot say in a snapshot who they are.
+  // A snapshot must record the membership, which a newly joined server does not know yet.
   const Membership& membership = raft_.membership_at(applied_);
   if (membership.empty()) return;
   const SnapshotMark mark{.last = {.term = applied_term_, .index = applied_}, .membership = membership};
@@ -41,7 +39,7 @@ void Replica::begin_snapshot(Instant now) {
   world_.store(SnapshotBeginJob{.group = options_.raft.group, .mark = mark});
 }
 
-// A slice per turn, and no more than the disk keeps up with.
+// Passes the next slice of the snapshot to the disk, unless the disk is behind.
 void Replica::read_snapshot() {
   if (!taking_ || taking_->reader == nullptr || taking_->pending >= options_.snapshot_bytes_pending_max) return;
   SnapshotContentJob job{.group = options_.raft.group};
@@ -58,7 +56,7 @@ void Replica::on(Instant, const SnapshotContentTaken& result) {
 void Replica::on(Instant now, const SnapshotStored& result) {
   taking_.reset();
   ++counters_.snapshots_taken;
-  // Older than what was installed from a peer meanwhile, it is of no use.
+  // A newer snapshot from a peer may have been installed in the meantime.
   if (result.mark.last.index <= raft_.snapshot().last.index) return;
   step(now, raft::Compact{.mark = result.mark, .keep_from = result.keep_from});
 }
@@ -66,13 +64,13 @@ void Replica::on(Instant now, const SnapshotStored& result) {
 void Replica::on(Instant now, const SnapshotNotStored&) {
   taking_.reset();
   snapshot_not_before_ = now + kSnapshotRetry;
-  // Due again at once when it may be.
+  // Make the snapshot due as soon as the retry delay ends.
   applied_bytes_ = snapshot_due_bytes();
 }
 
-// The core says which bytes; the disk has them.
+// Reads the chunk that `message` describes from disk, and then sends the message.
 void Replica::send_chunk(const raft::Message& message) {
-  if (chunks_.size() >= kChunksPendingMax) return;  // asked again after a while
+  if (chunks_.size() >= kChunksPendingMax) return;  // Raft retries later
   const auto& chunk = std::get<raft::SnapshotChunk>(message.body);
   chunks_.emplace(++last_chunk_, message);
   world_.store(
@@ -83,7 +81,7 @@ void Replica::on(Instant now, ChunkRead& result) {
   const auto node = chunks_.extract(result.message);
   if (!result.found) {
     if (result.mark.last == raft_.snapshot().last && now >= retaken_at_ + kSnapshotRetry) {
-      // Its own file is damaged or gone: whoever needs it, and asks again, gets a new one.
+      // The newest snapshot file is damaged or missing, so take a new snapshot.
       REACHED(snapshot_taken_again);
       retake_snapshot_ = true;
       retaken_at_ = now;
@@ -115,10 +113,10 @@ void Replica::on(Instant now, const ChunkStored& result) {
                 .from = result.from, .mark = result.mark, .offset = result.offset, .complete = result.complete});
 }
 
-// A later state takes the place of this one. Writes that were under way may be part of it: who waits for them cannot be
-// told. Their numbers stay, since the leader takes them in order.
+// Replaces the state with a loaded snapshot. The snapshot may or may not include the in-flight writes, so their outcome
+// is unknown.
 void Replica::on(Instant now, StateLoaded& result) {
-  if (!install_ || install_->mark.last != result.mark.last) return;  // a later one follows
+  if (!install_ || install_->mark.last != result.mark.last) return;  // superseded by a newer snapshot
   REACHED(state_replaced);
   install_.reset();
   ++counters_.snapshots_installed;
@@ -136,7 +134,7 @@ void Replica::on(Instant now, StateLoaded& result) {
   keyspace_ = std::move(result.keyspace);
   keyspace_->set_answers({.origin = options_.raft.self, .boot = options_.raft.boot});
   applied_ = result.mark.last.index;
-  // Where the log no longer has the entry that added this server again, only the snapshot says that it is a member.
+  // If this server was removed and added again, the snapshot may be the only evidence of that.
   look_at_membership();
   applied_bytes_ = 0;
   applying_ = false;
@@ -148,7 +146,7 @@ void Replica::on(Instant now, StateLoaded& result) {
     applied_term_ = result.mark.last.term;
     on_term_passed(applied_term_);
   }
-  // It may have become the leader while the state was being loaded.
+  // This server may have become the leader while the snapshot was loading.
   if (leads() && applied_term_ == raft_.term() && !lease_clock_.is_leading()) lead_leases(now);
 }
 

@@ -1,5 +1,3 @@
-// Who should lead: not a server whose disk is full, or that is about to end, while another can. Each server tells the
-// others how it stands; builds that do not know the frame say nothing, and count as willing.
 #include <algorithm>
 #include <vector>
 
@@ -9,13 +7,12 @@
 namespace conclave::node {
 namespace {
 
-// Frames may be lost while a link stands: told again after this.
+// The announcement is repeated because frames can be lost even while a link is up.
 constexpr Duration kStandingToldEvery = std::chrono::seconds(2);
-// An unwilling leader looks this often whether somebody is there who can take over: just elected it has heard of
-// nobody.
+// How often an unwilling leader checks for a successor. Right after an election, no peer has responded yet.
 constexpr Duration kSuccessorCheck = std::chrono::milliseconds(20);
-// Election timeouts from one try to hand over to the next. To a server that is willing: a message was lost, or it could
-// not lead. To one that does not say: it may have no space either, so ever more rarely, doubled so many times.
+// The delay between transfer attempts, in election timeouts. It is short if a peer is known to be willing. Otherwise
+// the peers' disks may be full too, so the delay is longer and doubles with each attempt.
 constexpr int kHandOverAgain = 2;
 constexpr int kHandOverAfter = 10;
 constexpr int kHandOverDoublings = 7;
@@ -24,7 +21,7 @@ constexpr int kHandOverDoublings = 7;
 
 void Replica::set_standing(Instant now, const Standing& standing) {
   standing_ = standing;
-  standing_told_at_ = Instant::min();  // with this turn
+  standing_told_at_ = Instant::min();  // announce in this turn
   dirty_ = true;
   step(now, raft::Willing{.server = options_.raft.self, .willing = standing_.is_willing()});
 }
@@ -50,8 +47,8 @@ bool Replica::knows_willing() const {
   return std::ranges::any_of(willing_, [](const auto& server) { return server.second; });
 }
 
-// A full disk is an expected state (fault D9). Its server leads no longer than it must. Where nobody has space,
-// releases go on out of the reserve.
+// Handles the disk becoming full or free (docs/internals/faults.md, D9). A leader with a full disk transfers
+// leadership. Until that succeeds, it uses the reserved space for commands that free space.
 void Replica::on(Instant now, const SpaceChanged& result) {
   disk_full_ = result.full;
   Standing standing = standing_;
@@ -81,10 +78,9 @@ void Replica::plan_hand_over(Instant now) {
   ++hand_overs_;
 }
 
-// Again and again: the one it was handed to may not have been there, or, of a build that does not say so, have no space
-// either, and the cluster takes no writes meanwhile. One voter after the other, so that among several the one that has
-// space is found. Tries of that kind are counted over all terms while the disk is full: where nobody has space, each
-// that leads does the same, and with each new leader leases begin anew, whose ends are what makes space.
+// Retries the transfer while this leader is unwilling. The previous target may be down, or may be an older build that
+// does not announce its full disk, so the voters are tried in turn. The backoff persists across terms: if all disks are
+// full, each new leader restarts the lease timers and so delays the expiries that free space.
 void Replica::hand_over(Instant now) {
   if (standing_.is_willing() || !leads() || now < hand_over_at_) return;
   if (!raft_.can_transfer()) {
@@ -93,13 +89,13 @@ void Replica::hand_over(Instant now) {
   }
   REACHED(leader_unwilling_again);
   plan_hand_over(now);
-  std::vector<NodeId> others;  // in order of their ids, beginning behind the last
+  std::vector<NodeId> others;  // sorted by id, then rotated to start after the previous target
   for (const Member& member : raft_.membership().members()) {
     if (member.role == MemberRole::kVoter && member.id != options_.raft.self) others.push_back(member.id);
   }
   std::rotate(others.begin(), std::upper_bound(others.begin(), others.end(), handed_to_), others.end());
   for (const NodeId other : others) {
-    if (transfer(now, other) != raft::Refusal::kNone) continue;  // it was not heard of, or is not willing either
+    if (transfer(now, other) != raft::Refusal::kNone) continue;  // unreachable or unwilling
     handed_to_ = other;
     return;
   }

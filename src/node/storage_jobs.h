@@ -1,5 +1,4 @@
-// The jobs that a server gives its disk, and their results. Both are values, so that it does not matter which thread
-// does the work.
+// Disk jobs and their results. Both are plain values, so any thread can run a job.
 #pragma once
 
 #include <cstddef>
@@ -17,13 +16,13 @@ namespace conclave::node {
 
 // ---- Jobs ----
 
-// Make durable, in order of sequence.
+// Makes a batch durable. Batches are written in sequence order.
 struct PersistJob {
   GroupId group;
   WriteSequence sequence;
   wal::Batch batch;
 };
-// A snapshot of our own state: begun, given its content in pieces, then ended. One of a group at a time.
+// Starts writing a local snapshot, whose content follows in SnapshotContentJobs. A group writes one at a time.
 struct SnapshotBeginJob {
   GroupId group;
   SnapshotMark mark;
@@ -33,18 +32,18 @@ struct SnapshotContentJob {
   std::string content;
   bool last = false;
 };
-// The snapshot being written is of no use any more.
+// Discards the snapshot that is being written.
 struct SnapshotAbandonJob {
   GroupId group;
 };
-// Bytes of a snapshot file for a peer. `message` is handed back.
+// Reads a chunk of a snapshot file for a peer. The result echoes `message`.
 struct ChunkReadJob {
   GroupId group;
   SnapshotMark mark;
   uint64_t offset = 0;
   uint64_t message = 0;
 };
-// A peer's chunk of a snapshot.
+// Stores a snapshot chunk received from a peer.
 struct ChunkStoreJob {
   GroupId group;
   NodeId from;
@@ -53,27 +52,26 @@ struct ChunkStoreJob {
   uint64_t total = 0;
   std::string bytes;
 };
-// Read the snapshot into a new keyspace.
+// Loads a snapshot into a new keyspace.
 struct LoadJob {
   GroupId group;
   SnapshotMark mark;
 };
-// What waits of this group for space may use the log's reserve.
+// Lets the group's writes that are waiting for disk space use the log's reserve.
 struct UseReserveJob {
   GroupId group;
 };
 
-// These three the journal and the housekeeping give each other.
-// A new segment for the log.
+// Creates a spare log segment. Journal and Housekeeping exchange this job and the next two between themselves.
 struct SegmentMakeJob {
   uint32_t slot = 0;
 };
-// It is there, or there is no space for it.
+// Reports that the segment was created, or that the disk had no space for it.
 struct SegmentMadeJob {
   uint32_t slot = 0;
   bool is_made = false;
 };
-// The log has this snapshot's mark: a start needs it, and none before it.
+// Reports that the log has recorded this snapshot, so a restart no longer needs older snapshots.
 struct SnapshotMarkedJob {
   GroupId group;
   LogIndex last;
@@ -82,14 +80,14 @@ struct SnapshotMarkedJob {
 using StorageJob =
     std::variant<PersistJob, SnapshotBeginJob, SnapshotContentJob, SnapshotAbandonJob, ChunkReadJob, ChunkStoreJob,
                  LoadJob, UseReserveJob, SegmentMakeJob, SegmentMadeJob, SnapshotMarkedJob>;
-// Otherwise it is one of the housekeeping.
+// Returns true if Journal runs the job, and false if Housekeeping does.
 [[nodiscard]] bool is_for_journal(const StorageJob& job);
 
 // ---- Results ----
 
 struct Persisted {
   GroupId group;
-  WriteSequence sequence;  // this and all before it are durable
+  WriteSequence sequence;  // all writes up to and including this one are durable
 };
 struct SnapshotContentTaken {
   GroupId group;
@@ -98,9 +96,9 @@ struct SnapshotContentTaken {
 struct SnapshotStored {
   GroupId group;
   SnapshotMark mark;
-  LogIndex keep_from;  // entries before it are covered by the older of the two snapshots kept
+  LogIndex keep_from;  // earlier entries are covered by the older of the two retained snapshots
 };
-// For want of space: nothing is lost, another is taken later.
+// The disk had no space for the snapshot. The replica tries again later.
 struct SnapshotNotStored {
   GroupId group;
 };
@@ -108,7 +106,7 @@ struct ChunkRead {
   GroupId group;
   SnapshotMark mark;
   uint64_t message = 0;
-  bool found = false;  // otherwise the file is gone or damaged
+  bool found = false;  // false if the file is missing or damaged
   std::string bytes;
   uint64_t total = 0;
 };
@@ -116,17 +114,17 @@ struct ChunkStored {
   GroupId group;
   NodeId from;
   SnapshotMark mark;
-  uint64_t offset = 0;    // what is there of it
-  bool complete = false;  // whole, checked and durable under its name
+  uint64_t offset = 0;    // bytes of the snapshot stored so far
+  bool complete = false;  // the whole file is verified and durable under its final name
 };
 struct StateLoaded {
   GroupId group;
   SnapshotMark mark;
   std::unique_ptr<keyspace::Keyspace> keyspace;
 };
-// The log has begun, or ceased, to find no space for another segment (wal::Space::full).
+// Reports that the disk became too full for another log segment, or has space again (wal::Space::full).
 struct SpaceChanged {
-  GroupId group;  // zero: all of the server's
+  GroupId group;  // zero means all groups
   bool full = false;
 };
 using StorageResult = std::variant<Persisted, SnapshotContentTaken, SnapshotStored, SnapshotNotStored, ChunkRead,
@@ -138,7 +136,7 @@ struct StorageOptions {
   wal::Owner owner;
   uint64_t segment_bytes = wal::kSegmentBytesDefault;
   wal::WritePath write_path = wal::WritePath::kBuffered;
-  size_t chunk_bytes = size_t{256} << 10;  // of a snapshot sent
+  size_t chunk_bytes = size_t{256} << 10;  // the size of the snapshot chunks sent to peers
   bool compress_snapshots = true;
 };
 

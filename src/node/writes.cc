@@ -1,5 +1,3 @@
-// Writes of clients: in line, proposed or forwarded to the leader, followed until they are met in the log or known
-// never to be (architecture section 1, rule 4).
 #include <algorithm>
 #include <utility>
 
@@ -10,14 +8,14 @@
 namespace conclave::node {
 namespace {
 
-// One frame of forwarded commands holds about this much: more gains nothing, less delays nothing.
+// The target size of a frame of forwarded commands. Larger frames do not improve throughput.
 constexpr size_t kForwardBytes = size_t{1} << 20;
 
 size_t place_of(WriteLane lane) {
   return static_cast<size_t>(lane);
 }
 
-// A limit of a queue for one lane: see ReplicaOptions::writes_pending_max.
+// Returns the queue limit for a lane. See ReplicaOptions::writes_pending_max.
 size_t limit_of(size_t limit, WriteLane lane) {
   return lane == WriteLane::kRelease ? limit + limit / 4 : limit;
 }
@@ -78,8 +76,8 @@ void Replica::flush_writes(Instant now) {
         REACHED(forward_sent_again);
         resend(now, oldest);
       } else {
-        // Younger ones are on their way. A leader that is lost sight of may be heard of again in the same term, and new
-        // writes, which would show it the gap, may find no place.
+        // Either the pending writes are recent or the leader is out of contact. Keep the timer running: the leader may
+        // return in the same term, and a full queue may block the new writes that would reveal the gap to it.
         await_forwarded(now);
       }
     }
@@ -114,7 +112,7 @@ void Replica::note_proposed(Instant now, size_t bytes) {
 }
 
 void Replica::refuse_waiting(WriteLane lane, size_t count, RequestRefusal refusal) {
-  // Taken out first: clients may write again from within the answer.
+  // Dequeue first, because the callbacks may submit new writes.
   std::deque<uint64_t>& waiting = waiting_[place_of(lane)];
   const auto end = waiting.begin() + static_cast<ptrdiff_t>(count);
   const std::vector<uint64_t> refused(waiting.begin(), end);
@@ -126,21 +124,22 @@ void Replica::refuse_waiting(WriteLane lane, size_t count, RequestRefusal refusa
   }
 }
 
-// As many of those that wait as a turn takes, in batches that the log can write.
+// Proposes up to one turn's worth of queued writes, in batches that fit into a log write.
 void Replica::propose(Instant now, WriteLane lane) {
   const std::deque<uint64_t>& waiting = waiting_[place_of(lane)];
   size_t left = std::min<size_t>(waiting.size(), options_.entries_per_turn);
   while (left > 0) {
     const std::optional<size_t> taken = propose_batch(now, lane, left);
-    // Handing over: they wait for the next leader.
+    // During a leadership transfer, the writes stay queued for the next leader.
     if (!taken) return;
     left -= *taken;
   }
-  // The rest with the next turn, at once.
+  // Request another turn for the remaining writes.
   if (!waiting.empty()) dirty_ = true;
 }
 
-// Of the first `count` that wait, how many are done with, proposed or refused; at least one. Nothing: none is.
+// Proposes or refuses between one and `count` queued writes and returns their number. Returns nullopt if Raft currently
+// accepts no proposals.
 std::optional<size_t> Replica::propose_batch(Instant now, WriteLane lane, size_t count) {
   std::deque<uint64_t>& waiting = waiting_[place_of(lane)];
   std::vector<SharedBytes> commands;
@@ -198,7 +197,8 @@ void Replica::resend(Instant now, uint64_t from) {
   send_forwarded(now, from);
 }
 
-// Sends everything not met from this number on. One frame holds one lane: the leader takes or refuses it as a whole.
+// Sends all pending forwarded writes from sequence number `from` on. Each frame holds writes of one lane, because the
+// leader applies one lane's limits to the whole frame.
 void Replica::send_forwarded(Instant now, uint64_t from) {
   std::vector<ByteView> commands;
   uint64_t first = 0;
@@ -241,7 +241,7 @@ void Replica::send_forward(uint64_t first, const std::vector<ByteView>& commands
 
 void Replica::on(Instant now, NodeId from, const Forward& frame) {
   const raft::Status status = raft_.status();
-  // Of another term, or to a server that leads no more: the sender will see by itself what became of it.
+  // Ignore frames for another term or leader. The sender learns the outcome from the log.
   if (!leads() || frame.term != status.term) return;
   if (sources_term_ != status.term) {
     sources_.clear();
@@ -262,7 +262,7 @@ void Replica::on(Instant now, NodeId from, const Forward& frame) {
   }
   const uint64_t skip = source.next - frame.first;
   if (skip >= frame.commands.size()) {
-    // All taken before: its sender need not send it again.
+    // The whole frame is a duplicate. The reply stops the sender from resending it.
     world_.send(from, env::Lane::kForward, encode(reply));
     return;
   }
@@ -300,7 +300,7 @@ void Replica::on(Instant now, NodeId from, const Forward& frame) {
       continue;
     }
     if (refusal == raft::Refusal::kOverloaded) {
-      // Passed over for good: a copy of this frame that comes later must not be taken after its sender was told no.
+      // Skip these sequence numbers permanently, so that a delayed duplicate is not accepted after the refusal.
       REACHED(forward_refused);
       reply.refused_first = source.next;
       reply.refused_count = commands.size() - at;
@@ -309,7 +309,7 @@ void Replica::on(Instant now, NodeId from, const Forward& frame) {
       reply.next = source.next;
       world_.send(from, env::Lane::kForward, encode(reply));
     }
-    // Otherwise it is handing over: the next leader will be asked.
+    // Any other refusal means that leadership is being transferred. The sender will retry with the next leader.
     return;
   }
 }
@@ -325,13 +325,13 @@ void Replica::on(Instant now, NodeId, const ForwardReply& frame) {
     if (ticket == 0) continue;
     clients_->on_write_refused(ticket, frame.no_space ? RequestRefusal::kNoSpace : RequestRefusal::kOverloaded);
   }
-  // Taken there, and nobody waits for them here any more.
+  // Drop the writes that the leader has accepted and whose clients no longer wait.
   for (uint64_t at = forwarded_.next(0); at != kNone && at < frame.next; at = forwarded_.next(at + 1)) {
     const uint64_t request = forwarded_.at(at);
     if (writes_.at(request).ticket == 0) forget(request);
   }
-  // What the leader waits for was lost on the way. Unless it was sent again since, or follows what was: the leader says
-  // so of each frame that it meets twice, and each answer would have more frames sent twice.
+  // The write that the leader expects was lost, so resend it unless a recent resend covers it. The leader also replies
+  // to every duplicate frame, so resending on each reply would multiply the traffic.
   if (frame.next > resent_before_ && forwarded_.find(frame.next) != nullptr && raft_.leader().is_set() && !leads() &&
       raft_.term() == forward_term_) {
     resend(now, frame.next);
@@ -347,8 +347,8 @@ void Replica::resolve(const keyspace::Reply& reply) {
   if (ticket != 0) clients_->on_write_applied(ticket, reply);
 }
 
-// The first entry of a later term is applied: what was proposed in an earlier one and not met before it never will be,
-// since all entries of a term precede those of the next (rule 4). It was never applied, so it may be proposed again.
+// Called when the first entry of `term` is applied. Pending writes from earlier terms can no longer appear in the log,
+// so they are safe to propose again (docs/internals/safety.md, rule 4).
 void Replica::on_term_passed(Term term) {
   std::array<std::vector<uint64_t>, kWriteLanes> again;
   for (uint64_t at = writes_.next(0); at != Numbered<PendingWrite>::kNone; at = writes_.next(at + 1)) {
@@ -356,7 +356,7 @@ void Replica::on_term_passed(Term term) {
     if (write.term.value() == 0 || write.term >= term) continue;
     if (write.number != 0 && forward_term_ == write.term) forwarded_.erase(write.number);
     if (write.ticket == 0) {
-      // Its client was told that the outcome is unknown, and is gone.
+      // The client has already received the outcome "unknown".
       forget(at);
       continue;
     }
@@ -381,7 +381,7 @@ void Replica::forget(uint64_t request) {
 }
 
 void Replica::expire_writes(Instant now) {
-  // Requests have one timeout, so their order is that of their deadlines.
+  // All requests have the same timeout, so they are ordered by deadline.
   for (uint64_t at = writes_.next(0); at != Numbered<PendingWrite>::kNone; at = writes_.next(at + 1)) {
     PendingWrite& write = writes_.at(at);
     if (write.deadline > now) break;
@@ -395,7 +395,7 @@ void Replica::expire_writes(Instant now) {
       forget(at);
       clients_->on_write_refused(ticket, RequestRefusal::kNoLeader);
     } else {
-      // Its number still belongs to the order in which the leader takes things: it stays until it is met or passed by.
+      // The leader accepts sequence numbers only in order, so keep the write until it is applied or its term ends.
       REACHED(write_outcome_unknown);
       clients_->on_write_unknown(ticket);
     }

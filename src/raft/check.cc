@@ -1,6 +1,5 @@
-// What is refused before it is acted on. Peers are authenticated, and still their messages are input like any other: a
-// malformed or unbelievable one is refused with a reason and changes nothing, not even what its header says of its
-// sender.
+// Validates messages before Raft acts on them. Peers are authenticated, but their messages are still untrusted input. A
+// malformed or impossible message is rejected with a reason and has no effect at all.
 #include <algorithm>
 
 #include "base/mark.h"
@@ -26,7 +25,7 @@ Refusal expected(bool good) {
   return good ? Refusal::kNone : Refusal::kUnexpected;
 }
 
-// Answers and orders are for one life of their receiver; questions are for any.
+// Replies and TimeoutNow are valid for only one boot of the receiver. Requests are valid for any boot.
 struct IsForOneBoot {
   bool operator()(const Hello& hello) const { return hello.answer; }
   bool operator()(const SnapshotChunk& chunk) const { return chunk.pull != 0; }
@@ -44,7 +43,7 @@ struct IsForOneBoot {
 
 }  // namespace
 
-// Judges one message against one state; changes neither.
+// Validates one message against the current state without modifying either.
 class MessageChecker {
  public:
   MessageChecker(const Raft& raft, const Header& header) : raft_(raft), header_(header) {}
@@ -71,7 +70,7 @@ class MessageChecker {
     return expected(!hello.answer || sender() != nullptr);
   }
   Refusal operator()(const VoteRequest& request) const {
-    // A candidate is in the term it campaigns for; one that only asks is in the term before.
+    // A candidate has already entered the campaign's term. A pre-candidate is still in the previous term.
     const Term campaign = request.pre ? header_.term.next() : header_.term;
     return number(place_ok(request.last) && request.campaign_term == campaign &&
                   (request.pre || request.last.term < request.campaign_term));
@@ -94,9 +93,9 @@ class MessageChecker {
   }
   Refusal operator()(const AppendReply& reply) const {
     if (!in_bounds(reply.round, reply.match, reply.rejected) || !place_ok(reply.hint)) return Refusal::kBadNumber;
-    if (raft_.role_ != Role::kLeader || header_.term != raft_.vote_.term) return Refusal::kNone;  // late, or news
+    if (raft_.role_ != Role::kLeader || header_.term != raft_.vote_.term) return Refusal::kNone;
     if (sender() == nullptr) return Refusal::kUnknownSender;
-    // Acknowledges what this leader never sent.
+    // Reject acknowledgements of entries or rounds that this leader never sent.
     const LogIndex last = raft_.log_.last_index();
     const bool beyond = reply.round > raft_.round_ || reply.match > last || reply.rejected > last;
     return beyond ? Refusal::kBeyondLog : Refusal::kNone;
@@ -139,7 +138,7 @@ class MessageChecker {
     if (!pulls(reply.id) || (reply.ok && reply.prev != pull.prev)) return Refusal::kUnexpected;
     const bool repair = pull.kind == Raft::Pull::Kind::kRepair;
     for (size_t i = 0; repair && i < reply.entries.size(); ++i) {
-      // A log that has the proof has nothing before it of a later place or term.
+      // Entries that repair a hole cannot exceed the index or the term of the position after the hole.
       const Entry& entry = reply.entries[i];
       if (entry.index > pull.proof.index || entry.term > pull.proof.term) return Refusal::kBadEntries;
     }
@@ -157,7 +156,7 @@ class MessageChecker {
     return (pull.kind == Raft::Pull::Kind::kRepair || pull.kind == Raft::Pull::Kind::kCatchUp) &&
            pull.peer == header_.from && pull.id == id;
   }
-  // Only a leader says these: so only one of a term that began, and one only.
+  // Validates the sender of a message that only leaders send. A term has at most one leader, and term zero has none.
   [[nodiscard]] Refusal leader_refusal() const {
     if (header_.term.value() == 0) return Refusal::kBadNumber;
     const bool second = header_.term == raft_.vote_.term &&
@@ -187,24 +186,23 @@ class MessageChecker {
     }
     return Refusal::kNone;
   }
-  // The entries differ from what the log has up to `through`, where it may not change.
+  // Returns true if the entries differ from the log at or before `through`.
   [[nodiscard]] bool conflicts(const EntrySlices& entries, LogIndex through) const {
     const Log& log = raft_.log_;
     for (size_t i = 0; i < entries.size(); ++i) {
       const Entry& entry = entries[i];
       if (entry.index > through || entry.index > log.last_index()) break;
-      // The start itself is compared: entries from before it on, unverified so far, go on from there or not at all.
+      // The start position is compared too, because it is the only check for a batch that begins before the log.
       if (entry.index < log.start().index) continue;
       const Term here = log.term_at(entry.index);
       if (here.value() != 0 && here != entry.term) return true;
     }
     return false;
   }
-  // The leader whose entries are here up to `verified_`, in its own words.
   [[nodiscard]] bool from_same_leader() const {
     return header_.term == raft_.vote_.term && raft_.leader_ == header_.from;
   }
-  // A snapshot of another log than the one that is committed here, or that the same leader told of before.
+  // Returns true if the snapshot contradicts committed entries or entries that the same leader sent earlier.
   [[nodiscard]] bool conflicts(Position snapshot) const {
     const Log& log = raft_.log_;
     const LogIndex through = from_same_leader() ? std::max(raft_.commit_, raft_.verified_) : raft_.commit_;
@@ -213,14 +211,14 @@ class MessageChecker {
     return here.value() != 0 && here != snapshot.term;
   }
   [[nodiscard]] Refusal contradiction(const AppendRequest& request) const {
-    if (header_.term < raft_.vote_.term) return Refusal::kNone;  // will be told so
+    if (header_.term < raft_.vote_.term) return Refusal::kNone;  // the handler replies with the newer term
     const Log& log = raft_.log_;
     const LogIndex known = std::max(raft_.commit_, log.start().index);
     const Position prev = request.prev;
     const bool comparable = prev.index >= log.start().index && prev.index <= log.contiguous_last();
     if (comparable && prev.index <= known && !log.matches(prev)) return Refusal::kConflictsWithCommitted;
-    if (prev.index >= log.start().index && !log.matches(prev)) return Refusal::kNone;  // will be told where it may
-    // Nor may a leader take back what it said in this term (leader append-only, dissertation 3.5).
+    if (prev.index >= log.start().index && !log.matches(prev)) return Refusal::kNone;
+    // A leader must not overwrite entries that it sent in this term either (Leader Append-Only, dissertation 3.5).
     return conflicts(request.entries, from_same_leader() ? std::max(known, raft_.verified_) : known)
                ? Refusal::kConflictsWithCommitted
                : Refusal::kNone;

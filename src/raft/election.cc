@@ -1,4 +1,3 @@
-// Elections: dissertation 3.4, 4.2.3, 6.2, 9.6, 10; handing over: 3.10.
 #include <algorithm>
 
 #include "base/assert.h"
@@ -13,14 +12,14 @@ void Raft::reset_election_deadline() {
                        reluctance(options_.election_timeout);
 }
 
-// After an election that nobody can win any more, or when more was learned about who can: not a whole timeout later. A
-// quarter spreads two candidates who just collided.
+// Schedules the next attempt after a failed election. A quarter of the timeout is enough to separate two candidates
+// that just collided.
 void Raft::retry_election_soon() {
   election_deadline_ = now_ + random_.between(Duration::zero(), options_.election_timeout / 4) +
                        reluctance(options_.election_timeout / 4);
 }
 
-// The leader spoke within an election timeout, and nothing says that it ended.
+// Returns true if this server leads, or heard from the leader within an election timeout on a link that is still up.
 bool Raft::hears_leader() const {
   if (role_ == Role::kLeader) return true;
   return leader_.is_set() && !leader_link_broken_ && now_ < heard_leader_at_ + options_.election_timeout;
@@ -31,7 +30,7 @@ bool Raft::can_campaign() const {
          now_ >= promised_until_ && pull_.kind != Pull::Kind::kCatchUp && pull_.kind != Pull::Kind::kAwaitDurable;
 }
 
-// To a follower of `leader` (zero: none known) in `term`, which is not before the current one.
+// `term` must not be lower than the current term. `leader` is zero if unknown.
 void Raft::become_follower(Term term, NodeId leader) {
   ASSERT_CMP(term, >=, vote_.term);
   const bool new_term = term > vote_.term;
@@ -104,7 +103,7 @@ void Raft::campaign(bool transfer) {
   tally();
 }
 
-// A quorum of those whose answer counts(peer) accepts, this server among them.
+// Returns true if this server and the peers accepted by counts(peer) form a quorum.
 template <class Counts>
 bool Raft::has_campaign_quorum(Counts&& counts) const {
   return has_quorum(membership(), [&](NodeId id, Incarnation incarnation) {
@@ -114,7 +113,7 @@ bool Raft::has_campaign_quorum(Counts&& counts) const {
   });
 }
 
-// A quorum answered, and would have granted but for the log.
+// Returns true if a quorum would have granted the pre-vote had this server's log been up to date.
 bool Raft::is_stopped_by_log() const {
   return pull_.peer.is_set() && has_campaign_quorum([](const Peer& peer) {
            return peer.campaign == Peer::Campaign::kGranted || peer.campaign == Peer::Campaign::kBehind;
@@ -128,7 +127,7 @@ void Raft::tally() {
     if (pre) {
       campaign(false);
     } else if (done_write_ >= vote_write_) {
-      // A candidate's vote for itself is a vote: it counts once durable (dissertation 3.4, 11.7.3).
+      // The candidate's own vote counts only once it is durable (dissertation 3.4, 11.7.3).
       become_leader();
     }
     return;
@@ -138,8 +137,8 @@ void Raft::tally() {
   });
   if (pre) {
     if (!is_stopped_by_log()) return;
-    // Take from a neighbour what is missing; but first wait for those who may yet grant: a log that is ahead may be one
-    // that nobody can have (holes), and its server's vote not needed.
+    // Fetch the missing entries from a peer, but first wait for votes that may still arrive. The longer log may have
+    // holes that cannot be fetched, and its server's vote may not be needed.
     if (possible) {
       election_deadline_ = std::min(election_deadline_, now_ + 2 * options_.heartbeat_interval);
     } else {
@@ -148,7 +147,7 @@ void Raft::tally() {
     return;
   }
   if (!possible) {
-    // Split, or refused: all have answered who can.
+    // The outstanding votes are too few to win.
     REACHED(election_split);
     role_ = Role::kFollower;
     retry_election_soon();
@@ -185,7 +184,7 @@ void Raft::become_leader() {
   lease_forfeited_ = false;
   handover_not_before_ = campaign_transfer_ ? now_ + options_.disk_handover_interval : now_;
   uncommitted_bytes_ = 0;
-  // The first entry of the term: only with it may what earlier terms left be counted as committed (dissertation 3.6.2).
+  // Entries from earlier terms can only be committed together with an entry of this term (dissertation 3.6.2).
   term_first_ = append_as_leader(EntryType::kNoop, {});
   broadcast_heartbeat();
 }
@@ -202,15 +201,15 @@ void Raft::handle(const Header& header, const VoteRequest& request) {
     refuse_with(VoteRefusal::kStaleTerm);
     return;
   }
-  // The old leader of the term before gave up its lease and asked for this (dissertation 3.10, 6.4.1).
+  // In a transfer, the previous leader gave up its lease and requested this election (dissertation 3.10, 6.4.1).
   const bool by_leave = request.transfer && request.campaign_term == vote_.term.next();
   if (hears_leader() && !by_leave && request.campaign_term > vote_.term) {
-    // Dissertation 4.2.3: a server that hears its leader is not drawn into a later term.
+    // A server in contact with its leader ignores candidates of later terms (dissertation 4.2.3).
     refuse_with(VoteRefusal::kLeaderAlive);
     return;
   }
   if (now_ < no_vote_until_ || (now_ < promised_until_ && !(by_leave && promised_term_ == vote_.term))) {
-    // A promise holds whatever a broken link may hint at.
+    // A promise not to vote holds even if the link to the leader is broken.
     REACHED(vote_refused_by_promise);
     refuse_with(VoteRefusal::kPromised);
     return;
@@ -230,7 +229,7 @@ void Raft::handle(const Header& header, const VoteRequest& request) {
   }
   if (!request.pre) {
     if (leader_.is_set()) {
-      // The term has its leader: it was elected with this server's vote or without; there is nothing left to grant.
+      // This term already has a leader.
       refuse_with(VoteRefusal::kLeaderAlive);
       return;
     }
@@ -247,20 +246,20 @@ void Raft::handle(const Header& header, const VoteRequest& request) {
 
 void Raft::handle(const Header& header, const VoteReply& reply) {
   if (header.term > vote_.term) {
-    // Asked in too old a term: the next question will be in this one.
+    // This server's term was stale. Retry in the newer term.
     become_follower(header.term, NodeId());
     retry_election_soon();
     return;
   }
   const bool mine = (role_ == Role::kPreCandidate && reply.pre) || (role_ == Role::kCandidate && !reply.pre);
-  if (!mine || reply.campaign_term != campaign_term_) return;  // late: that campaign is over
+  if (!mine || reply.campaign_term != campaign_term_) return;  // a reply to an earlier campaign
   Peer* peer = find_peer(header.from);
   if (peer == nullptr) return;
   if (reply.granted) {
     peer->campaign = Peer::Campaign::kGranted;
   } else if (reply.refusal == VoteRefusal::kLogBehind && log_.last() < reply.last) {
     peer->campaign = Peer::Campaign::kBehind;
-    // Of several neighbours ahead, the one furthest ahead is asked: its log satisfies the others too.
+    // Fetch from the peer that is furthest ahead, because its log satisfies the other voters too.
     if (pull_.target < reply.last) {
       pull_.target = reply.last;
       pull_.peer = header.from;
@@ -277,12 +276,10 @@ void Raft::handle(const Header& header, const TimeoutNow&) {
     REACHED(handover_not_taken);
     return;
   }
-  // The leader gave up its lease before it asked, so what was promised to it does not bind.
+  // The leader gave up its lease before sending TimeoutNow, so the promise not to vote no longer applies.
   end_pull();
   campaign(true);
 }
-
-// ---- Handing over ----
 
 void Raft::on(const Transfer& input) {
   if (role_ != Role::kLeader) {
@@ -321,13 +318,13 @@ void Raft::hand_over_if_caught_up() {
     return;
   }
   if (target->match != log_.last_index()) return;
-  // From here on the other may be leader at any time, now or much later: never a read on this clock again.
+  // The target may become leader at any later time, so the clock lease is unsafe for the rest of this term.
   lease_forfeited_ = true;
   transfer_sent_ = true;
   send(target->id, TimeoutNow{});
 }
 
-// A leader whose own disk hangs, while those of a quorum do not, is the wrong leader (fault D11).
+// Transfers leadership if the local disk is stalled while a quorum of peers keeps up (docs/internals/faults.md, D11).
 void Raft::hand_over_from_stalled_disk() {
   if (pending_.empty() || transfer_to_.is_set() || now_ < handover_not_before_) return;
   const Pending& oldest = pending_.front();

@@ -7,7 +7,7 @@
 namespace conclave::raft {
 namespace {
 
-// Entries looked at from the end of the log: those that a step can have changed, and some.
+// Only this many entries at the end of the log are checked, because that is where a step makes changes.
 constexpr uint64_t kEntriesChecked = 64;
 
 }  // namespace
@@ -125,7 +125,7 @@ std::string Invariants::check_step(const State& before, const Raft& raft, const 
   if (log.last() != before.last && !output.install) {
     REQUIRE(output.write.has_value(), "a changed log is not written");
   }
-  // A later write alone can make more durable; a step without WriteDone never does, but a snapshot moves the start.
+  // No message may reveal state that is not yet durable.
   for (const Outgoing& outgoing : output.messages) {
     const Header& header = outgoing.message.header;
     REQUIRE(header.from == raft.options_.self && header.to != raft.options_.self, "message {}->{}", header.from,

@@ -1,5 +1,5 @@
-// What must hold of every state of a replica, and of the step between two states. The simulator and every test check it
-// after each step; figure 3.2 of the dissertation for what concerns one server, and what this core adds.
+// Checks the invariants of one replica: those of figure 3.2 in the dissertation, and those of our extensions. The
+// simulator and the tests run the checks after every step.
 #pragma once
 
 #include <string>
@@ -10,20 +10,20 @@ namespace conclave::raft {
 
 class Invariants {
  public:
-  // What is remembered of a state to judge the next one.
+  // The values captured before a step, for comparison afterwards.
   struct State {
     Role role = Role::kFollower;
     Vote vote;
     Position last;
     LogIndex commit;
-    Term commit_term;  // zero: not in the log any more
+    Term commit_term;  // zero if the entry has been compacted
     LogIndex durable;
     SnapshotMark snapshot;
     WriteSequence last_write;
     bool started = false;
   };
   [[nodiscard]] static State capture(const Raft& raft);
-  // The first violation in words, or empty.
+  // Both checks return a description of the first violation, or an empty string.
   [[nodiscard]] static std::string check(const Raft& raft);
   [[nodiscard]] static std::string check_step(const State& before, const Raft& raft, const Output& output);
 };

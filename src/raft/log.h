@@ -1,16 +1,16 @@
-// The log as consensus sees it: the entries since the oldest snapshot kept, in memory, with the places whose content
-// was lost on disk marked as gaps. It knows nothing of what is durable or committed; Raft does.
+// The in-memory Raft log: the entries since the oldest retained snapshot. It does not track durability or commitment.
 //
-// A gap is a range of indexes whose content is not known here though this server acknowledged it. It may be empty
-// (to + 1 == from): then nothing is missing, but that the entries on its two sides belong to one log is not proven.
-// That happens when a leader filled a gap and its log was not yet compared with what lies behind. The case:
-//   1. Leader of term 2 appends 5 and 6; this server acknowledges both, then loses 5 on disk.
-//   2. Leader of term 3, elected without this server, has another 5 (term 1 or 3) and sends it: the gap is filled.
-//   3. A later leader of term 4 whose log is that of term 2 probes with prev = (term 2, index 6). Without the mark this
-//      server would accept: its 6 is right, its 5 is not, and Log Matching (dissertation 3.5) is broken.
-// So nothing at or behind a gap is matched with, acknowledged or served; only an entry from the leader at the first
-// place behind proves or refutes the suffix. Truncating the suffix instead would forget acknowledged entries without
-// proof of conflict; this server's vote would then elect leaders that lack them.
+// A gap is a range of entries that this server acknowledged but then lost to disk damage. A gap can be empty (to + 1 ==
+// from). Then nothing is missing, but the entries on its two sides are not yet proven to belong to the same log. This
+// example shows why empty gaps are needed:
+//   - The leader of term 2 appends entries 5 and 6. This server acknowledges both and then loses entry 5.
+//   - The leader of term 3, elected without this server, has a different entry 5 and fills the gap with it.
+//   - The leader of term 4 has the log of term 2 and probes with prev = (term 2, index 6). Without the empty gap this
+//     server would accept although its entry 5 differs, which violates Log Matching (dissertation 3.5).
+//
+// Therefore entries in or after a gap are never matched, acknowledged or served. The leader's entry at the first index
+// after the gap confirms or refutes the suffix. Truncating the suffix instead would discard acknowledged entries, and
+// this server could then vote for a leader that lacks them.
 #pragma once
 
 #include <deque>
@@ -25,20 +25,20 @@ namespace conclave::raft {
 
 struct Gap {
   LogIndex from;
-  LogIndex to;  // >= from - 1
+  LogIndex to;  // inclusive; from - 1 if the gap is empty
   friend bool operator==(const Gap&, const Gap&) = default;
 };
 
 class Log {
  public:
   Log() = default;
-  // The entries of `recovered` above what its snapshot makes unneeded. ASSERTs the order recovery promises.
+  // Takes the entries from `recovered` that are still needed, and asserts that they are in order.
   explicit Log(Recovered&& recovered);
 
-  // The place before the first entry held; its term is known.
+  // Returns the position just before the first entry.
   [[nodiscard]] Position start() const { return start_; }
   [[nodiscard]] LogIndex first_index() const { return start_.index.next(); }
-  // Logical last position: what this server votes by, gaps included (architecture section 5).
+  // Returns the last position, including gaps. Elections compare logs by this position.
   [[nodiscard]] Position last() const;
   [[nodiscard]] LogIndex last_index() const { return start_.index + size(); }
   // The last index before the first gap.
@@ -46,41 +46,40 @@ class Log {
   [[nodiscard]] bool has_gap() const { return !gaps_.empty(); }
   [[nodiscard]] const std::vector<Gap>& gaps() const { return gaps_; }
 
-  // Of start().index up to last_index(); zero where a hole's term is not known.
+  // `index` must be in [start().index, last_index()]. Returns zero for a hole whose term is unknown.
   [[nodiscard]] Term term_at(LogIndex index) const;
   [[nodiscard]] Position position_at(LogIndex index) const { return {.term = term_at(index), .index = index}; }
   [[nodiscard]] const Entry& entry(LogIndex index) const;
-  // True if the log has this very place, without a gap before it.
+  // Returns true if the log contains this position and has no gap before it.
   [[nodiscard]] bool matches(Position place) const;
-  // The largest index <= `at`, within [start, contiguous_last], whose term is <= `term`: where two logs that differ at
-  // a later place of term `term` may still agree (dissertation 3.5, last paragraphs; here by term, not one by one).
+  // Returns the last position before any gap with an index <= `at` and a term <= `term`. This lets the search for the
+  // point where two logs diverge skip whole terms (dissertation 3.5).
   [[nodiscard]] Position last_at_or_before(LogIndex at, Term term) const;
   [[nodiscard]] EntrySlices slices(LogIndex from, size_t count) const;
-  // How many entries from `from` fit both bounds; at least one if there is one. Stops before a gap.
+  // Returns how many entries starting at `from` fit both limits, stopping at a gap. The first entry always fits.
   [[nodiscard]] size_t count_within(LogIndex from, size_t entries_max, size_t bytes_max) const;
 
-  // The first place at or behind the first gap's begin whose term is known: a log that has it has the same prefix (Log
-  // Matching). There is one always: the term of the logical last place is known.
+  // Returns the first position in or after the first gap whose term is known. Any log that contains it has the same
+  // prefix (Log Matching). It always exists, because the term of the last entry is known.
   [[nodiscard]] Position proof_of_first_gap() const;
 
-  // At last_index() + 1, of a term not before the last.
+  // The entry must have index last_index() + 1, and its term must not decrease.
   void append(Entry entry);
-  // Drops everything from `index` on, gaps too. index > start.
+  // Removes all entries and gaps from `index` on. `index` must be after start().
   void truncate_from(LogIndex index);
-  // Gives content to the first index of the first gap, which must not be empty.
+  // Restores the first entry of the first gap, which must not be empty.
   void fill_first(Entry entry);
-  // The suffix behind the first gap, which must be empty, belongs to this log.
+  // Removes the first gap, which must be empty, once the entries after it are proven to belong to this log.
   void prove_first();
-  // What follows start() is not proven to belong behind it: an empty gap at first_index(), if there is an entry.
+  // Inserts an empty gap before the first entry, which marks all entries as unproven.
   void doubt_first();
-  // Turns [from, to], clipped to the entries held, into holes whose terms stay known.
+  // Turns the entries in [from, to] into holes but keeps their terms. The range is clipped to the log.
   void mark_hole(LogIndex from, LogIndex to);
 
-  // Drops entries up to and including `place`, which the log has or which is behind its end (then the log is empty and
-  // begins there). After a snapshot these are hundreds of thousands, whose memory takes tens of milliseconds to give
-  // back: free_dropped() does it in pieces.
+  // Drops the entries up to and including `place`. If `place` is past the end, the log becomes empty and starts there.
+  // Freeing that many entries can take tens of milliseconds, so free_dropped() does it incrementally.
   void start_after(Position place);
-  // A piece; in each step.
+  // Frees some of the dropped entries. Called once per step.
   void free_dropped();
 
  private:
@@ -88,9 +87,9 @@ class Log {
   [[nodiscard]] size_t slot(LogIndex index) const { return dropped_ + static_cast<size_t>(index - first_index()); }
 
   Position start_;
-  std::deque<Entry> entries_;  // which moves none when it grows
-  size_t dropped_ = 0;         // of its front
-  std::vector<Gap> gaps_;      // ascending, apart from each other
+  std::deque<Entry> entries_;  // a deque, so that growing never moves entries
+  size_t dropped_ = 0;         // entries at the front that are dropped but not yet freed
+  std::vector<Gap> gaps_;      // sorted and never adjacent
 };
 
 }  // namespace conclave::raft

@@ -1,7 +1,3 @@
-// Changes of membership: joint consensus (dissertation 4.3), one at a time, not before the leader has committed an
-// entry of its term (the fix of 2015 to chapter 4). Voters are (server, incarnation), so promotion of a learner and
-// re-admission of a server that lost what it had promised are the same thing: a new voter comes in, the old one, if
-// any, goes out.
 #include <algorithm>
 
 #include "base/assert.h"
@@ -44,7 +40,7 @@ void Raft::propose_change(const Membership& wanted) {
     const Member* known = current.find(member.id);
     member.incarnation = known == nullptr ? Incarnation() : known->incarnation;
     if (member.role == MemberRole::kVoter && (known == nullptr || known->role != MemberRole::kVoter)) {
-      // A learner becomes a voter: only with a log that is there, or the change could cost the quorum (4.2.1).
+      // Promoting a learner that has not caught up could make the quorum unavailable (dissertation 4.2.1).
       const Peer* peer = find_peer(member.id);
       if (known == nullptr || peer == nullptr || !is_caught_up(*peer)) {
         result.refusal = Refusal::kNotCaughtUp;
@@ -54,7 +50,7 @@ void Raft::propose_change(const Membership& wanted) {
     }
     target.set(member);
   }
-  // All that stood before must fit beside all that is to stand.
+  // The joint configuration must have room for both the old and the new members.
   size_t united = target.members().size();
   for (const Member& member : current.members()) united += target.contains(member.id) ? 0 : 1;
   if (!target.invalid_reason().empty() || united > kMembersMax) {
@@ -69,7 +65,7 @@ void Raft::propose_change(const Membership& wanted) {
   broadcast_appends();
 }
 
-// Promotes learners that asked for it and re-admits voters whose server is not that voter any more, one per change.
+// Promotes one caught-up promotable learner, or readmits one caught-up voter that has a new incarnation.
 void Raft::admit_caught_up() {
   if (role_ != Role::kLeader || transfer_to_.is_set() || !may_change_membership()) return;
   const Membership& current = membership();
@@ -95,10 +91,10 @@ void Raft::admit_caught_up() {
   }
 }
 
-// A configuration is in force from the moment it is in the log, committed or not (4.1).
+// Puts a configuration entry into effect as soon as it is in the log, even if uncommitted (dissertation 4.1).
 void Raft::note_configuration(const Entry& entry) {
   Result<Membership> decoded = Membership::decode(entry.payload.view());
-  // Checked when it came in: from a peer by check(), from disk by the log's checksum.
+  // The payload was validated earlier, by MessageChecker or by the checksum on disk.
   ASSERT_MSG(decoded.has_value(), "configuration at index {}: {}", entry.index, decoded.error().message);
   auto at = std::ranges::lower_bound(configurations_, entry.index, {}, &Configuration::index);
   if (at != configurations_.end() && at->index == entry.index) {
@@ -117,12 +113,12 @@ void Raft::on_configuration_committed() {
     return;
   }
   if (newest.membership.is_joint()) {
-    // A joint change once committed always ends, under whichever leader.
+    // The joint configuration is committed, so the current leader completes the change.
     std::string payload;
     newest.membership.leave_joint().encode(payload);
     append_as_leader(EntryType::kConfiguration, SharedBytes::copy_of(payload));
     broadcast_appends();
-    // Who was waited for may be a voter no more, and if the leader is alone now nobody else's answer will tell.
+    // The new quorum may already confirm pending reads. If the leader is now alone, no reply would trigger this check.
     finish_reads();
     return;
   }
@@ -130,16 +126,16 @@ void Raft::on_configuration_committed() {
   for (Peer& peer : peers_) {
     if (newest.membership.contains(peer.id)) continue;
     removed_peer = true;
-    // The last it hears: that it is out. Lost, it goes on asking for votes that nobody grants (4.2.3).
+    // Notify the peer of its removal. If this message is lost, the peer campaigns harmlessly (dissertation 4.2.3).
     if (peer.flow == Peer::Flow::kReplicate) {
       send_appends(peer);
-      // Unless it turned out to need a snapshot first.
+      // send_appends() may have switched the peer to receiving a snapshot.
       if (peer.flow == Peer::Flow::kReplicate) send_append(peer, 0);
     }
   }
   if (removed_peer) sync_peers();
   if (!is_voter()) {
-    // The leader led the change that removed it, and goes (4.2.2). Whoever is most up to date takes over at once.
+    // The leader committed its own removal. It transfers leadership and steps down (dissertation 4.2.2).
     REACHED(leader_removed_itself);
     for (Peer& peer : peers_) {
       send_appends(peer);

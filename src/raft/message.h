@@ -1,6 +1,5 @@
-// What replicas of one group say to each other. A message is a fact about its sender at the moment it was sent: header
-// fields are durable at the sender before the message leaves (the vote of that term, the identity), so that whoever
-// hears of a term or an identity may rely on it.
+// The messages that Raft replicas exchange. The sender persists the term, vote and identity in a header before it sends
+// the message, so the receiver can rely on them.
 #pragma once
 
 #include <array>
@@ -22,19 +21,18 @@ struct Header {
   NodeId from;
   NodeId to;
   Term term;  // the sender's current term
-  Boot boot;  // the sender's
-  // The boot of the receiver that this answers; zero if the sender does not know it. An answer to an earlier life of
-  // the receiver is refused.
+  Boot boot;  // the sender's current boot
+  // The receiver's boot as known to the sender, or zero. A response addressed to an earlier boot is rejected.
   Boot to_boot;
-  // The identity under which the sender votes and acknowledges. It counts where a configuration names it.
+  // The identity under which the sender votes and acknowledges. It counts only if the configuration lists it.
   Incarnation incarnation;
-  // A quorum confirmed to the sender, in this boot, that nothing it had acknowledged is missing. Until then it follows
-  // and tells what it has, and counts for nothing.
+  // True once a quorum has confirmed, in this boot, that the sender lost no acknowledged data. Until then the sender
+  // replicates the log but does not count toward any quorum.
   bool proven = false;
   friend bool operator==(const Header&, const Header&) = default;
 };
 
-// Entries where they lie: in the log, or in a decoder's buffer. Valid until the next step.
+// A view of entries in the log or in a decoder's buffer. It is valid until the next step.
 class EntrySlices {
  public:
   EntrySlices() = default;
@@ -57,12 +55,12 @@ class EntrySlices {
 
  private:
   const Entry* buffer_ = nullptr;
-  const std::deque<Entry>* log_ = nullptr;  // otherwise
-  size_t from_ = 0;                         // in the log
+  const std::deque<Entry>* log_ = nullptr;  // if set, used instead of buffer_
+  size_t from_ = 0;                         // offset into log_
   size_t size_ = 0;
 };
 
-// Floors, at most one per member.
+// A fixed-capacity list with at most one durable watermark per member.
 struct Floors {
   std::array<Floor, kMembersMax> items;
   uint32_t size = 0;
@@ -76,19 +74,19 @@ struct Floors {
   }
 };
 
-// Sent to every member at start, on a new link, and until a quorum answered: where I stand. A server votes for nobody
-// before a quorum told it what they know it to have acknowledged (architecture section 5, "Who may vote").
+// The startup handshake, which detects a disk that was rolled back. A server sends Hello to every member at startup, on
+// each new link, and periodically until a quorum has replied. It does not vote before then.
 struct Hello {
-  Position last;        // logical last position
-  bool answer = false;  // asks nothing; sent in reply
-  Floor floor;          // in an answer: what the sender knows the receiver had durable
+  Position last;        // the sender's last log position, including holes
+  bool answer = false;  // true if this is the reply to a Hello
+  Floor floor;          // in a reply: how much the receiver is known to have stored durably
   friend bool operator==(const Hello&, const Hello&) = default;
 };
 
-// Dissertation 3.4, 9.6. A pre-vote asks whether a real request would be granted and changes nothing at the receiver.
+// Requests a vote (dissertation 3.4). A pre-vote (9.6) only checks whether the vote would be granted.
 struct VoteRequest {
   bool pre = false;
-  // The old leader handed over: its followers need not wait for its silence (dissertation 4.2.3).
+  // True if the old leader requested this election, so followers vote even though it is alive (dissertation 4.2.3).
   bool transfer = false;
   Term campaign_term;
   Position last;
@@ -98,11 +96,11 @@ struct VoteRequest {
 enum class VoteRefusal : uint8_t {
   kNone = 0,
   kStaleTerm = 1,     // the receiver has seen a later term
-  kLeaderAlive = 2,   // the receiver hears its leader
+  kLeaderAlive = 2,   // the receiver is in contact with a leader
   kPromised = 3,      // the receiver promised a leader not to vote for a while
-  kAlreadyVoted = 4,  // for another candidate of this term
-  kLogBehind = 5,     // the candidate's log lacks what the receiver's may hold
-  kMayNotVote = 6,    // the receiver lost something it had promised, or has not yet proven that it did not
+  kAlreadyVoted = 4,  // the receiver voted for another candidate in this term
+  kLogBehind = 5,     // the candidate's log is behind the receiver's
+  kMayNotVote = 6,    // the receiver has not yet confirmed that its stored state is intact
 };
 [[nodiscard]] std::string_view to_string(VoteRefusal refusal);
 
@@ -111,16 +109,16 @@ struct VoteReply {
   Term campaign_term;
   bool granted = false;
   VoteRefusal refusal = VoteRefusal::kNone;
-  Position last;  // the receiver's logical last position
+  Position last;  // the voter's last log position, including holes
   friend bool operator==(const VoteReply&, const VoteReply&) = default;
 };
 
-// Dissertation 3.5; with no entries a heartbeat. The entries follow `prev` directly.
+// Replicates the entries that follow `prev` (dissertation 3.5). Without entries it is a heartbeat.
 struct AppendRequest {
   Position prev;
   LogIndex commit;
-  ReadId round;  // echoed in the answer: proves leadership at the time the round began (dissertation 6.4)
-  // Not zero: asks for a promise not to vote for others for so long from the answer on (clock-lease reads).
+  ReadId round;  // echoed in the reply to confirm leadership for reads (dissertation 6.4)
+  // If nonzero, the follower should promise not to vote for this long, which gives the leader a clock lease.
   Duration promise{};
   EntrySlices entries;
   Floors floors;
@@ -129,37 +127,37 @@ struct AppendRequest {
 
 struct AppendReply {
   bool ok = false;
-  bool promised = false;  // the promise asked for is given, counted from sending this
+  bool promised = false;  // the follower promises not to vote, starting when it sends this reply
   ReadId round;
-  LogIndex match;     // ok: the log equals the leader's up to here, durable
-  LogIndex rejected;  // not ok: the prev.index refused
-  Position hint;      // not ok: the last place at which the log may equal the leader's
+  LogIndex match;     // on success: the last durable entry that matches the leader's log
+  LogIndex rejected;  // on failure: the prev.index of the rejected request
+  Position hint;      // on failure: the last position at which the logs may match
   friend bool operator==(const AppendReply&, const AppendReply&) = default;
 };
 
-// A piece of the newest snapshot, from the leader or in answer to a PullRequest. The bytes are the driver's affair;
-// consensus knows which snapshot and how far.
+// A piece of a snapshot, sent by the leader or in response to a FetchRequest. Raft chooses the snapshot and the offset,
+// and the driver supplies the bytes.
 struct SnapshotChunk {
-  uint64_t pull = 0;  // the request's id; zero: from the leader
+  uint64_t pull = 0;  // the id of the FetchRequest, or zero if the leader initiated the transfer
   SnapshotMark mark;
   LogIndex commit;
   uint64_t offset = 0;
-  uint64_t total = 0;  // filled by the driver when it reads the bytes
-  ByteView bytes;      // filled by the driver when it sends
+  uint64_t total = 0;  // the size of the snapshot, filled in by the driver
+  ByteView bytes;      // filled in by the driver
   friend bool operator==(const SnapshotChunk&, const SnapshotChunk&) = default;
 };
 
 struct SnapshotReply {
-  uint64_t pull = 0;    // as in the chunk
-  Position last;        // of the snapshot meant
-  uint64_t offset = 0;  // bytes of it stored so far: where to go on, also after a restart of either side
+  uint64_t pull = 0;    // copied from the chunk
+  Position last;        // identifies the snapshot
+  uint64_t offset = 0;  // bytes stored so far; the transfer resumes here, even after a restart
   bool installed = false;
   friend bool operator==(const SnapshotReply&, const SnapshotReply&) = default;
 };
 
-// Read-index for a follower (dissertation 6.4).
+// A follower's request for a read index (dissertation 6.4).
 struct ReadRequest {
-  ReadId id;  // fresh for every request of the sender's boot
+  ReadId id;  // unique within the sender's boot
   friend bool operator==(const ReadRequest&, const ReadRequest&) = default;
 };
 
@@ -170,26 +168,26 @@ struct ReadReply {
   friend bool operator==(const ReadReply&, const ReadReply&) = default;
 };
 
-// Campaign now (dissertation 3.10).
+// Makes the receiver start an election immediately (dissertation 3.10).
 struct TimeoutNow {
   friend bool operator==(const TimeoutNow&, const TimeoutNow&) = default;
 };
 
-// Asks any member for entries (or the snapshot that stands for them), either to fill a hole (proof is the known place
-// behind it: a log that has it has the same prefix) or to catch up before campaigning (no proof; the answer's last
-// position must be ahead).
+// Requests entries from any member, which sends a snapshot if it has compacted them. A server fetches entries either to
+// repair a hole or to catch up before an election. For a repair, `proof` is the first known position after the hole:
+// any log that contains this position has the same prefix.
 struct PullRequest {
-  uint64_t id = 0;  // fresh for every request of the sender's boot
-  Position prev;    // the place before the first entry wanted
-  Position proof;   // zero: catch up
+  uint64_t id = 0;  // unique within the sender's boot
+  Position prev;    // the position before the first requested entry
+  Position proof;   // zero when catching up
   friend bool operator==(const PullRequest&, const PullRequest&) = default;
 };
 
 struct PullReply {
   uint64_t id = 0;
   bool ok = false;
-  Position prev;  // as asked; not ok: the last place at which the logs may agree
-  Position last;  // the sender's last position that it has without a hole before it
+  Position prev;  // copied from the request; on failure, the last position at which the logs may match
+  Position last;  // the sender's last position before any hole
   EntrySlices entries;
   friend bool operator==(const PullReply&, const PullReply&) = default;
 };

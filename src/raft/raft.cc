@@ -1,4 +1,3 @@
-// The step: dispatch, durable writes, sending, timers. What messages are refused: check.cc.
 #include "raft/raft.h"
 
 #include <algorithm>
@@ -57,7 +56,7 @@ void Raft::step(Instant now, const Input& input, Output& output) {
   output_ = nullptr;
 }
 
-// Slices are taken last: nothing moves the log any more before the next step.
+// Fills in the entries of the output. This happens last because the log does not change again until the next step.
 void Raft::finish() {
   if (output_->write) {
     Write& out = *output_->write;
@@ -72,7 +71,7 @@ void Raft::finish() {
   }
   for (Outgoing& outgoing : output_->messages) {
     if (auto* append = std::get_if<AppendRequest>(&outgoing.message.body)) {
-      // Sized when sent; see send_append.
+      // Replicator::send_append() chose the number of entries.
       append->entries = log_.slices(append->prev.index.next(), append->entries.size());
     } else if (auto* pulled = std::get_if<PullReply>(&outgoing.message.body)) {
       pulled->entries = log_.slices(pulled->prev.index.next(), pulled->entries.size());
@@ -93,7 +92,7 @@ Status Raft::status() const {
   const bool lost = !has_quorum(membership(), [&](NodeId id, Incarnation incarnation) {
     if (id == options_.self) return vote_.incarnation == incarnation;
     const Peer* peer = find_peer(id);
-    // Not heard of: it may be sound.
+    // A peer that has sent nothing yet may still be intact.
     return peer->boot.value() == 0 || peer->incarnation == incarnation;
   });
   return {.role = role_,
@@ -111,14 +110,12 @@ Status Raft::status() const {
           .quorum_lost = !membership().empty() && lost};
 }
 
-// ---- Inputs ----
-
 void Raft::on(const Start&) {
   started_ = true;
   if (certainty_ != Certainty::kCertain || vote_.incarnation.value() == 0) {
     take_new_identity(certainty_ == Certainty::kCertain ? Certainty::kEmpty : certainty_);
   }
-  // What was promised before the restart is not remembered, only that something was.
+  // The disk records that this server made promises not to vote, but not when they end. Assume the longest.
   if (vote_.promises) no_vote_until_ = now_ + options_.election_timeout;
   election_deadline_ = now_ + random_.between(Duration::zero(), options_.start_delay_max);
   check_proven();
@@ -138,7 +135,7 @@ void Raft::on(const Tick&) {
     if (pull_.kind == Pull::Kind::kRepair) {
       start_repair();
     } else {
-      // Whom we asked is gone or has nothing for us.
+      // The peer did not respond in time.
       REACHED(catch_up_abandoned);
       end_pull();
       retry_election_soon();
@@ -146,7 +143,7 @@ void Raft::on(const Tick&) {
   }
   if (role_ == Role::kLeader) {
     if (transfer_deadline_ <= now_) {
-      // Dissertation 3.10: not done within an election timeout, so the leader goes on.
+      // Abort a transfer that did not finish within an election timeout (dissertation 3.10).
       REACHED(transfer_abandoned);
       transfer_to_ = NodeId();
       transfer_deadline_ = kNever;
@@ -159,7 +156,7 @@ void Raft::on(const Tick&) {
         return counts_as(*peer, incarnation) && peer->heard_at + options_.election_timeout > now_;
       });
       if (!reached) {
-        // Dissertation 6.2: a leader that cannot reach a quorum serves nobody and keeps others from being served.
+        // A leader that cannot reach a quorum steps down so that clients can find a working leader (dissertation 6.2).
         REACHED(leader_lost_quorum);
         become_follower(vote_.term, NodeId());
         return;
@@ -197,8 +194,8 @@ void Raft::on(const Receive& input) {
 void Raft::on(const WriteDone& input) {
   ASSERT_CMP(input.sequence, <=, last_write_);
   while (!pending_.empty() && pending_.front().sequence <= input.sequence) {
-    // By the write that carried them, never by (index, term): an acknowledgement of entries since truncated must not
-    // make their successors look durable (etcd-io/raft's asynchronous storage writes tell of the case).
+    // Durability is tracked by write sequence, not by index and term. Otherwise a completed write of entries that were
+    // since truncated could make their replacements look durable. etcd-io/raft documents the same problem.
     durable_ = pending_.front().last;
     done_write_ = pending_.front().sequence;
     pending_.pop_front();
@@ -248,7 +245,7 @@ void Raft::on(const LinkBroken& input) {
   if (Peer* peer = find_peer(input.peer)) {
     peer->link_broken = true;
     if (role_ == Role::kLeader && peer->flow == Peer::Flow::kReplicate) {
-      // What was under way is lost: find out from where to go on.
+      // The in-flight messages are lost, so probe for the position at which to resume.
       peer->flow = Peer::Flow::kProbe;
       peer->probe_sent = false;
       peer->next = peer->match.next();
@@ -256,12 +253,11 @@ void Raft::on(const LinkBroken& input) {
     }
   }
   if (role_ == Role::kLeader || input.peer != leader_ || !leader_.is_set()) return;
-  // Most often the leader's process ended. Ask at once; whoever still hears it refuses, so a wrong hint costs one
-  // message.
+  // The leader has probably exited, so campaign soon. If it is alive, its other followers reject the pre-vote.
   leader_link_broken_ = true;
   if (can_campaign()) {
     REACHED(campaign_on_broken_link);
-    // Those who are willing have time for two rounds of messages.
+    // An unwilling server waits long enough for a willing server to finish two rounds of messages.
     const Instant soon = now_ + random_.between(Duration::zero(), options_.link_broken_delay_max) +
                          reluctance(3 * options_.link_broken_delay_max);
     election_deadline_ = std::min(election_deadline_, std::max(soon, promised_until_));
@@ -285,9 +281,9 @@ void Raft::on(const HoleFound& input) {
   log_.mark_hole(input.from, input.to);
   if (!log_.has_gap()) return;
   REACHED(hole_found_at_work);
-  // What lies behind the hole is acknowledged no more before it is filled.
+  // Entries after the hole must not be acknowledged until the hole is repaired.
   verified_ = std::min(verified_, std::max(log_.contiguous_last(), snapshot_.last.index));
-  // A leader serves its log to everybody and may not have holes in it.
+  // A leader must be able to replicate its whole log, so a server with a hole cannot lead.
   if (role_ != Role::kFollower) become_follower(vote_.term, role_ == Role::kLeader ? NodeId() : leader_);
   start_repair();
 }
@@ -305,7 +301,7 @@ void Raft::on(const Willing& input) {
 }
 
 void Raft::on(const Compact& input) {
-  // The driver's own snapshot: of what it applied.
+  // The driver can only have taken a snapshot of committed entries.
   ASSERT_CMP(input.mark.last.index, <=, commit_);
   ASSERT_CMP(input.keep_from, <=, input.mark.last.index.next());
   if (input.mark.last.index <= snapshot_.last.index) return;
@@ -317,7 +313,7 @@ void Raft::on(const Compact& input) {
   } else {
     log_.start_after(log_.position_at(keep_from.prev()));
   }
-  // The newest configuration at or before the mark becomes the base.
+  // The newest configuration covered by the snapshot becomes the oldest one retained.
   while (configurations_.size() > 1 && configurations_[1].index <= snapshot_.last.index) {
     configurations_.erase(configurations_.begin());
   }
@@ -328,8 +324,6 @@ void Raft::on(const Compact& input) {
   out.snapshot = snapshot_;
   out.keep_from = log_.first_index();
 }
-
-// ---- Writes ----
 
 Write& Raft::write() {
   if (!output_->write) {
@@ -349,22 +343,20 @@ void Raft::write_log_from(LogIndex first) {
   write_first_ = write_first_.value() == 0 ? first : std::min(write_first_, first);
 }
 
-// What was or will be durable from `index` on is about to be replaced.
+// Stops counting the entries from `index` on as durable, because they are about to be replaced.
 void Raft::forget_durable_from(LogIndex index) {
   durable_ = std::min(durable_, index.prev());
   for (size_t i = 0; i < pending_.size(); ++i) pending_[i].last = std::min(pending_[i].last, index.prev());
 }
 
-// The newest write that must be durable before the whole log is; zero if it is.
+// Returns the write after which the whole log is durable, or zero if it already is.
 WriteSequence Raft::pending_log_write() const {
   if (output_->write) return last_write_;
   return pending_.empty() ? WriteSequence() : pending_.back().sequence;
 }
 
-// ---- Sends ----
-
 void Raft::send(NodeId to, const Body& body, WriteSequence after) {
-  // The term and the identity in a header are durable before the header leaves.
+  // The term and the identity in the header must be durable before the message is sent.
   if (vote_write_ > done_write_) after = std::max(after, vote_write_);
   const Peer* peer = find_peer(to);
   output_->messages.push_back({.message = {.header = {.group = options_.group,
@@ -378,8 +370,6 @@ void Raft::send(NodeId to, const Body& body, WriteSequence after) {
                                            .body = body},
                                .after = after});
 }
-
-// ---- Peers ----
 
 const Membership& Raft::membership_at(LogIndex index) const {
   for (size_t i = configurations_.size(); i-- > 1;) {
@@ -400,7 +390,7 @@ const Peer* Raft::find_peer(NodeId id) const {
 }
 
 void Raft::sync_peers() {
-  // While a change is not committed, whom it removes is still told of it.
+  // A removed member keeps receiving messages until its removal is committed.
   const Configuration& newest = configurations_.back();
   const Membership* leaving = configurations_.size() > 1 && newest.index > commit_
                                   ? &configurations_[configurations_.size() - 2].membership
@@ -418,7 +408,7 @@ void Raft::sync_peers() {
     peers_.push_back(std::move(peer));
   }
   std::ranges::sort(peers_, {}, &Peer::id);
-  // Another quorum may have answered already; or this server started without knowing whom to ask, and now does.
+  // The replies so far may form a quorum of the new configuration, or there may be new peers to greet.
   if (!started_ || proven_) return;
   check_proven();
   if (!proven_ && hello_deadline_ == kNever && !peers_.empty()) hello_deadline_ = now_;
@@ -430,8 +420,7 @@ void Raft::note_sender(const Header& header) {
   peer->link_broken = false;
   if (header.boot > peer->boot) {
     if (peer->boot.value() != 0) REACHED(peer_rebooted);
-    // Another life: nothing the old one acknowledged as this leader's follower is relied on any more, and a link that
-    // carried messages of the old one carries no hint about the new one.
+    // The peer restarted, so discard everything learned from its previous boot.
     peer->boot = header.boot;
     peer->incarnation = Incarnation();
     peer->proven = false;
@@ -445,25 +434,24 @@ void Raft::note_sender(const Header& header) {
     peer->snapshot_waiting = false;
     peer->round = ReadId();
     if (header.from == leader_ && role_ == Role::kFollower && header.term == vote_.term) {
-      // The leader restarted: a leader of this term it will not be again.
+      // The leader restarted, so it cannot lead this term again.
       leader_ = NodeId();
       retry_election_soon();
     }
   }
-  // Within one life an identity is only ever replaced by a later one, and once proven stays so: a message that was on
-  // its way meanwhile says neither anew.
+  // Within one boot an incarnation only increases and stays proven. A delayed message must not undo either.
   if (header.incarnation > peer->incarnation) {
     peer->incarnation = header.incarnation;
     peer->proven = false;
   }
   if (header.incarnation == peer->incarnation) peer->proven = peer->proven || header.proven;
-  // The term in a header is durable at its sender, also under an identity it has lost since.
+  // The sender has persisted the term in the header, even if it has changed its identity since.
   const Incarnation identity = std::max(header.incarnation, peer->floor.incarnation);
   note_floor(*peer,
              {.node = header.from, .boot = header.boot, .incarnation = identity, .term = header.term, .last = {}});
 }
 
-// Keeps the newest of this life and of earlier ones.
+// Merges a watermark into the peer's, keeping the highest of its newest boot and the highest of earlier boots.
 void Raft::note_floor(Peer& peer, const Floor& floor) {
   auto raise = [](Floor& known, const Floor& heard) {
     const auto rank = [](const Floor& f) { return std::tuple(f.incarnation, f.term, f.last); };
@@ -488,8 +476,6 @@ std::vector<Floor> Raft::floors() const {
   }
   return floors;
 }
-
-// ---- Names ----
 
 std::string_view to_string(Role role) {
   switch (role) {

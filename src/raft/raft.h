@@ -1,9 +1,9 @@
-// One replica of one group's consensus: Raft (Ongaro 2014) as a step function. It owns the log in memory, the vote, the
-// membership and, as leader, what it knows of its peers. It owns no clock, socket, thread, disk or randomness beyond
-// the generator seeded at construction, never blocks and never fails: the world goes in as inputs and out as outputs
-// (step.h).
+// The Raft consensus algorithm (Ongaro's dissertation, 2014) for one replica, written as a step function. It uses no
+// clock, socket, thread or disk, and its only randomness comes from a seed. It never blocks and never fails: events
+// arrive as inputs, and actions leave as outputs (step.h).
 //
-// Where this differs from the dissertation, and why: docs/internals/divergence.md.
+// The class Raft routes each input to the component that handles it. docs/internals/raft.md describes the components,
+// and docs/internals/divergence.md lists the differences from the dissertation.
 #pragma once
 
 #include <array>
@@ -21,52 +21,51 @@
 
 namespace conclave::raft {
 
-// What a server knows of another, in any role; the second half while it leads.
+// This server's view of another member.
 struct Peer {
   NodeId id;
-  // Newest boot heard of, and the identity it last claimed.
+  // The peer's newest known boot, and the identity in its latest message header.
   Boot boot;
   Incarnation incarnation;
   bool proven = false;
-  // The network said that its process may have ended, and nothing was heard since: no answer is waited for.
+  // True if the link to the peer broke and no message has arrived since. Elections do not wait for such a peer.
   bool link_broken = false;
-  // Answered this server's Hello.
   bool hello_answered = false;
-  // What the peer is known to have had durable, in its newest life known and in earlier ones. Kept apart: a server that
-  // starts is compared with what it was before, not with what it said since.
+  // The peer's durable watermarks from its newest boot and from earlier boots. They are separate because a restarted
+  // server must be compared with the state that it had before the restart.
   Floor floor;
   Floor floor_before;
   enum class Campaign : uint8_t { kSilent, kGranted, kRefused, kBehind };
   Campaign campaign = Campaign::kSilent;
-  bool willing = true;  // to lead
+  bool willing = true;
 
-  // As leader.
+  // The remaining fields are used only while this server is the leader.
   enum class Flow : uint8_t {
-    kProbe,      // where the logs agree is being found: one message at a time
-    kReplicate,  // entries are sent ahead of their acknowledgements
-    kSnapshot,   // needs what the log no longer has
+    kProbe,      // searching for the last matching entry, one message at a time
+    kReplicate,  // sending entries without waiting for acknowledgements
+    kSnapshot,   // the peer needs entries that have been compacted
   };
   Flow flow = Flow::kProbe;
   bool probe_sent = false;
-  LogIndex match;           // durable there and equal to this log
+  LogIndex match;           // the last entry that the peer has stored durably and that matches this log
   LogIndex next;            // the next entry to send
-  Ring<LogIndex> inflight;  // last index of each message with entries under way
-  // How many there may be: fewer where the way to the peer loses what goes beyond; zero: as many as the options allow.
+  Ring<LogIndex> inflight;  // the last index of each unacknowledged append message
+  // The limit on in-flight messages, which shrinks after message loss. Zero means Options::inflight_messages_max.
   size_t window = 0;
-  size_t acknowledged = 0;  // messages since the window last grew
-  Instant heard_at{};       // last answer in this term
-  bool heard = false;       // any answer in this term
-  ReadId round;             // newest round answered
-  Instant promised_from{};  // begin of the newest round answered with a promise
+  size_t acknowledged = 0;  // messages acknowledged since the window last grew
+  Instant heard_at{};       // time of the last response in this term
+  bool heard = false;       // whether the peer has responded in this term
+  ReadId round;             // the newest heartbeat round that the peer acknowledged
+  Instant promised_from{};  // start of the newest round in which the peer promised not to vote
   bool promised = false;
   LogIndex commit_sent;
-  uint64_t snapshot_offset = 0;  // bytes of `snapshot` the peer has
+  uint64_t snapshot_offset = 0;  // bytes of `snapshot` that the peer has stored
   SnapshotMark snapshot;
   Instant snapshot_sent_at{};
   bool snapshot_waiting = false;
 };
 
-// Counts in a quorum as the voter of this incarnation.
+// Returns true if the peer counts toward a quorum as the voter with the given incarnation.
 [[nodiscard]] inline bool counts_as(const Peer& peer, Incarnation incarnation) {
   return peer.proven && peer.incarnation == incarnation;
 }
@@ -74,41 +73,41 @@ struct Peer {
 struct Status {
   Role role = Role::kFollower;
   Term term;
-  NodeId leader;  // known leader of this term, or zero
+  NodeId leader;  // zero if no leader is known in this term
   Position last;
   LogIndex commit;
   LogIndex durable;
   Incarnation incarnation;
-  bool voter = false;  // the newest configuration names this server under this incarnation
-  // Why this server took a new identity when it started, if it did.
+  bool voter = false;  // whether the newest configuration lists this incarnation as a voter
+  // The reason why this server took a new identity at startup, or kCertain if it kept the old identity.
   Certainty certainty = Certainty::kCertain;
-  bool proven = false;  // a quorum confirmed that nothing acknowledged is missing
+  bool proven = false;  // a quorum confirmed that this server has lost no acknowledged data
   bool has_gap = false;
   bool transferring = false;
-  // So many voters are known to have lost their identity that the others are no quorum: only `recover` helps.
+  // True if so many voters have lost their data that the rest cannot form a quorum. Only `conclave recover` helps.
   bool quorum_lost = false;
 };
 
 class Raft {
  public:
-  // `recovered` is what the log found. The first input must be Start.
+  // `recovered` is the state read from the write-ahead log. The first input must be Start.
   Raft(const Options& options, Recovered&& recovered);
   Raft(const Raft&) = delete;
   Raft& operator=(const Raft&) = delete;
 
-  // `now` never goes back. `output` is cleared first; what it points to is valid until the next step.
+  // Processes one input. `now` must never decrease. `output` is cleared first and stays valid until the next step.
   void step(Instant now, const Input& input, Output& output);
-  // Step with Tick is due at this time.
+  // Returns the time at which the driver must deliver the next Tick.
   [[nodiscard]] Instant next_deadline() const;
 
-  // All of it, for which every member is looked at; the four below are for what happens with each write.
+  // Takes time proportional to the number of members. Hot paths should use the accessors below.
   [[nodiscard]] Status status() const;
   [[nodiscard]] Role role() const { return role_; }
   [[nodiscard]] Term term() const { return vote_.term; }
   [[nodiscard]] NodeId leader() const { return leader_; }
   [[nodiscard]] LogIndex commit() const { return commit_; }
   [[nodiscard]] const Membership& membership() const { return configurations_.back().membership; }
-  // The configuration in force after the entry at `index`, which is not before the snapshot.
+  // Returns the configuration in effect after the entry at `index`, which must not precede the snapshot.
   [[nodiscard]] const Membership& membership_at(LogIndex index) const;
   [[nodiscard]] const Log& log() const { return log_; }
   [[nodiscard]] const Entry& entry(LogIndex index) const { return log_.entry(index); }
@@ -116,11 +115,11 @@ class Raft {
   [[nodiscard]] const SnapshotMark& snapshot() const { return snapshot_; }
   [[nodiscard]] const std::vector<Peer>& peers() const { return peers_; }
   [[nodiscard]] const Options& options() const { return options_; }
-  // What is known of every member's durable log, this one's excepted; to be written beside commit marks.
+  // Returns the durable watermarks of all other members. The driver persists them along with the commit index.
   [[nodiscard]] std::vector<Floor> floors() const;
-  // As leader: somebody can take over.
+  // Returns true if this server is the leader and a peer is able to take over.
   [[nodiscard]] bool can_transfer() const { return role_ == Role::kLeader && best_transferee() != nullptr; }
-  // As leader, with clock-lease reads on: until when a read may be answered without a round; otherwise long ago.
+  // Returns the time until which the leader may serve reads on its clock lease, or Instant::min() without a lease.
   [[nodiscard]] Instant lease_until() const;
 
  private:
@@ -128,19 +127,19 @@ class Raft {
   friend class MessageChecker;
 
   struct Configuration {
-    LogIndex index;  // of its entry; of the first, the snapshot's
+    LogIndex index;  // of the configuration's log entry; for the oldest configuration, of the snapshot
     Membership membership;
   };
   struct Pending {
     WriteSequence sequence;
-    LogIndex last;  // log_ is durable up to here once this write is
+    LogIndex last;  // the log is durable up to this index once the write completes
     Instant began;
   };
   struct PendingRead {
-    NodeId peer;           // zero: of this server
-    uint64_t context = 0;  // of this server's driver, or the peer's ReadId
-    Boot boot;             // the peer's
-    ReadId round;          // zero: waits for a round to begin
+    NodeId peer;           // the requesting follower, or zero for a local read
+    uint64_t context = 0;  // the driver's context, or the follower's ReadId
+    Boot boot;             // the follower's boot
+    ReadId round;          // zero until a heartbeat round has started for this read
     LogIndex index;
   };
   struct ForwardedRead {
@@ -153,9 +152,9 @@ class Raft {
     Kind kind = Kind::kNone;
     uint64_t id = 0;
     NodeId peer;
-    Position target;  // catch-up: the last position that made the peer worth asking
+    Position target;  // for kCatchUp: the last log position that the peer reported
     Position prev;
-    Position proof;  // repair: the known place behind the hole
+    Position proof;  // for kRepair: the first known position after the hole
     Instant retry_at = kNever;
     uint32_t attempts = 0;
   };
@@ -342,7 +341,8 @@ class Raft {
   size_t uncommitted_bytes_ = 0;
 };
 
-// True if voters for whom counts(id, incarnation) holds are a majority of each configuration in force.
+// Returns true if the voters accepted by counts(id, incarnation) form a majority. A joint configuration needs a
+// majority of both the old and the new voters.
 template <class Counts>
 bool Raft::has_quorum(const Membership& membership, Counts&& counts) const {
   size_t voters = 0;

@@ -1,6 +1,3 @@
-// Linearizable reads without log entries: dissertation 6.4. A read is answered from state that includes everything
-// acknowledged before it arrived: the leader notes its commit index and proves, by a round of heartbeats begun after
-// the read arrived, that it was still the leader then.
 #include <algorithm>
 
 #include "base/assert.h"
@@ -27,7 +24,7 @@ void Raft::on(const Read& input) {
     output_->reads.push_back({.context = input.context, .refusal = Refusal::kOverloaded});
     return;
   }
-  // A retry is a new read with a new id: an answer meant for the first must not serve the second (fault N1).
+  // Every attempt gets a new id, so a late reply cannot satisfy a newer read (docs/internals/faults.md, N1).
   ++last_read_;
   forwarded_reads_.push_back(
       {.context = input.context, .id = last_read_, .deadline = now_ + options_.election_timeout});
@@ -49,9 +46,9 @@ void Raft::add_read(PendingRead read) {
   if (!running) start_read_round();
 }
 
-// One round for all that wait.
+// Starts one heartbeat round for all waiting reads.
 void Raft::start_read_round() {
-  // Before its term's first commit a leader does not know what is committed.
+  // A leader does not know the true commit index until it has committed an entry in its term.
   if (commit_ < term_first_) return;
   broadcast_heartbeat();
   for (size_t i = 0; i < reads_.size(); ++i) {
@@ -114,16 +111,16 @@ void Raft::handle(const Header& header, const ReadRequest& request) {
 
 void Raft::handle(const Header&, const ReadReply& reply) {
   auto found = std::ranges::find(forwarded_reads_, reply.id, &ForwardedRead::id);
-  ASSERT(found != forwarded_reads_.end());  // check()
+  ASSERT(found != forwarded_reads_.end());  // guaranteed by MessageChecker
   output_->reads.push_back({.context = found->context,
                             .refusal = reply.ok ? Refusal::kNone : Refusal::kLeaderChanged,
                             .index = reply.index});
   forwarded_reads_.erase(found);
 }
 
-// Dissertation 6.4.1. A quorum promised, in answer to rounds begun at their promised_from, not to vote for others for
-// an election timeout; the promise began later still, at the answer. Both clocks may be off by the bound, in opposite
-// directions.
+// Returns the end of the clock lease (dissertation 6.4.1), or Instant::min() if there is none. A quorum has promised
+// not to vote for one election timeout. The lease counts from the start of the heartbeat round, which precedes the
+// promises, and is shortened to allow for both clocks drifting in opposite directions.
 Instant Raft::lease_until() const {
   if (role_ != Role::kLeader || !clock_lease_ || lease_forfeited_) return Instant::min();
   auto held_at = [&](Instant from) {
@@ -134,7 +131,7 @@ Instant Raft::lease_until() const {
     });
   };
   Instant from = Instant::min();
-  if (held_at(now_)) from = now_;  // alone
+  if (held_at(now_)) from = now_;  // this server is the only voter
   for (const Peer& peer : peers_) {
     if (peer.promised && peer.promised_from > from && held_at(peer.promised_from)) from = peer.promised_from;
   }

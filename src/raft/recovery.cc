@@ -1,5 +1,3 @@
-// A server that comes back, and one that needs what it has not: hello and floors, holes, catching up before
-// campaigning, snapshots. Architecture sections 4 and 5; the arguments for why it is safe: docs/internals/raft.md.
 #include <algorithm>
 
 #include "base/assert.h"
@@ -7,8 +5,6 @@
 #include "raft/raft.h"
 
 namespace conclave::raft {
-
-// ---- Hello ----
 
 void Raft::send_hellos() {
   hello_deadline_ = kNever;
@@ -20,10 +16,9 @@ void Raft::send_hellos() {
   }
 }
 
-// What this server promised it may have forgotten, so it goes on as another voter that never promised anything: the
-// same server under a new incarnation, its boot. No configuration names that yet, so it counts nowhere, until the
-// leader finds it caught up and puts it in the old one's place by a joint change. The old identity never acts again.
-// That boots never repeat for one server, whatever happens to its disk, is the driver's duty.
+// Continues under a new incarnation, because this server may have forgotten votes or entries. The new incarnation is
+// the boot number, which the driver must never reuse, even after losing the disk. It counts toward no quorum until it
+// has caught up and the leader has swapped it for the old incarnation by a membership change.
 void Raft::take_new_identity(Certainty certainty) {
   REACHED(new_identity);
   certainty_ = certainty;
@@ -35,7 +30,7 @@ void Raft::take_new_identity(Certainty certainty) {
 
 void Raft::check_proven() {
   if (proven_) return;
-  // An identity taken in this boot has nothing to remember.
+  // An identity created in this boot cannot have lost anything.
   proven_ = vote_.incarnation.value() == options_.boot.value() || has_quorum(membership(), [&](NodeId id, Incarnation) {
               return id == options_.self || find_peer(id)->hello_answered;
             });
@@ -51,13 +46,13 @@ void Raft::handle(const Header& header, const Hello& hello) {
   Peer* peer = find_peer(header.from);
   if (!hello.answer) {
     Hello answer{.last = log_.last(), .answer = true};
-    // What is known of its lives before this one.
+    // Report the watermark from the sender's earlier boots.
     if (peer != nullptr) answer.floor = peer->floor.boot < header.boot ? peer->floor : peer->floor_before;
     send(header.from, answer);
     if (role_ == Role::kLeader && peer != nullptr) send_appends(*peer);
     return;
   }
-  // A server that lost everything knows nobody's boot, and nothing of this one: its answer says who it is now, no more.
+  // A peer that lost all its data does not know this server's boot, and its reply proves nothing.
   if (header.to_boot != options_.boot) return;
   const Floor& floor = hello.floor;
   if (floor.node == options_.self && vote_.incarnation == start_incarnation_) {
@@ -65,7 +60,7 @@ void Raft::handle(const Header& header, const Hello& hello) {
                         (floor.incarnation == start_incarnation_ &&
                          (floor.term > start_term_ || (floor.term == start_term_ && start_last_ < floor.last)));
     if (behind) {
-      // The directory is from before something this server promised (fault D13).
+      // The data directory is older than data that this server has acknowledged (docs/internals/faults.md, D13).
       REACHED(rolled_back_detected);
       take_new_identity(Certainty::kRolledBack);
       return;
@@ -74,8 +69,6 @@ void Raft::handle(const Header& header, const Hello& hello) {
   peer->hello_answered = true;
   check_proven();
 }
-
-// ---- Pulling: holes, and catching up ----
 
 void Raft::send_pull() {
   pull_.id = ++last_pull_;
@@ -87,8 +80,8 @@ void Raft::end_pull() {
   pull_ = Pull();
 }
 
-// Asks one member after another for what the first gap lacks. A log that has the place behind the gap has the same
-// prefix (Log Matching), so any member may serve, leader or not.
+// Requests the entries of the first gap from the next peer in turn. Any peer that has the position after the gap can
+// serve them, because its log has the same prefix (Log Matching).
 void Raft::start_repair() {
   end_pull();
   if (!log_.has_gap() || peers_.empty()) return;
@@ -99,10 +92,11 @@ void Raft::start_repair() {
   send_pull();
 }
 
-// The pre-vote reached a quorum, and the log of pull_.peer is ahead. Its last entry has a term not above its own, which
-// is not above this server's by now: an entry of this server that would be dropped for those cannot have been
-// committed, nor can it be any more, since whoever might still count this server's acknowledgement of it would need
-// others that have not moved to a later term, and the quorum that elected the leader of that last entry has.
+// Fetches the log of a peer that is ahead, after a pre-vote failed only because this log is behind.
+//
+// Overwriting local entries with the peer's is safe. The term of the peer's last entry is not above this server's term,
+// and a quorum has moved to that term. A conflicting local entry therefore was not committed, and its leader can no
+// longer find a quorum to commit it.
 void Raft::start_catch_up() {
   REACHED(catch_up_started);
   ASSERT(pull_.peer.is_set());
@@ -121,12 +115,12 @@ void Raft::handle(const Header& header, const PullRequest& request) {
   PullReply reply{.id = request.id, .last = log_.position_at(std::max(log_.contiguous_last(), log_.start().index))};
   const bool repair = request.proof.index.value() != 0;
   if (request.prev.index < log_.start().index) {
-    // The log no longer goes back so far; the snapshot does. It is of committed entries: no proof is needed.
+    // The entries are compacted, so send the snapshot. It holds only committed entries and needs no proof.
     send_pulled_chunk(header, request.id, snapshot_, 0);
     return;
   }
   if (repair && !log_.matches(request.proof)) {
-    // Nothing at all is known of the logs' agreement.
+    // This log may have a different prefix, so it cannot repair the hole.
     reply.prev = Position();
     send(header.from, reply);
     return;
@@ -150,7 +144,7 @@ void Raft::handle(const Header& header, const PullRequest& request) {
 void Raft::handle(const Header& header, const PullReply& reply) {
   if (pull_.kind == Pull::Kind::kRepair) {
     if (!reply.ok || reply.entries.empty()) {
-      // The next member; once all were asked, again after a while.
+      // Try the next peer. After all peers have failed, wait for the retry timer.
       const uint32_t asked = pull_.attempts + 1;
       if (asked < peers_.size()) {
         start_repair();
@@ -159,13 +153,13 @@ void Raft::handle(const Header& header, const PullReply& reply) {
       return;
     }
     if (!log_.matches(reply.prev)) {
-      start_repair();  // the log has changed since
+      start_repair();  // the log changed after the request was sent
       return;
     }
     merge(reply.entries);
     if (log_.has_gap()) {
       REACHED(repair_goes_on);
-      --next_repair_peer_;  // the same member has more
+      --next_repair_peer_;  // fetch the rest from the same peer
       start_repair();
     } else {
       REACHED(repaired_by_peer);
@@ -188,7 +182,7 @@ void Raft::handle(const Header& header, const PullReply& reply) {
     return;
   }
   if (!log_.matches(reply.prev) || !(log_.last() < reply.last) || reply.entries.empty()) {
-    // No longer ahead, or what is ahead is a hole there.
+    // The peer is no longer ahead, or its newer entries are in a hole.
     end_pull();
     retry_election_soon();
     return;
@@ -197,7 +191,7 @@ void Raft::handle(const Header& header, const PullReply& reply) {
   go_on_pulling();
 }
 
-// Catching up, one step done.
+// Requests more entries, or campaigns if the target has been reached.
 void Raft::go_on_pulling() {
   if (log_.last() < pull_.target) {
     pull_.prev = log_.last();
@@ -206,7 +200,7 @@ void Raft::go_on_pulling() {
     return;
   }
   REACHED(caught_up);
-  // Durable before it campaigns with it.
+  // The fetched entries must be durable before this server campaigns.
   pull_.kind = Pull::Kind::kAwaitDurable;
   pull_.retry_at = kNever;
   if (durable_ >= log_.last_index()) {
@@ -215,10 +209,8 @@ void Raft::go_on_pulling() {
   }
 }
 
-// ---- Snapshots ----
-
-// One chunk under way at a time: bulk, which must not delay what commits. Where a newer snapshot was taken meanwhile,
-// the transfer goes on with the older one as long as it is kept, or it might never end.
+// Sends the next chunk. Only one chunk is in flight, so that bulk data does not delay commits. A transfer continues
+// with the previous snapshot for as long as that is retained, because restarting each time might never finish.
 void Raft::send_chunk(Peer& peer) {
   if (peer.snapshot_waiting) return;
   const bool kept = peer.snapshot.last == snapshot_.last || peer.snapshot.last == snapshot_before_.last;
@@ -238,7 +230,7 @@ void Raft::send_pulled_chunk(const Header& header, uint64_t pull, const Snapshot
 
 void Raft::handle(const Header& header, const SnapshotChunk& chunk) {
   if (chunk.pull != 0) {
-    // The terms of a log do not exceed its server's term.
+    // A server's term must be at least as high as every term in its log.
     if (header.term > vote_.term) become_follower(header.term, NodeId());
     pull_.retry_at = now_ + options_.election_timeout;
     output_->chunk = ChunkToStore{
@@ -262,9 +254,8 @@ void Raft::handle(const Header& header, const SnapshotChunk& chunk) {
     return;
   }
   if (pull_.kind == Pull::Kind::kRepair) {
-    // The leader's snapshot covers the hole too, and there is room for one that is being received: that of whom was
-    // asked would begin anew with each chunk of this one, and this one with each of that. Asked again when the leader's
-    // comes no more.
+    // The leader's snapshot also covers the hole. Only one snapshot can be received at a time, and two transfers would
+    // keep resetting each other. The repair resumes if the leader's chunks stop arriving.
     REACHED(repair_gives_way_to_leader);
     pull_ = {.kind = Pull::Kind::kRepair, .retry_at = now_ + options_.election_timeout};
   }
@@ -272,7 +263,8 @@ void Raft::handle(const Header& header, const SnapshotChunk& chunk) {
       .from = header.from, .mark = chunk.mark, .offset = chunk.offset, .total = chunk.total, .bytes = chunk.bytes};
 }
 
-// The newest is the driver's to take again. Of the older nothing more comes: whoever was sent it begins the newest.
+// If the previous snapshot is unreadable, switches its receivers to the newest snapshot. If the newest snapshot is
+// unreadable, the driver takes another.
 void Raft::on(const SnapshotUnreadable& input) {
   if (input.mark.last != snapshot_before_.last) return;
   REACHED(older_snapshot_given_up);
@@ -311,7 +303,7 @@ void Raft::install(const SnapshotMark& mark) {
   const LogIndex index = mark.last.index;
   if (index <= commit_ || role_ == Role::kLeader) return;
   REACHED(snapshot_installed);
-  // What follows the snapshot stays if it is of the same log; if that is not known, it stays unproven (log.h).
+  // Keep the entries after the snapshot unless they conflict. If that is unknown, mark them as unproven (log.h).
   const bool inside = index > log_.start().index && index < log_.last_index();
   const Term here = inside ? log_.term_at(index) : Term();
   const bool keep = inside && (here == mark.last.term || here.value() == 0);
@@ -333,7 +325,7 @@ void Raft::install(const SnapshotMark& mark) {
     log_.start_after(mark.last);
     configurations_.clear();
     configurations_.push_back({.index = index, .membership = mark.membership});
-    verified_ = index;  // what was verified beyond it went with the log
+    verified_ = index;
     out.discard_log = true;
   }
   snapshot_before_ = SnapshotMark();

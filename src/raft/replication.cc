@@ -1,4 +1,3 @@
-// Replication and commitment: dissertation 3.5, 3.6, 10.2; the leader writes to its own disk in parallel (10.2.1).
 #include <algorithm>
 #include <array>
 
@@ -7,8 +6,6 @@
 #include "raft/raft.h"
 
 namespace conclave::raft {
-
-// ---- Leader ----
 
 LogIndex Raft::append_as_leader(EntryType type, SharedBytes payload) {
   ASSERT(role_ == Role::kLeader);
@@ -35,17 +32,17 @@ Floors Raft::make_floors() const {
   return floors;
 }
 
-// One message with `count` entries from peer.next on.
+// Sends one message with `count` entries starting at peer.next.
 void Raft::send_append(Peer& peer, size_t count) {
   AppendRequest request{
       .prev = log_.position_at(peer.next.prev()),
       .commit = commit_,
       .round = round_,
       .promise = clock_lease_ && !lease_forfeited_ ? options_.election_timeout : Duration::zero(),
-      // The size is what counts here: finish() takes the slices, when the log moves no more.
+      // Only the count matters here. The slice is taken again at the end of the step, when the log is final.
       .entries = log_.slices(peer.next, count),
   };
-  // Floors ride on the commit index.
+  // Watermarks are piggybacked on heartbeats and on commit index updates.
   if (peer.commit_sent < commit_ || count == 0) request.floors = make_floors();
   peer.commit_sent = commit_;
   send(peer.id, request);
@@ -55,14 +52,14 @@ size_t Raft::window_of(const Peer& peer) const {
   return peer.window == 0 ? options_.inflight_messages_max : peer.window;
 }
 
-// By one message for each window that arrived.
+// Grows the peer's window by one message for each full window that it acknowledged.
 void Raft::widen(Peer& peer) const {
   if (peer.window == 0 || peer.acknowledged < peer.window) return;
   peer.acknowledged = 0;
   if (++peer.window >= options_.inflight_messages_max) peer.window = 0;
 }
 
-// All that the peer's window allows.
+// Sends as much as the peer's window allows.
 void Raft::send_appends(Peer& peer) {
   if (peer.flow != Peer::Flow::kSnapshot && peer.next <= log_.start().index) {
     REACHED(peer_needs_snapshot);
@@ -96,8 +93,8 @@ void Raft::broadcast_appends() {
   for (Peer& peer : peers_) send_appends(peer);
 }
 
-// To everybody, entries or not: says that the leader lives and begins a round that proves it. Each has a fresh id: an
-// answer to an earlier one proves nothing about now (fault N1).
+// Starts a heartbeat round by sending a message to every peer. Each round has a new id, because a reply to an earlier
+// round does not prove current leadership (docs/internals/faults.md, N1).
 void Raft::broadcast_heartbeat() {
   ++round_;
   round_began_[round_.value() % round_began_.size()] = now_;
@@ -107,7 +104,7 @@ void Raft::broadcast_heartbeat() {
     if (peer.flow == Peer::Flow::kSnapshot) {
       if (peer.snapshot_sent_at + options_.election_timeout <= now_) peer.snapshot_waiting = false;
       send_chunk(peer);
-      // The heartbeat itself: from the only place the log still knows.
+      // The peer's next entry is compacted, so the heartbeat refers to the start of the log.
       const LogIndex next = peer.next;
       peer.next = log_.first_index();
       send_append(peer, 0);
@@ -122,8 +119,8 @@ void Raft::broadcast_heartbeat() {
 
 void Raft::advance_commit() {
   ASSERT(role_ == Role::kLeader);
-  // The highest index that a majority of each configuration has durable. This server's own disk is one vote among them,
-  // not a precondition.
+  // Find the highest index that is durable on a majority of each configuration. The leader's own disk need not be part
+  // of that majority.
   const Membership& members = membership();
   auto majority_of = [&](bool before) {
     std::array<LogIndex, kMembersMax> matches{};
@@ -145,17 +142,17 @@ void Raft::advance_commit() {
   };
   LogIndex index = majority_of(false);
   if (members.is_joint()) index = std::min(index, majority_of(true));
-  // Only entries of this term are committed by counting; what lies before them is committed with them (3.6.2).
+  // Only entries of the current term are committed by counting replicas (dissertation 3.6.2).
   if (index <= commit_ || log_.term_at(index) != vote_.term) return;
   set_commit(index);
   on_configuration_committed();
   if (role_ != Role::kLeader) return;
   for (Peer& peer : peers_) {
     send_appends(peer);
-    // Followers apply and answer their own clients: they are told at once, not with the next entry.
+    // Followers serve clients too, so send them the commit index now instead of with the next entry.
     if (peer.flow == Peer::Flow::kReplicate && peer.commit_sent < commit_) send_append(peer, 0);
   }
-  // Reads that came before this term had committed anything begin their round now (dissertation 6.4, step 1).
+  // Start the reads that were waiting for the first commit of this term (dissertation 6.4, step 1).
   if (!reads_.empty() && reads_.front().round.value() == 0) start_read_round();
   hand_over_if_caught_up();
 }
@@ -176,7 +173,7 @@ void Raft::handle(const Header& header, const AppendReply& reply) {
     become_follower(header.term, NodeId());
     return;
   }
-  if (header.term < vote_.term || role_ != Role::kLeader) return;  // late
+  if (header.term < vote_.term || role_ != Role::kLeader) return;  // stale reply
   Peer* peer = find_peer(header.from);
   peer->heard_at = now_;
   peer->heard = true;
@@ -189,7 +186,7 @@ void Raft::handle(const Header& header, const AppendReply& reply) {
   if (reply.ok) {
     if (reply.match > peer->match) {
       peer->match = reply.match;
-      // Below the log's start the term is not known, and nothing is claimed.
+      // The term of a compacted entry is unknown, so the watermark gets no position in that case.
       const Position last = reply.match >= log_.start().index ? log_.position_at(reply.match) : Position();
       note_floor(
           *peer,
@@ -207,7 +204,7 @@ void Raft::handle(const Header& header, const AppendReply& reply) {
       ++peer->acknowledged;
     }
     widen(*peer);
-    // Both may find this server leader no more.
+    // Committing a configuration can remove the peer or make this server step down.
     advance_commit();
     if (role_ != Role::kLeader) return;
     finish_reads();
@@ -221,19 +218,19 @@ void Raft::handle(const Header& header, const AppendReply& reply) {
   finish_reads();
   if (peer->flow == Peer::Flow::kSnapshot) return;
   if (peer->flow == Peer::Flow::kReplicate) {
-    // Refused at or below what it acknowledged: an old answer, overtaken.
+    // A rejection at or below the acknowledged index is stale.
     if (reply.rejected <= peer->match) return;
-    // Something on the way was lost. A queue that cannot hold all that is sent ahead loses some of it each time, and
-    // each loss costs the peer a round or two of heartbeats; so less is sent ahead, and more again as it arrives.
+    // A message was lost, perhaps because a queue overflowed. Each loss delays the peer by a heartbeat or two, so halve
+    // the window. It grows again as messages are acknowledged.
     REACHED(window_narrowed);
     peer->window = std::max<size_t>(window_of(*peer) / 2, 1);
     peer->acknowledged = 0;
     peer->flow = Peer::Flow::kProbe;
     peer->inflight.clear();
   } else if (reply.rejected != peer->next.prev()) {
-    return;  // of an earlier probe
+    return;  // a reply to an earlier probe
   }
-  // The logs may agree at the hint or before; never go behind what is known to match.
+  // Back up to the follower's hint, but never past the entries that are known to match.
   const Position agree = log_.last_at_or_before(std::min(reply.hint.index, log_.last_index()), reply.hint.term);
   LogIndex next = std::max(agree.index.next(), peer->match.next());
   if (reply.hint.index < log_.start().index) next = std::max(reply.hint.index.next(), peer->match.next());
@@ -242,18 +239,16 @@ void Raft::handle(const Header& header, const AppendReply& reply) {
   send_appends(*peer);
 }
 
-// ---- Follower ----
-
 void Raft::handle(const Header& header, const AppendRequest& request) {
   if (header.term < vote_.term) {
-    // Tells a leader of an earlier term that its time is over.
+    // The newer term in the reply makes the stale leader step down.
     send(header.from, AppendReply{.ok = false, .round = request.round, .rejected = request.prev.index, .hint = {}});
     return;
   }
   const bool new_leader = header.term > vote_.term || leader_ != header.from || role_ != Role::kFollower;
   if (new_leader) {
     become_follower(header.term, header.from);
-    // A leader is what catching up was for; what was taken so far stays and is checked like anything else.
+    // There is a leader now, so catching up for an election is pointless. The fetched entries are kept.
     if (pull_.kind == Pull::Kind::kCatchUp || pull_.kind == Pull::Kind::kAwaitDurable) end_pull();
   }
   heard_leader_at_ = now_;
@@ -264,7 +259,7 @@ void Raft::handle(const Header& header, const AppendRequest& request) {
   AppendReply reply{.round = request.round};
   if (request.promise > Duration::zero() && request.promise <= options_.election_timeout) {
     if (!vote_.promises) {
-      // Durable first: after a restart it is remembered that something was promised. send() sees to the order.
+      // A restarted server must remember that it made promises. PeerSet::send() holds the reply until this is durable.
       vote_.promises = true;
       write_vote();
     }
@@ -273,7 +268,7 @@ void Raft::handle(const Header& header, const AppendRequest& request) {
     reply.promised = true;
   }
 
-  // What is committed and no longer comparable here, a leader of this term has too (leader completeness).
+  // Compacted entries need no comparison: they are committed, so the leader has them (Leader Completeness).
   if (!log_.matches(request.prev) && request.prev.index >= log_.start().index) {
     reply.rejected = request.prev.index;
     reply.hint = request.prev.index > log_.contiguous_last()
@@ -292,8 +287,8 @@ void Raft::handle(const Header& header, const AppendRequest& request) {
   }
   reply.ok = true;
   if (request.entries.empty()) {
-    // Tells only what is durable now: a heartbeat is answered at once, however slow this disk is.
-    if (request.round <= round_answered_) return;  // only brought the commit index
+    // Report only entries that are already durable, so that a slow disk does not delay the heartbeat reply.
+    if (request.round <= round_answered_) return;  // a commit index update needs no reply
     round_answered_ = request.round;
     reply.match = std::min(verified_, durable_);
     send(header.from, reply);
@@ -314,7 +309,7 @@ void Raft::merge(const EntrySlices& entries) {
       const bool in_gap = gap != nullptr && gap->from == entry.index && entry.index <= gap->to;
       bool conflict = here != entry.term;
       if (in_gap) {
-        // A hole's term, where known, decides; so does a known earlier term behind it, since terms never fall.
+        // The entry conflicts if the hole has a different known term, or if a later entry has a lower term.
         conflict = here.value() != 0 && here != entry.term;
         for (LogIndex behind = gap->to.next(); !conflict && behind <= log_.last_index(); ++behind) {
           const Term later = log_.term_at(behind);
@@ -327,7 +322,7 @@ void Raft::merge(const EntrySlices& entries) {
         if (in_gap) {
           REACHED(hole_filled);
           forget_durable_from(entry.index);
-          const bool same = here.value() != 0;  // (index, term) names one entry, and with it all before
+          const bool same = here.value() != 0;  // equal index and term imply an equal prefix
           const bool last_of_gap = gap->from == gap->to;
           log_.fill_first(entry);
           if (same && last_of_gap && entry.index < log_.last_index()) log_.prove_first();
@@ -336,13 +331,13 @@ void Raft::merge(const EntrySlices& entries) {
           if (fill_first_.value() == 0) fill_first_ = entry.index;
           fill_last_ = entry.index;
         } else if (gap != nullptr && gap->from == entry.index) {
-          // The leader's entry behind the gap is the one here: one log (see log.h).
+          // The sender has the same entry after the gap, so the suffix belongs to this log (see log.h).
           REACHED(suffix_behind_hole_proven);
           log_.prove_first();
         }
         continue;
       }
-      // What follows never was committed (dissertation 3.5); its configurations never were in force for good (4.1).
+      // The conflicting suffix was never committed. Remove it and its configurations (dissertation 3.5, 4.1).
       REACHED(suffix_truncated);
       forget_durable_from(entry.index);
       log_.truncate_from(entry.index);

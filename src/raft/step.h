@@ -1,17 +1,14 @@
-// What goes into a step and what comes out of it.
+// The inputs and outputs of Raft::step().
 //
-//     void Raft::step(Instant now, const Input&, Output&);
+// The driver, which is the code that calls step(), has four duties:
+//   - Persist each `write` as one batch, in sequence order, and then report WriteDone. A crash may tear a batch. A
+//     failed write must terminate the process.
+//   - Send each message immediately if its `after` is zero, and otherwise once write `after` is durable. Messages may
+//     point into the log, so the driver must encode or copy them before the next step.
+//   - Apply the committed entries in order (Raft::entry).
+//   - Deliver a Tick when next_deadline() is reached.
 //
-// The driver's duties, all of them:
-//  1. Persist `write` (if any) as one atomic-or-torn batch, in the order of sequence numbers, and report WriteDone. A
-//  write
-//     that fails ends the process.
-//  2. Send each message at once if its `after` is zero, or once write `after` is durable. A message kept or delayed
-//  must be
-//     encoded or copied before the next step: it may point into the log.
-//  3. Apply the entries up to `commit` in order (Raft::entry).
-//  4. Call step with Tick when next_deadline() has come.
-// Messages may be lost, repeated, reordered and delayed at will.
+// The network may lose, duplicate, reorder and delay messages.
 #pragma once
 
 #include <cstdint>
@@ -29,47 +26,47 @@ namespace conclave::raft {
 
 // ---- Inputs ----
 
-// First, and once. What recovery found was given to the constructor.
+// Must be the first input, and must be delivered only once.
 struct Start {};
 
-// A deadline has come, or may have.
+// Makes Raft check its timers. Extra ticks are harmless.
 struct Tick {};
 
-// From an authenticated peer, otherwise untrusted.
+// Delivers a message. The sender is authenticated, but the content is not trusted.
 struct Receive {
   const Message& message;
 };
 
-// Write `sequence` and all before it are durable.
+// Reports that all writes up to and including `sequence` are durable.
 struct WriteDone {
   WriteSequence sequence;
 };
 
-// Commands for the log. Accepted as a whole or refused as a whole.
+// Proposes commands for the log. Either all of them are accepted or none is.
 struct Propose {
   std::span<const SharedBytes> commands;
 };
 
-// A change of membership (dissertation 4.3). Voters that are not voters now must come in as kPromotable learners: the
-// leader makes them voters by itself once they are caught up, under an incarnation of its choosing.
+// Proposes a membership change (dissertation 4.3). A new voter must first join as a kPromotable learner. The leader
+// promotes the learner once it has caught up, and fills in its incarnation.
 struct ProposeMembership {
   Membership target;
 };
 
-// A linearizable read may be answered from state applied up to the index that ReadReady names for this context. One
-// context stands for any number of reads that arrived before it.
+// Requests a read index for linearizable reads. The ReadResult with the same context gives the index that must be
+// applied before the reads are served. One request covers any number of reads that arrived earlier.
 struct Read {
   uint64_t context = 0;
-  // To be proven by a round even where reads may rest on the leader's clock lease.
+  // Forces a heartbeat round even if the leader holds a clock lease.
   bool by_round = false;
 };
 
-// Hand leadership over (dissertation 3.10). `to` zero: to whom is most up to date.
+// Transfers leadership (dissertation 3.10). If `to` is zero, the most up-to-date peer is chosen.
 struct Transfer {
   NodeId to;
 };
 
-// A hint from the network: the link to the peer's process broke, as when the process ended; or stands (again).
+// Hints from the network that the link to a peer went down, perhaps because the peer exited, or came up.
 struct LinkBroken {
   NodeId peer;
 };
@@ -77,20 +74,20 @@ struct LinkUp {
   NodeId peer;
 };
 
-// The driver has a durable snapshot at `mark`; entries before `keep_from` are needed no more (of two snapshots kept,
-// the log goes back to the older).
+// Reports that the driver has a durable snapshot at `mark`, so entries before `keep_from` can be discarded. The driver
+// keeps two snapshots, and the log reaches back to the older one.
 struct Compact {
   SnapshotMark mark;
   LogIndex keep_from;
 };
 
-// The driver cannot read its snapshot at `mark` any more: damaged, or gone.
+// Reports that the snapshot file for `mark` is damaged or missing.
 struct SnapshotUnreadable {
   SnapshotMark mark;
 };
 
-// The driver stored a chunk (Output::chunk) durably: `offset` bytes of the snapshot are there. complete: all of them,
-// and the file is whole, checked and durable under its name.
+// Reports that Output::chunk is durable and that `offset` bytes of the snapshot are now stored. `complete` means that
+// the whole file is verified and durable under its final name.
 struct ChunkStored {
   NodeId from;
   SnapshotMark mark;
@@ -98,20 +95,19 @@ struct ChunkStored {
   bool complete = false;
 };
 
-// Entries in [from, to] turned out damaged on this server's disk while it ran.
+// Reports that the entries in [from, to] were found damaged on disk while the server was running.
 struct HoleFound {
   LogIndex from;
   LogIndex to;
 };
 
-// The cluster's setting for reads on the leader's clock lease, as applied from the log (architecture section 1, rule
-// 1).
+// Reports the cluster setting that allows reads on the leader's clock lease (docs/internals/safety.md, rule 1).
 struct ClockLease {
   bool enabled = false;
 };
 
-// Whether a server should lead while another can; this one or a peer. Not one whose disk is full, or that is about to
-// end: it asks for votes later than others, and nobody hands over to it. All are willing until something else is said.
+// Reports whether this server or a peer is willing to lead. A server is unwilling if its disk is full or it is shutting
+// down. It then campaigns later than the others and receives no leadership transfer. The default is willing.
 struct Willing {
   NodeId server;
   bool willing = true;
@@ -124,60 +120,58 @@ using Input = std::variant<Start, Tick, Receive, WriteDone, Propose, ProposeMemb
 
 enum class Refusal : uint8_t {
   kNone = 0,
-  // Of proposals, changes, reads and transfers.
+  // Reasons for rejecting a proposal, membership change, read or transfer.
   kNotLeader,      // try the leader, if one is known
-  kTransferring,   // leadership is being handed over: known not applied
-  kOverloaded,     // too much uncommitted or waiting: known not applied
-  kTooLarge,       // an entry above the limit
-  kChangePending,  // a change of membership is under way, or the leader has not committed in its term yet
-  kBadMembership,  // the target is invalid, or makes a voter out of nothing
-  kNotCaughtUp,    // the target names a voter whose log is not there yet
-  kBadTransferee,  // not a voter that can be reached and is willing
-  kLeaderChanged,  // a read waited on a leader that is no more
-  kTimedOut,       // a read waited an election timeout
-  // Of messages: the message changed nothing.
+  kTransferring,   // a leadership transfer is in progress; nothing was applied
+  kOverloaded,     // too much is uncommitted or queued; nothing was applied
+  kTooLarge,       // an entry exceeds the size limit
+  kChangePending,  // another change is in progress, or the leader has not yet committed in its term
+  kBadMembership,  // the target configuration is invalid or too large
+  kNotCaughtUp,    // a new voter has not caught up with the log
+  kBadTransferee,  // the target is not a reachable, willing voter
+  kLeaderChanged,  // the leader changed while a read was pending
+  kTimedOut,       // a read was pending for an election timeout
+  // Reasons for rejecting a message. A rejected message has no effect.
   kWrongGroup,
   kWrongReceiver,
   kFromSelf,
-  kUnknownSender,           // no sender, or one that may not say this
-  kStaleBoot,               // from an earlier life of the sender, or for one of the receiver
-  kBadNumber,               // a term, index or boot beyond the protocol's bound, or zero where it cannot be
-  kBadEntries,              // entries out of order, of a later term than their message, too many, too large, or holes
-  kBadMembershipEntry,      // a configuration that cannot be
-  kSecondLeader,            // a second leader of one term
-  kConflictsWithCommitted,  // contradicts what is committed here
-  kBeyondLog,               // acknowledges what was never sent
-  kUnexpected,              // an answer to nothing
+  kUnknownSender,           // the sender is unset or is not a member
+  kStaleBoot,               // sent by or addressed to an earlier boot
+  kBadNumber,               // a term, index or boot is out of range
+  kBadEntries,              // entries are out of order, from a future term, too many, too large or holes
+  kBadMembershipEntry,      // a configuration is invalid
+  kSecondLeader,            // the term already has a different leader
+  kConflictsWithCommitted,  // contradicts committed entries
+  kBeyondLog,               // acknowledges entries that were never sent
+  kUnexpected,              // a response without a matching request
 };
 [[nodiscard]] std::string_view to_string(Refusal refusal);
 
-// One durable batch. Applied by the log in this order: truncate and append, fill, snapshot mark, vote, commit and
-// floors.
+// One batch to persist. The log applies its parts in this order: entries, fills, snapshot, vote, commit index.
 struct Write {
   WriteSequence sequence;
   std::optional<Vote> vote;
-  // Entries from entries[0].index on replace everything the log has from there on.
+  // These entries replace everything in the log from entries[0].index on.
   EntrySlices entries;
-  // Content for places that were holes, or are the same already; what lies behind stays.
+  // Entries that repair holes or equal the stored entries. Later entries are kept.
   EntrySlices fills;
-  // The log now begins after this snapshot. With `discard_log` nothing of the old log stays; otherwise entries after
-  // the mark do.
+  // The log now starts after this snapshot. Entries after the snapshot are kept unless `discard_log` is set.
   std::optional<SnapshotMark> snapshot;
   bool discard_log = false;
-  LogIndex keep_from;  // with snapshot: entries before this index are needed no more
-  // This may lag; it need not be durable for anything to be right.
+  LogIndex keep_from;  // if `snapshot` is set, entries before this index can be discarded
+  // The driver may persist the commit index lazily, because safety does not depend on it.
   LogIndex commit;
 };
 
 struct Outgoing {
   Message message;
-  WriteSequence after;  // zero: now
+  WriteSequence after;  // the write that must be durable before sending, or zero
 };
 
 struct ProposalResult {
   Refusal refusal = Refusal::kNone;
-  Term term;       // accepted: all entries have this term
-  LogIndex first;  // accepted: the index of the first
+  Term term;       // the term of the accepted entries
+  LogIndex first;  // the index of the first accepted entry
 };
 
 struct ReadResult {
@@ -186,30 +180,30 @@ struct ReadResult {
   LogIndex index;
 };
 
-// A snapshot chunk for the driver to store, then answer with ChunkStored.
+// A snapshot chunk that the driver must store and then confirm with ChunkStored.
 struct ChunkToStore {
   NodeId from;
   SnapshotMark mark;
   uint64_t offset = 0;
   uint64_t total = 0;
-  ByteView bytes;  // of the input message: valid during the step's caller only
+  ByteView bytes;  // points into the input message
 };
 
 enum class Role : uint8_t { kFollower, kPreCandidate, kCandidate, kLeader };
 [[nodiscard]] std::string_view to_string(Role role);
 
-// Reused from step to step: vectors keep their memory.
+// The result of one step. The driver reuses one Output so that the vectors keep their capacity.
 struct Output {
   std::optional<Write> write;
   std::vector<Outgoing> messages;
-  std::optional<ProposalResult> proposal;  // of the Propose or ProposeMembership of this step
+  std::optional<ProposalResult> proposal;  // set if the input was Propose or ProposeMembership
   std::vector<ReadResult> reads;
   std::optional<ChunkToStore> chunk;
-  // Load this snapshot (complete on disk) in place of the state, once `write` is durable; commit is its index.
+  // A fully received snapshot. Once `write` is durable, the driver must replace its state with this snapshot.
   std::optional<SnapshotMark> install;
-  bool role_changed = false;  // role, term or known leader: see Raft::status
+  bool role_changed = false;  // the role, term or known leader changed
   bool commit_changed = false;
-  Refusal refused = Refusal::kNone;  // of the message, transfer or other input of this step
+  Refusal refused = Refusal::kNone;  // why the input was rejected, if it was
 
   void clear() {
     write.reset();
