@@ -49,17 +49,17 @@ class MessageChecker {
   MessageChecker(const Raft& raft, const Header& header) : raft_(raft), header_(header) {}
 
   [[nodiscard]] Refusal header_refusal(const Body& body) const {
-    if (header_.group != raft_.options_.group) return Refusal::kWrongGroup;
-    if (header_.to != raft_.options_.self) return Refusal::kWrongReceiver;
-    if (header_.from == raft_.options_.self) return Refusal::kFromSelf;
+    if (header_.group != raft_.options().group) return Refusal::kWrongGroup;
+    if (header_.to != raft_.options().self) return Refusal::kWrongReceiver;
+    if (header_.from == raft_.options().self) return Refusal::kFromSelf;
     if (!header_.from.is_set()) return Refusal::kUnknownSender;
     if (!in_bounds(header_.term, header_.boot, header_.to_boot, header_.incarnation) || header_.boot.value() == 0 ||
         header_.incarnation.value() == 0) {
       return Refusal::kBadNumber;
     }
-    const Peer* peer = raft_.find_peer(header_.from);
+    const Peer* peer = raft_.peers_.find_peer(header_.from);
     if (peer != nullptr && header_.boot < peer->boot) return Refusal::kStaleBoot;
-    if (header_.to_boot.value() != 0 && header_.to_boot != raft_.options_.boot && std::visit(IsForOneBoot{}, body)) {
+    if (header_.to_boot.value() != 0 && header_.to_boot != raft_.options().boot && std::visit(IsForOneBoot{}, body)) {
       return Refusal::kStaleBoot;
     }
     return Refusal::kNone;
@@ -93,17 +93,17 @@ class MessageChecker {
   }
   Refusal operator()(const AppendReply& reply) const {
     if (!in_bounds(reply.round, reply.match, reply.rejected) || !place_ok(reply.hint)) return Refusal::kBadNumber;
-    if (raft_.role_ != Role::kLeader || header_.term != raft_.vote_.term) return Refusal::kNone;
+    if (raft_.role() != Role::kLeader || header_.term != raft_.vote().term) return Refusal::kNone;
     if (sender() == nullptr) return Refusal::kUnknownSender;
     // Reject acknowledgements of entries or rounds that this leader never sent.
-    const LogIndex last = raft_.log_.last_index();
-    const bool beyond = reply.round > raft_.round_ || reply.match > last || reply.rejected > last;
+    const LogIndex last = raft_.log().last_index();
+    const bool beyond = reply.round > raft_.replicator_.round() || reply.match > last || reply.rejected > last;
     return beyond ? Refusal::kBeyondLog : Refusal::kNone;
   }
   Refusal operator()(const SnapshotChunk& chunk) const {
     if (chunk.pull == 0) {
       if (const Refusal refusal = leader_refusal(); refusal != Refusal::kNone) return refusal;
-    } else if (!pulls(chunk.pull) || chunk.mark.last.index <= raft_.commit_) {
+    } else if (!pulls(chunk.pull) || chunk.mark.last.index <= raft_.commit()) {
       return Refusal::kUnexpected;
     }
     if (!chunk.mark.membership.invalid_reason().empty()) return Refusal::kBadMembershipEntry;
@@ -115,18 +115,19 @@ class MessageChecker {
   }
   Refusal operator()(const SnapshotReply& reply) const {
     if (!place_ok(reply.last)) return Refusal::kBadNumber;
-    if (reply.pull != 0 || header_.term > raft_.vote_.term) return Refusal::kNone;
+    if (reply.pull != 0 || header_.term > raft_.vote().term) return Refusal::kNone;
     const Peer* peer = sender();
-    return expected(raft_.role_ == Role::kLeader && header_.term == raft_.vote_.term && peer != nullptr &&
+    return expected(raft_.role() == Role::kLeader && header_.term == raft_.vote().term && peer != nullptr &&
                     peer->flow == Peer::Flow::kSnapshot && reply.last == peer->snapshot.last);
   }
   Refusal operator()(const ReadRequest& request) const { return number(in_bounds(request.id)); }
   Refusal operator()(const ReadReply& reply) const {
     if (!in_bounds(reply.id, reply.index)) return Refusal::kBadNumber;
-    return expected(std::ranges::any_of(raft_.forwarded_reads_, [&](const auto& read) { return read.id == reply.id; }));
+    return expected(std::ranges::any_of(raft_.read_index_.forwarded_reads(),
+                                        [&](const auto& read) { return read.id == reply.id; }));
   }
   Refusal operator()(const TimeoutNow&) const {
-    return header_.term < raft_.vote_.term ? Refusal::kUnexpected : leader_refusal();
+    return header_.term < raft_.vote().term ? Refusal::kUnexpected : leader_refusal();
   }
   Refusal operator()(const PullRequest& request) const {
     return number(place_ok(request.prev) && place_ok(request.proof));
@@ -134,33 +135,33 @@ class MessageChecker {
   Refusal operator()(const PullReply& reply) const {
     if (!place_ok(reply.prev) || !place_ok(reply.last)) return Refusal::kBadNumber;
     if (const Refusal refusal = entries_refusal(reply.prev, reply.entries); refusal != Refusal::kNone) return refusal;
-    const Raft::Pull& pull = raft_.pull_;
+    const Pull& pull = raft_.fetcher_.pull();
     if (!pulls(reply.id) || (reply.ok && reply.prev != pull.prev)) return Refusal::kUnexpected;
-    const bool repair = pull.kind == Raft::Pull::Kind::kRepair;
+    const bool repair = pull.kind == Pull::Kind::kRepair;
     for (size_t i = 0; repair && i < reply.entries.size(); ++i) {
       // Entries that repair a hole cannot exceed the index or the term of the position after the hole.
       const Entry& entry = reply.entries[i];
       if (entry.index > pull.proof.index || entry.term > pull.proof.term) return Refusal::kBadEntries;
     }
-    return conflicts(reply.entries, repair ? pull.proof.index : raft_.commit_) ? Refusal::kConflictsWithCommitted
-                                                                               : Refusal::kNone;
+    return conflicts(reply.entries, repair ? pull.proof.index : raft_.commit()) ? Refusal::kConflictsWithCommitted
+                                                                                : Refusal::kNone;
   }
 
  private:
-  [[nodiscard]] const Peer* sender() const { return raft_.find_peer(header_.from); }
+  [[nodiscard]] const Peer* sender() const { return raft_.peers_.find_peer(header_.from); }
   [[nodiscard]] bool place_ok(Position place) const {
     return in_bounds(place.term, place.index) && place.term <= header_.term;
   }
   [[nodiscard]] bool pulls(uint64_t id) const {
-    const Raft::Pull& pull = raft_.pull_;
-    return (pull.kind == Raft::Pull::Kind::kRepair || pull.kind == Raft::Pull::Kind::kCatchUp) &&
-           pull.peer == header_.from && pull.id == id;
+    const Pull& pull = raft_.fetcher_.pull();
+    return (pull.kind == Pull::Kind::kRepair || pull.kind == Pull::Kind::kCatchUp) && pull.peer == header_.from &&
+           pull.id == id;
   }
   // Validates the sender of a message that only leaders send. A term has at most one leader, and term zero has none.
   [[nodiscard]] Refusal leader_refusal() const {
     if (header_.term.value() == 0) return Refusal::kBadNumber;
-    const bool second = header_.term == raft_.vote_.term &&
-                        (raft_.role_ == Role::kLeader || (raft_.leader_.is_set() && raft_.leader_ != header_.from));
+    const bool second = header_.term == raft_.vote().term &&
+                        (raft_.role() == Role::kLeader || (raft_.leader().is_set() && raft_.leader() != header_.from));
     return second ? Refusal::kSecondLeader : Refusal::kNone;
   }
   [[nodiscard]] Refusal entries_refusal(Position prev, const EntrySlices& entries) const {
@@ -188,7 +189,7 @@ class MessageChecker {
   }
   // Returns true if the entries differ from the log at or before `through`.
   [[nodiscard]] bool conflicts(const EntrySlices& entries, LogIndex through) const {
-    const Log& log = raft_.log_;
+    const Log& log = raft_.log();
     for (size_t i = 0; i < entries.size(); ++i) {
       const Entry& entry = entries[i];
       if (entry.index > through || entry.index > log.last_index()) break;
@@ -200,26 +201,27 @@ class MessageChecker {
     return false;
   }
   [[nodiscard]] bool from_same_leader() const {
-    return header_.term == raft_.vote_.term && raft_.leader_ == header_.from;
+    return header_.term == raft_.vote().term && raft_.leader() == header_.from;
   }
   // Returns true if the snapshot contradicts committed entries or entries that the same leader sent earlier.
   [[nodiscard]] bool conflicts(Position snapshot) const {
-    const Log& log = raft_.log_;
-    const LogIndex through = from_same_leader() ? std::max(raft_.commit_, raft_.verified_) : raft_.commit_;
+    const Log& log = raft_.log();
+    const LogIndex through =
+        from_same_leader() ? std::max(raft_.commit(), raft_.follower_.verified_index()) : raft_.commit();
     if (snapshot.index < log.start().index || snapshot.index > std::min(through, log.last_index())) return false;
     const Term here = log.term_at(snapshot.index);
     return here.value() != 0 && here != snapshot.term;
   }
   [[nodiscard]] Refusal contradiction(const AppendRequest& request) const {
-    if (header_.term < raft_.vote_.term) return Refusal::kNone;  // the handler replies with the newer term
-    const Log& log = raft_.log_;
-    const LogIndex known = std::max(raft_.commit_, log.start().index);
+    if (header_.term < raft_.vote().term) return Refusal::kNone;  // the handler replies with the newer term
+    const Log& log = raft_.log();
+    const LogIndex known = std::max(raft_.commit(), log.start().index);
     const Position prev = request.prev;
     const bool comparable = prev.index >= log.start().index && prev.index <= log.contiguous_last();
     if (comparable && prev.index <= known && !log.matches(prev)) return Refusal::kConflictsWithCommitted;
     if (prev.index >= log.start().index && !log.matches(prev)) return Refusal::kNone;
     // A leader must not overwrite entries that it sent in this term either (Leader Append-Only, dissertation 3.5).
-    return conflicts(request.entries, from_same_leader() ? std::max(known, raft_.verified_) : known)
+    return conflicts(request.entries, from_same_leader() ? std::max(known, raft_.follower_.verified_index()) : known)
                ? Refusal::kConflictsWithCommitted
                : Refusal::kNone;
   }

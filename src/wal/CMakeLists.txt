@@ -2,7 +2,7 @@ find_path(ZSTD_INCLUDE zstd.h REQUIRED)
 find_library(ZSTD_LIBRARY zstd REQUIRED)
 conclave_library(conclave_wal
   SOURCES batch.cc batch_encoder.cc blank.cc entry_index.cc group_state.cc head.cc inspect.cc log.cc manifest.cc open.cc queue.cc record.cc replay.cc
-          sector.cc segment_image.cc segment_maker.cc segment_scan.cc snapshot.cc snapshot_format.cc
+          sector.cc segment_image.cc segment_maker.cc segment_scan.cc snapshot.cc snapshot_format.cc write_path.cc
   DEPENDS conclave_base conclave_env)
 target_include_directories(conclave_wal SYSTEM PRIVATE ${ZSTD_INCLUDE})
 target_link_libraries(conclave_wal PRIVATE ${ZSTD_LIBRARY})

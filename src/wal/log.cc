@@ -16,18 +16,6 @@ constexpr size_t kSparesBeyondReserve = 2;
 
 }  // namespace
 
-std::string_view to_string(WritePath path) {
-  switch (path) {
-    case WritePath::kProbe:
-      return "probe";
-    case WritePath::kDirect:
-      return "direct";
-    case WritePath::kBuffered:
-      return "buffered";
-  }
-  return "unknown";
-}
-
 Log::Log(env::Disk& disk, LogOptions options)
     : disk_(disk), options_(std::move(options)), seed_(checksum_seed(options_.owner)) {}
 

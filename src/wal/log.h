@@ -27,6 +27,7 @@
 #include "wal/manifest.h"
 #include "wal/replay.h"
 #include "wal/segment_maker.h"
+#include "wal/write_path.h"
 
 namespace conclave::wal {
 
@@ -36,13 +37,6 @@ namespace conclave::wal {
 inline constexpr uint64_t kSegmentBytesDefault = uint64_t{64} << 20;
 // The smallest that holds a base and a batch; simulations use small ones to roll often.
 inline constexpr uint64_t kSegmentBytesMin = uint64_t{16} << 10;
-
-enum class WritePath : uint8_t {
-  kProbe,     // measure both and take the faster; needs a clock
-  kDirect,    // O_DIRECT | O_DSYNC on a recycled segment
-  kBuffered,  // write and fdatasync on a recycled segment
-};
-[[nodiscard]] std::string_view to_string(WritePath path);
 
 struct LogOptions {
   Owner owner;
@@ -142,12 +136,9 @@ class Log {
 
   // open.cc
   Status recover(Recovery& recovery);
-  Status make_durable_what_was_read(ManifestOrder order);
-  Status scan_all(Replay& replay, ScanResult& newest, Recovery& recovery);
   Status find_spares(bool& manifest_lost, uint64_t& highest_number);
   Status start_empty(Recovery& recovery);
   Status begin_after_recovery(Replay& replay, const ScanResult& newest);
-  Status choose_write_path(Recovery& recovery);
 
   // log.cc
   Status fail_for_good(Error error);

@@ -17,8 +17,6 @@
 namespace conclave::wal {
 namespace {
 
-constexpr std::string_view kProbePath = "wal/probe";
-
 // What the first block of a file that no live segment has tells: every use begins there.
 struct FirstBlock {
   uint64_t highest_number = 0;  // of any whole sector of this owner
@@ -49,6 +47,51 @@ SegmentPlan plan_of(const Manifest& manifest, const ManifestSegment& segment, ui
           .sequence = segment.sequence,
           .sealed = segment.sealed,
           .end_sector = segment.end_sector};
+}
+
+// What a process sees at its start may be in the page cache alone: the one before may have been killed between a write
+// and its sync. Scenario: (1) a batch is written and the process killed before the sync ends; (2) the next one reads it
+// whole and seals its segment behind it; (3) power is lost: the manifest tells of a batch that the disk does not have.
+// So nothing that was read is built on before it is synced: both manifests, the names, the newest segment.
+Status sync_recovered_files(env::Disk& disk, const Manifest& manifest, ManifestOrder order) {
+  RETURN_IF_ERROR(write_manifests(disk, manifest, order));
+  RETURN_IF_ERROR(disk.sync_directory(kLogDirectory));
+  const auto newest = disk.open(segment_path(manifest.segments.back().slot), {.mode = env::OpenMode::kWrite});
+  if (newest) return (*newest)->sync();
+  if (newest.error().code == ErrorCode::kNotFound || newest.error().code == ErrorCode::kUnreadable) return {};
+  return std::unexpected(newest.error());
+}
+
+Status scan_all(env::Disk& disk, const Manifest& manifest, uint32_t seed, Replay& replay, ScanResult& newest,
+                Recovery& recovery) {
+  SegmentImage image;
+  for (const ManifestSegment& segment : manifest.segments) {
+    const SegmentPlan plan = plan_of(manifest, segment, seed);
+    replay.begin_segment(plan, segment.doubts, segment.all_uncertain);
+    ++recovery.segments;
+    auto file = disk.open(segment_path(segment.slot), {});
+    if (file) {
+      const uint64_t bytes = segment.sealed ? uint64_t{segment.end_sector} * kSectorBytes : manifest.segment_bytes;
+      RETURN_IF_ERROR(image.attach(**file, bytes));
+    } else if (file.error().code == ErrorCode::kNotFound || file.error().code == ErrorCode::kUnreadable) {
+      REACHED(wal_segment_missing);
+      image.attach_missing();
+      recovery.findings.push_back(
+          {.sequence = segment.sequence, .slot = segment.slot, .what = "the segment's file is missing"});
+    } else {
+      return std::unexpected(std::move(file).error());
+    }
+    ASSIGN_OR_RETURN(newest, scan_segment(image, plan, replay));
+    recovery.bytes += uint64_t{newest.end_sector} * kSectorBytes;
+    // The newest segment's place is known to have been written to its full size before it was listed: where its end or
+    // all of it is gone, batches may be gone with it.
+    if (!segment.sealed && uint64_t{image.sectors()} * kSectorBytes < manifest.segment_bytes &&
+        newest.end_sector >= image.sectors()) {
+      REACHED(wal_newest_segment_cut);
+      newest.tail = TailVerdict::kUncertainLost;
+    }
+  }
+  return {};
 }
 
 }  // namespace
@@ -101,15 +144,15 @@ Status Log::recover(Recovery& recovery) {
                 found.manifest.owner.cluster, found.manifest.owner.node, options_.owner.cluster, options_.owner.node);
   }
   manifest_ = std::move(found.manifest);
-  RETURN_IF_ERROR(make_durable_what_was_read(found.second_damaged ? ManifestOrder::kSecondCopyFirst
-                                                                  : ManifestOrder::kFirstCopyFirst));
+  RETURN_IF_ERROR(sync_recovered_files(
+      disk_, manifest_, found.second_damaged ? ManifestOrder::kSecondCopyFirst : ManifestOrder::kFirstCopyFirst));
   bool manifest_lost = false;
   uint64_t highest_number = 0;
   RETURN_IF_ERROR(find_spares(manifest_lost, highest_number));
 
   Replay replay;
   ScanResult newest;
-  RETURN_IF_ERROR(scan_all(replay, newest, recovery));
+  RETURN_IF_ERROR(scan_all(disk_, manifest_, seed_, replay, newest, recovery));
   replay.finish(newest, manifest_lost);
   RETURN_IF_ERROR(replay.status());
 
@@ -119,7 +162,7 @@ Status Log::recover(Recovery& recovery) {
   recovery.records = replay.records();
   for (Finding& finding : replay.findings()) recovery.findings.push_back(std::move(finding));
   next_number_ = std::max(manifest_.segments.back().first_number, highest_number) + manifest_.numbers_per_segment();
-  RETURN_IF_ERROR(choose_write_path(recovery));
+  RETURN_IF_ERROR(choose_write_path(disk_, options_.clock, options_.write_path, recovery.write_path));
   RETURN_IF_ERROR(begin_after_recovery(replay, newest));
   // Where something is damaged, a later segment's base may be, too: what was read here is then written anew before any
   // old segment goes.
@@ -129,50 +172,6 @@ Status Log::recover(Recovery& recovery) {
     recovery.groups.push_back(hand_over(replayed, options_.snapshots));
     for (const auto& [index, hole] : replayed.holes) recovery.holes.push_back(hole);
     groups_.emplace(id, Group{.state = std::move(replayed.state), .index = std::move(replayed.index)});
-  }
-  return {};
-}
-
-// What a process sees at its start may be in the page cache alone: the one before may have been killed between a write
-// and its sync. Scenario: (1) a batch is written and the process killed before the sync ends; (2) the next one reads it
-// whole and seals its segment behind it; (3) power is lost: the manifest tells of a batch that the disk does not have.
-// So nothing that was read is built on before it is synced: both manifests, the names, the newest segment.
-Status Log::make_durable_what_was_read(ManifestOrder order) {
-  RETURN_IF_ERROR(write_manifests(disk_, manifest_, order));
-  RETURN_IF_ERROR(disk_.sync_directory(kLogDirectory));
-  const auto newest = disk_.open(segment_path(manifest_.segments.back().slot), {.mode = env::OpenMode::kWrite});
-  if (newest) return (*newest)->sync();
-  if (newest.error().code == ErrorCode::kNotFound || newest.error().code == ErrorCode::kUnreadable) return {};
-  return std::unexpected(newest.error());
-}
-
-Status Log::scan_all(Replay& replay, ScanResult& newest, Recovery& recovery) {
-  SegmentImage image;
-  for (const ManifestSegment& segment : manifest_.segments) {
-    const SegmentPlan plan = plan_of(manifest_, segment, seed_);
-    replay.begin_segment(plan, segment.doubts, segment.all_uncertain);
-    ++recovery.segments;
-    auto file = disk_.open(segment_path(segment.slot), {});
-    if (file) {
-      const uint64_t bytes = segment.sealed ? uint64_t{segment.end_sector} * kSectorBytes : manifest_.segment_bytes;
-      RETURN_IF_ERROR(image.attach(**file, bytes));
-    } else if (file.error().code == ErrorCode::kNotFound || file.error().code == ErrorCode::kUnreadable) {
-      REACHED(wal_segment_missing);
-      image.attach_missing();
-      recovery.findings.push_back(
-          {.sequence = segment.sequence, .slot = segment.slot, .what = "the segment's file is missing"});
-    } else {
-      return std::unexpected(std::move(file).error());
-    }
-    ASSIGN_OR_RETURN(newest, scan_segment(image, plan, replay));
-    recovery.bytes += uint64_t{newest.end_sector} * kSectorBytes;
-    // The newest segment's place is known to have been written to its full size before it was listed: where its end or
-    // all of it is gone, batches may be gone with it.
-    if (!segment.sealed && uint64_t{image.sectors()} * kSectorBytes < manifest_.segment_bytes &&
-        newest.end_sector >= image.sectors()) {
-      REACHED(wal_newest_segment_cut);
-      newest.tail = TailVerdict::kUncertainLost;
-    }
   }
   return {};
 }
@@ -225,7 +224,7 @@ Status Log::start_empty(Recovery& recovery) {
   for (const std::string& name : names) RETURN_IF_ERROR(disk_.remove(fmt::format("{}/{}", kLogDirectory, name)));
   manifest_.owner = options_.owner;
   manifest_.segment_bytes = options_.segment_bytes;
-  RETURN_IF_ERROR(choose_write_path(recovery));
+  RETURN_IF_ERROR(choose_write_path(disk_, options_.clock, options_.write_path, recovery.write_path));
   RETURN_IF_ERROR(make_spare());
   const uint32_t slot = spares_.front();
   spares_.clear();
@@ -276,62 +275,6 @@ Status Log::begin_after_recovery(Replay& replay, const ScanResult& newest) {
     if (size > used) RETURN_IF_ERROR(file->resize(used));
   }
   return begin_segment(slot);
-}
-
-Status Log::choose_write_path(Recovery& recovery) {
-  if (options_.write_path == WritePath::kBuffered) {
-    recovery.write_path = "buffered writes and fdatasync, as configured";
-    return {};
-  }
-  // A file of its own, of zeros: nothing that is measured here can be taken for a log.
-  constexpr uint64_t kProbeBytes = uint64_t{256} << 10;
-  constexpr int kRounds = 16;
-  env::AlignedBuffer zeros(kProbeBytes);
-  std::memset(zeros.data(), 0, kProbeBytes);
-  Status removed = disk_.remove(kProbePath);
-  if (!removed && removed.error().code != ErrorCode::kNotFound) return removed;
-  {
-    ASSIGN_OR_RETURN(const auto file, disk_.open(kProbePath, {.mode = env::OpenMode::kCreate}));
-    const Status written = file->write_durable(0, ByteView(zeros.data(), kProbeBytes));
-    if (!written && written.error().code == ErrorCode::kNoSpace) {
-      // A full disk keeps nobody from starting: the log has segments that it made before.
-      REACHED(wal_no_space_for_probe);
-      options_.write_path = WritePath::kBuffered;
-      recovery.write_path = "buffered writes and fdatasync: there is no space to try others";
-      return disk_.remove(kProbePath);
-    }
-    RETURN_IF_ERROR(written);
-  }
-  const auto measure = [&](env::File& file) -> Result<int64_t> {
-    int64_t best = std::numeric_limits<int64_t>::max();
-    for (int round = 0; round < kRounds; ++round) {
-      const Instant before = options_.clock->now();
-      RETURN_IF_ERROR(
-          file.write_durable(static_cast<uint64_t>(round) * kBlockBytes, ByteView(zeros.data(), kBlockBytes)));
-      best = std::min(best, static_cast<int64_t>((options_.clock->now() - before).count()));
-    }
-    return best;
-  };
-  auto direct = disk_.open(kProbePath, {.mode = env::OpenMode::kWrite, .direct = true});
-  if (!direct) {
-    if (direct.error().code != ErrorCode::kInvalidArgument) return std::unexpected(std::move(direct).error());
-    options_.write_path = WritePath::kBuffered;
-    recovery.write_path = "buffered writes and fdatasync: the file system takes no direct ones";
-  } else if (options_.write_path == WritePath::kDirect) {
-    recovery.write_path = "direct writes, as configured";
-  } else if (options_.clock == nullptr) {
-    options_.write_path = WritePath::kDirect;
-    recovery.write_path = "direct writes: the file system takes them";
-  } else {
-    ASSIGN_OR_RETURN(const auto buffered, disk_.open(kProbePath, {.mode = env::OpenMode::kWrite}));
-    ASSIGN_OR_RETURN(const int64_t buffered_time, measure(*buffered));
-    ASSIGN_OR_RETURN(const int64_t direct_time, measure(**direct));
-    options_.write_path = direct_time <= buffered_time ? WritePath::kDirect : WritePath::kBuffered;
-    recovery.write_path =
-        fmt::format("{} writes: of 4 KiB the best of {} took {} direct and {} with fdatasync (us)",
-                    to_string(options_.write_path), kRounds, direct_time / 1000, buffered_time / 1000);
-  }
-  return disk_.remove(kProbePath);
 }
 
 }  // namespace conclave::wal

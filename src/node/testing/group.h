@@ -22,6 +22,10 @@ using std::chrono::seconds;
 
 inline constexpr GroupId kGroup{3};
 
+inline bool is_kind(const std::string& frame, FrameKind kind) {
+  return frame.front() == static_cast<char>(kind);
+}
+
 inline std::string put_body(const std::string& key, const std::string& value, int64_t lease = 0) {
   std::string body;
   ByteWriter writer(body);

@@ -65,13 +65,9 @@ class Cluster {
   void snapshot(uint64_t id, uint64_t keep = 0);  // of all applied, keeping `keep` entries before it
 
   // ---- Network ----
-  struct Flight {
-    OwnedMessage message;
-  };
   [[nodiscard]] const std::deque<OwnedMessage>& flights() const { return flights_; }
   // Links that lose everything; directed.
   void cut(uint64_t from, uint64_t to) { cut_[{from, to}] = true; }
-  void heal(uint64_t from, uint64_t to) { cut_[{from, to}] = false; }
   void isolate(uint64_t id);
   void heal_all() { cut_.clear(); }
   // True for messages that are lost on the way; called as each is sent.

@@ -1,24 +1,39 @@
+#include "node/member_change_queue.h"
+
 #include <algorithm>
+#include <iterator>
 #include <utility>
+#include <vector>
 
 #include "base/assert.h"
 #include "base/mark.h"
-#include "node/replica.h"
 
 namespace conclave::node {
 
-void Replica::administer(Instant now, Ticket ticket, const MemberChange& change) {
+MemberChangeQueue::MemberChangeQueue(ReplicaContext& context, RaftDriver& driver)
+    : context_(context), driver_(driver), options_(context.options), world_(context.world), raft_(driver.raft()) {}
+
+Instant MemberChangeQueue::next_deadline() const {
+  Instant next = kNever;
+  for (const PendingChange& change : changes_) {
+    next = std::min(next, change.deadline);
+    if (change.state == PendingChange::State::kForwarded) next = std::min(next, change.retry_at);
+  }
+  return next;
+}
+
+void MemberChangeQueue::add(Instant now, Ticket ticket, const MemberChange& change) {
   ASSERT(ticket != 0);
   if (changes_.size() >= options_.changes_pending_max) {
     REACHED(change_queue_full);
-    clients_->on_change_refused(ticket, ChangeRefusal::kOverloaded);
+    context_.clients->on_change_refused(ticket, ChangeRefusal::kOverloaded);
     return;
   }
   changes_.push_back({.change = change, .deadline = now + options_.request_timeout, .ticket = ticket});
-  dirty_ = true;
+  context_.needs_flush = true;
 }
 
-void Replica::flush_changes(Instant now) {
+void MemberChangeQueue::flush(Instant now) {
   if (changes_.empty()) return;
   const raft::Status status = raft_.status();
   // Only one change per term is forwarded at a time, because the leader accepts only increasing ids.
@@ -38,7 +53,7 @@ void Replica::flush_changes(Instant now) {
       } else {
         lost.push_back(change);
       }
-    } else if (waits && leads()) {
+    } else if (waits && driver_.leads()) {
       refusal = propose_change(now, change);
     } else if (waits && change.ticket == 0) {
       // This server lost leadership before proposing the forwarded change. The sender retries with the next leader.
@@ -47,7 +62,7 @@ void Replica::flush_changes(Instant now) {
       is_forwarding = true;
       change.state = PendingChange::State::kForwarded;
       change.term = status.term;
-      change.id = ++last_change_;
+      change.id = ++last_change_id_;
       send_change(now, change);
     } else if (change.state == PendingChange::State::kForwarded && change.retry_at <= now) {
       send_change(now, change);
@@ -56,36 +71,23 @@ void Replica::flush_changes(Instant now) {
     const bool ends = refusal != ChangeRefusal::kNone || change.deadline <= now;
     at = ends ? changes_.erase(at) : std::next(at);
   }
-  for (const auto& [change, refusal] : refused) end_change(change, refusal);
-  for (const PendingChange& change : lost) lose_change(change);
+  for (const auto& [change, refusal] : refused) respond(change, refusal);
+  for (const PendingChange& change : lost) report_unknown(change);
 }
 
-// Sends or resends a change to the leader of the change's term. A later leader could not detect a duplicate.
-void Replica::send_change(Instant now, PendingChange& change) {
-  const raft::Status status = raft_.status();
-  change.retry_at = now + options_.forward_retry;
-  if (!status.leader.is_set() || leads() || status.term != change.term) return;
-  world_.send(status.leader, env::Lane::kForward,
-              encode(ChangeRequest{.group = options_.raft.group,
-                                   .term = change.term,
-                                   .boot = options_.raft.boot,
-                                   .id = change.id,
-                                   .change = change.change}));
-}
-
-void Replica::on(Instant now, NodeId from, const ChangeRequest& frame) {
+void MemberChangeQueue::on(Instant now, NodeId from, const ChangeRequest& frame) {
   const Term term = raft_.term();
   // Do not send a refusal, because this server may have accepted the change while it led that term.
-  if (!leads() || frame.term != term) return;
+  if (!driver_.leads() || frame.term != term) return;
   if (!raft_.membership().contains(from)) {
-    ++counters_.frames_refused;
+    ++context_.counters.frames_refused;
     return;
   }
-  if (change_sources_term_ != term) {
-    change_sources_.clear();
-    change_sources_term_ = term;
+  if (sources_term_ != term) {
+    sources_.clear();
+    sources_term_ = term;
   }
-  ChangeSource& source = change_sources_[from];
+  ChangeSource& source = sources_[from];
   if (frame.boot < source.boot) return;
   if (frame.boot > source.boot) source = {.boot = frame.boot};
   if (frame.id <= source.id) {
@@ -104,14 +106,14 @@ void Replica::on(Instant now, NodeId from, const ChangeRequest& frame) {
                              .boot = frame.boot,
                              .id = frame.id};
   if (changes_.size() >= options_.changes_pending_max) {
-    end_change(change, ChangeRefusal::kOverloaded);
+    respond(change, ChangeRefusal::kOverloaded);
     return;
   }
   changes_.push_back(change);
-  dirty_ = true;
+  context_.needs_flush = true;
 }
 
-void Replica::on(Instant, NodeId, const ChangeReply& frame) {
+void MemberChangeQueue::on(Instant, NodeId, const ChangeReply& frame) {
   if (frame.boot != options_.raft.boot) return;
   const auto found = std::ranges::find_if(changes_, [&](const PendingChange& change) {
     return change.state == PendingChange::State::kForwarded && change.id == frame.id;
@@ -119,24 +121,71 @@ void Replica::on(Instant, NodeId, const ChangeReply& frame) {
   if (found == changes_.end()) return;
   if (frame.refusal == ChangeRefusal::kNoLeader) {
     found->state = PendingChange::State::kWaiting;
-    dirty_ = true;
+    context_.needs_flush = true;
     return;
   }
   const PendingChange change = *found;
   changes_.erase(found);
-  end_change(change, frame.refusal);
+  respond(change, frame.refusal);
 }
 
-// Returns kNone if the change was proposed or has to keep waiting.
-ChangeRefusal Replica::propose_change(Instant now, PendingChange& change) {
+void MemberChangeQueue::on_applied(const Entry& entry) {
+  const bool ends_change = entry.type == EntryType::kConfiguration && !raft_.membership_at(entry.index).is_joint();
+  std::vector<PendingChange> done;
+  for (auto at = changes_.begin(); at != changes_.end();) {
+    PendingChange& change = *at;
+    if (change.state == PendingChange::State::kCarried && ends_change) {
+      done.push_back(change);
+      at = changes_.erase(at);
+      continue;
+    }
+    if (change.state == PendingChange::State::kProposed && change.index == entry.index) {
+      if (change.term == entry.term) {
+        change.state = PendingChange::State::kCarried;
+      } else {
+        // Another leader overwrote the entry, so the change was not made and can be retried.
+        REACHED(change_passed_by);
+        change.state = PendingChange::State::kWaiting;
+        context_.needs_flush = true;
+      }
+    }
+    ++at;
+  }
+  for (const PendingChange& change : done) respond(change, ChangeRefusal::kNone);
+}
+
+void MemberChangeQueue::abandon_in_flight() {
+  std::vector<PendingChange> lost;
+  std::erase_if(changes_, [&](const PendingChange& change) {
+    const bool followed =
+        change.state == PendingChange::State::kProposed || change.state == PendingChange::State::kCarried;
+    if (followed) lost.push_back(change);
+    return followed;
+  });
+  for (const PendingChange& change : lost) report_unknown(change);
+}
+
+void MemberChangeQueue::send_change(Instant now, PendingChange& change) {
+  const raft::Status status = raft_.status();
+  change.retry_at = now + options_.forward_retry;
+  if (!status.leader.is_set() || driver_.leads() || status.term != change.term) return;
+  world_.send(status.leader, env::Lane::kForward,
+              encode(ChangeRequest{.group = options_.raft.group,
+                                   .term = change.term,
+                                   .boot = options_.raft.boot,
+                                   .id = change.id,
+                                   .change = change.change}));
+}
+
+ChangeRefusal MemberChangeQueue::propose_change(Instant now, PendingChange& change) {
   // Wait until the change in progress has finished.
   if (raft_.membership().is_joint()) return ChangeRefusal::kNone;
   Membership target;
-  if (const ChangeRefusal refusal = target_of(now, change.change, target); refusal != ChangeRefusal::kNone) {
+  if (const ChangeRefusal refusal = compute_target(now, change.change, target); refusal != ChangeRefusal::kNone) {
     return refusal;
   }
-  step(now, raft::ProposeMembership{.target = target});
-  const raft::ProposalResult& result = *output_.proposal;
+  driver_.step(now, raft::ProposeMembership{.target = target});
+  const raft::ProposalResult& result = *driver_.output().proposal;
   switch (result.refusal) {
     case raft::Refusal::kNone:
       change.state = PendingChange::State::kProposed;
@@ -152,7 +201,7 @@ ChangeRefusal Replica::propose_change(Instant now, PendingChange& change) {
   }
 }
 
-ChangeRefusal Replica::target_of(Instant now, const MemberChange& change, Membership& target) const {
+ChangeRefusal MemberChangeQueue::compute_target(Instant now, const MemberChange& change, Membership& target) const {
   target = raft_.membership();
   const Member* known = target.find(change.id);
   switch (change.kind) {
@@ -189,11 +238,10 @@ ChangeRefusal Replica::target_of(Instant now, const MemberChange& change, Member
   const bool has_voter =
       std::ranges::any_of(target.members(), [](const Member& member) { return member.role == MemberRole::kVoter; });
   if (!has_voter) return ChangeRefusal::kLastVoter;
-  return is_safe_without(now, target) ? ChangeRefusal::kNone : ChangeRefusal::kTooFewActive;
+  return has_active_quorum(now, target) ? ChangeRefusal::kNone : ChangeRefusal::kTooFewActive;
 }
 
-// Returns true if a majority of the voters in `target` have responded recently.
-bool Replica::is_safe_without(Instant now, const Membership& target) const {
+bool MemberChangeQueue::has_active_quorum(Instant now, const Membership& target) const {
   size_t voters = 0;
   size_t active = 0;
   for (const Member& member : target.members()) {
@@ -206,75 +254,28 @@ bool Replica::is_safe_without(Instant now, const Membership& target) const {
   return active > voters / 2;
 }
 
-void Replica::follow_changes(const Entry& entry) {
-  const bool ends_change = entry.type == EntryType::kConfiguration && !raft_.membership_at(entry.index).is_joint();
-  std::vector<PendingChange> done;
-  for (auto at = changes_.begin(); at != changes_.end();) {
-    PendingChange& change = *at;
-    if (change.state == PendingChange::State::kCarried && ends_change) {
-      done.push_back(change);
-      at = changes_.erase(at);
-      continue;
-    }
-    if (change.state == PendingChange::State::kProposed && change.index == entry.index) {
-      if (change.term == entry.term) {
-        change.state = PendingChange::State::kCarried;
-      } else {
-        // Another leader overwrote the entry, so the change was not made and can be retried.
-        REACHED(change_passed_by);
-        change.state = PendingChange::State::kWaiting;
-        dirty_ = true;
-      }
-    }
-    ++at;
-  }
-  for (const PendingChange& change : done) end_change(change, ChangeRefusal::kNone);
-}
-
-// Reports proposed changes as unknown after a snapshot has replaced the log entries that would show their outcome.
-void Replica::abandon_changes() {
-  std::vector<PendingChange> lost;
-  std::erase_if(changes_, [&](const PendingChange& change) {
-    const bool followed =
-        change.state == PendingChange::State::kProposed || change.state == PendingChange::State::kCarried;
-    if (followed) lost.push_back(change);
-    return followed;
-  });
-  for (const PendingChange& change : lost) lose_change(change);
-}
-
-void Replica::end_change(const PendingChange& change, ChangeRefusal refusal) {
+void MemberChangeQueue::respond(const PendingChange& change, ChangeRefusal refusal) {
   if (change.ticket != 0) {
     if (refusal == ChangeRefusal::kNone) {
-      clients_->on_change_done(change.ticket);
+      context_.clients->on_change_done(change.ticket);
     } else {
-      clients_->on_change_refused(change.ticket, refusal);
+      context_.clients->on_change_refused(change.ticket, refusal);
     }
     return;
   }
   std::string reply =
       encode(ChangeReply{.group = options_.raft.group, .boot = change.boot, .id = change.id, .refusal = refusal});
-  const auto source = change_sources_.find(change.from);
-  if (source != change_sources_.end() && source->second.boot == change.boot && source->second.id == change.id) {
+  const auto source = sources_.find(change.from);
+  if (source != sources_.end() && source->second.boot == change.boot && source->second.id == change.id) {
     source->second.reply = reply;
   }
   world_.send(change.from, env::Lane::kForward, std::move(reply));
 }
 
-// Only local clients are notified. A peer that forwarded the change has its own deadline.
-void Replica::lose_change(const PendingChange& change) {
+void MemberChangeQueue::report_unknown(const PendingChange& change) {
   if (change.ticket == 0) return;
   REACHED(change_outcome_unknown);
-  clients_->on_change_unknown(change.ticket);
-}
-
-Instant Replica::next_change_deadline() const {
-  Instant next = kNever;
-  for (const PendingChange& change : changes_) {
-    next = std::min(next, change.deadline);
-    if (change.state == PendingChange::State::kForwarded) next = std::min(next, change.retry_at);
-  }
-  return next;
+  context_.clients->on_change_unknown(change.ticket);
 }
 
 }  // namespace conclave::node

@@ -1,0 +1,99 @@
+#include "node/applier.h"
+
+#include <array>
+#include <span>
+#include <utility>
+#include <vector>
+
+namespace conclave::node {
+
+Applier::Applier(ReplicaContext& context, RaftDriver& driver, AppliedState& state, ClusterSettings& settings,
+                 WriteQueue& write_queue, LeaseManager& leases, MemberChangeQueue& member_changes,
+                 Snapshotter& snapshotter, DigestExchange& digest_exchange)
+    : context_(context),
+      driver_(driver),
+      state_(state),
+      settings_(settings),
+      write_queue_(write_queue),
+      leases_(leases),
+      member_changes_(member_changes),
+      snapshotter_(snapshotter),
+      digest_exchange_(digest_exchange),
+      options_(context.options),
+      raft_(driver.raft()) {}
+
+void Applier::apply_committed(Instant now) {
+  // A snapshot is about to replace the state, and the log may no longer continue from the applied index.
+  if (snapshotter_.is_installing()) return;
+  const LogIndex commit = raft_.commit();
+  for (uint32_t count = 0; state_.applied() < commit && count < options_.entries_per_turn; ++count) {
+    if (count % keyspace::Keyspace::kExpectedMax == 0 && !is_mid_command_) prefetch_committed(commit);
+    const Entry& entry = raft_.entry(state_.applied().next());
+    if (entry.type == EntryType::kCommand) {
+      const bool done = is_mid_command_ ? state_.keyspace().run_slice()
+                                        : state_.keyspace().apply(entry.index, entry.term, entry.payload);
+      is_mid_command_ = !done;
+      // A large command continues in the next turn, so that it does not delay heartbeats, votes and keep-alives.
+      if (!done) return;
+    } else {
+      state_.keyspace().skip(entry.index);
+    }
+    finish_entry(now, entry);
+  }
+}
+
+void Applier::on(Instant now, StateLoaded& result) {
+  if (!snapshotter_.finish_install(result.mark)) return;
+  const std::vector<Ticket> unknown = write_queue_.abandon_in_flight();
+  context_.clients->on_state_replaced();
+  state_.replace(std::move(result.keyspace), result.mark.last.index);
+  // If this server was removed and added again, the snapshot may be the only evidence of that.
+  state_.check_if_removed();
+  is_mid_command_ = false;
+  context_.clients->on_state_loaded();
+  settings_.reload(now);
+  for (const Ticket ticket : unknown) context_.clients->on_write_unknown(ticket);
+  member_changes_.abandon_in_flight();
+  advance_term(result.mark.last.term);
+  // This server may have become the leader while the snapshot was loading.
+  if (state_.is_ready_to_lead() && !leases_.clock().is_leading()) leases_.start_leading(now);
+}
+
+void Applier::prefetch_committed(LogIndex commit) const {
+  std::array<ByteView, keyspace::Keyspace::kExpectedMax> commands;
+  size_t count = 0;
+  for (LogIndex at = state_.applied().next(); at <= commit && count < commands.size(); at = at.next()) {
+    const Entry& entry = raft_.entry(at);
+    if (entry.type == EntryType::kCommand) commands[count++] = entry.payload.view();
+  }
+  if (count > 1) state_.keyspace().expect(std::span(commands).first(count));
+}
+
+void Applier::finish_entry(Instant now, const Entry& entry) {
+  state_.set_applied(entry.index);
+  snapshotter_.record_applied(entry.payload.size());
+  ++context_.counters.entries_applied;
+  advance_term(entry.term);
+  if (entry.type == EntryType::kCommand) {
+    driver_.record_applied(entry);
+    const keyspace::Effects& effects = state_.keyspace().effects();
+    leases_.on_applied(now, effects);
+    const bool has_records = !effects.records.empty();
+    write_queue_.on_applied(state_.keyspace().reply());
+    context_.clients->on_applied(effects);
+    if (has_records) settings_.reload(now);
+  }
+  if (entry.type == EntryType::kConfiguration) state_.check_if_removed();
+  if (!member_changes_.empty()) member_changes_.on_applied(entry);
+  if (entry.index.value() % options_.entries_per_digest == 0) digest_exchange_.broadcast_digest();
+  // A new leader renews and expires leases only after applying its first entry (docs/internals/safety.md, rule 2).
+  if (state_.is_ready_to_lead() && !leases_.clock().is_leading()) leases_.start_leading(now);
+}
+
+void Applier::advance_term(Term term) {
+  if (term <= state_.applied_term()) return;
+  state_.set_applied_term(term);
+  write_queue_.requeue_before_term(term);
+}
+
+}  // namespace conclave::node

@@ -1,0 +1,54 @@
+// Applies committed entries and received snapshots to the keyspace, and notifies the components that depend on them.
+#pragma once
+
+#include "node/applied_state.h"
+#include "node/cluster_settings.h"
+#include "node/digest_exchange.h"
+#include "node/lease_manager.h"
+#include "node/member_change_queue.h"
+#include "node/raft_driver.h"
+#include "node/replica_context.h"
+#include "node/snapshotter.h"
+#include "node/write_queue.h"
+
+namespace conclave::node {
+
+class Applier {
+ public:
+  Applier(ReplicaContext& context, RaftDriver& driver, AppliedState& state, ClusterSettings& settings,
+          WriteQueue& write_queue, LeaseManager& leases, MemberChangeQueue& member_changes, Snapshotter& snapshotter,
+          DigestExchange& digest_exchange);
+
+  [[nodiscard]] bool has_work() const {
+    return !snapshotter_.is_installing() && (is_mid_command_ || state_.applied() < raft_.commit());
+  }
+
+  // Applies up to one turn's worth of committed entries.
+  void apply_committed(Instant now);
+  // Replaces the state with a loaded snapshot. The snapshot may or may not include the in-flight writes, so their
+  // outcome
+  // is unknown.
+  void on(Instant now, StateLoaded& result);
+
+ private:
+  // Passes the next committed commands to the keyspace for prefetching. A single command would not benefit.
+  void prefetch_committed(LogIndex commit) const;
+  void finish_entry(Instant now, const Entry& entry);
+  void advance_term(Term term);
+
+  ReplicaContext& context_;
+  RaftDriver& driver_;
+  AppliedState& state_;
+  ClusterSettings& settings_;
+  WriteQueue& write_queue_;
+  LeaseManager& leases_;
+  MemberChangeQueue& member_changes_;
+  Snapshotter& snapshotter_;
+  DigestExchange& digest_exchange_;
+  const ReplicaOptions& options_;
+  const raft::Raft& raft_;
+
+  bool is_mid_command_ = false;  // a large command is partly applied
+};
+
+}  // namespace conclave::node

@@ -1,0 +1,94 @@
+#include "node/cluster_settings.h"
+
+#include <algorithm>
+#include <optional>
+#include <string>
+
+#include "base/mark.h"
+#include "node/features.h"
+#include "node/settings.h"
+
+namespace conclave::node {
+
+ClusterSettings::ClusterSettings(const ReplicaContext& context, RaftDriver& driver, const AppliedState& state)
+    : driver_(driver), state_(state), options_(context.options), world_(context.world), raft_(driver.raft()) {}
+
+Instant ClusterSettings::next_deadline() const {
+  if (!driver_.leads() || state_.applied_term() != raft_.term() || feature_level_ >= options_.feature_level_max)
+    return kNever;
+  if (is_feature_level_held(state_.keyspace())) return kNever;
+  if (query_term_ != raft_.term() || queried_at_ == Instant::min()) return Instant::min();
+  return queried_at_ + options_.forward_retry;
+}
+
+void ClusterSettings::reload(Instant now) {
+  const std::optional<uint64_t> level = node::feature_level(state_.keyspace());
+  feature_level_ = std::max(feature_level_, level.value_or(0));
+  if (!level || *level > options_.feature_level_max) world_.on_outdated(level.value_or(0));
+  const bool clock_lease = node::clock_lease_reads(state_.keyspace());
+  if (clock_lease == clock_lease_reads_) return;
+  clock_lease_reads_ = clock_lease;
+  driver_.step(now, raft::ClockLease{.enabled = clock_lease});
+}
+
+void ClusterSettings::raise_feature_level(Instant now) {
+  const Term term = raft_.term();
+  if (!driver_.leads() || state_.applied_term() != term || feature_level_ >= options_.feature_level_max) return;
+  if (is_feature_level_held(state_.keyspace())) return;
+  if (query_term_ != term) {
+    query_term_ = term;
+    peer_levels_.clear();
+    queried_at_ = Instant::min();
+  }
+  if (queried_at_ != Instant::min() && now < queried_at_ + options_.forward_retry) return;
+  queried_at_ = now;
+  const Membership& membership = raft_.membership();
+  uint64_t level = options_.feature_level_max;
+  bool all_told = true;
+  for (const Member& member : membership.members()) {
+    if (member.id == options_.raft.self) continue;
+    const auto told = peer_levels_.find(member.id);
+    if (told != peer_levels_.end()) {
+      level = std::min(level, told->second);
+      continue;
+    }
+    all_told = false;
+    world_.send(member.id, env::Lane::kForward, encode(FeatureQuery{.group = options_.raft.group, .term = term}));
+  }
+  if (!all_told) return;
+  // Query again next time, because a member can be upgraded or downgraded at any moment.
+  peer_levels_.clear();
+  if (level <= feature_level_) return;
+  const keyspace::Record* record = state_.keyspace().record(kFeatureLevelRecord);
+  const std::string value = encode_feature_level(level);
+  keyspace::InternalCommand command;
+  command.guards.push_back({.kind = keyspace::Guard::Kind::kRecordAt,
+                            .key = kFeatureLevelRecord,
+                            .number = record == nullptr ? 0 : record->written_at.value()});
+  command.operations.push_back(
+      {.kind = keyspace::InternalOperation::Kind::kRecordPut, .key = kFeatureLevelRecord, .value = value});
+  std::string body;
+  keyspace::encode(command, body);
+  const SharedBytes bytes = keyspace::encode_command({.kind = keyspace::CommandKind::kInternal, .term = term}, body);
+  if (!driver_.propose_command(now, bytes)) return;
+  REACHED(feature_level_raised);
+}
+
+void ClusterSettings::on(Instant, NodeId from, const FeatureQuery& frame) {
+  if (frame.term != raft_.term() || from != raft_.leader()) return;
+  world_.send(from, env::Lane::kForward,
+              encode(Features{.group = options_.raft.group, .term = frame.term, .level = options_.feature_level_max}));
+}
+
+void ClusterSettings::on(Instant, NodeId from, const Features& frame) {
+  if (!driver_.leads() || frame.term != raft_.term() || query_term_ != frame.term) return;
+  if (!raft_.membership().contains(from)) return;
+  peer_levels_[from] = frame.level;
+  // Once all members have replied, evaluate the replies in this turn.
+  const bool all_told = std::ranges::all_of(raft_.membership().members(), [this](const Member& member) {
+    return member.id == options_.raft.self || peer_levels_.contains(member.id);
+  });
+  if (all_told) queried_at_ = Instant::min();
+}
+
+}  // namespace conclave::node

@@ -1,0 +1,131 @@
+#include "node/cluster_settings.h"
+
+#include <gtest/gtest.h>
+
+#include "node/testing/group.h"
+
+namespace conclave::node {
+namespace {
+
+using std::chrono::seconds;
+using testing::Group;
+
+TEST(ReplicaTest, TheFeatureLevelIsRaisedOnceAllMembersKnowIt) {
+  Group group(3);
+  const auto levels = [&] {
+    std::string text;
+    for (uint64_t id = 1; id <= 3; ++id)
+      text += group.up(id) ? fmt::format("{}", group.replica(id).feature_level()) : "-";
+    return text;
+  };
+  const auto upgrade = [&](uint64_t id, uint64_t build) {
+    group.member(id).build = build;
+    group.crash(id);
+    group.restart(id);
+    group.elect();
+    group.advance(seconds(3));
+  };
+  group.elect();
+  upgrade(1, 2);
+  upgrade(2, 3);
+  EXPECT_EQ(levels(), "111");
+  upgrade(3, 2);
+  EXPECT_EQ(levels(), "222") << "as far as all know";
+  upgrade(1, 3);
+  group.member(3).build = 3;
+  group.crash(3);
+  group.elect();
+  group.advance(seconds(10));
+  EXPECT_EQ(levels(), "22-") << "nobody speaks for a member that is away";
+  group.restart(3);
+  group.advance(seconds(3));
+  EXPECT_EQ(levels(), "333");
+  for (uint64_t id = 1; id <= 3; ++id) EXPECT_EQ(group.member(id).outdated_by, 0U);
+  // Of an older build again: it is told before it goes on.
+  upgrade(2, 2);
+  EXPECT_EQ(group.member(2).outdated_by, 3U);
+  EXPECT_EQ(group.member(1).outdated_by, 0U);
+}
+
+TEST(ReplicaTest, AHeldFeatureLevelRisesOnceItIsLetGo) {
+  Group group(3);
+  group.elect();
+  group.put_record(group.leader(), kFeatureLevelHeldRecord, kSettingOn);
+  group.advance(seconds(1));
+  for (uint64_t id = 1; id <= 3; ++id) {
+    group.member(id).build = 2;
+    group.crash(id);
+    group.restart(id);
+    group.elect();
+  }
+  group.advance(seconds(10));
+  const uint64_t leader = group.elect();
+  EXPECT_EQ(group.replica(leader).feature_level(), 1U);
+  // Back, and no server of it ends.
+  group.member(1).build = 1;
+  group.crash(1);
+  group.restart(1);
+  group.advance(seconds(3));
+  EXPECT_EQ(group.member(1).outdated_by, 0U);
+  group.put_record(group.elect(), kFeatureLevelHeldRecord, kSettingOff);
+  group.advance(seconds(3));
+  EXPECT_EQ(group.replica(2).feature_level(), 1U) << "one does not know it";
+  group.member(1).build = 2;
+  group.crash(1);
+  group.restart(1);
+  group.elect();
+  group.advance(seconds(3));
+  EXPECT_EQ(group.replica(2).feature_level(), 2U);
+}
+
+TEST(ReplicaTest, ALearnerCountsForTheFeatureLevelToo) {
+  Group group(3);
+  for (uint64_t id = 1; id <= 3; ++id) {
+    group.crash(id);
+    group.member(id).build = 2;
+  }
+  group.add_empty(4);
+  for (uint64_t id = 1; id <= 3; ++id) group.restart(id);
+  const uint64_t leader = group.elect();
+  EXPECT_EQ(group.replica(leader).feature_level(), 2U);
+  // One of an older build is added all the same, and ends when it meets the level.
+  const Ticket added = group.administer(leader, MemberChangeKind::kAddLearner, 4);
+  group.advance(seconds(3));
+  EXPECT_EQ(group.kind(added), "done");
+  EXPECT_EQ(group.member(4).outdated_by, 2U);
+  // It keeps the level where it is, until it is gone or exchanged.
+  for (uint64_t id = 1; id <= 3; ++id) {
+    group.member(id).build = 3;
+    group.crash(id);
+    group.restart(id);
+  }
+  group.elect();
+  group.advance(seconds(3));
+  EXPECT_EQ(group.replica(leader).feature_level(), 2U);
+  group.member(4).build = 3;
+  group.crash(4);
+  group.restart(4);
+  group.advance(seconds(3));
+  EXPECT_EQ(group.replica(leader).feature_level(), 3U);
+}
+
+TEST(ReplicaTest, ASettingStandsInTheLogAndOutlivesAStart) {
+  Group group(3);
+  const uint64_t leader = group.elect();
+  const uint64_t follower = leader == 1 ? 2 : 1;
+  EXPECT_LT(group.replica(leader).raft().lease_until(), group.now);
+  group.put_record(follower, kClockLeaseReadsRecord, kSettingOn);
+  group.advance(seconds(1));
+  EXPECT_GT(group.replica(leader).raft().lease_until(), group.now);
+  for (uint64_t id = 1; id <= 3; ++id) group.crash(id);
+  for (uint64_t id = 1; id <= 3; ++id) group.restart(id);
+  const uint64_t next = group.elect();
+  group.advance(seconds(1));
+  EXPECT_GT(group.replica(next).raft().lease_until(), group.now);
+  group.put_record(next, kClockLeaseReadsRecord, "whatever a later version may write");
+  group.advance(seconds(1));
+  EXPECT_LT(group.replica(next).raft().lease_until(), group.now) << "as by default";
+}
+
+}  // namespace
+}  // namespace conclave::node

@@ -1,0 +1,36 @@
+// The leader's side of write forwarding. It proposes each follower's commands in order and at most once
+// (docs/internals/safety.md, rule 4).
+#pragma once
+
+#include <cstdint>
+#include <map>
+
+#include "node/raft_driver.h"
+#include "node/replica_context.h"
+
+namespace conclave::node {
+
+class ForwardReceiver {
+ public:
+  ForwardReceiver(ReplicaContext& context, RaftDriver& driver);
+
+  void on(Instant now, NodeId from, const Forward& frame);
+
+ private:
+  // The next sequence number that the leader expects from a follower.
+  struct ForwardSource {
+    Boot boot;
+    uint64_t next = 1;
+  };
+
+  ReplicaContext& context_;
+  RaftDriver& driver_;
+  const ReplicaOptions& options_;
+  ReplicaWorld& world_;
+  const raft::Raft& raft_;
+
+  std::map<NodeId, ForwardSource> sources_;  // valid in term_
+  Term term_;
+};
+
+}  // namespace conclave::node

@@ -1,0 +1,31 @@
+// Lets a follower detect that it lags, by comparing its applied index with the one that the leader announces.
+#pragma once
+
+#include "node/applied_state.h"
+#include "node/follower_lag.h"
+#include "node/raft_driver.h"
+#include "node/replica_context.h"
+
+namespace conclave::node {
+
+class LagMonitor {
+ public:
+  LagMonitor(const ReplicaContext& context, RaftDriver& driver, const AppliedState& state);
+
+  [[nodiscard]] bool is_lagging(Instant now) const;
+  [[nodiscard]] Instant next_deadline() const;
+  // Broadcasts the leader's applied index. It uses the consensus lane so that it overtakes queued bulk data.
+  void announce_if_due(Instant now);
+  void on(Instant now, NodeId from, const AppliedUpTo& frame);
+
+ private:
+  RaftDriver& driver_;
+  const AppliedState& state_;
+  const ReplicaOptions& options_;
+  const raft::Raft& raft_;
+
+  FollowerLag lag_;
+  Instant announced_at_{};
+};
+
+}  // namespace conclave::node

@@ -1,0 +1,130 @@
+#include "node/leadership_policy.h"
+
+#include <algorithm>
+#include <vector>
+
+#include "base/mark.h"
+
+namespace conclave::node {
+
+namespace {
+
+// The announcement is repeated because frames can be lost even while a link is up.
+constexpr Duration kStandingToldEvery = std::chrono::seconds(2);
+// How often an unwilling leader checks for a successor. Right after an election, no peer has responded yet.
+constexpr Duration kSuccessorCheck = std::chrono::milliseconds(20);
+// The delay between transfer attempts, in election timeouts. It is short if a peer is known to be willing. Otherwise
+// the peers' disks may be full too, so the delay is longer and doubles with each attempt.
+constexpr int kHandOverAgain = 2;
+constexpr int kHandOverAfter = 10;
+constexpr int kHandOverDoublings = 7;
+
+}  // namespace
+
+LeadershipPolicy::LeadershipPolicy(ReplicaContext& context, RaftDriver& driver)
+    : context_(context),
+      driver_(driver),
+      options_(context.options),
+      world_(context.world),
+      raft_(driver.raft()),
+      eligibility_{.group = options_.raft.group} {}
+
+Instant LeadershipPolicy::next_deadline() const {
+  return std::min(next_announcement(), !eligibility_.is_willing() && driver_.leads() ? transfer_at_ : kNever);
+}
+
+void LeadershipPolicy::retire(Instant now) {
+  if (eligibility_.ending) return;
+  Standing standing = eligibility_;
+  standing.ending = true;
+  set_eligibility(now, standing);
+  transfer_at_ = now;
+}
+
+void LeadershipPolicy::on(Instant now, const SpaceChanged& result) {
+  driver_.set_disk_full(result.full);
+  Standing standing = eligibility_;
+  standing.disk_full = result.full;
+  set_eligibility(now, standing);
+  if (!result.full) transfer_attempts_ = 0;
+  if (!result.full || !driver_.leads()) return;
+  REACHED(leader_disk_full);
+  world_.store(UseReserveJob{.group = options_.raft.group});
+  schedule_transfer(now);
+  last_transfer_target_ = options_.raft.self;
+  driver_.step(now, raft::Transfer{});
+}
+
+void LeadershipPolicy::on(Instant now, NodeId from, const Standing& frame) {
+  peer_willing_to_lead_[from] = frame.is_willing();
+  driver_.step(now, raft::Willing{.server = from, .willing = frame.is_willing()});
+  if (frame.is_willing() && !eligibility_.is_willing() && transfer_attempts_ == 0) transfer_at_ = now;
+}
+
+void LeadershipPolicy::on_link_up(NodeId peer) {
+  world_.send(peer, env::Lane::kConsensus, encode(eligibility_));
+}
+
+void LeadershipPolicy::on_link_broken(Instant now, NodeId peer) {
+  // The peer announces its eligibility again when it reconnects.
+  if (peer_willing_to_lead_.erase(peer) > 0) driver_.step(now, raft::Willing{.server = peer});
+}
+
+void LeadershipPolicy::on_role_changed(Instant now) {
+  if (!driver_.leads() || eligibility_.is_willing()) return;
+  if (driver_.disk_full()) world_.store(UseReserveJob{.group = options_.raft.group});
+  schedule_transfer(now);
+  if (has_willing_peer()) transfer_at_ = now;
+  last_transfer_target_ = options_.raft.self;
+}
+
+void LeadershipPolicy::announce_if_due(Instant now) {
+  if (now < next_announcement()) return;
+  announced_at_ = now;
+  driver_.broadcast(env::Lane::kConsensus, encode(eligibility_));
+}
+
+void LeadershipPolicy::transfer_if_due(Instant now) {
+  if (eligibility_.is_willing() || !driver_.leads() || now < transfer_at_) return;
+  if (!raft_.can_transfer()) {
+    transfer_at_ = now + kSuccessorCheck;
+    return;
+  }
+  REACHED(leader_unwilling_again);
+  schedule_transfer(now);
+  std::vector<NodeId> others;  // sorted by id, then rotated to start after the previous target
+  for (const Member& member : raft_.membership().members()) {
+    if (member.role == MemberRole::kVoter && member.id != options_.raft.self) others.push_back(member.id);
+  }
+  std::rotate(others.begin(), std::upper_bound(others.begin(), others.end(), last_transfer_target_), others.end());
+  for (const NodeId other : others) {
+    if (driver_.transfer(now, other) != raft::Refusal::kNone) continue;  // unreachable or unwilling
+    last_transfer_target_ = other;
+    return;
+  }
+}
+
+void LeadershipPolicy::set_eligibility(Instant now, const Standing& standing) {
+  eligibility_ = standing;
+  announced_at_ = Instant::min();  // announce in this turn
+  context_.needs_flush = true;
+  driver_.step(now, raft::Willing{.server = options_.raft.self, .willing = eligibility_.is_willing()});
+}
+
+Instant LeadershipPolicy::next_announcement() const {
+  if (announced_at_ == Instant::min()) return announced_at_;
+  return raft_.membership().members().size() > 1 ? announced_at_ + kStandingToldEvery : kNever;
+}
+
+bool LeadershipPolicy::has_willing_peer() const {
+  return std::ranges::any_of(peer_willing_to_lead_, [](const auto& server) { return server.second; });
+}
+
+void LeadershipPolicy::schedule_transfer(Instant now) {
+  const int timeouts =
+      has_willing_peer() ? kHandOverAgain : kHandOverAfter * (1 << std::min(transfer_attempts_, kHandOverDoublings));
+  transfer_at_ = now + timeouts * options_.raft.election_timeout;
+  ++transfer_attempts_;
+}
+
+}  // namespace conclave::node

@@ -1,0 +1,201 @@
+#include "node/lease_manager.h"
+
+#include <algorithm>
+#include <string>
+
+#include "base/mark.h"
+#include "keyspace/interface.h"
+#include "layers/command_builder.h"
+#include "layers/session_end.h"
+
+namespace conclave::node {
+
+namespace {
+
+// The delay before retrying an expiry that Raft rejected, for example during a leadership transfer.
+constexpr Duration kExpiryRetry = std::chrono::milliseconds(10);
+// Expiring a session that holds locks with a lock delay takes tens of microseconds, so only this many expire per
+// turn.
+// The rest follow after the retry delay.
+constexpr size_t kLingeringEndsPerTurn = 64;
+constexpr Duration kLingeringRetry = std::chrono::milliseconds(1);
+// The limit on lease checkpoints proposed per turn.
+constexpr size_t kCheckpointsPerTurn = 64;
+// A new leader loads this many leases per turn.
+constexpr size_t kLeasesPerStep = 4096;
+
+}  // namespace
+
+LeaseManager::LeaseManager(ReplicaContext& context, RaftDriver& driver, AppliedState& state)
+    : context_(context),
+      driver_(driver),
+      state_(state),
+      options_(context.options),
+      raft_(driver.raft()),
+      clock_(options_.leases) {}
+
+Instant LeaseManager::next_deadline() const {
+  if (!keeps_leases()) return kNever;
+  const Instant due = expiry_armed_ ? Instant::min() : clock_.next_deadline();
+  return std::min(std::max(due, expiry_not_before_), checkpoints_.next_deadline());
+}
+
+void LeaseManager::start_leading(Instant now) {
+  clock_.lead(now);
+  load_cursor_ = LeaseId(INT64_MIN);
+}
+
+void LeaseManager::load_next_batch(Instant now) {
+  // During a large command the keyspace shows the old state, which would revive leases that the command ended.
+  if (state_.keyspace().is_busy()) return;
+  const std::vector<keyspace::LeaseInfo> leases = state_.keyspace().leases(*load_cursor_, kLeasesPerStep);
+  for (const keyspace::LeaseInfo& lease : leases) {
+    int64_t remaining_ms = lease.ttl_ms;
+    if (lease.ttl_ms > kCheckpointTtlMsAbove) {
+      const keyspace::Record* record = state_.keyspace().record(remaining_record_key(lease.id));
+      const auto kept = record == nullptr ? std::nullopt : decode_remaining(record->value);
+      if (kept) remaining_ms = std::min(remaining_ms, *kept);
+    }
+    clock_.inherit(lease.id, remaining_ms, now);
+    checkpoints_.start(lease.id, lease.ttl_ms, now);
+  }
+  if (leases.size() == kLeasesPerStep) {
+    load_cursor_ = leases.back().id;
+  } else {
+    load_cursor_.reset();
+  }
+}
+
+void LeaseManager::stop_leading() {
+  clock_.stop();
+  checkpoints_.stop();
+  load_cursor_.reset();
+  expiry_armed_ = false;
+}
+
+void LeaseManager::on_applied(Instant now, const keyspace::Effects& effects) {
+  if (!clock_.is_leading()) return;
+  for (const LeaseId id : effects.leases_ended) {
+    clock_.end(id);
+    checkpoints_.end(id);
+  }
+  for (const keyspace::RecordChange& change : effects.records) {
+    if (const auto lease = lease_of_remaining(change.key)) checkpoints_.note_applied(*lease);
+  }
+  for (const LeaseId id : effects.leases_started) {
+    const auto lease = state_.keyspace().lease(id);
+    if (!lease) continue;
+    clock_.start(id, lease->ttl_ms, now);
+    checkpoints_.start(id, lease->ttl_ms, now);
+  }
+  const keyspace::Reply& reply = state_.keyspace().reply();
+  if (reply.error == keyspace::ErrorId::kGuardFailed && reply.header.lease.is_set()) {
+    REACHED(lingering_end_again);
+    clock_.give_back({reply.header.lease});
+  }
+}
+
+int64_t LeaseManager::renew_or_query(Instant now, LeaseId lease, bool renews) {
+  const auto info = state_.keyspace().lease(lease);
+  if (!info) return 0;
+  if (renews) {
+    if (!clock_.renew(lease, info->ttl_ms, now)) return 0;
+    if (info->ttl_ms <= kCheckpointTtlMsAbove) return info->ttl_ms;
+    checkpoints_.start(lease, info->ttl_ms, now);
+    const bool stands = state_.keyspace().record(remaining_record_key(lease)) != nullptr;
+    if (!stands && !checkpoints_.is_under_way(lease)) return info->ttl_ms;
+    REACHED(long_lease_renewed);
+    // Erase the checkpoint even if it is not applied yet, because an in-flight proposal may write it.
+    (void)propose_checkpoint(now, lease, std::nullopt);
+    return kNotYet;
+  }
+  const auto left = clock_.remaining_ms(lease, now);
+  // An overdue lease still exists until it is expired, and the drift margin can push the time above the TTL.
+  return left ? std::clamp<int64_t>(*left, 1, info->ttl_ms) : 0;
+}
+
+void LeaseManager::expire_due(Instant now) {
+  if (!keeps_leases() || std::max(clock_.next_deadline(), expiry_not_before_) > now) return;
+  if (!expiry_armed_) {
+    // Process one more turn of input first, which may contain a keep-alive (docs/internals/safety.md, rule 2).
+    expiry_armed_ = true;
+    return;
+  }
+  expiry_armed_ = false;
+  due_leases_.clear();
+  clock_.take_due(now, keyspace::kExpireLeasesMax, due_leases_);
+  expire_sessions_with_lock_delay(now, due_leases_);
+  if (due_leases_.empty()) return;
+  std::string body;
+  keyspace::encode_expire(due_leases_, body);
+  if (propose_expiry(now, {.kind = keyspace::CommandKind::kLeaseExpire, .term = raft_.term()}, body)) {
+    context_.counters.leases_expired += due_leases_.size();
+  } else {
+    clock_.give_back(due_leases_);
+  }
+}
+
+void LeaseManager::checkpoint_due(Instant now) {
+  if (!keeps_leases() || checkpoints_.next_deadline() > now) return;
+  for (const LeaseId lease : checkpoints_.take_due(now, kCheckpointsPerTurn)) {
+    // A lease without remaining time is about to expire and needs no checkpoint.
+    const auto remaining_ms = clock_.remaining_ms(lease, now);
+    if (remaining_ms) (void)propose_checkpoint(now, lease, remaining_ms);
+  }
+}
+
+bool LeaseManager::propose_expiry(Instant now, const keyspace::CommandHeader& header, ByteView body) {
+  const SharedBytes command = keyspace::encode_command(header, body);
+  if (!driver_.propose_command(now, command)) {
+    REACHED(lease_ends_not_taken);
+    expiry_not_before_ = now + kExpiryRetry;
+    return false;
+  }
+  return true;
+}
+
+void LeaseManager::expire_sessions_with_lock_delay(Instant now, std::vector<LeaseId>& due) {
+  const keyspace::KeyspaceView view(state_.keyspace());
+  std::vector<LeaseId> later;
+  size_t ended = 0;
+  std::erase_if(due, [&](LeaseId lease) {
+    if (!layers::may_linger(view, lease)) return false;
+    // Keys cannot be inspected while a large command is being applied.
+    if (state_.keyspace().is_busy() || ended == kLingeringEndsPerTurn) {
+      later.push_back(lease);
+      return true;
+    }
+    const std::optional<std::string> body = layers::encode_lingering_end(view, lease);
+    if (!body) return false;
+    const keyspace::CommandHeader header{
+        .kind = keyspace::CommandKind::kInternal, .term = raft_.term(), .lease = lease};
+    if (propose_expiry(now, header, *body)) {
+      ++ended;
+      ++context_.counters.leases_expired;
+    } else {
+      later.push_back(lease);
+    }
+    return true;
+  });
+  if (later.empty()) return;
+  clock_.give_back(later);
+  expiry_not_before_ = std::max(expiry_not_before_, now + kLingeringRetry);
+}
+
+bool LeaseManager::propose_checkpoint(Instant now, LeaseId lease, std::optional<int64_t> remaining_ms) {
+  layers::CommandBuilder command;
+  const std::string key = remaining_record_key(lease);
+  command.if_lease(lease);
+  if (remaining_ms) {
+    command.put_record(key, encode_remaining(*remaining_ms), lease);
+  } else {
+    command.erase_record(key);
+  }
+  const SharedBytes bytes =
+      keyspace::encode_command({.kind = keyspace::CommandKind::kInternal, .term = raft_.term()}, command.build());
+  if (!driver_.propose_command(now, bytes)) return false;
+  checkpoints_.note_proposed(lease);
+  return true;
+}
+
+}  // namespace conclave::node

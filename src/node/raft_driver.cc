@@ -1,0 +1,171 @@
+#include "node/raft_driver.h"
+
+#include <algorithm>
+#include <iterator>
+#include <utility>
+#include <variant>
+#include <vector>
+
+#include "base/mark.h"
+#include "raft/codec.h"
+
+namespace conclave::node {
+
+namespace {
+
+// The commit index is persisted so that a restarted server knows which entries it may have served. It is added to
+// other
+// writes at the first interval, and written by itself after the second.
+constexpr Duration kCommitMark = std::chrono::milliseconds(50);
+constexpr Duration kCommitMarkAlone = std::chrono::milliseconds(100);
+
+}  // namespace
+
+RaftDriver::RaftDriver(ReplicaContext& context, Recovered&& recovered, Listener& listener)
+    : context_(context),
+      options_(context.options),
+      world_(context.world),
+      listener_(listener),
+      raft_(options_.raft, std::move(recovered)),
+      commit_written_(raft_.commit()) {}
+
+Instant RaftDriver::next_deadline() const {
+  const Instant commit_due = commit_unwritten_since_ != kNever ? commit_unwritten_since_ + kCommitMarkAlone : kNever;
+  return std::min(raft_.next_deadline(), commit_due);
+}
+
+void RaftDriver::step(Instant now, const raft::Input& input) {
+  raft_.step(now, input, output_);
+  process_output(now);
+}
+
+void RaftDriver::on_message(Instant now, NodeId from, ByteView frame) {
+  const Result<raft::OwnedMessage> message = raft::OwnedMessage::decode(frame.substr(1));
+  if (!message || message->message().header.from != from) {
+    ++context_.counters.frames_refused;
+    return;
+  }
+  step(now, raft::Receive{.message = message->message()});
+  if (output_.refused != raft::Refusal::kNone) ++context_.counters.messages_refused[output_.refused];
+}
+
+void RaftDriver::on(Instant now, const Persisted& result) {
+  while (!deferred_messages_.empty() && deferred_messages_.front().after <= result.sequence) {
+    Held& held = deferred_messages_.front();
+    world_.send(held.to, held.lane, std::move(held.frame));
+    deferred_messages_.pop_front();
+  }
+  step(now, raft::WriteDone{.sequence = result.sequence});
+}
+
+raft::Refusal RaftDriver::transfer(Instant now, NodeId to) {
+  step(now, raft::Transfer{.to = to});
+  return output_.refused;
+}
+
+void RaftDriver::persist_commit_index(Instant now) {
+  const LogIndex commit = raft_.commit();
+  if (commit <= commit_written_) return;
+  if (commit_unwritten_since_ == kNever) commit_unwritten_since_ = now;
+  if (now < commit_unwritten_since_ + kCommitMarkAlone) return;
+  REACHED(commit_marked_alone);
+  world_.store(
+      PersistJob{.group = options_.raft.group, .sequence = last_write_, .batch = make_batch({.commit = commit}, now)});
+}
+
+void RaftDriver::broadcast(env::Lane lane, const std::string& frame) {
+  for (const Member& member : raft_.membership().members()) {
+    if (member.id != options_.raft.self) world_.send(member.id, lane, frame);
+  }
+}
+
+std::optional<RequestRefusal> RaftDriver::check_admission(Instant now, WriteLane lane, size_t bytes) const {
+  const bool release = lane == WriteLane::kRelease;
+  if (disk_full_ && !release) return RequestRefusal::kNoSpace;
+  const Term term = raft_.term();
+  const size_t undone = backlog_.bytes(term);
+  const size_t limit = options_.raft.uncommitted_bytes_max;
+  if (undone > 0 && undone + bytes > (release ? limit : limit / 4 * 3)) return RequestRefusal::kOverloaded;
+  if (backlog_.age(now, term) > (release ? options_.request_timeout : options_.request_timeout / 2)) {
+    REACHED(backlog_too_old);
+    return RequestRefusal::kOverloaded;
+  }
+  return std::nullopt;
+}
+
+raft::Refusal RaftDriver::propose_commands(Instant now, std::span<const SharedBytes> commands) {
+  step(now, raft::Propose{.commands = commands});
+  if (output_.proposal->refusal != raft::Refusal::kNone) return output_.proposal->refusal;
+  size_t bytes = 0;
+  for (const SharedBytes& command : commands) bytes += command.size();
+  backlog_.note_proposed(now, raft_.term(), raft_.log().last_index(), bytes);
+  return raft::Refusal::kNone;
+}
+
+void RaftDriver::process_output(Instant now) {
+  if (output_.write) {
+    last_write_ = output_.write->sequence;
+    world_.store(PersistJob{
+        .group = options_.raft.group, .sequence = output_.write->sequence, .batch = make_batch(*output_.write, now)});
+  }
+  if (output_.install || output_.chunk) listener_.on_snapshot_received(output_);
+  for (const raft::Outgoing& outgoing : output_.messages) {
+    if (std::holds_alternative<raft::SnapshotChunk>(outgoing.message.body)) {
+      listener_.on_chunk_needed(outgoing.message);
+      continue;
+    }
+    std::string frame(1, static_cast<char>(FrameKind::kConsensus));
+    raft::encode(outgoing.message, frame);
+    const bool bulk = std::holds_alternative<raft::PullReply>(outgoing.message.body);
+    const env::Lane lane = bulk ? env::Lane::kBulk : env::Lane::kConsensus;
+    const NodeId to = outgoing.message.header.to;
+    if (outgoing.after.value() == 0) {
+      world_.send(to, lane, std::move(frame));
+    } else {
+      // Keep the queue sorted by write sequence. The insertion point is almost always the end.
+      auto at = deferred_messages_.end();
+      while (at != deferred_messages_.begin() && std::prev(at)->after > outgoing.after) --at;
+      deferred_messages_.insert(at, {.after = outgoing.after, .to = to, .lane = lane, .frame = std::move(frame)});
+    }
+  }
+  for (const raft::ReadResult& read : output_.reads) listener_.on_read_result(now, read);
+  if (output_.role_changed) listener_.on_role_changed(now);
+}
+
+wal::Batch RaftDriver::make_batch(const raft::Write& write, Instant now) {
+  const GroupId group = options_.raft.group;
+  wal::Batch batch;
+  bool has_configuration = false;
+  for (size_t i = 0; i < write.entries.size(); ++i) {
+    batch.append(group, write.entries[i]);
+    has_configuration |= write.entries[i].type == EntryType::kConfiguration;
+  }
+  for (size_t i = 0; i < write.fills.size(); ++i) batch.fill(group, write.fills[i]);
+  if (write.snapshot) {
+    if (write.discard_log) {
+      batch.install(group, *write.snapshot);
+    } else {
+      batch.snapshot(group, *write.snapshot);
+      batch.release(group, write.keep_from.prev());
+    }
+  }
+  if (write.vote) batch.vote(group, *write.vote);
+  // A configuration is always written with the commit index, so that a restart applies the members' addresses.
+  const bool mark_now = write.snapshot || has_configuration;
+  if (write.commit > commit_written_ && (now >= commit_written_at_ + kCommitMark || mark_now)) {
+    std::vector<Floor> floors = raft_.floors();
+    if (floors.size() > wal::kFloorsMax) floors.resize(wal::kFloorsMax);
+    batch.commit(group, write.commit, floors);
+    commit_written_ = write.commit;
+    commit_written_at_ = now;
+    commit_unwritten_since_ = kNever;
+  }
+  // Writes without entries may use the reserved disk space. So may a leader with a full disk, because it accepts only
+  // commands that free space.
+  if ((write.entries.empty() && write.fills.empty()) || (disk_full_ && leads())) {
+    batch.set_urgency(wal::Urgency::kUrgent);
+  }
+  return batch;
+}
+
+}  // namespace conclave::node

@@ -1,0 +1,339 @@
+#include "node/read_queue.h"
+
+#include <functional>
+#include <iterator>
+#include <utility>
+
+#include "base/mark.h"
+
+namespace conclave::node {
+
+namespace {
+
+// How long after startup local reads wait for a leader before they use the state on disk.
+constexpr Duration kCatchUpMax = std::chrono::seconds(2);
+// The delay before retrying reads and keep-alives that failed for lack of a leader.
+constexpr Duration kRoundRetry = std::chrono::milliseconds(50);
+
+}  // namespace
+
+ReadQueue::ReadQueue(ReplicaContext& context, RaftDriver& driver, const AppliedState& state,
+                     const ClusterSettings& settings, LeaseManager& leases)
+    : context_(context),
+      driver_(driver),
+      state_(state),
+      settings_(settings),
+      leases_(leases),
+      options_(context.options),
+      world_(context.world),
+      raft_(driver.raft()),
+      recovered_commit_(raft_.commit()) {}
+
+void ReadQueue::start(Instant now) {
+  catch_up_deadline_ = now + kCatchUpMax;
+}
+
+void ReadQueue::read(Instant now, Ticket ticket) {
+  if (!admit_read(ticket)) return;
+  new_reads_.push_back({.ticket = ticket, .deadline = now + options_.request_timeout});
+}
+
+void ReadQueue::read_here(Instant now, Ticket ticket) {
+  if (!admit_read(ticket)) return;
+  // A linearizable read is sufficient, because everything served before the restart was committed.
+  new_reads_.push_back({.ticket = ticket, .deadline = std::max(now, catch_up_deadline_), .is_here = true});
+}
+
+void ReadQueue::read_at_least(Instant now, Ticket ticket, Revision revision) {
+  if (!admit_read(ticket)) return;
+  revision_reads_.emplace(revision, WaitingRead{.ticket = ticket, .deadline = now + options_.request_timeout});
+}
+
+void ReadQueue::add_lease_request(Instant now, Ticket ticket, std::vector<LeaseId> leases, bool renews) {
+  if (state_.is_removed()) {
+    context_.clients->on_keep_alive_refused(ticket, RequestRefusal::kNoLeader);
+    return;
+  }
+  if (leases.size() > kKeepAliveLeasesMax || keep_alives_pending_ + leases.size() > options_.keep_alives_pending_max) {
+    context_.clients->on_keep_alive_refused(ticket, RequestRefusal::kOverloaded);
+    return;
+  }
+  keep_alives_pending_ += leases.size();
+  context_.needs_flush = true;
+  new_keep_alives_.push_back(
+      {.ticket = ticket, .deadline = now + options_.request_timeout, .renews = renews, .leases = std::move(leases)});
+}
+
+void ReadQueue::on(Instant now, NodeId from, const KeepAlive& frame) {
+  KeepAlives asked{
+      .from = from, .boot = frame.boot, .id = frame.id, .renews = frame.renews, .leases = frame.leases, .ttl_ms = {}};
+  const bool is_for_here = driver_.leads() && frame.term == raft_.term() && leases_.keeps_leases();
+  if (is_for_here && raft_.membership().contains(from) && process_leases(now, asked)) {
+    new_keep_alives_.push_back(std::move(asked));
+  } else {
+    retry_later(now, std::move(asked));
+  }
+}
+
+void ReadQueue::on(Instant now, NodeId, const KeepAliveReply& frame) {
+  const auto found = forwarded_keep_alives_.find(frame.id);
+  if (frame.boot != options_.raft.boot || found == forwarded_keep_alives_.end()) return;
+  std::vector<KeepAlives> waiting = std::move(found->second.keep_alives);
+  forwarded_keep_alives_.erase(found);
+  if (!frame.ok || frame.ttl_ms.size() != lease_count(waiting)) {
+    for (KeepAlives& asked : waiting) retry_later(now, std::move(asked));
+    return;
+  }
+  std::span<const int64_t> ttl_ms(frame.ttl_ms);
+  for (const KeepAlives& asked : waiting) {
+    respond(asked, ttl_ms.first(asked.leases.size()));
+    ttl_ms = ttl_ms.subspan(asked.leases.size());
+  }
+}
+
+void ReadQueue::on_read_result(Instant now, const raft::ReadResult& result) {
+  auto node = rounds_.extract(result.context);
+  if (node.empty()) return;
+  Round& round = node.mapped();
+  if (result.refusal != raft::Refusal::kNone) {
+    // The leader changed or did not respond. Retry in a new round.
+    for (KeepAlives& asked : round.keep_alives) retry_later(now, std::move(asked));
+    failed_reads_.insert(failed_reads_.end(), round.reads.begin(), round.reads.end());
+    schedule_retry(now + kRoundRetry);
+    return;
+  }
+  for (const WaitingRead& waiting : round.reads) confirmed_reads_.emplace(result.index, waiting);
+  UnknownLeases unknown{.term = raft_.term(), .keep_alives = {}};
+  for (KeepAlives& asked : round.keep_alives) {
+    if (std::ranges::find(asked.ttl_ms, 0) != asked.ttl_ms.end()) {
+      unknown.keep_alives.push_back(std::move(asked));
+    } else {
+      respond(asked, asked.ttl_ms);
+    }
+  }
+  if (!unknown.keep_alives.empty()) unknown_leases_.emplace(result.index, std::move(unknown));
+}
+
+void ReadQueue::on_role_changed(Instant now) {
+  // Retry the reads and keep-alives that were waiting for a leader.
+  if (raft_.leader().is_set() && retry_at_ != kNever) retry_at_ = now;
+}
+
+void ReadQueue::flush(Instant now) {
+  requeue_failed(now);
+  if (new_reads_.empty() && new_keep_alives_.empty()) return;
+  const bool leading = driver_.leads();
+  const bool reachable = leading || raft_.leader().is_set();
+  Round round;
+  if (leases_.keeps_leases()) {
+    for (KeepAlives& asked : std::exchange(new_keep_alives_, {})) {
+      // Keep-alives from peers were processed on arrival.
+      if (asked.from.is_set() || process_leases(now, asked)) {
+        round.keep_alives.push_back(std::move(asked));
+      } else {
+        retry_later(now, std::move(asked));
+      }
+    }
+  } else if (reachable && !leading) {
+    forward_keep_alives(now);
+  }
+  // Keep-alives remain here if there is no leader, or if this leader is not yet ready to renew leases.
+  for (KeepAlives& asked : std::exchange(new_keep_alives_, {})) retry_later(now, std::move(asked));
+  if (reachable) round.reads = std::exchange(new_reads_, {});
+  if (!new_reads_.empty()) {
+    failed_reads_.insert(failed_reads_.end(), new_reads_.begin(), new_reads_.end());
+    schedule_retry(now + kRoundRetry);
+    new_reads_.clear();
+  }
+  if (settings_.clock_lease_reads() && !round.reads.empty()) {
+    // Reads may use the leader's clock lease, but keep-alives always need a round (docs/internals/safety.md, rule 1).
+    REACHED(reads_apart_from_keep_alives);
+    const uint64_t context = ++last_round_;
+    rounds_.emplace(context, Round{.reads = std::exchange(round.reads, {})});
+    driver_.step(now, raft::Read{.context = context});
+  }
+  if (round.reads.empty() && round.keep_alives.empty()) return;
+  const uint64_t context = ++last_round_;
+  rounds_.emplace(context, std::move(round));
+  driver_.step(now, raft::Read{.context = context, .by_round = true});
+}
+
+void ReadQueue::recheck_unknown_leases(Instant now) {
+  while (!unknown_leases_.empty() && unknown_leases_.begin()->first <= state_.applied()) {
+    UnknownLeases unknown = std::move(unknown_leases_.begin()->second);
+    unknown_leases_.erase(unknown_leases_.begin());
+    const bool may_tell = leases_.keeps_leases() && raft_.term() == unknown.term;
+    for (KeepAlives& asked : unknown.keep_alives) {
+      for (size_t i = 0; may_tell && i < asked.leases.size(); ++i) {
+        if (asked.ttl_ms[i] != 0) continue;
+        asked.ttl_ms[i] = leases_.renew_or_query(now, asked.leases[i], asked.renews);
+        if (asked.ttl_ms[i] > 0) REACHED(keep_alive_overtook_its_grant);
+      }
+      if (may_tell && std::ranges::find(asked.ttl_ms, kNotYet) == asked.ttl_ms.end()) {
+        respond(asked, asked.ttl_ms);
+      } else {
+        retry_later(now, std::move(asked));
+      }
+    }
+  }
+}
+
+void ReadQueue::serve_ready_reads() {
+  // While a large command is being applied, reads see the state before the command.
+  uint32_t count = 0;
+  if (!confirmed_reads_.empty() && confirmed_reads_.begin()->first <= state_.applied()) has_caught_up_ = true;
+  serve_up_to(confirmed_reads_, state_.applied(), count);
+  serve_up_to(revision_reads_, state_.keyspace().revision(), count);
+}
+
+void ReadQueue::expire(Instant now) {
+  // Requeue forwarded keep-alives that got no reply. This comes first so that they can time out below. Otherwise a
+  // leader whose replies are lost would receive retries forever, and the leases would never expire.
+  for (auto at = forwarded_keep_alives_.begin(); at != forwarded_keep_alives_.end();) {
+    if (at->second.deadline > now && at->second.term == raft_.term()) {
+      ++at;
+      continue;
+    }
+    std::vector<KeepAlives>& waiting = at->second.keep_alives;
+    std::ranges::move(waiting, std::back_inserter(new_keep_alives_));
+    at = forwarded_keep_alives_.erase(at);
+  }
+  // Dequeue first, because the callbacks may submit new requests.
+  std::vector<WaitingRead> late_reads;
+  std::vector<KeepAlives> late_keep_alives;
+  const auto take_late = [now](auto& all, auto& late, auto&& waiting_of) {
+    std::erase_if(all, [&](const auto& element) {
+      if (waiting_of(element).deadline > now) return false;
+      late.push_back(waiting_of(element));
+      return true;
+    });
+  };
+  take_late(new_reads_, late_reads, std::identity{});
+  take_late(failed_reads_, late_reads, std::identity{});
+  const auto second = [](const auto& waiting) -> const WaitingRead& { return waiting.second; };
+  take_late(confirmed_reads_, late_reads, second);
+  take_late(revision_reads_, late_reads, second);
+  take_late(new_keep_alives_, late_keep_alives, std::identity{});
+  take_late(failed_keep_alives_, late_keep_alives, std::identity{});
+  for (auto& [index, unknown] : unknown_leases_) take_late(unknown.keep_alives, late_keep_alives, std::identity{});
+  keep_alives_pending_ -= lease_count(late_keep_alives);
+  time_out_reads(now, late_reads);
+  for (const KeepAlives& late : late_keep_alives) {
+    context_.clients->on_keep_alive_refused(late.ticket, RequestRefusal::kTimedOut);
+  }
+}
+
+bool ReadQueue::admit_read(Ticket ticket) {
+  if (state_.is_removed()) {
+    context_.clients->on_read_refused(ticket, RequestRefusal::kNoLeader);
+    return false;
+  }
+  if (reads_pending_ >= options_.reads_pending_max) {
+    REACHED(read_queue_full);
+    context_.clients->on_read_refused(ticket, RequestRefusal::kOverloaded);
+    return false;
+  }
+  ++reads_pending_;
+  context_.needs_flush = true;
+  return true;
+}
+
+template <class Place>
+void ReadQueue::serve_up_to(std::multimap<Place, WaitingRead>& waiting, Place reached, uint32_t& count) {
+  while (!waiting.empty() && waiting.begin()->first <= reached) {
+    if (count++ >= options_.reads_per_turn) {
+      context_.needs_flush = true;  // serve the remaining reads in the next turn
+      return;
+    }
+    const Ticket ticket = waiting.begin()->second.ticket;
+    waiting.erase(waiting.begin());
+    --reads_pending_;
+    context_.clients->on_read_ready(ticket);
+  }
+}
+
+void ReadQueue::time_out_reads(Instant now, const std::vector<WaitingRead>& late) {
+  for (const WaitingRead& read : late) {
+    if (read.is_here && !state_.is_removed()) {
+      // There is no leader, or this server is far behind. Fall back to the commit index found on disk.
+      REACHED(read_here_without_leader);
+      confirmed_reads_.emplace(recovered_commit_,
+                               WaitingRead{.ticket = read.ticket, .deadline = now + options_.request_timeout});
+      continue;
+    }
+    --reads_pending_;
+    context_.clients->on_read_refused(read.ticket, RequestRefusal::kTimedOut);
+  }
+}
+
+void ReadQueue::requeue_failed(Instant now) {
+  if (retry_at_ > now) return;
+  retry_at_ = kNever;
+  new_reads_.insert(new_reads_.end(), failed_reads_.begin(), failed_reads_.end());
+  failed_reads_.clear();
+  std::ranges::move(std::exchange(failed_keep_alives_, {}), std::back_inserter(new_keep_alives_));
+}
+
+void ReadQueue::forward_keep_alives(Instant now) {
+  const raft::Status status = raft_.status();
+  std::vector<KeepAlives> all = std::exchange(new_keep_alives_, {});
+  for (auto at = all.begin(); at != all.end();) {
+    KeepAlive frame{.group = options_.raft.group,
+                    .term = status.term,
+                    .boot = options_.raft.boot,
+                    .id = ++last_frame_id_,
+                    .renews = at->renews};
+    ForwardedKeepAlives waiting{.keep_alives = {}, .term = status.term, .deadline = now + options_.forward_retry};
+    for (; at != all.end() && at->renews == frame.renews; ++at) {
+      if (frame.leases.size() + at->leases.size() > kKeepAliveLeasesMax) break;
+      if (at->from.is_set()) {
+        retry_later(now, std::move(*at));  // the sender mistook this server for the leader
+        continue;
+      }
+      frame.leases.insert(frame.leases.end(), at->leases.begin(), at->leases.end());
+      waiting.keep_alives.push_back(std::move(*at));
+    }
+    if (frame.leases.empty()) continue;
+    world_.send(status.leader, env::Lane::kForward, encode(frame));
+    forwarded_keep_alives_.emplace(frame.id, std::move(waiting));
+  }
+}
+
+bool ReadQueue::process_leases(Instant now, KeepAlives& asked) {
+  asked.ttl_ms.clear();
+  asked.ttl_ms.reserve(asked.leases.size());
+  for (const LeaseId lease : asked.leases) asked.ttl_ms.push_back(leases_.renew_or_query(now, lease, asked.renews));
+  return std::ranges::find(asked.ttl_ms, kNotYet) == asked.ttl_ms.end();
+}
+
+void ReadQueue::respond(const KeepAlives& asked, std::span<const int64_t> ttl_ms) {
+  if (asked.from.is_set()) {
+    world_.send(asked.from, env::Lane::kForward,
+                encode(KeepAliveReply{.group = options_.raft.group,
+                                      .boot = asked.boot,
+                                      .id = asked.id,
+                                      .ok = true,
+                                      .ttl_ms = {ttl_ms.begin(), ttl_ms.end()}}));
+    return;
+  }
+  keep_alives_pending_ -= asked.leases.size();
+  context_.clients->on_kept_alive(asked.ticket, ttl_ms);
+}
+
+void ReadQueue::retry_later(Instant now, KeepAlives asked) {
+  if (asked.from.is_set()) {
+    world_.send(asked.from, env::Lane::kForward,
+                encode(KeepAliveReply{.group = options_.raft.group, .boot = asked.boot, .id = asked.id}));
+    return;
+  }
+  failed_keep_alives_.push_back(std::move(asked));
+  schedule_retry(now + kRoundRetry);
+}
+
+size_t ReadQueue::lease_count(const std::vector<KeepAlives>& asked) {
+  size_t count = 0;
+  for (const KeepAlives& each : asked) count += each.leases.size();
+  return count;
+}
+
+}  // namespace conclave::node

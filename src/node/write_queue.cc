@@ -1,0 +1,308 @@
+#include "node/write_queue.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/assert.h"
+#include "base/mark.h"
+
+namespace conclave::node {
+
+namespace {
+
+// The target size of a frame of forwarded commands. Larger frames do not improve throughput.
+constexpr size_t kForwardBytes = size_t{1} << 20;
+
+size_t place_of(WriteLane lane) {
+  return static_cast<size_t>(lane);
+}
+
+// Returns the queue limit for a lane. See ReplicaOptions::writes_pending_max.
+size_t limit_of(size_t limit, WriteLane lane) {
+  return lane == WriteLane::kRelease ? limit + limit / 4 : limit;
+}
+
+}  // namespace
+
+WriteQueue::WriteQueue(ReplicaContext& context, RaftDriver& driver, const AppliedState& state)
+    : context_(context),
+      driver_(driver),
+      state_(state),
+      options_(context.options),
+      world_(context.world),
+      raft_(driver.raft()) {}
+
+void WriteQueue::write(Instant now, Ticket ticket, keyspace::CommandHeader header, ByteView body) {
+  ASSERT(ticket != 0);
+  if (state_.is_removed()) {
+    context_.clients->on_write_refused(ticket, RequestRefusal::kNoLeader);
+    return;
+  }
+  header.origin = options_.raft.self;
+  header.boot = options_.raft.boot;
+  header.request = last_request_ + 1;
+  SharedBytes command = keyspace::encode_command(header, body);
+  if (command.size() > kEntryBytesMax) {
+    context_.clients->on_write_refused(ticket, RequestRefusal::kTooLarge);
+    return;
+  }
+  const WriteLane lane = lane_of(header.kind, body);
+  if (writes_.size() >= limit_of(options_.writes_pending_max, lane) ||
+      pending_bytes_ + command.size() > limit_of(options_.write_bytes_pending_max, lane)) {
+    REACHED(write_queue_full);
+    context_.clients->on_write_refused(ticket, RequestRefusal::kOverloaded);
+    return;
+  }
+  ++last_request_;
+  pending_bytes_ += command.size();
+  writes_.add(
+      last_request_,
+      {.ticket = ticket, .command = std::move(command), .deadline = now + options_.request_timeout, .lane = lane});
+  unsent_[place_of(lane)].push_back(last_request_);
+  context_.needs_flush = true;
+}
+
+void WriteQueue::flush(Instant now) {
+  const raft::Status status = raft_.status();
+  if (forward_retry_at_ <= now) {
+    forward_retry_at_ = kNever;
+    if (!forwarded_.empty() && !driver_.leads() && forward_term_ == status.term) {
+      const uint64_t oldest = forwarded_.next(0);
+      if (status.leader.is_set() && oldest < sequence_at_timer_start_) {
+        REACHED(forward_sent_again);
+        resend(now, oldest);
+      } else {
+        // Either the pending writes are recent or the leader is out of contact. Keep the timer running: the leader may
+        // return in the same term, and a full queue may block the new writes that would reveal the gap to it.
+        start_retry_timer(now);
+      }
+    }
+  }
+  for (const WriteLane lane : {WriteLane::kRelease, WriteLane::kWrite}) {
+    if (unsent_[place_of(lane)].empty()) continue;
+    if (driver_.leads()) {
+      propose(now, lane);
+    } else if (raft_.leader().is_set()) {
+      forward(now, lane);
+    }
+  }
+}
+
+void WriteQueue::on(Instant now, NodeId, const ForwardReply& frame) {
+  if (frame.boot != options_.raft.boot || frame.term != forward_term_) return;
+  constexpr uint64_t kNone = Numbered<uint64_t>::kNone;
+  for (uint64_t at = forwarded_.next(frame.refused_first);
+       at != kNone && at - frame.refused_first < frame.refused_count; at = forwarded_.next(at + 1)) {
+    const uint64_t request = forwarded_.at(at);
+    const Ticket ticket = writes_.at(request).ticket;
+    erase(request);
+    if (ticket == 0) continue;
+    context_.clients->on_write_refused(ticket, frame.no_space ? RequestRefusal::kNoSpace : RequestRefusal::kOverloaded);
+  }
+  // Drop the writes that the leader has accepted and whose clients no longer wait.
+  for (uint64_t at = forwarded_.next(0); at != kNone && at < frame.next; at = forwarded_.next(at + 1)) {
+    const uint64_t request = forwarded_.at(at);
+    if (writes_.at(request).ticket == 0) erase(request);
+  }
+  // The write that the leader expects was lost, so resend it unless a recent resend covers it. The leader also replies
+  // to every duplicate frame, so resending on each reply would multiply the traffic.
+  if (frame.next > sequence_at_last_resend_ && forwarded_.find(frame.next) != nullptr && raft_.leader().is_set() &&
+      !driver_.leads() && raft_.term() == forward_term_) {
+    resend(now, frame.next);
+  }
+}
+
+void WriteQueue::on_applied(const keyspace::Reply& reply) {
+  if (reply.header.origin != options_.raft.self || reply.header.boot != options_.raft.boot) return;
+  const PendingWrite* const found = writes_.find(reply.header.request);
+  if (found == nullptr) return;
+  const Ticket ticket = found->ticket;
+  erase(reply.header.request);
+  if (ticket != 0) context_.clients->on_write_applied(ticket, reply);
+}
+
+void WriteQueue::requeue_before_term(Term term) {
+  std::array<std::vector<uint64_t>, kWriteLanes> again;
+  for (uint64_t at = writes_.next(0); at != Numbered<PendingWrite>::kNone; at = writes_.next(at + 1)) {
+    PendingWrite& write = writes_.at(at);
+    if (write.term.value() == 0 || write.term >= term) continue;
+    if (write.number != 0 && forward_term_ == write.term) forwarded_.erase(write.number);
+    if (write.ticket == 0) {
+      // The client has already received the outcome "unknown".
+      erase(at);
+      continue;
+    }
+    REACHED(proposal_passed_by);
+    write.term = Term();
+    write.number = 0;
+    again[place_of(write.lane)].push_back(at);
+  }
+  for (size_t lane = 0; lane < kWriteLanes; ++lane) {
+    if (again[lane].empty()) continue;
+    again[lane].insert(again[lane].end(), unsent_[lane].begin(), unsent_[lane].end());
+    std::ranges::sort(again[lane]);
+    unsent_[lane].assign(again[lane].begin(), again[lane].end());
+  }
+}
+
+void WriteQueue::expire(Instant now) {
+  // All requests have the same timeout, so they are ordered by deadline.
+  for (uint64_t at = writes_.next(0); at != Numbered<PendingWrite>::kNone; at = writes_.next(at + 1)) {
+    PendingWrite& write = writes_.at(at);
+    if (write.deadline > now) break;
+    if (write.ticket == 0) continue;
+    const Ticket ticket = std::exchange(write.ticket, 0);
+    if (write.term.value() == 0) {
+      std::deque<uint64_t>& waiting = unsent_[place_of(write.lane)];
+      const auto place = std::ranges::lower_bound(waiting, at);
+      ASSERT(place != waiting.end() && *place == at);
+      waiting.erase(place);
+      erase(at);
+      context_.clients->on_write_refused(ticket, RequestRefusal::kNoLeader);
+    } else {
+      // The leader accepts sequence numbers only in order, so keep the write until it is applied or its term ends.
+      REACHED(write_outcome_unknown);
+      context_.clients->on_write_unknown(ticket);
+    }
+  }
+}
+
+std::vector<Ticket> WriteQueue::abandon_in_flight() {
+  std::vector<Ticket> unknown;
+  for (uint64_t at = writes_.next(0); at != Numbered<PendingWrite>::kNone; at = writes_.next(at + 1)) {
+    PendingWrite& write = writes_.at(at);
+    if (write.term.value() == 0 || write.ticket == 0) continue;
+    unknown.push_back(std::exchange(write.ticket, 0));
+  }
+  return unknown;
+}
+
+void WriteQueue::propose(Instant now, WriteLane lane) {
+  const std::deque<uint64_t>& waiting = unsent_[place_of(lane)];
+  size_t left = std::min<size_t>(waiting.size(), options_.entries_per_turn);
+  while (left > 0) {
+    const std::optional<size_t> taken = propose_batch(now, lane, left);
+    // During a leadership transfer, the writes stay queued for the next leader.
+    if (!taken) return;
+    left -= *taken;
+  }
+  // Request another turn for the remaining writes.
+  if (!waiting.empty()) context_.needs_flush = true;
+}
+
+std::optional<size_t> WriteQueue::propose_batch(Instant now, WriteLane lane, size_t count) {
+  std::deque<uint64_t>& waiting = unsent_[place_of(lane)];
+  std::vector<SharedBytes> commands;
+  size_t bytes = 0;
+  std::optional<RequestRefusal> refusal;
+  while (commands.size() < count) {
+    const SharedBytes& command = writes_.at(waiting[commands.size()]).command;
+    if (!commands.empty() && bytes + command.size() > options_.batch_bytes_max) break;
+    refusal = driver_.check_admission(now, lane, bytes + command.size());
+    if (refusal) break;
+    bytes += command.size();
+    commands.push_back(command);
+  }
+  if (!commands.empty()) {
+    const raft::Refusal result = driver_.propose_commands(now, commands);
+    if (result == raft::Refusal::kOverloaded) {
+      refuse_waiting(lane, count, RequestRefusal::kOverloaded);
+      return count;
+    }
+    if (result != raft::Refusal::kNone) return std::nullopt;
+    for (size_t i = 0; i < commands.size(); ++i) writes_.at(waiting[i]).term = raft_.term();
+    context_.counters.writes_proposed += commands.size();
+    waiting.erase(waiting.begin(), waiting.begin() + static_cast<ptrdiff_t>(commands.size()));
+  }
+  if (!refusal) return commands.size();
+  refuse_waiting(lane, count - commands.size(), *refusal);
+  return count;
+}
+
+void WriteQueue::refuse_waiting(WriteLane lane, size_t count, RequestRefusal refusal) {
+  // Dequeue first, because the callbacks may submit new writes.
+  std::deque<uint64_t>& waiting = unsent_[place_of(lane)];
+  const auto end = waiting.begin() + static_cast<ptrdiff_t>(count);
+  const std::vector<uint64_t> refused(waiting.begin(), end);
+  waiting.erase(waiting.begin(), end);
+  for (const uint64_t request : refused) {
+    const Ticket ticket = writes_.at(request).ticket;
+    erase(request);
+    context_.clients->on_write_refused(ticket, refusal);
+  }
+}
+
+void WriteQueue::forward(Instant now, WriteLane lane) {
+  const Term term = raft_.term();
+  if (forward_term_ != term) {
+    forward_term_ = term;
+    next_sequence_ = 1;
+    sequence_at_last_resend_ = 0;
+    forwarded_.clear();
+  }
+  const uint64_t first = next_sequence_;
+  std::deque<uint64_t>& waiting = unsent_[place_of(lane)];
+  for (const uint64_t request : waiting) {
+    PendingWrite& write = writes_.at(request);
+    write.term = term;
+    write.number = next_sequence_++;
+    forwarded_.add(write.number, request);
+  }
+  context_.counters.writes_forwarded += waiting.size();
+  waiting.clear();
+  send_forwarded(now, first);
+}
+
+void WriteQueue::resend(Instant now, uint64_t from) {
+  sequence_at_last_resend_ = next_sequence_;
+  send_forwarded(now, from);
+}
+
+void WriteQueue::send_forwarded(Instant now, uint64_t from) {
+  std::vector<ByteView> commands;
+  uint64_t first = 0;
+  size_t bytes = 0;
+  WriteLane lane = WriteLane::kWrite;
+  auto send = [&] {
+    if (!commands.empty()) send_frame(first, commands);
+    commands.clear();
+    bytes = 0;
+  };
+  for (uint64_t at = forwarded_.next(from); at != Numbered<uint64_t>::kNone; at = forwarded_.next(at + 1)) {
+    const PendingWrite& write = writes_.at(forwarded_.at(at));
+    const ByteView command = write.command.view();
+    const bool follows = !commands.empty() && at == first + commands.size() && write.lane == lane;
+    if (!follows || commands.size() >= kForwardCommandsMax || bytes + command.size() > kForwardBytes) {
+      send();
+      first = at;
+      lane = write.lane;
+    }
+    commands.push_back(command);
+    bytes += command.size();
+  }
+  send();
+  if (forward_retry_at_ == kNever && !forwarded_.empty()) start_retry_timer(now);
+}
+
+void WriteQueue::send_frame(uint64_t first, const std::vector<ByteView>& commands) {
+  world_.send(raft_.leader(), env::Lane::kForward,
+              encode(Forward{.group = options_.raft.group,
+                             .term = forward_term_,
+                             .boot = options_.raft.boot,
+                             .first = first,
+                             .commands = commands}));
+}
+
+void WriteQueue::start_retry_timer(Instant now) {
+  forward_retry_at_ = now + options_.forward_retry;
+  sequence_at_timer_start_ = next_sequence_;
+}
+
+void WriteQueue::erase(uint64_t request) {
+  const PendingWrite& write = writes_.at(request);
+  if (write.number != 0 && write.term == forward_term_) forwarded_.erase(write.number);
+  pending_bytes_ -= write.command.size();
+  writes_.erase(request);
+}
+
+}  // namespace conclave::node

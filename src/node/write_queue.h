@@ -1,0 +1,87 @@
+// The pending writes of this server's clients. Each write is proposed or forwarded to the leader, and then tracked
+// until it is applied or can no longer be applied (docs/internals/safety.md, rule 4).
+#pragma once
+
+#include <array>
+#include <cstddef>
+#include <cstdint>
+#include <deque>
+#include <optional>
+#include <vector>
+
+#include "node/applied_state.h"
+#include "node/numbered.h"
+#include "node/raft_driver.h"
+#include "node/replica_context.h"
+
+namespace conclave::node {
+
+class WriteQueue {
+ public:
+  WriteQueue(ReplicaContext& context, RaftDriver& driver, const AppliedState& state);
+
+  [[nodiscard]] size_t size() const { return writes_.size(); }
+  [[nodiscard]] Instant next_deadline() const { return forward_retry_at_; }
+
+  void write(Instant now, Ticket ticket, keyspace::CommandHeader header, ByteView body);
+  void flush(Instant now);
+  void on(Instant now, NodeId from, const ForwardReply& frame);
+  // Responds to the client if the applied command is one of this server's pending writes.
+  void on_applied(const keyspace::Reply& reply);
+  // Called when the first entry of `term` is applied. Pending writes from earlier terms can no longer appear in the
+  // log,
+  // so they are safe to propose again (docs/internals/safety.md, rule 4).
+  void requeue_before_term(Term term);
+  void expire(Instant now);
+  // Detaches the proposed and forwarded writes from their clients and returns their request ids. The writes stay
+  // queued, because the leader accepts sequence numbers only in order.
+  std::vector<Ticket> abandon_in_flight();
+
+ private:
+  struct PendingWrite {
+    Ticket ticket = 0;
+    SharedBytes command;
+    Instant deadline;
+    WriteLane lane = WriteLane::kWrite;
+    Term term;            // the term in which the write was proposed or forwarded; zero while it is queued
+    uint64_t number = 0;  // the forwarding sequence number, or zero
+  };
+
+  // Proposes up to one turn's worth of queued writes, in batches that fit into a log write.
+  void propose(Instant now, WriteLane lane);
+  // Proposes or refuses between one and `count` queued writes and returns their number. Returns nullopt if Raft
+  // currently
+  // accepts no proposals.
+  std::optional<size_t> propose_batch(Instant now, WriteLane lane, size_t count);
+  void refuse_waiting(WriteLane lane, size_t count, RequestRefusal refusal);
+  void forward(Instant now, WriteLane lane);
+  void resend(Instant now, uint64_t from);
+  // Sends all pending forwarded writes from sequence number `from` on. Each frame holds writes of one lane, because the
+  // leader applies one lane's limits to the whole frame.
+  void send_forwarded(Instant now, uint64_t from);
+  void send_frame(uint64_t first, const std::vector<ByteView>& commands);
+  void start_retry_timer(Instant now);
+  void erase(uint64_t request);
+
+  ReplicaContext& context_;
+  RaftDriver& driver_;
+  const AppliedState& state_;
+  const ReplicaOptions& options_;
+  ReplicaWorld& world_;
+  const raft::Raft& raft_;
+
+  Numbered<PendingWrite> writes_;  // by request number, which is the order of arrival
+  uint64_t last_request_ = 0;
+  size_t pending_bytes_ = 0;
+  std::array<std::deque<uint64_t>, kWriteLanes> unsent_;  // sorted request numbers, per lane
+
+  // Forwarded writes have sequence numbers, which restart in each term.
+  Term forward_term_;
+  uint64_t next_sequence_ = 1;
+  Numbered<uint64_t> forwarded_;  // maps sequence numbers to request numbers
+  uint64_t sequence_at_last_resend_ = 0;
+  Instant forward_retry_at_ = kNever;
+  uint64_t sequence_at_timer_start_ = 0;
+};
+
+}  // namespace conclave::node

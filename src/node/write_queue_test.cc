@@ -1,0 +1,309 @@
+#include "node/write_queue.h"
+
+#include <gtest/gtest.h>
+
+#include "node/testing/group.h"
+
+namespace conclave::node {
+namespace {
+
+using std::chrono::milliseconds;
+using std::chrono::seconds;
+using testing::Group;
+
+bool is_forward(const std::string& frame) {
+  return frame.front() == static_cast<char>(FrameKind::kForward);
+}
+
+TEST(ReplicaTest, AFullQueueStillTakesReleases) {
+  ReplicaOptions options;
+  options.writes_pending_max = 4;
+  Group group(3, options);
+  group.elect();
+  group.crash(2);
+  group.crash(3);
+  group.advance(seconds(3));
+  for (int i = 0; i < 4; ++i) EXPECT_EQ(group.kind(group.put(1, "a")), "none");
+  EXPECT_EQ(group.kind(group.put(1, "a")), "refused");
+  EXPECT_EQ(group.kind(group.erase(1, "a")), "none");
+  EXPECT_EQ(group.kind(group.erase(1, "a")), "refused") << "a quarter more, not without end";
+}
+
+TEST(ReplicaTest, ALeaderThatHasTooMuchUnderWayStillTakesReleases) {
+  ReplicaOptions options;
+  options.raft.uncommitted_bytes_max = 1024;
+  Group group(3, options);
+  const uint64_t leader = group.elect();
+  const uint64_t follower = leader == 1 ? 2 : 1;
+  group.lose = [leader](uint64_t from, uint64_t, const std::string& frame) {
+    return from != leader && frame.front() == static_cast<char>(FrameKind::kConsensus);
+  };
+  size_t taken = 0;
+  Ticket put = 0;
+  do {
+    put = group.put(leader, "key");
+    group.turn(group.member(leader));
+    ++taken;
+    ASSERT_LT(taken, 200U);
+  } while (group.kind(put) != "refused");
+  EXPECT_GT(taken, 5U);
+  // From a follower it is refused, too; a release of either is taken.
+  const Ticket forwarded = group.put(follower, "key");
+  const Ticket release = group.erase(leader, "key");
+  const Ticket forwarded_release = group.erase(follower, "key");
+  group.settle();
+  EXPECT_EQ(group.kind(forwarded), "refused");
+  EXPECT_EQ(group.kind(release), "none");
+  EXPECT_EQ(group.kind(forwarded_release), "none");
+  group.lose = nullptr;
+  group.advance(seconds(1));
+  EXPECT_EQ(group.kind(release), "applied");
+  EXPECT_EQ(group.kind(forwarded_release), "applied");
+}
+
+// However few bytes it is: what came behind would be asked for again before it is done.
+TEST(ReplicaTest, ALeaderWhoseOldestWaitsForLongTakesNoMore) {
+  ReplicaOptions options;
+  options.request_timeout = milliseconds(400);
+  Group group(3, options);
+  const uint64_t leader = group.elect();
+  const uint64_t follower = leader == 1 ? 2 : 1;
+  const auto kind_of = [&](Ticket ticket) {
+    group.settle();
+    return group.kind(ticket);
+  };
+  group.lose = [leader](uint64_t from, uint64_t, const std::string& frame) {
+    return from != leader && frame.front() == static_cast<char>(FrameKind::kConsensus);
+  };
+  group.put(leader, "key");
+  group.advance(milliseconds(200));
+  EXPECT_EQ(kind_of(group.put(leader, "key")), "none") << "as old as it may be";
+  group.advance(milliseconds(1));
+  EXPECT_EQ(kind_of(group.put(leader, "key")), "refused");
+  EXPECT_EQ(kind_of(group.put(follower, "key")), "refused");
+  const Ticket release = group.erase(leader, "key");
+  EXPECT_EQ(kind_of(release), "none");
+  group.advance(milliseconds(198));
+  EXPECT_EQ(kind_of(group.erase(leader, "key")), "none");
+  group.advance(milliseconds(2));
+  EXPECT_EQ(kind_of(group.erase(leader, "key")), "refused");
+  EXPECT_EQ(kind_of(group.erase(follower, "key")), "refused");
+  group.lose = nullptr;
+  group.advance(milliseconds(150));
+  EXPECT_EQ(group.kind(release), "applied");
+  const Ticket last = group.put(leader, "key");
+  group.advance(milliseconds(50));
+  EXPECT_EQ(group.kind(last), "applied");
+}
+
+TEST(ReplicaTest, ALeaderWithAFullDiskTakesReleasesOnly) {
+  Group group(1);
+  group.elect();
+  const Ticket before = group.put(1, "a");
+  group.settle();
+  EXPECT_EQ(group.kind(before), "applied");
+  group.replica(1).on_storage(group.now, SpaceChanged{.full = true});
+  EXPECT_EQ(group.member(1).reserves_used, 1);
+  const Ticket put = group.put(1, "b");
+  const Ticket release = group.erase(1, "a");
+  const Ticket read = group.read(1);
+  group.settle();
+  EXPECT_EQ(group.kind(put), "refused");
+  EXPECT_EQ(group.kind(release), "applied");
+  EXPECT_EQ(group.kind(read), "ready");
+  group.replica(1).on_storage(group.now, SpaceChanged{.full = false});
+  const Ticket after = group.put(1, "b");
+  group.settle();
+  EXPECT_EQ(group.kind(after), "applied");
+}
+
+TEST(ReplicaTest, WithoutALeaderAWriteIsRefusedAsNotApplied) {
+  Group group(3);
+  group.elect();
+  group.crash(2);
+  group.crash(3);
+  group.advance(seconds(3));
+  ASSERT_EQ(group.leader(), 0U);
+  const Ticket put = group.put(1, "a");
+  const Ticket read = group.read(1);
+  group.advance(seconds(8));
+  EXPECT_EQ(group.kind(put), "refused");
+  EXPECT_EQ(group.kind(read), "refused");
+  group.restart(2);
+  group.restart(3);
+  group.elect();
+  EXPECT_EQ(group.count(1, "a"), 0);
+}
+
+TEST(ReplicaTest, AWriteOutlivesItsLeader) {
+  Group group(3);
+  const uint64_t old = group.elect();
+  const uint64_t follower = old == 1 ? 2 : 1;
+  // Forwarded, and lost with the leader.
+  group.lose = [](uint64_t, uint64_t, const std::string& frame) { return is_forward(frame); };
+  const Ticket put = group.put(follower, "a");
+  group.settle();
+  group.lose = nullptr;
+  group.crash(old);
+  for (uint64_t id = 1; id <= 3; ++id) {
+    if (group.up(id)) group.replica(id).on_link_broken(group.now, NodeId(old));
+  }
+  group.advance(seconds(3));
+  EXPECT_EQ(group.kind(put), "applied");
+  EXPECT_EQ(group.count(follower, "a"), 1);
+}
+
+TEST(ReplicaTest, ALostForwardIsSentAgainUnderItsNumber) {
+  Group group(3);
+  const uint64_t leader = group.elect();
+  const uint64_t follower = leader == 1 ? 2 : 1;
+  bool lost = false;
+  group.lose = [&](uint64_t, uint64_t, const std::string& frame) {
+    if (lost || !is_forward(frame)) return false;
+    return lost = true;
+  };
+  const Ticket first = group.put(follower, "a");
+  group.settle();
+  const Ticket second = group.put(follower, "b");  // tells the leader of the gap
+  group.advance(milliseconds(100));
+  EXPECT_TRUE(lost);
+  EXPECT_EQ(group.kind(first), "applied");
+  EXPECT_EQ(group.kind(second), "applied");
+  EXPECT_LT(group.answers[first].number, group.answers[second].number);
+}
+
+// 1. What was forwarded is lost. 2. Its sender loses sight of the leader, and the time to send it again comes. 3. It
+// hears of the leader again, in the same term; its queue is full, so that nothing new shows the leader the gap. Seed
+// 404 of the simulation of sessions' clients: such a server took no write any more in that term.
+TEST(ReplicaTest, ALostForwardIsSentAgainAfterTheLeaderWasLostSightOf) {
+  ReplicaOptions options;
+  options.writes_pending_max = 1;
+  Group group(3, options);
+  const uint64_t leader = group.elect();
+  const uint64_t follower = leader == 1 ? 2 : 1;
+  const Term term = group.replica(follower).raft().status().term;
+  group.lose = [&](uint64_t from, uint64_t to, const std::string& frame) {
+    return to == follower || (from == follower && is_forward(frame));
+  };
+  const Ticket put = group.put(follower, "a");
+  for (int i = 0; i < 60 && group.replica(follower).raft().status().leader.is_set(); ++i)
+    group.advance(milliseconds(50));
+  ASSERT_FALSE(group.replica(follower).raft().status().leader.is_set());
+  group.advance(milliseconds(600));
+  group.lose = nullptr;
+  group.advance(milliseconds(1'500));
+  ASSERT_EQ(group.replica(follower).raft().status().term, term);
+  EXPECT_EQ(group.kind(put), "applied");
+}
+
+// One repeated frame had its answer repeat what was still on its way, each of those frames the same, and so on for
+// ever: a follower with many writes spent a fifth of its time on it.
+TEST(ReplicaTest, WhatIsOnItsWayToTheLeaderIsSentOnce) {
+  Group group(3);
+  const uint64_t leader = group.elect();
+  const uint64_t follower = leader == 1 ? 2 : 1;
+  size_t sent = 0;
+  group.lose = [&](uint64_t, uint64_t, const std::string& frame) {
+    if (is_forward(frame)) sent += std::get<Forward>(decode_frame(frame).value()).commands.size();
+    return false;
+  };
+  // Each message takes one round, so that a write is always under way.
+  std::vector<Ticket> puts;
+  for (int round = 0; round < 300; ++round) {
+    const size_t arriving = group.mail();
+    puts.push_back(group.put(follower, "key" + std::to_string(round)));
+    for (uint64_t id = 1; id <= 3; ++id) {
+      group.turn(group.member(id));
+      group.finish_writes(group.member(id));
+    }
+    for (size_t i = 0; i < arriving; ++i) group.deliver(0);
+    group.now += milliseconds(10);
+  }
+  group.lose = nullptr;
+  group.advance(milliseconds(100));
+  for (const Ticket put : puts) EXPECT_EQ(group.kind(put), "applied");
+  EXPECT_EQ(sent, puts.size());
+}
+
+TEST(ReplicaTest, OverloadIsRefusedAtOnce) {
+  ReplicaOptions options;
+  options.writes_pending_max = 2;
+  Group group(3, options);
+  const uint64_t leader = group.elect();
+  for (uint64_t id = 1; id <= 3; ++id) group.member(id).disk_stopped = true;
+  const Ticket a = group.put(leader, "a");
+  const Ticket b = group.put(leader, "b");
+  const Ticket c = group.put(leader, "c");
+  EXPECT_EQ(group.kind(c), "refused");
+  EXPECT_EQ(group.kind(a), "none");
+  for (uint64_t id = 1; id <= 3; ++id) group.member(id).disk_stopped = false;
+  group.advance(milliseconds(50));
+  EXPECT_EQ(group.kind(b), "applied");
+  EXPECT_EQ(group.count(leader, "c"), 0);
+}
+
+TEST(ReplicaTest, AnOverloadedLeaderRefusesWhatIsForwarded) {
+  ReplicaOptions options;
+  options.raft.uncommitted_bytes_max = 1;
+  Group group(3, options);
+  const uint64_t leader = group.elect();
+  const uint64_t follower = leader == 1 ? 2 : 1;
+  for (uint64_t id = 1; id <= 3; ++id) group.member(id).disk_stopped = true;
+  const Ticket first = group.put(leader, "first");
+  group.settle();
+  const Ticket put = group.put(follower, "a");
+  group.settle();
+  EXPECT_EQ(group.kind(put), "refused");
+  for (uint64_t id = 1; id <= 3; ++id) group.member(id).disk_stopped = false;
+  group.advance(milliseconds(100));
+  EXPECT_EQ(group.kind(first), "applied");
+  const Ticket again = group.put(follower, "b");
+  group.advance(seconds(1));
+  EXPECT_EQ(group.kind(again), "applied") << "the order of numbers goes on behind what was refused";
+  EXPECT_EQ(group.count(leader, "a"), 0);
+}
+
+// What waited for a leader can be more than a segment of the log holds. Soak seed 1001457: a server whose log could not
+// write what it was sent ended, began again, and ended, for ever.
+TEST(ReplicaTest, WhatIsProposedInOneTurnIsWrittenInBatches) {
+  constexpr size_t kBatchBytes = 300;
+  Group group(3, {.batch_bytes_max = kBatchBytes});
+  const uint64_t leader = group.elect();
+  const uint64_t follower = leader == 1 ? 2 : 1;
+  const auto check_writes = [&](size_t commands) {
+    size_t found = 0;
+    EXPECT_GT(group.member(leader).writes.size(), 1U);
+    for (const auto& [sequence, batch] : group.member(leader).writes) {
+      size_t bytes = 0;
+      for (const wal::Operation& operation : batch.operations()) {
+        if (operation.kind != wal::ChangeKind::kEntries) continue;
+        ++found;
+        bytes += operation.payload.size();
+      }
+      EXPECT_LE(bytes, kBatchBytes);
+    }
+    EXPECT_EQ(found, commands);
+  };
+  std::vector<Ticket> puts;
+  puts.reserve(80);
+  group.member(leader).disk_stopped = true;
+  for (int i = 0; i < 40; ++i) puts.push_back(group.put(leader, "here" + std::to_string(i)));
+  group.turn(group.member(leader));
+  check_writes(40);
+  group.member(leader).disk_stopped = false;
+  group.settle();
+  group.member(leader).disk_stopped = true;
+  for (int i = 0; i < 40; ++i) puts.push_back(group.put(follower, "there" + std::to_string(i)));
+  group.turn(group.member(follower));
+  group.settle();
+  check_writes(40);
+  group.member(leader).disk_stopped = false;
+  group.advance(seconds(1));
+  for (const Ticket put : puts) EXPECT_EQ(group.kind(put), "applied");
+  group.put(leader, std::string(2 * kBatchBytes, 'k'));
+  group.advance(milliseconds(100));
+  EXPECT_EQ(group.count(leader, std::string(2 * kBatchBytes, 'k')), 1) << "one alone may be larger";
+}
+
+}  // namespace
+}  // namespace conclave::node

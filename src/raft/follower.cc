@@ -1,0 +1,136 @@
+#include "raft/follower.h"
+
+#include <algorithm>
+
+#include "base/mark.h"
+#include "raft/election.h"
+#include "raft/log_fetcher.h"
+#include "raft/membership_changer.h"
+
+namespace conclave::raft {
+
+Follower::Follower(const StepContext& context, PersistentState& state, PeerSet& peers, Election& election,
+                   MembershipChanger& changer, LogFetcher& fetcher)
+    : context_(context),
+      state_(state),
+      peers_(peers),
+      election_(election),
+      changer_(changer),
+      fetcher_(fetcher),
+      options_(context.options),
+      log_(state.log()),
+      vote_(state.vote()) {}
+
+void Follower::reset() {
+  verified_index_ = LogIndex();
+  last_acknowledged_round_ = ReadId();
+}
+
+void Follower::on_hole_found() {
+  // Entries after the hole must not be acknowledged until the hole is repaired.
+  verified_index_ = std::min(verified_index_, std::max(log_.contiguous_last(), state_.snapshot().last.index));
+}
+
+void Follower::handle(const Header& header, const AppendRequest& request) {
+  if (header.term < vote_.term) {
+    // The newer term in the reply makes the stale leader step down.
+    peers_.send(header.from,
+                AppendReply{.ok = false, .round = request.round, .rejected = request.prev.index, .hint = {}});
+    return;
+  }
+  election_.on_leader_message(header);
+  peers_.learn_floors(request.floors);
+
+  AppendReply reply{.round = request.round};
+  if (request.promise > Duration::zero() && request.promise <= options_.election_timeout) {
+    election_.promise_not_to_vote(request.promise);
+    reply.promised = true;
+  }
+
+  // Compacted entries need no comparison: they are committed, so the leader has them (Leader Completeness).
+  if (!log_.matches(request.prev) && request.prev.index >= log_.start().index) {
+    reply.rejected = request.prev.index;
+    reply.hint = request.prev.index > log_.contiguous_last()
+                     ? log_.position_at(std::max(log_.contiguous_last(), log_.start().index))
+                     : log_.last_at_or_before(request.prev.index, request.prev.term);
+    peers_.send(header.from, reply);
+    return;
+  }
+  merge(request.entries);
+  const LogIndex end = request.prev.index + request.entries.size();
+  verified_index_ = std::max(verified_index_, std::min(end, log_.contiguous_last()));
+  const LogIndex commit = std::min(request.commit, verified_index_);
+  if (commit > state_.commit()) {
+    state_.set_commit(commit);
+    changer_.on_configuration_committed();
+  }
+  reply.ok = true;
+  if (request.entries.empty()) {
+    // Report only entries that are already durable, so that a slow disk does not delay the heartbeat reply.
+    if (request.round <= last_acknowledged_round_) return;  // a commit index update needs no reply
+    last_acknowledged_round_ = request.round;
+    reply.match = std::min(verified_index_, state_.durable_index());
+    peers_.send(header.from, reply);
+  } else {
+    last_acknowledged_round_ = std::max(last_acknowledged_round_, request.round);
+    reply.match = verified_index_;
+    peers_.send(header.from, reply, state_.pending_log_write());
+  }
+}
+
+void Follower::merge(const EntrySlices& entries) {
+  for (size_t i = 0; i < entries.size(); ++i) {
+    const Entry& entry = entries[i];
+    if (entry.index <= log_.start().index) continue;
+    if (entry.index <= log_.last_index()) {
+      const Gap* gap = log_.has_gap() ? &log_.gaps().front() : nullptr;
+      const Term here = log_.term_at(entry.index);
+      const bool in_gap = gap != nullptr && gap->from == entry.index && entry.index <= gap->to;
+      bool conflict = here != entry.term;
+      if (in_gap) {
+        // The entry conflicts if the hole has a different known term, or if a later entry has a lower term.
+        conflict = here.value() != 0 && here != entry.term;
+        for (LogIndex behind = gap->to.next(); !conflict && behind <= log_.last_index(); ++behind) {
+          const Term later = log_.term_at(behind);
+          if (later.value() == 0) continue;
+          conflict = later < entry.term;
+          break;
+        }
+      }
+      if (!conflict) {
+        if (in_gap) {
+          REACHED(hole_filled);
+          const bool same = here.value() != 0;  // equal index and term imply an equal prefix
+          const bool last_of_gap = gap->from == gap->to;
+          state_.fill_hole(entry);
+          if (same && last_of_gap && entry.index < log_.last_index()) state_.prove_first();
+          if (entry.type == EntryType::kConfiguration) changer_.adopt_configuration(log_.entry(entry.index));
+        } else if (gap != nullptr && gap->from == entry.index) {
+          // The sender has the same entry after the gap, so the suffix belongs to this log (see log.h).
+          REACHED(suffix_behind_hole_proven);
+          state_.prove_first();
+        }
+        continue;
+      }
+      // The conflicting suffix was never committed. Remove it and its configurations (dissertation 3.5, 4.1).
+      REACHED(suffix_truncated);
+      state_.truncate_from(entry.index);
+      changer_.sync_peers();
+    }
+    state_.append(entry);
+    if (entry.type == EntryType::kConfiguration) changer_.adopt_configuration(entry);
+  }
+  if (!log_.has_gap() && fetcher_.pull().kind == Pull::Kind::kRepair) fetcher_.stop();
+}
+
+void Follower::install_snapshot(const SnapshotMark& mark) {
+  const LogIndex index = mark.last.index;
+  if (index <= state_.commit() || election_.role() == Role::kLeader) return;
+  REACHED(snapshot_installed);
+  const bool kept_suffix = state_.install_snapshot(mark);
+  verified_index_ = kept_suffix ? std::max(verified_index_, index) : index;
+  changer_.sync_peers();
+  context_.output->install = mark;
+}
+
+}  // namespace conclave::raft

@@ -1,0 +1,96 @@
+#include "raft/identity.h"
+
+#include "base/mark.h"
+#include "raft/election.h"
+#include "raft/replicator.h"
+
+namespace conclave::raft {
+
+Identity::Identity(const StepContext& context, PersistentState& state, PeerSet& peers, Election& election,
+                   Replicator& replicator, const Recovered& recovered)
+    : context_(context),
+      state_(state),
+      peers_(peers),
+      election_(election),
+      replicator_(replicator),
+      options_(context.options),
+      log_(state.log()),
+      vote_(state.vote()),
+      certainty_(recovered.certainty),
+      recovered_incarnation_(recovered.vote.incarnation),
+      recovered_term_(recovered.vote.term),
+      recovered_last_(recovered.last) {}
+
+void Identity::replace_if_uncertain() {
+  if (certainty_ != Certainty::kCertain || vote_.incarnation.value() == 0) {
+    take_new_identity(certainty_ == Certainty::kCertain ? Certainty::kEmpty : certainty_);
+  }
+}
+
+void Identity::send_hellos() {
+  hello_deadline_ = kNever;
+  for (const Peer& peer : peers_) {
+    if (!peer.hello_answered) peers_.send(peer.id, Hello{.last = log_.last()});
+  }
+  if (!proven_ && !peers_.empty()) {
+    hello_deadline_ = context_.now + options_.heartbeat_interval;
+  }
+}
+
+void Identity::handle(const Header& header, const Hello& hello) {
+  Peer* peer = peers_.find_peer(header.from);
+  if (!hello.answer) {
+    Hello answer{.last = log_.last(), .answer = true};
+    // Report the watermark from the sender's earlier boots.
+    if (peer != nullptr) answer.floor = peer->floor.boot < header.boot ? peer->floor : peer->floor_before;
+    peers_.send(header.from, answer);
+    if (election_.role() == Role::kLeader && peer != nullptr) replicator_.send_appends(*peer);
+    return;
+  }
+  // A peer that lost all its data does not know this server's boot, and its reply proves nothing.
+  if (header.to_boot != options_.boot) return;
+  const Floor& floor = hello.floor;
+  if (floor.node == options_.self && vote_.incarnation == recovered_incarnation_) {
+    const bool behind =
+        floor.incarnation > recovered_incarnation_ ||
+        (floor.incarnation == recovered_incarnation_ &&
+         (floor.term > recovered_term_ || (floor.term == recovered_term_ && recovered_last_ < floor.last)));
+    if (behind) {
+      // The data directory is older than data that this server has acknowledged (docs/internals/faults.md, D13).
+      REACHED(rolled_back_detected);
+      take_new_identity(Certainty::kRolledBack);
+      return;
+    }
+  }
+  peer->hello_answered = true;
+  check_proven();
+}
+
+void Identity::check_proven() {
+  if (proven_) return;
+  // An identity created in this boot cannot have lost anything.
+  proven_ = vote_.incarnation.value() == options_.boot.value() ||
+            has_quorum(state_.membership(), [&](NodeId id, Incarnation) {
+              return id == options_.self || peers_.find_peer(id)->hello_answered;
+            });
+  if (!proven_) return;
+  hello_deadline_ = kNever;
+  election_.on_identity_proven();
+}
+
+void Identity::on_peers_changed() {
+  // The replies so far may form a quorum of the new configuration, or there may be new peers to greet.
+  if (proven_) return;
+  check_proven();
+  if (!proven_ && hello_deadline_ == kNever && !peers_.empty()) hello_deadline_ = context_.now;
+}
+
+void Identity::take_new_identity(Certainty certainty) {
+  REACHED(new_identity);
+  certainty_ = certainty;
+  state_.set_incarnation(Incarnation(options_.boot.value()));
+  if (election_.role() != Role::kFollower) election_.become_follower(vote_.term, NodeId());
+  check_proven();
+}
+
+}  // namespace conclave::raft

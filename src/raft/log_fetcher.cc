@@ -1,0 +1,201 @@
+#include "raft/log_fetcher.h"
+
+#include <algorithm>
+
+#include "base/assert.h"
+#include "base/mark.h"
+#include "raft/election.h"
+#include "raft/follower.h"
+#include "raft/snapshot_transfer.h"
+
+namespace conclave::raft {
+
+LogFetcher::LogFetcher(const StepContext& context, const PersistentState& state, PeerSet& peers, Election& election,
+                       Follower& follower, SnapshotTransfer& snapshots)
+    : context_(context),
+      state_(state),
+      peers_(peers),
+      election_(election),
+      follower_(follower),
+      snapshots_(snapshots),
+      options_(context.options),
+      log_(state.log()),
+      vote_(state.vote()) {}
+
+void LogFetcher::tick() {
+  if (pull_.retry_at <= context_.now) {
+    if (pull_.kind == Pull::Kind::kRepair) {
+      start_repair();
+    } else {
+      // The peer did not respond in time.
+      REACHED(catch_up_abandoned);
+      stop();
+      election_.retry_soon();
+    }
+  }
+}
+
+void LogFetcher::on_write_done() {
+  if (pull_.kind == Pull::Kind::kAwaitDurable && state_.durable_index() >= log_.last_index()) {
+    stop();
+    if (election_.role() == Role::kFollower && !election_.has_live_leader() && election_.can_campaign())
+      election_.start_pre_vote();
+  }
+}
+
+void LogFetcher::handle(const Header& header, const PullRequest& request) {
+  PullReply reply{.id = request.id, .last = log_.position_at(std::max(log_.contiguous_last(), log_.start().index))};
+  const bool repair = request.proof.index.value() != 0;
+  if (request.prev.index < log_.start().index) {
+    // The entries are compacted, so send the snapshot. It holds only committed entries and needs no proof.
+    snapshots_.send_requested_chunk(header, request.id, state_.snapshot(), 0);
+    return;
+  }
+  if (repair && !log_.matches(request.proof)) {
+    // This log may have a different prefix, so it cannot repair the hole.
+    reply.prev = Position();
+    peers_.send(header.from, reply);
+    return;
+  }
+  if (!log_.matches(request.prev)) {
+    reply.prev = log_.last_at_or_before(request.prev.index, request.prev.term);
+    peers_.send(header.from, reply);
+    return;
+  }
+  reply.ok = true;
+  reply.prev = request.prev;
+  size_t count =
+      log_.count_within(request.prev.index.next(), options_.entries_per_message_max, options_.bytes_per_message_max);
+  if (repair && request.proof.index > request.prev.index) {
+    count = std::min(count, static_cast<size_t>(request.proof.index - request.prev.index));
+  }
+  reply.entries = log_.slices(request.prev.index.next(), count);
+  peers_.send(header.from, reply);
+}
+
+void LogFetcher::handle(const Header& header, const PullReply& reply) {
+  if (pull_.kind == Pull::Kind::kRepair) {
+    if (!reply.ok || reply.entries.empty()) {
+      // Try the next peer. After all peers have failed, wait for the retry timer.
+      const uint32_t asked = pull_.attempts + 1;
+      if (asked < peers_.size()) {
+        start_repair();
+        pull_.attempts = asked;
+      }
+      return;
+    }
+    if (!log_.matches(reply.prev)) {
+      start_repair();  // the log changed after the request was sent
+      return;
+    }
+    follower_.merge(reply.entries);
+    if (log_.has_gap()) {
+      REACHED(repair_goes_on);
+      --next_repair_peer_;  // fetch the rest from the same peer
+      start_repair();
+    } else {
+      REACHED(repaired_by_peer);
+      stop();
+    }
+    return;
+  }
+  if (header.term > vote_.term) election_.become_follower(header.term, NodeId());
+  if (!reply.ok) {
+    const Position prev = log_.last_at_or_before(reply.prev.index, reply.prev.term);
+    const bool progress =
+        prev.index < pull_.prev.index && prev.index >= state_.commit() && reply.prev.index >= log_.start().index;
+    if (!progress || ++pull_.attempts > kMembersMax * 16) {
+      stop();
+      election_.reset_deadline();
+      return;
+    }
+    pull_.prev = prev;
+    send_request();
+    return;
+  }
+  if (!log_.matches(reply.prev) || !(log_.last() < reply.last) || reply.entries.empty()) {
+    // The peer is no longer ahead, or its newer entries are in a hole.
+    stop();
+    election_.retry_soon();
+    return;
+  }
+  follower_.merge(reply.entries);
+  continue_catch_up();
+}
+
+void LogFetcher::start_repair() {
+  stop();
+  if (!log_.has_gap() || peers_.empty()) return;
+  pull_.kind = Pull::Kind::kRepair;
+  pull_.prev = log_.position_at(log_.contiguous_last());
+  pull_.proof = log_.proof_of_first_gap();
+  pull_.peer = peers_.all()[next_repair_peer_++ % peers_.size()].id;
+  send_request();
+}
+
+void LogFetcher::postpone_repair() {
+  if (pull_.kind == Pull::Kind::kRepair) {
+    // The leader's snapshot also covers the hole. Only one snapshot can be received at a time, and two transfers would
+    // keep resetting each other. The repair resumes if the leader's chunks stop arriving.
+    REACHED(repair_gives_way_to_leader);
+    pull_ = {.kind = Pull::Kind::kRepair, .retry_at = context_.now + options_.election_timeout};
+  }
+}
+
+void LogFetcher::consider_source(NodeId peer, Position last) {
+  // Fetch from the peer that is furthest ahead, because its log satisfies the other voters too.
+  if (pull_.target < last) {
+    pull_.target = last;
+    pull_.peer = peer;
+  }
+}
+
+void LogFetcher::clear_source() {
+  pull_.target = {};
+  pull_.peer = NodeId();
+}
+
+void LogFetcher::start_catch_up() {
+  REACHED(catch_up_started);
+  ASSERT(pull_.peer.is_set());
+  ASSERT_CMP(pull_.target.term, <=, vote_.term);
+  election_.abandon_campaign();
+  pull_.kind = Pull::Kind::kCatchUp;
+  pull_.prev = log_.last();
+  pull_.proof = Position();
+  pull_.attempts = 0;
+  send_request();
+}
+
+void LogFetcher::continue_catch_up() {
+  if (log_.last() < pull_.target) {
+    pull_.prev = log_.last();
+    pull_.attempts = 0;
+    send_request();
+    return;
+  }
+  REACHED(caught_up);
+  // The fetched entries must be durable before this server campaigns.
+  pull_.kind = Pull::Kind::kAwaitDurable;
+  pull_.retry_at = kNever;
+  if (state_.durable_index() >= log_.last_index()) {
+    stop();
+    if (election_.can_campaign()) election_.start_pre_vote();
+  }
+}
+
+void LogFetcher::extend_deadline() {
+  pull_.retry_at = context_.now + options_.election_timeout;
+}
+
+void LogFetcher::stop() {
+  pull_ = Pull();
+}
+
+void LogFetcher::send_request() {
+  pull_.id = ++last_request_id_;
+  pull_.retry_at = context_.now + 2 * options_.heartbeat_interval;
+  peers_.send(pull_.peer, PullRequest{.id = pull_.id, .prev = pull_.prev, .proof = pull_.proof});
+}
+
+}  // namespace conclave::raft

@@ -1,0 +1,138 @@
+#include "raft/peer_set.h"
+
+#include <algorithm>
+#include <tuple>
+#include <utility>
+
+#include "base/mark.h"
+#include "raft/identity.h"
+
+namespace conclave::raft {
+
+void note_floor(Peer& peer, const Floor& floor) {
+  auto raise = [](Floor& known, const Floor& heard) {
+    const auto rank = [](const Floor& f) { return std::tuple(f.incarnation, f.term, f.last); };
+    if (known.term.value() == 0 || rank(known) < rank(heard)) known = heard;
+  };
+  if (floor.term.value() == 0) return;
+  if (floor.boot > peer.floor.boot) {
+    if (peer.floor.term.value() > 0) raise(peer.floor_before, peer.floor);
+    peer.floor = floor;
+  } else if (floor.boot == peer.floor.boot) {
+    raise(peer.floor, floor);
+  } else {
+    raise(peer.floor_before, floor);
+  }
+}
+
+PeerSet::PeerSet(const StepContext& context, const PersistentState& state, Identity& identity)
+    : context_(context),
+      state_(state),
+      identity_(identity),
+      options_(context.options),
+      log_(state.log()),
+      vote_(state.vote()) {}
+
+void PeerSet::sync_with_membership() {
+  // A removed member keeps receiving messages until its removal is committed.
+  const Configuration& newest = state_.configurations().back();
+  const Membership* leaving = state_.configurations().size() > 1 && newest.index > state_.commit()
+                                  ? &state_.configurations()[state_.configurations().size() - 2].membership
+                                  : nullptr;
+  std::erase_if(peers_, [&](const Peer& peer) {
+    return !newest.membership.contains(peer.id) && (leaving == nullptr || !leaving->contains(peer.id));
+  });
+  for (const Member& member : state_.membership().members()) {
+    if (member.id == options_.self || find_peer(member.id) != nullptr) continue;
+    Peer peer;
+    peer.id = member.id;
+    peer.floor.node = member.id;
+    peer.next = log_.last_index().next();
+    peer.heard_at = context_.now;
+    peers_.push_back(std::move(peer));
+  }
+  std::ranges::sort(peers_, {}, &Peer::id);
+}
+
+bool PeerSet::record_sender(const Header& header) {
+  Peer* peer = find_peer(header.from);
+  if (peer == nullptr) return false;
+  peer->link_broken = false;
+  const bool is_new_boot = header.boot > peer->boot;
+  if (is_new_boot) {
+    if (peer->boot.value() != 0) REACHED(peer_rebooted);
+    // The peer restarted, so discard everything learned from its previous boot.
+    peer->boot = header.boot;
+    peer->incarnation = Incarnation();
+    peer->proven = false;
+    peer->hello_answered = false;
+    peer->match = LogIndex();
+    peer->flow = Peer::Flow::kProbe;
+    peer->probe_sent = false;
+    peer->next = log_.last_index().next();
+    peer->inflight.clear();
+    peer->promised = false;
+    peer->snapshot_waiting = false;
+    peer->round = ReadId();
+  }
+  // Within one boot an incarnation only increases and stays proven. A delayed message must not undo either.
+  if (header.incarnation > peer->incarnation) {
+    peer->incarnation = header.incarnation;
+    peer->proven = false;
+  }
+  if (header.incarnation == peer->incarnation) peer->proven = peer->proven || header.proven;
+  // The sender has persisted the term in the header, even if it has changed its identity since.
+  const Incarnation identity = std::max(header.incarnation, peer->floor.incarnation);
+  note_floor(*peer,
+             {.node = header.from, .boot = header.boot, .incarnation = identity, .term = header.term, .last = {}});
+  return is_new_boot;
+}
+
+void PeerSet::send(NodeId to, const Body& body, WriteSequence after) {
+  // The term and the identity in the header must be durable before the message is sent.
+  if (!state_.is_vote_durable()) after = std::max(after, state_.vote_write());
+  const Peer* peer = find_peer(to);
+  context_.output->messages.push_back({.message = {.header = {.group = options_.group,
+                                                              .from = options_.self,
+                                                              .to = to,
+                                                              .term = vote_.term,
+                                                              .boot = options_.boot,
+                                                              .to_boot = peer == nullptr ? Boot() : peer->boot,
+                                                              .incarnation = vote_.incarnation,
+                                                              .proven = identity_.proven()},
+                                                   .body = body},
+                                       .after = after});
+}
+
+std::vector<Floor> PeerSet::floors() const {
+  std::vector<Floor> floors;
+  for (const Peer& peer : peers_) {
+    if (peer.floor.term.value() > 0) floors.push_back(peer.floor);
+    if (peer.floor_before.term.value() > 0) floors.push_back(peer.floor_before);
+  }
+  return floors;
+}
+
+Floors PeerSet::make_floors() const {
+  Floors floors;
+  for (const Peer& peer : peers_) {
+    if (peer.floor.term.value() > 0 && floors.size < kMembersMax) floors.items[floors.size++] = peer.floor;
+  }
+  if (floors.size < kMembersMax) {
+    floors.items[floors.size++] = {
+        .node = options_.self,
+        .boot = options_.boot,
+        .incarnation = vote_.incarnation,
+        .term = vote_.term,
+        .last = state_.durable_index() >= log_.start().index ? log_.position_at(state_.durable_index()) : Position()};
+  }
+  return floors;
+}
+
+void PeerSet::learn_floors(const Floors& floors) {
+  for (const Floor& floor : floors.view()) {
+    if (Peer* peer = find_peer(floor.node)) note_floor(*peer, floor);
+  }
+}
+
+}  // namespace conclave::raft

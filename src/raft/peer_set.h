@@ -1,0 +1,131 @@
+// The other members of the group: this server's view of each, and the sending of messages to them.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <vector>
+
+#include "base/ring.h"
+#include "raft/persistent_state.h"
+#include "raft/step_context.h"
+
+namespace conclave::raft {
+
+class Identity;
+
+// This server's view of another member.
+struct Peer {
+  NodeId id;
+  // The peer's newest known boot, and the identity in its latest message header.
+  Boot boot;
+  Incarnation incarnation;
+  bool proven = false;
+  // True if the link to the peer broke and no message has arrived since. Elections do not wait for such a peer.
+  bool link_broken = false;
+  bool hello_answered = false;
+  // The peer's durable watermarks from its newest boot and from earlier boots. They are separate because a restarted
+  // server must be compared with the state that it had before the restart.
+  Floor floor;
+  Floor floor_before;
+  enum class Campaign : uint8_t { kSilent, kGranted, kRefused, kBehind };
+  Campaign campaign = Campaign::kSilent;
+  bool willing = true;
+
+  // The remaining fields are used only while this server is the leader.
+  enum class Flow : uint8_t {
+    kProbe,      // searching for the last matching entry, one message at a time
+    kReplicate,  // sending entries without waiting for acknowledgements
+    kSnapshot,   // the peer needs entries that have been compacted
+  };
+  Flow flow = Flow::kProbe;
+  bool probe_sent = false;
+  LogIndex match;           // the last entry that the peer has stored durably and that matches this log
+  LogIndex next;            // the next entry to send
+  Ring<LogIndex> inflight;  // the last index of each unacknowledged append message
+  // The limit on in-flight messages, which shrinks after message loss. Zero means Options::inflight_messages_max.
+  size_t window = 0;
+  size_t acknowledged = 0;  // messages acknowledged since the window last grew
+  Instant heard_at{};       // time of the last response in this term
+  bool heard = false;       // whether the peer has responded in this term
+  ReadId round;             // the newest heartbeat round that the peer acknowledged
+  Instant promised_from{};  // start of the newest round in which the peer promised not to vote
+  bool promised = false;
+  LogIndex commit_sent;
+  uint64_t snapshot_offset = 0;  // bytes of `snapshot` that the peer has stored
+  SnapshotMark snapshot;
+  Instant snapshot_sent_at{};
+  bool snapshot_waiting = false;
+};
+
+// Merges a watermark into the peer's, keeping the highest of its newest boot and the highest of earlier boots.
+void note_floor(Peer& peer, const Floor& floor);
+
+// Returns true if the peer counts toward a quorum as the voter with the given incarnation.
+[[nodiscard]] inline bool counts_as(const Peer& peer, Incarnation incarnation) {
+  return peer.proven && peer.incarnation == incarnation;
+}
+
+// Returns true if the voters accepted by counts(id, incarnation) form a majority. A joint configuration needs a
+// majority of both the old and the new voters.
+template <class Counts>
+bool has_quorum(const Membership& membership, Counts&& counts) {
+  size_t voters = 0;
+  size_t voters_before = 0;
+  size_t yes = 0;
+  size_t yes_before = 0;
+  for (const Member& member : membership.members()) {
+    if (member.role == MemberRole::kVoter) {
+      ++voters;
+      yes += counts(member.id, member.incarnation) ? 1 : 0;
+    }
+    if (membership.is_joint() && member.role_before == MemberRole::kVoter) {
+      ++voters_before;
+      yes_before += counts(member.id, member.incarnation_before) ? 1 : 0;
+    }
+  }
+  return voters > 0 && yes > voters / 2 && (!membership.is_joint() || yes_before > voters_before / 2);
+}
+
+class PeerSet {
+ public:
+  PeerSet(const StepContext& context, const PersistentState& state, Identity& identity);
+
+  [[nodiscard]] const std::vector<Peer>& all() const { return peers_; }
+  auto begin() { return peers_.begin(); }
+  auto end() { return peers_.end(); }
+  [[nodiscard]] size_t size() const { return peers_.size(); }
+  [[nodiscard]] bool empty() const { return peers_.empty(); }
+  // Returns null if `id` is not a peer.
+  [[nodiscard]] Peer* find_peer(NodeId id) {
+    for (Peer& peer : peers_) {
+      if (peer.id == id) return &peer;
+    }
+    return nullptr;
+  }
+  [[nodiscard]] const Peer* find_peer(NodeId id) const { return const_cast<PeerSet*>(this)->find_peer(id); }
+
+  // Adds and removes peers to match the newest configuration. This invalidates pointers to peers.
+  void sync_with_membership();
+  // Updates a peer from the header of its message. Returns true if the message is the first of a new boot.
+  bool record_sender(const Header& header);
+  // Adds a message to the output. The driver holds it back until write `after` is durable.
+  void send(NodeId to, const Body& body, WriteSequence after = WriteSequence());
+
+  // Returns the watermarks of all peers, for persisting.
+  [[nodiscard]] std::vector<Floor> floors() const;
+  // Returns the newest watermark of every member, including this server, for sending to followers.
+  [[nodiscard]] Floors make_floors() const;
+  void learn_floors(const Floors& floors);
+
+ private:
+  const StepContext& context_;
+  const PersistentState& state_;
+  Identity& identity_;
+  const Options& options_;
+  const Log& log_;
+  const Vote& vote_;
+
+  std::vector<Peer> peers_;  // sorted by id
+};
+
+}  // namespace conclave::raft

@@ -1,0 +1,209 @@
+#include "raft/persistent_state.h"
+
+#include <algorithm>
+#include <utility>
+#include <variant>
+
+#include "base/assert.h"
+#include "base/mark.h"
+
+namespace conclave::raft {
+
+PersistentState::PersistentState(const StepContext& context) : context_(context), options_(context.options) {}
+
+void PersistentState::restore(Recovered&& recovered) {
+  vote_ = recovered.vote;
+  snapshot_ = recovered.snapshot;
+  commit_ = std::max(recovered.commit, recovered.snapshot.last.index);
+  log_ = Log(std::move(recovered));
+  durable_index_ = log_.last_index();
+  commit_ = std::min(commit_, std::max(log_.contiguous_last(), snapshot_.last.index));
+  configurations_.push_back({.index = snapshot_.last.index, .membership = snapshot_.membership});
+}
+
+void PersistentState::begin_step() {
+  log_.free_dropped();
+  first_appended_ = first_filled_ = last_filled_ = LogIndex();
+}
+
+void PersistentState::finish_step() {
+  if (context_.output->write) {
+    Write& out = *context_.output->write;
+    if (first_appended_.value() > 0 && first_appended_ <= log_.last_index()) {
+      out.entries = log_.slices(first_appended_, static_cast<size_t>(log_.last_index() - first_appended_) + 1);
+    }
+    if (first_filled_.value() > 0) {
+      out.fills = log_.slices(first_filled_, static_cast<size_t>(last_filled_ - first_filled_) + 1);
+    }
+    out.commit = commit_;
+    pending_writes_.push_back({.sequence = out.sequence, .last = log_.last_index(), .began = context_.now});
+  }
+  for (Outgoing& outgoing : context_.output->messages) {
+    if (auto* append = std::get_if<AppendRequest>(&outgoing.message.body)) {
+      // Replicator::send_append() chose the number of entries.
+      append->entries = log_.slices(append->prev.index.next(), append->entries.size());
+    } else if (auto* pulled = std::get_if<PullReply>(&outgoing.message.body)) {
+      pulled->entries = log_.slices(pulled->prev.index.next(), pulled->entries.size());
+    }
+  }
+}
+
+void PersistentState::on(const WriteDone& input) {
+  ASSERT_CMP(input.sequence, <=, last_write_);
+  while (!pending_writes_.empty() && pending_writes_.front().sequence <= input.sequence) {
+    // Durability is tracked by write sequence, not by index and term. Otherwise a completed write of entries that were
+    // since truncated could make their replacements look durable. etcd-io/raft documents the same problem.
+    durable_index_ = pending_writes_.front().last;
+    completed_write_ = pending_writes_.front().sequence;
+    pending_writes_.pop_front();
+  }
+}
+
+const Membership& PersistentState::membership_at(LogIndex index) const {
+  for (size_t i = configurations_.size(); i-- > 1;) {
+    if (configurations_[i].index <= index) return configurations_[i].membership;
+  }
+  return configurations_.front().membership;
+}
+
+WriteSequence PersistentState::pending_log_write() const {
+  if (context_.output->write) return last_write_;
+  return pending_writes_.empty() ? WriteSequence() : pending_writes_.back().sequence;
+}
+
+void PersistentState::set_vote(Term term, NodeId candidate) {
+  vote_.term = term;
+  vote_.candidate = candidate;
+  write_vote();
+}
+
+void PersistentState::set_incarnation(Incarnation incarnation) {
+  vote_.incarnation = incarnation;
+  write_vote();
+}
+
+void PersistentState::record_promise() {
+  if (!vote_.promises) {
+    // A restarted server must remember that it made promises. PeerSet::send() holds the reply until this is durable.
+    vote_.promises = true;
+    write_vote();
+  }
+}
+
+void PersistentState::set_commit(LogIndex index) {
+  ASSERT_CMP(index, >, commit_);
+  ASSERT_CMP(index, <=, log_.contiguous_last());
+  commit_ = index;
+}
+
+void PersistentState::append(Entry entry) {
+  ensure_write();
+  first_appended_ = first_appended_.value() == 0 ? entry.index : std::min(first_appended_, entry.index);
+  log_.append(std::move(entry));
+}
+
+void PersistentState::truncate_from(LogIndex index) {
+  forget_durable_from(index);
+  log_.truncate_from(index);
+  while (configurations_.size() > 1 && configurations_.back().index >= index) configurations_.pop_back();
+}
+
+void PersistentState::add_configuration(const Entry& entry) {
+  Result<Membership> decoded = Membership::decode(entry.payload.view());
+  // The payload was validated earlier, by MessageChecker or by the checksum on disk.
+  ASSERT_MSG(decoded.has_value(), "configuration at index {}: {}", entry.index, decoded.error().message);
+  auto at = std::ranges::lower_bound(configurations_, entry.index, {}, &Configuration::index);
+  if (at != configurations_.end() && at->index == entry.index) {
+    at->membership = *decoded;
+  } else {
+    configurations_.insert(at, {.index = entry.index, .membership = *decoded});
+  }
+}
+
+void PersistentState::fill_hole(const Entry& entry) {
+  forget_durable_from(entry.index);
+  log_.fill_first(entry);
+  ensure_write();
+  if (first_filled_.value() == 0) first_filled_ = entry.index;
+  last_filled_ = entry.index;
+}
+
+void PersistentState::on(const Compact& input) {
+  // The driver can only have taken a snapshot of committed entries.
+  ASSERT_CMP(input.mark.last.index, <=, commit_);
+  ASSERT_CMP(input.keep_from, <=, input.mark.last.index.next());
+  if (input.mark.last.index <= snapshot_.last.index) return;
+  previous_snapshot_ = std::exchange(snapshot_, input.mark);
+  LogIndex keep_from = std::max(input.keep_from, log_.first_index());
+  if (log_.has_gap() && log_.contiguous_last() < input.mark.last.index) keep_from = input.mark.last.index.next();
+  if (keep_from == input.mark.last.index.next()) {
+    log_.start_after(input.mark.last);
+  } else {
+    log_.start_after(log_.position_at(keep_from.prev()));
+  }
+  // The newest configuration covered by the snapshot becomes the oldest one retained.
+  while (configurations_.size() > 1 && configurations_[1].index <= snapshot_.last.index) {
+    configurations_.erase(configurations_.begin());
+  }
+  if (configurations_.front().index <= snapshot_.last.index) {
+    configurations_.front() = {.index = snapshot_.last.index, .membership = snapshot_.membership};
+  }
+  Write& out = ensure_write();
+  out.snapshot = snapshot_;
+  out.keep_from = log_.first_index();
+}
+
+bool PersistentState::install_snapshot(const SnapshotMark& mark) {
+  const LogIndex index = mark.last.index;
+  // Keep the entries after the snapshot unless they conflict. If that is unknown, mark them as unproven (log.h).
+  const bool inside = index > log_.start().index && index < log_.last_index();
+  const Term here = inside ? log_.term_at(index) : Term();
+  const bool keep = inside && (here == mark.last.term || here.value() == 0);
+  Write& out = ensure_write();
+  if (keep) {
+    log_.start_after(mark.last);
+    if (here.value() == 0) {
+      REACHED(snapshot_ends_in_hole);
+      log_.doubt_first();
+    }
+    while (configurations_.size() > 1 && configurations_[1].index <= index)
+      configurations_.erase(configurations_.begin());
+    configurations_.front() = {.index = index, .membership = mark.membership};
+    if (configurations_.size() > 1 && configurations_[1].index <= index)
+      configurations_.erase(configurations_.begin() + 1);
+  } else {
+    forget_durable_from(log_.first_index());
+    if (log_.last_index() > log_.start().index) log_.truncate_from(log_.first_index());
+    log_.start_after(mark.last);
+    configurations_.clear();
+    configurations_.push_back({.index = index, .membership = mark.membership});
+    out.discard_log = true;
+  }
+  previous_snapshot_ = SnapshotMark();
+  snapshot_ = mark;
+  out.snapshot = mark;
+  out.keep_from = log_.first_index();
+  commit_ = index;
+  return keep;
+}
+
+Write& PersistentState::ensure_write() {
+  if (!context_.output->write) {
+    context_.output->write.emplace();
+    context_.output->write->sequence = ++last_write_;
+  }
+  return *context_.output->write;
+}
+
+void PersistentState::write_vote() {
+  ensure_write().vote = vote_;
+  vote_write_ = last_write_;
+}
+
+void PersistentState::forget_durable_from(LogIndex index) {
+  durable_index_ = std::min(durable_index_, index.prev());
+  for (size_t i = 0; i < pending_writes_.size(); ++i)
+    pending_writes_[i].last = std::min(pending_writes_[i].last, index.prev());
+}
+
+}  // namespace conclave::raft

@@ -1,0 +1,99 @@
+// The state that Raft persists: the log, the vote, the snapshots, the configurations and the commit index. Changes
+// take effect in memory at once and are added to the write of the current step. This class also tracks which of those
+// writes are durable.
+#pragma once
+
+#include <vector>
+
+#include "base/ring.h"
+#include "raft/log.h"
+#include "raft/step_context.h"
+
+namespace conclave::raft {
+
+struct Configuration {
+  LogIndex index;  // of the configuration's log entry; for the oldest configuration, of the snapshot
+  Membership membership;
+};
+
+struct Pending {
+  WriteSequence sequence;
+  LogIndex last;  // the log is durable up to this index once the write completes
+  Instant began;
+};
+
+class PersistentState {
+ public:
+  explicit PersistentState(const StepContext& context);
+
+  void restore(Recovered&& recovered);
+  void begin_step();
+  // Fills in the entries of the output. This happens last because the log does not change again until the next step.
+  void finish_step();
+  void on(const WriteDone& input);
+
+  [[nodiscard]] const Log& log() const { return log_; }
+  [[nodiscard]] const Vote& vote() const { return vote_; }
+  [[nodiscard]] const SnapshotMark& snapshot() const { return snapshot_; }
+  [[nodiscard]] const SnapshotMark& previous_snapshot() const { return previous_snapshot_; }
+  [[nodiscard]] LogIndex commit() const { return commit_; }
+  [[nodiscard]] const std::vector<Configuration>& configurations() const { return configurations_; }
+  [[nodiscard]] const Membership& membership() const { return configurations_.back().membership; }
+  [[nodiscard]] const Membership& membership_at(LogIndex index) const;
+  [[nodiscard]] bool is_voter() const { return membership().is_voter(options_.self, vote_.incarnation); }
+
+  [[nodiscard]] LogIndex durable_index() const { return durable_index_; }
+  [[nodiscard]] WriteSequence last_write() const { return last_write_; }
+  [[nodiscard]] WriteSequence vote_write() const { return vote_write_; }
+  [[nodiscard]] const Ring<Pending>& pending_writes() const { return pending_writes_; }
+  [[nodiscard]] bool is_vote_durable() const { return completed_write_ >= vote_write_; }
+  // Returns the write after which the whole log is durable, or zero if it already is.
+  [[nodiscard]] WriteSequence pending_log_write() const;
+
+  void set_vote(Term term, NodeId candidate);
+  void set_incarnation(Incarnation incarnation);
+  void record_promise();
+  void set_commit(LogIndex index);
+
+  void append(Entry entry);
+  void truncate_from(LogIndex index);
+  void add_configuration(const Entry& entry);
+  void mark_hole(LogIndex from, LogIndex to) { log_.mark_hole(from, to); }
+  void fill_hole(const Entry& entry);
+  void prove_first() { log_.prove_first(); }
+
+  void on(const Compact& input);
+  // Restarts the log at a snapshot from a peer. Returns true if the entries after the snapshot were kept.
+  bool install_snapshot(const SnapshotMark& mark);
+  void drop_previous_snapshot() { previous_snapshot_ = SnapshotMark(); }
+
+ private:
+  // Returns the write of the current step, creating it if necessary.
+  Write& ensure_write();
+  void write_vote();
+  // Stops counting the entries from `index` on as durable, because they are about to be replaced.
+  void forget_durable_from(LogIndex index);
+
+  const StepContext& context_;
+  const Options& options_;
+
+  Log log_;
+  Vote vote_;
+  SnapshotMark snapshot_;
+  SnapshotMark previous_snapshot_;             // retained so that running transfers can finish
+  std::vector<Configuration> configurations_;  // sorted by index; the last is in effect (dissertation 4.1)
+  LogIndex commit_;
+
+  WriteSequence last_write_;
+  WriteSequence completed_write_;
+  WriteSequence vote_write_;  // the newest write that contains the vote
+  Ring<Pending> pending_writes_;
+  LogIndex durable_index_;  // the log is on disk up to this index, except for gaps
+
+  // The entries that the current step appended and repaired. Zero means none.
+  LogIndex first_appended_;
+  LogIndex first_filled_;
+  LogIndex last_filled_;
+};
+
+}  // namespace conclave::raft

@@ -1,0 +1,174 @@
+#include "raft/read_index.h"
+
+#include "base/assert.h"
+#include "base/mark.h"
+#include "raft/election.h"
+#include "raft/replicator.h"
+
+namespace conclave::raft {
+
+ReadIndex::ReadIndex(const StepContext& context, const PersistentState& state, PeerSet& peers, const Election& election,
+                     Replicator& replicator)
+    : context_(context),
+      state_(state),
+      peers_(peers),
+      election_(election),
+      replicator_(replicator),
+      options_(context.options),
+      vote_(state.vote()) {}
+
+void ReadIndex::on(const Read& input) {
+  if (election_.role() == Role::kLeader) {
+    if (!input.by_round && context_.now < lease_until() && state_.commit() >= replicator_.term_first_index()) {
+      REACHED(read_on_clock_lease);
+      context_.output->reads.push_back({.context = input.context, .index = state_.commit()});
+      return;
+    }
+    add_read({.context = input.context});
+    return;
+  }
+  if (!election_.leader().is_set()) {
+    context_.output->reads.push_back({.context = input.context, .refusal = Refusal::kNotLeader});
+    return;
+  }
+  if (forwarded_reads_.size() >= options_.reads_pending_max) {
+    context_.output->reads.push_back({.context = input.context, .refusal = Refusal::kOverloaded});
+    return;
+  }
+  // Every attempt gets a new id, so a late reply cannot satisfy a newer read (docs/internals/faults.md, N1).
+  ++last_read_id_;
+  forwarded_reads_.push_back(
+      {.context = input.context, .id = last_read_id_, .deadline = context_.now + options_.election_timeout});
+  peers_.send(election_.leader(), ReadRequest{.id = last_read_id_});
+}
+
+void ReadIndex::handle(const Header& header, const ReadRequest& request) {
+  const Peer* peer = peers_.find_peer(header.from);
+  if (election_.role() != Role::kLeader || peer == nullptr) {
+    peers_.send(header.from, ReadReply{.id = request.id, .ok = false});
+    return;
+  }
+  if (context_.now < lease_until() && state_.commit() >= replicator_.term_first_index()) {
+    peers_.send(header.from, ReadReply{.id = request.id, .ok = true, .index = state_.commit()});
+    return;
+  }
+  add_read({.peer = header.from, .context = request.id.value(), .boot = header.boot});
+}
+
+void ReadIndex::handle(const Header&, const ReadReply& reply) {
+  auto found = std::ranges::find(forwarded_reads_, reply.id, &ForwardedRead::id);
+  ASSERT(found != forwarded_reads_.end());  // guaranteed by MessageChecker
+  context_.output->reads.push_back({.context = found->context,
+                                    .refusal = reply.ok ? Refusal::kNone : Refusal::kLeaderChanged,
+                                    .index = reply.index});
+  forwarded_reads_.erase(found);
+}
+
+void ReadIndex::on_commit() {
+  // Start the reads that were waiting for the first commit of this term (dissertation 6.4, step 1).
+  if (!pending_reads_.empty() && pending_reads_.front().round.value() == 0) start_read_round();
+}
+
+void ReadIndex::finish_reads() {
+  while (!pending_reads_.empty()) {
+    const PendingRead read = pending_reads_.front();
+    if (read.round.value() == 0) {
+      start_read_round();
+      return;
+    }
+    const bool confirmed = has_quorum(state_.membership(), [&](NodeId id, Incarnation incarnation) {
+      if (id == options_.self) return vote_.incarnation == incarnation;
+      const Peer* peer = peers_.find_peer(id);
+      return counts_as(*peer, incarnation) && peer->round >= read.round;
+    });
+    if (!confirmed) return;
+    pending_reads_.pop_front();
+    if (read.peer.is_set()) {
+      const Peer* peer = peers_.find_peer(read.peer);
+      if (peer != nullptr && peer->boot == read.boot) {
+        peers_.send(read.peer, ReadReply{.id = ReadId(read.context), .ok = true, .index = read.index});
+      }
+    } else {
+      context_.output->reads.push_back({.context = read.context, .index = read.index});
+    }
+  }
+}
+
+void ReadIndex::fail_reads(Refusal refusal) {
+  while (!pending_reads_.empty()) {
+    const PendingRead& read = pending_reads_.front();
+    if (read.peer.is_set()) {
+      peers_.send(read.peer, ReadReply{.id = ReadId(read.context), .ok = false});
+    } else {
+      context_.output->reads.push_back({.context = read.context, .refusal = refusal});
+    }
+    pending_reads_.pop_front();
+  }
+}
+
+void ReadIndex::fail_forwarded_reads() {
+  for (const ForwardedRead& read : forwarded_reads_) {
+    context_.output->reads.push_back({.context = read.context, .refusal = Refusal::kLeaderChanged});
+  }
+  forwarded_reads_.clear();
+}
+
+void ReadIndex::expire_forwarded_reads() {
+  std::erase_if(forwarded_reads_, [this](const ForwardedRead& read) {
+    if (read.deadline > context_.now) return false;
+    context_.output->reads.push_back({.context = read.context, .refusal = Refusal::kTimedOut});
+    return true;
+  });
+}
+
+void ReadIndex::on(const ClockLease& input) {
+  lease_enabled_ = input.enabled;
+}
+
+Instant ReadIndex::lease_until() const {
+  if (election_.role() != Role::kLeader || !lease_enabled_ || lease_forfeited_) return Instant::min();
+  auto held_at = [&](Instant from) {
+    return has_quorum(state_.membership(), [&](NodeId id, Incarnation incarnation) {
+      if (id == options_.self) return vote_.incarnation == incarnation;
+      const Peer* peer = peers_.find_peer(id);
+      return counts_as(*peer, incarnation) && peer->promised && peer->promised_from >= from;
+    });
+  };
+  Instant from = Instant::min();
+  if (held_at(context_.now)) from = context_.now;  // this server is the only voter
+  for (const Peer& peer : peers_) {
+    if (peer.promised && peer.promised_from > from && held_at(peer.promised_from)) from = peer.promised_from;
+  }
+  if (from == Instant::min()) return from;
+  const int64_t timeout = options_.election_timeout.count();
+  return from + Duration(timeout - timeout / 1'000'000 * 2 * options_.clock_drift_ppm_max);
+}
+
+void ReadIndex::add_read(PendingRead read) {
+  if (pending_reads_.size() >= options_.reads_pending_max) {
+    REACHED(read_overload);
+    if (read.peer.is_set()) {
+      peers_.send(read.peer, ReadReply{.id = ReadId(read.context), .ok = false});
+    } else {
+      context_.output->reads.push_back({.context = read.context, .refusal = Refusal::kOverloaded});
+    }
+    return;
+  }
+  const bool running = !pending_reads_.empty() && pending_reads_.front().round.value() != 0;
+  pending_reads_.push_back(read);
+  if (!running) start_read_round();
+}
+
+void ReadIndex::start_read_round() {
+  // A leader does not know the true commit index until it has committed an entry in its term.
+  if (state_.commit() < replicator_.term_first_index()) return;
+  replicator_.broadcast_heartbeat();
+  for (size_t i = 0; i < pending_reads_.size(); ++i) {
+    if (pending_reads_[i].round.value() != 0) continue;
+    pending_reads_[i].round = replicator_.round();
+    pending_reads_[i].index = state_.commit();
+  }
+  finish_reads();
+}
+
+}  // namespace conclave::raft

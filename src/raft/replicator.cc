@@ -1,0 +1,318 @@
+#include "raft/replicator.h"
+
+#include <algorithm>
+#include <functional>
+#include <utility>
+
+#include "base/assert.h"
+#include "base/mark.h"
+#include "raft/election.h"
+#include "raft/leadership_transfer.h"
+#include "raft/membership_changer.h"
+#include "raft/read_index.h"
+#include "raft/snapshot_transfer.h"
+
+namespace conclave::raft {
+
+Replicator::Replicator(const StepContext& context, PersistentState& state, PeerSet& peers, Election& election,
+                       ReadIndex& read_index, LeadershipTransfer& transfer, MembershipChanger& changer,
+                       SnapshotTransfer& snapshots)
+    : context_(context),
+      state_(state),
+      peers_(peers),
+      election_(election),
+      read_index_(read_index),
+      transfer_(transfer),
+      changer_(changer),
+      snapshots_(snapshots),
+      options_(context.options),
+      log_(state.log()),
+      vote_(state.vote()) {}
+
+void Replicator::start_term() {
+  for (Peer& peer : peers_) {
+    peer.flow = Peer::Flow::kProbe;
+    peer.probe_sent = false;
+    peer.match = LogIndex();
+    peer.next = log_.last_index().next();
+    peer.inflight.clear();
+    peer.window = 0;
+    peer.heard_at = context_.now;
+    peer.heard = false;
+    peer.round = ReadId();
+    peer.promised = false;
+    peer.commit_sent = LogIndex();
+    peer.snapshot_waiting = false;
+  }
+  heartbeat_deadline_ = context_.now + options_.heartbeat_interval;
+  round_ = ReadId();
+  uncommitted_bytes_ = 0;
+  // Entries from earlier terms can only be committed together with an entry of this term (dissertation 3.6.2).
+  term_first_index_ = append_as_leader(EntryType::kNoop, {});
+  broadcast_heartbeat();
+}
+
+void Replicator::tick() {
+  if (heartbeat_deadline_ > context_.now) return;
+  const bool reached = has_quorum(state_.membership(), [&](NodeId id, Incarnation incarnation) {
+    if (id == options_.self) return true;
+    const Peer* peer = peers_.find_peer(id);
+    return counts_as(*peer, incarnation) && peer->heard_at + options_.election_timeout > context_.now;
+  });
+  if (!reached) {
+    // A leader that cannot reach a quorum steps down so that clients can find a working leader (dissertation 6.2).
+    REACHED(leader_lost_quorum);
+    election_.become_follower(vote_.term, NodeId());
+    return;
+  }
+  heartbeat_deadline_ = context_.now + options_.heartbeat_interval;
+  transfer_.start_if_disk_stalled();
+  changer_.admit_caught_up();
+  broadcast_heartbeat();
+}
+
+void Replicator::on(const Propose& input) {
+  ProposalResult& result = context_.output->proposal.emplace();
+  if (election_.role() != Role::kLeader) {
+    result.refusal = Refusal::kNotLeader;
+    return;
+  }
+  if (transfer_.in_progress()) {
+    result.refusal = Refusal::kTransferring;
+    return;
+  }
+  size_t bytes = 0;
+  for (const SharedBytes& command : input.commands) {
+    if (command.size() > kEntryBytesMax) {
+      result.refusal = Refusal::kTooLarge;
+      return;
+    }
+    bytes += command.size();
+  }
+  if (uncommitted_bytes_ > 0 && uncommitted_bytes_ + bytes > options_.uncommitted_bytes_max) {
+    REACHED(proposal_overload);
+    result.refusal = Refusal::kOverloaded;
+    return;
+  }
+  result.term = vote_.term;
+  result.first = log_.last_index().next();
+  for (const SharedBytes& command : input.commands) append_as_leader(EntryType::kCommand, command);
+  if (!input.commands.empty()) broadcast_appends();
+}
+
+void Replicator::on_link_broken(const LinkBroken& input) {
+  if (Peer* peer = peers_.find_peer(input.peer)) {
+    peer->link_broken = true;
+    if (election_.role() == Role::kLeader && peer->flow == Peer::Flow::kReplicate) {
+      // The in-flight messages are lost, so probe for the position at which to resume.
+      peer->flow = Peer::Flow::kProbe;
+      peer->probe_sent = false;
+      peer->next = peer->match.next();
+      peer->inflight.clear();
+    }
+  }
+}
+
+void Replicator::handle(const Header& header, const AppendReply& reply) {
+  if (header.term > vote_.term) {
+    election_.become_follower(header.term, NodeId());
+    return;
+  }
+  if (header.term < vote_.term || election_.role() != Role::kLeader) return;  // stale reply
+  Peer* peer = peers_.find_peer(header.from);
+  peer->heard_at = context_.now;
+  peer->heard = true;
+  if (reply.round > peer->round) peer->round = reply.round;
+  if (reply.promised && round_ - reply.round < round_start_times_.size()) {
+    const Instant began = round_start_times_[reply.round.value() % round_start_times_.size()];
+    if (!peer->promised || began > peer->promised_from) peer->promised_from = began;
+    peer->promised = true;
+  }
+  if (reply.ok) {
+    if (reply.match > peer->match) {
+      peer->match = reply.match;
+      // The term of a compacted entry is unknown, so the watermark gets no position in that case.
+      const Position last = reply.match >= log_.start().index ? log_.position_at(reply.match) : Position();
+      note_floor(
+          *peer,
+          {.node = peer->id, .boot = peer->boot, .incarnation = peer->incarnation, .term = vote_.term, .last = last});
+    }
+    if (peer->flow != Peer::Flow::kReplicate &&
+        (peer->flow != Peer::Flow::kSnapshot || peer->match >= log_.start().index)) {
+      peer->flow = Peer::Flow::kReplicate;
+      peer->inflight.clear();
+      peer->next = std::max(peer->next, log_.first_index());
+    }
+    peer->next = std::max(peer->next, peer->match.next());
+    while (!peer->inflight.empty() && peer->inflight.front() <= peer->match) {
+      peer->inflight.pop_front();
+      ++peer->acknowledged;
+    }
+    grow_window(*peer);
+    // Committing a configuration can remove the peer or make this server step down.
+    advance_commit();
+    if (election_.role() != Role::kLeader) return;
+    read_index_.finish_reads();
+    if (peer = peers_.find_peer(header.from); peer == nullptr) return;
+    send_appends(*peer);
+    if (peer->flow == Peer::Flow::kReplicate && peer->commit_sent < state_.commit()) send_append(*peer, 0);
+    transfer_.finish_if_caught_up();
+    changer_.admit_caught_up();
+    return;
+  }
+  read_index_.finish_reads();
+  if (peer->flow == Peer::Flow::kSnapshot) return;
+  if (peer->flow == Peer::Flow::kReplicate) {
+    // A rejection at or below the acknowledged index is stale.
+    if (reply.rejected <= peer->match) return;
+    // A message was lost, perhaps because a queue overflowed. Each loss delays the peer by a heartbeat or two, so halve
+    // the window. It grows again as messages are acknowledged.
+    REACHED(window_narrowed);
+    peer->window = std::max<size_t>(window_of(*peer) / 2, 1);
+    peer->acknowledged = 0;
+    peer->flow = Peer::Flow::kProbe;
+    peer->inflight.clear();
+  } else if (reply.rejected != peer->next.prev()) {
+    return;  // a reply to an earlier probe
+  }
+  // Back up to the follower's hint, but never past the entries that are known to match.
+  const Position agree = log_.last_at_or_before(std::min(reply.hint.index, log_.last_index()), reply.hint.term);
+  LogIndex next = std::max(agree.index.next(), peer->match.next());
+  if (reply.hint.index < log_.start().index) next = std::max(reply.hint.index.next(), peer->match.next());
+  peer->next = std::min(next, std::max(peer->next.prev(), peer->match.next()));
+  peer->probe_sent = false;
+  send_appends(*peer);
+}
+
+LogIndex Replicator::append_as_leader(EntryType type, SharedBytes payload) {
+  ASSERT(election_.role() == Role::kLeader);
+  const LogIndex index = log_.last_index().next();
+  uncommitted_bytes_ += payload.size();
+  state_.append({.index = index, .term = vote_.term, .type = type, .payload = std::move(payload)});
+  if (type == EntryType::kConfiguration) changer_.adopt_configuration(log_.entry(index));
+  return index;
+}
+
+void Replicator::send_append(Peer& peer, size_t count) {
+  AppendRequest request{
+      .prev = log_.position_at(peer.next.prev()),
+      .commit = state_.commit(),
+      .round = round_,
+      .promise = read_index_.uses_lease() ? options_.election_timeout : Duration::zero(),
+      // Only the count matters here. The slice is taken again at the end of the step, when the log is final.
+      .entries = log_.slices(peer.next, count),
+  };
+  // Watermarks are piggybacked on heartbeats and on commit index updates.
+  if (peer.commit_sent < state_.commit() || count == 0) request.floors = peers_.make_floors();
+  peer.commit_sent = state_.commit();
+  peers_.send(peer.id, request);
+}
+
+void Replicator::send_appends(Peer& peer) {
+  if (peer.flow != Peer::Flow::kSnapshot && peer.next <= log_.start().index) {
+    REACHED(peer_needs_snapshot);
+    peer.flow = Peer::Flow::kSnapshot;
+    peer.snapshot = SnapshotMark();
+    peer.snapshot_waiting = false;
+  }
+  switch (peer.flow) {
+    case Peer::Flow::kSnapshot:
+      snapshots_.send_chunk(peer);
+      break;
+    case Peer::Flow::kProbe: {
+      if (peer.probe_sent) return;
+      peer.probe_sent = true;
+      send_append(peer, log_.count_within(peer.next, options_.entries_per_message_max, options_.bytes_per_message_max));
+      break;
+    }
+    case Peer::Flow::kReplicate:
+      while (peer.next <= log_.last_index() && peer.inflight.size() < window_of(peer)) {
+        const size_t count =
+            log_.count_within(peer.next, options_.entries_per_message_max, options_.bytes_per_message_max);
+        send_append(peer, count);
+        peer.next = peer.next + count;
+        peer.inflight.push_back(peer.next.prev());
+      }
+      break;
+  }
+}
+
+void Replicator::broadcast_appends() {
+  for (Peer& peer : peers_) send_appends(peer);
+}
+
+void Replicator::broadcast_heartbeat() {
+  ++round_;
+  round_start_times_[round_.value() % round_start_times_.size()] = context_.now;
+  for (Peer& peer : peers_) {
+    const size_t before = context_.output->messages.size();
+    if (peer.flow == Peer::Flow::kProbe) peer.probe_sent = false;
+    if (peer.flow == Peer::Flow::kSnapshot) {
+      if (peer.snapshot_sent_at + options_.election_timeout <= context_.now) peer.snapshot_waiting = false;
+      snapshots_.send_chunk(peer);
+      // The peer's next entry is compacted, so the heartbeat refers to the start of the log.
+      const LogIndex next = peer.next;
+      peer.next = log_.first_index();
+      send_append(peer, 0);
+      peer.next = next;
+      continue;
+    }
+    send_appends(peer);
+    if (context_.output->messages.size() == before && peer.flow == Peer::Flow::kReplicate) send_append(peer, 0);
+    if (context_.output->messages.size() == before && peer.flow == Peer::Flow::kSnapshot) snapshots_.send_chunk(peer);
+  }
+}
+
+void Replicator::advance_commit() {
+  ASSERT(election_.role() == Role::kLeader);
+  // Find the highest index that is durable on a majority of each configuration. The leader's own disk need not be part
+  // of that majority.
+  const Membership& members = state_.membership();
+  auto majority_of = [&](bool before) {
+    std::array<LogIndex, kMembersMax> matches{};
+    size_t voters = 0;
+    for (const Member& member : members.members()) {
+      const MemberRole role = before ? member.role_before : member.role;
+      if (role != MemberRole::kVoter) continue;
+      const Incarnation incarnation = before ? member.incarnation_before : member.incarnation;
+      if (member.id == options_.self) {
+        matches[voters++] = incarnation == vote_.incarnation ? state_.durable_index() : LogIndex();
+      } else {
+        const Peer* peer = peers_.find_peer(member.id);
+        matches[voters++] = counts_as(*peer, incarnation) ? peer->match : LogIndex();
+      }
+    }
+    if (voters == 0) return LogIndex();
+    std::sort(matches.begin(), matches.begin() + static_cast<ptrdiff_t>(voters), std::greater<>());
+    return matches[voters / 2];
+  };
+  LogIndex index = majority_of(false);
+  if (members.is_joint()) index = std::min(index, majority_of(true));
+  // Only entries of the current term are committed by counting replicas (dissertation 3.6.2).
+  if (index <= state_.commit() || log_.term_at(index) != vote_.term) return;
+  for (LogIndex at = std::max(state_.commit().next(), term_first_index_); at <= index; ++at) {
+    uncommitted_bytes_ -= log_.entry(at).payload.size();
+  }
+  state_.set_commit(index);
+  changer_.on_configuration_committed();
+  if (election_.role() != Role::kLeader) return;
+  for (Peer& peer : peers_) {
+    send_appends(peer);
+    // Followers serve clients too, so send them the commit index now instead of with the next entry.
+    if (peer.flow == Peer::Flow::kReplicate && peer.commit_sent < state_.commit()) send_append(peer, 0);
+  }
+  read_index_.on_commit();
+  transfer_.finish_if_caught_up();
+}
+
+size_t Replicator::window_of(const Peer& peer) const {
+  return peer.window == 0 ? options_.inflight_messages_max : peer.window;
+}
+
+void Replicator::grow_window(Peer& peer) const {
+  if (peer.window == 0 || peer.acknowledged < peer.window) return;
+  peer.acknowledged = 0;
+  if (++peer.window >= options_.inflight_messages_max) peer.window = 0;
+}
+
+}  // namespace conclave::raft

@@ -1,0 +1,17 @@
+// The environment in which Raft's components run: options, randomness, and the time and output of the current step.
+#pragma once
+
+#include "base/random.h"
+#include "raft/options.h"
+#include "raft/step.h"
+
+namespace conclave::raft {
+
+struct StepContext {
+  const Options options;
+  Random random;
+  Instant now{};
+  Output* output = nullptr;  // null between steps
+};
+
+}  // namespace conclave::raft
