@@ -17,7 +17,7 @@ void assertion_failed(const char* file, int line, const char* expression, const 
   const std::string message =
       fmt::format("ASSERT {}:{}: {}{}{}", file, line, expression, values.empty() ? "" : ": ", values);
   std::fputs((message + "\n").c_str(), stderr);
-  // Taken once: an assertion inside the hook must not recurse.
+  // Clear the hook first, so that a failed assertion inside the hook does not recurse.
   if (AssertionHook hook = assertion_hook.exchange(nullptr)) hook(message);
   std::fflush(nullptr);
   std::abort();

@@ -1,5 +1,5 @@
-// ASSERT: broken logic ends the process, in every build, with the values that broke it. Input from a peer, a client or
-// a disk is never asserted on; that is a Result or an enum (docs/internals/architecture.md, "Three kinds of wrong").
+// Assertions, which are enabled in every build. A failed assertion prints the values involved and aborts. Never assert
+// on input from a peer, a client or a disk; return an error instead (docs/internals/architecture.md).
 #pragma once
 
 #include <string>
@@ -11,8 +11,8 @@ namespace conclave {
 [[noreturn]] void assertion_failed(const char* file, int line, const char* expression,
                                    const std::string& values) noexcept;
 
-// Called once, just before a failed assertion ends the process: the simulator prints its seed there. Not called from
-// production code. The hook must not return to the asserting code in any other way than by returning.
+// Called once, just before a failed assertion aborts the process. The simulator uses the hook to print its seed. The
+// hook must not throw or longjmp.
 using AssertionHook = void (*)(const std::string& message);
 void set_assertion_hook(AssertionHook hook) noexcept;
 
@@ -25,7 +25,7 @@ void set_assertion_hook(AssertionHook hook) noexcept;
     }                                                                   \
   } while (false)
 
-// With a message of fmt form: ASSERT_MSG(a < b, "a {} b {}", a, b).
+// Asserts with a formatted message, for example ASSERT_MSG(a < b, "a {} b {}", a, b).
 #define ASSERT_MSG(condition, ...)                                                              \
   do {                                                                                          \
     if (!(condition)) [[unlikely]] {                                                            \
@@ -33,7 +33,7 @@ void set_assertion_hook(AssertionHook hook) noexcept;
     }                                                                                           \
   } while (false)
 
-// Compares and prints both sides: ASSERT_CMP(applied, <=, committed).
+// Asserts a comparison and prints both operands on failure, for example ASSERT_CMP(applied, <=, committed).
 #define ASSERT_CMP(left, op, right)                                                                 \
   do {                                                                                              \
     const auto& assert_left_ = (left);                                                              \

@@ -42,10 +42,10 @@ uint64_t ByteReader::varint() {
     if (rest_.empty()) return fault<uint64_t>();
     const auto byte = static_cast<uint8_t>(rest_.front());
     rest_.remove_prefix(1);
-    if (shift == 63 && byte > 1) return fault<uint64_t>();  // past 64 bits
+    if (shift == 63 && byte > 1) return fault<uint64_t>();  // overflows 64 bits
     value |= static_cast<uint64_t>(byte & 0x7f) << shift;
     if ((byte & 0x80) == 0) {
-      if (byte == 0 && shift != 0) return fault<uint64_t>();  // a longer form of a smaller number
+      if (byte == 0 && shift != 0) return fault<uint64_t>();  // not the shortest encoding
       return value;
     }
   }
@@ -65,7 +65,7 @@ bool is_utf8(ByteView bytes) {
       if ((next & 0xc0U) != 0x80) return false;
       point = (point << 6) | (next & 0x3fU);
     }
-    // Longer than need be, half of a pair, or past the last.
+    // Reject overlong encodings, code points above U+10FFFF, and surrogates.
     if ((more == 2 && point < 0x800) || (more == 3 && (point < 0x10000 || point > 0x10ffff))) return false;
     if (point >= 0xd800 && point <= 0xdfff) return false;
   }

@@ -1,5 +1,5 @@
-// Bytes: views, shared immutable buffers, and little-endian encoding with bounds. A decoder never reads past its end
-// and never allocates more than the bytes present.
+// Byte views, shared immutable buffers and little-endian encoding. Decoding never reads past the end of the input and
+// never allocates more than the size of the input.
 #pragma once
 
 #include <atomic>
@@ -14,23 +14,22 @@
 
 namespace conclave {
 
-// Views of bytes are string_views: keys, values and protobuf fields already are.
+// A view of bytes. It is a string_view because keys, values and protobuf fields are strings.
 using ByteView = std::string_view;
 
-// Valid UTF-8: nothing longer than need be, no half of a pair, nothing past the last code point.
+// Returns true for valid UTF-8. Overlong encodings, surrogates and code points above U+10FFFF are invalid.
 [[nodiscard]] bool is_utf8(ByteView bytes);
-// 1 to 16 lower-case hex digits; nothing if it is none.
+// Parses 1 to 16 lowercase hex digits. Returns nullopt for any other text.
 [[nodiscard]] std::optional<uint64_t> parse_hex(ByteView text);
 
-// Immutable bytes with shared ownership, one allocation, one pointer wide. Copies may be held and dropped on any
-// thread; the bytes themselves never change. An entry's payload is copied into one of these once and shared by the log
-// in memory, the disk batch and the messages to peers.
+// An immutable, reference-counted buffer that takes one allocation and is one pointer wide. Copies may be made and
+// destroyed on any thread. The in-memory log, the disk batch and outgoing messages share an entry's payload this way.
 class SharedBytes {
  public:
   SharedBytes() = default;
-  // Copies `bytes` into a new buffer. Empty bytes need no buffer.
+  // Copies `bytes` into a new buffer. Empty input does not allocate.
   static SharedBytes copy_of(ByteView bytes) { return concat(bytes, {}); }
-  // One buffer of both, in order: a command is its header followed by the request's bytes.
+  // Copies `first` followed by `second` into a new buffer.
   static SharedBytes concat(ByteView first, ByteView second);
 
   SharedBytes(const SharedBytes& other) : buffer_(other.buffer_) { retain(); }
@@ -58,7 +57,7 @@ class SharedBytes {
   struct Buffer {
     std::atomic<uint32_t> owners;
     uint32_t size;
-    // `size` bytes follow.
+    // The `size` bytes of data follow this struct in memory.
   };
   [[nodiscard]] const char* data() const { return reinterpret_cast<const char*>(buffer_ + 1); }
   void retain() const {
@@ -96,9 +95,9 @@ class ByteWriter {
     store_le(raw, value);
     out_.append(raw, sizeof(T));
   }
-  // LEB128, 1 to 10 bytes.
+  // Writes a LEB128 integer of 1 to 10 bytes.
   void varint(uint64_t value);
-  // A varint length, then the bytes.
+  // Writes the length as a varint, followed by the bytes.
   void sized(ByteView bytes) {
     varint(bytes.size());
     out_.append(bytes);
@@ -110,8 +109,8 @@ class ByteWriter {
   std::string& out_;
 };
 
-// Reads what ByteWriter wrote, and anything else without harm: past the first fault every read returns zero or empty
-// and ok() is false, so that a decoder reads all its fields and asks once.
+// Reads the encoding of ByteWriter and is safe on arbitrary input. After the first error, every read returns zero or
+// empty and ok() is false, so a decoder can read all its fields and check once at the end.
 class ByteReader {
  public:
   explicit ByteReader(ByteView bytes) : rest_(bytes) {}
@@ -122,7 +121,7 @@ class ByteReader {
     rest_.remove_prefix(sizeof(T));
     return value;
   }
-  // Refuses more than 10 bytes, overflow and non-minimal forms: each value has one encoding.
+  // Rejects overflow and non-minimal encodings, so each value has exactly one encoding.
   uint64_t varint();
   ByteView sized() { return raw(varint()); }
   ByteView raw(uint64_t size) {
@@ -132,10 +131,10 @@ class ByteReader {
     return bytes;
   }
   [[nodiscard]] bool ok() const { return ok_; }
-  // ok, and nothing is left over.
+  // Returns true if all input was consumed without error.
   [[nodiscard]] bool finished() const { return ok_ && rest_.empty(); }
   [[nodiscard]] ByteView rest() const { return rest_; }
-  // Marks the input as bad: a field was read but its value cannot be.
+  // Marks the input as malformed. Decoders call this when a field has an invalid value.
   void reject() { (void)fault<uint64_t>(); }
 
  private:

@@ -7,7 +7,7 @@ namespace {
 
 constexpr uint32_t kPolynomial = 0x82f63b78;  // Castagnoli, bits reversed
 
-// Slicing by eight: row k is the crc of a byte followed by k zero bytes.
+// Builds the slicing-by-8 tables. Row k holds the CRC of each byte followed by k zero bytes.
 constexpr std::array<std::array<uint32_t, 256>, 8> make_tables() {
   std::array<std::array<uint32_t, 256>, 8> tables{};
   for (uint32_t i = 0; i < 256; ++i) {
@@ -26,7 +26,7 @@ constexpr std::array<std::array<uint32_t, 256>, 8> make_tables() {
 constexpr auto kTables = make_tables();
 
 #if defined(__x86_64__)
-// One stream: 8 bytes per 3 cycles, about 8 GB/s; faster than any disk here, so no interleaving.
+// A single stream reaches about 8 GB/s, which is faster than the disk, so this loop is not interleaved.
 __attribute__((target("sse4.2"))) uint32_t crc32c_sse42(ByteView bytes, uint32_t seed) {
   uint64_t crc = ~seed;
   const char* at = bytes.data();
@@ -42,7 +42,7 @@ __attribute__((target("sse4.2"))) uint32_t crc32c_sse42(ByteView bytes, uint32_t
   return ~crc32;
 }
 
-// The instruction takes three cycles and one can begin each cycle: four chains hide all of that.
+// The CRC instruction has a latency of three cycles but can start every cycle. Four streams hide that latency.
 __attribute__((target("sse4.2"))) void crc32c_four_sse42(const char* const (&buffers)[4], size_t size, uint32_t seed,
                                                          uint32_t (&out)[4]) {
   uint64_t crc[4] = {~seed, ~seed, ~seed, ~seed};

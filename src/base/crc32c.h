@@ -8,17 +8,16 @@
 
 namespace conclave {
 
-// Of `bytes`, continuing from `seed` (the crc of what came before; 0 at the start).
+// Returns the checksum of `bytes`. To checksum data in pieces, pass the previous result as `seed`.
 [[nodiscard]] uint32_t crc32c(ByteView bytes, uint32_t seed = 0);
 
-// The table form, whatever the processor has; for tests and other machines. Same answers.
+// The table-driven implementation, used by tests and on processors without a CRC instruction.
 [[nodiscard]] uint32_t crc32c_portable(ByteView bytes, uint32_t seed = 0);
 
-// Of four buffers of `size` bytes each, all from the same seed: the processor works on them side by side, three times
-// as fast as one after the other.
+// Checksums four buffers of `size` bytes in parallel, which is three times as fast as four separate calls.
 void crc32c_four(const char* const (&buffers)[4], size_t size, uint32_t seed, uint32_t (&out)[4]);
 
-// True if crc32c uses the processor's instruction.
+// Returns true if crc32c() uses the processor's CRC instruction.
 [[nodiscard]] bool crc32c_is_hardware();
 
 }  // namespace conclave

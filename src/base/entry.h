@@ -1,4 +1,4 @@
-// What raft and wal share: entries, positions, the vote, and what the log on disk hands to consensus at start.
+// The types shared by Raft and the write-ahead log: entries, positions, votes and the recovered state.
 #pragma once
 
 #include <cstdint>
@@ -11,11 +11,11 @@
 
 namespace conclave {
 
-// Stored in records and sent to peers: numbers are format, never renumbered.
+// The values are part of the disk and wire formats and must not change.
 enum class EntryType : uint8_t {
-  kHole = 0,           // the entry was acknowledged and its content is lost here; its term may be known. Never sent.
+  kHole = 0,           // placeholder for an acknowledged entry that was lost on disk; never sent to peers
   kNoop = 1,           // a leader's first entry of its term
-  kCommand = 2,        // for the state machine
+  kCommand = 2,        // a command for the state machine
   kConfiguration = 3,  // payload is an encoded Membership
 };
 
@@ -23,34 +23,34 @@ enum class EntryType : uint8_t {
 
 struct Entry {
   LogIndex index;
-  Term term;  // of a hole: zero if not known
+  Term term;  // zero for a hole whose term is unknown
   EntryType type = EntryType::kNoop;
   SharedBytes payload;
   friend bool operator==(const Entry&, const Entry&) = default;
 };
 
-// A place in the log as elections compare it: the later term wins, then the longer log (dissertation 3.6.1).
+// A log position. Positions are ordered as in elections: by term, then by index (dissertation 3.6.1).
 struct Position {
   Term term;
   LogIndex index;
   friend auto operator<=>(const Position&, const Position&) = default;
 };
 
-// What a server must never forget: the newest term it has seen, whom it voted for in it, and under which identity it
-// votes. Incarnation zero: it lost something it had promised and may not vote until the leader re-admits it.
+// The persistent voting state: the current term, the vote cast in it, and the identity under which the server votes.
+// Incarnation zero means that the server lost its state and may not vote until the leader readmits it.
 struct Vote {
   Term term;
   NodeId candidate;
   Incarnation incarnation;
-  // This server has promised leaders not to vote for others for a while (clock-lease reads): after a restart it votes
-  // for nobody for one such period. Durable before the first promise is given.
+  // True if this server has ever promised a leader not to vote, as clock-lease reads require. The flag is persisted
+  // before the first promise. After a restart, such a server does not vote for one election timeout.
   bool promises = false;
   friend bool operator==(const Vote&, const Vote&) = default;
 };
 
-// What one server is known to have had durable: in this life, under this identity, this term and, in it, the log up to
-// this position. Spread to all members with the commit index, so that a server whose disk was rolled back is told by
-// any peer that is alive (fault D13).
+// A lower bound on the term and log position that a server has stored durably under one boot and incarnation. The
+// leader distributes watermarks, so any peer can detect that a server's disk was rolled back (docs/internals/faults.md,
+// D13).
 struct Floor {
   NodeId node;
   Boot boot;
@@ -60,25 +60,25 @@ struct Floor {
   friend bool operator==(const Floor&, const Floor&) = default;
 };
 
-// The newest snapshot: the state after applying `last`, and the membership in force there.
+// Identifies a snapshot by the last entry that it includes, and records the membership at that entry.
 struct SnapshotMark {
   Position last;
   Membership membership;
   friend bool operator==(const SnapshotMark&, const SnapshotMark&) = default;
 };
 
-// Why a server may not vote with what it found on its disk.
+// Whether a server can trust its recovered state enough to vote, and if not, why.
 enum class Certainty : uint8_t {
   kCertain,
-  kLastUncertain,  // the last acknowledged batch cannot be told from damage
-  kVoteUncertain,  // no good copy of the newest vote
-  kEmpty,          // nothing there, though this server has lived before or joins an old cluster
-  kRolledBack,     // behind what a peer knows this server acknowledged
+  kLastUncertain,  // the last batch is damaged and may have been acknowledged
+  kVoteUncertain,  // the newest vote may have been lost
+  kEmpty,          // there is no state, although the server is not founding a new cluster
+  kRolledBack,     // the state is older than data that this server acknowledged to a peer
 };
 [[nodiscard]] std::string_view to_string(Certainty certainty);
 
-// What recovery found, for one group. entries are contiguous from snapshot.last.index + 1 or earlier to last.index;
-// places whose content is lost are entries of type kHole. last is the logical last position, holes included.
+// The state of one group after recovery from disk. `entries` is contiguous, starts no later than just after the
+// snapshot, and ends at `last`. Lost entries have type kHole.
 struct Recovered {
   GroupId group;
   Certainty certainty = Certainty::kEmpty;
@@ -86,8 +86,8 @@ struct Recovered {
   SnapshotMark snapshot;
   std::vector<Entry> entries;
   Position last;
-  LogIndex commit;            // a commit mark that was durable; may lag
-  std::vector<Floor> floors;  // of the peers, as of that mark
+  LogIndex commit;            // the persisted commit index, which may lag
+  std::vector<Floor> floors;  // the peers' watermarks, as persisted with `commit`
 };
 
 }  // namespace conclave

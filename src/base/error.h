@@ -1,4 +1,4 @@
-// Result: the world failing, handed to the caller who can act.
+// Error, Result and Status, which report expected failures such as I/O errors and malformed input.
 #pragma once
 
 #include <cstdint>
@@ -10,19 +10,19 @@
 
 namespace conclave {
 
-// A code exists only if some caller acts differently on it.
+// Add a code only if some caller needs to handle it differently.
 enum class ErrorCode : uint8_t {
-  kInvalidArgument,  // the caller asked for something that can never be
-  kMalformed,        // bytes that are not what they should be
+  kInvalidArgument,  // the request can never succeed
+  kMalformed,        // the data cannot be decoded
   kNotFound,
   kAlreadyExists,
-  kOutOfRange,  // past the end of the file or the range kept
-  kIo,          // the device failed; for a write or sync: nothing may be acknowledged after it, ever
-  kUnreadable,  // a read failed or returned what cannot be; a copy elsewhere may serve
-  kNoSpace,     // the device is full: an expected state
-  kLocked,      // somebody else holds it
-  kForeign,     // it belongs to another cluster or member
-  kVersion,     // written by a version this one does not know
+  kOutOfRange,  // beyond the end of a file or outside the retained range
+  kIo,          // a device error; after a failed write or sync, nothing more may be acknowledged
+  kUnreadable,  // a read failed or returned damaged data; another copy may be intact
+  kNoSpace,     // the disk is full, which is recoverable
+  kLocked,      // another process holds the lock
+  kForeign,     // the data belongs to another cluster or member
+  kVersion,     // the data has an unsupported format version
   kCrashed,     // simulation only: this machine lost power during the call
 };
 
@@ -30,7 +30,7 @@ enum class ErrorCode : uint8_t {
 
 struct Error {
   ErrorCode code = ErrorCode::kInvalidArgument;
-  std::string message;  // what happened, to what; for people
+  std::string message;  // human-readable description
 };
 
 template <class T>
@@ -44,7 +44,7 @@ template <class... Args>
 
 }  // namespace conclave
 
-// Leaves the function with the error of `expression`, if it has one. For expressions whose value is not needed.
+// Evaluates `expression` and returns its error from the enclosing function, if there is one.
 #define RETURN_IF_ERROR(expression)                           \
   do {                                                        \
     if (auto status_ = (expression); !status_) [[unlikely]] { \
@@ -55,7 +55,7 @@ template <class... Args>
 #define CONCLAVE_CONCAT_INNER(a, b) a##b
 #define CONCLAVE_CONCAT(a, b) CONCLAVE_CONCAT_INNER(a, b)
 
-// ASSIGN_OR_RETURN(auto file, disk.open(name)): the value, or the error to the caller.
+// Assigns the value of a Result or returns its error, for example ASSIGN_OR_RETURN(auto file, disk.open(name)).
 #define ASSIGN_OR_RETURN(declaration, expression) \
   ASSIGN_OR_RETURN_INNER(CONCLAVE_CONCAT(result_, __LINE__), declaration, expression)
 #define ASSIGN_OR_RETURN_INNER(temporary, declaration, expression) \

@@ -1,4 +1,4 @@
-// Limits with their reasons. What arrives from outside is compared with these before anything is allocated.
+// Size limits. External input is checked against them before any memory is allocated.
 #pragma once
 
 #include <cstddef>
@@ -6,29 +6,29 @@
 
 namespace conclave {
 
-// Members of one group, voters and learners of both configurations together. Quorums grow with it and nothing is gained
-// past seven voters; a fixed bound lets every per-member table be an array.
+// The maximum number of members in a group, including learners and both halves of a joint configuration. More than
+// seven voters bring no benefit, and a fixed limit lets per-member tables be arrays.
 inline constexpr size_t kMembersMax = 16;
 
-// One log entry. etcd's clients send requests up to 1.5 MiB; internal transactions may be larger; anything beyond is
-// split by the layer that makes it.
+// The maximum size of a log entry. etcd clients send up to 1.5 MiB, but internal transactions can be larger. Layers
+// split transactions that would exceed the limit.
 inline constexpr size_t kEntryBytesMax = size_t{8} << 20;
 
-// One message between peers: a batch of entries is cut before it, a single largest entry still fits.
+// The maximum size of a message between peers. It has room for one entry of the maximum size.
 inline constexpr size_t kPeerMessageBytesMax = kEntryBytesMax + (size_t{64} << 10);
 
-// Entries in one message between peers. Bounds the work of one step; 64-byte entries fill 64 KiB here, more gains
-// nothing (a 64 KiB write costs no more than 4 KiB on the disks measured).
+// The maximum number of entries in a message, which bounds the work of one step. With 64-byte entries this makes a 64
+// KiB write. Larger batches brought no gain on the disks that we measured.
 inline constexpr size_t kEntriesPerMessageMax = 1024;
 
-// Terms and indexes above this are refused from a peer: at a million a second they take 146,000 years to reach, and the
-// arithmetic on what is below can never overflow.
+// Peers' terms and indexes above this value are rejected, so arithmetic on them cannot overflow. Reaching it at a
+// million entries per second takes 146,000 years.
 inline constexpr uint64_t kProtocolNumberMax = uint64_t{1} << 62;
 
-// Grain of everything that can tear or rot on a disk.
+// The unit in which the log detects torn writes and corruption.
 inline constexpr size_t kSectorBytes = 512;
 
-// Alignment of writes that go past the page cache.
+// The alignment required for direct I/O.
 inline constexpr size_t kBlockBytes = 4096;
 
 }  // namespace conclave

@@ -1,7 +1,7 @@
 #include "base/mark.h"
 
 extern "C" {
-// Made by the linker for a section whose name is an identifier; weak, since a program may have no mark.
+// The linker defines these symbols at the bounds of the section. They are weak because a program may have no marks.
 extern conclave::Mark* const __start_conclave_marks[] __attribute__((weak));  // NOLINT(bugprone-reserved-identifier)
 extern conclave::Mark* const __stop_conclave_marks[] __attribute__((weak));   // NOLINT(bugprone-reserved-identifier)
 }

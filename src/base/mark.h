@@ -1,8 +1,7 @@
-// REACHED: a mark at a rare branch, counted. The simulator asks at the end of a range of seeds which marks never fired:
-// a branch that no test reaches is not tested. A mark costs one relaxed add and changes nothing.
+// REACHED(name) counts how often a rare branch runs, at the cost of one relaxed atomic add. After a range of seeds, the
+// simulator reports the marks that were never reached.
 //
-// Use it in functions of .cc files, not in templates or inline functions: each mark is an object in a section of its
-// own, so that marks never reached are known too.
+// Each mark is registered in a linker section, so use it only in .cc files, outside templates and inline functions.
 #pragma once
 
 #include <atomic>
@@ -18,7 +17,7 @@ struct Mark {
   std::atomic<uint64_t> hits{0};
 };
 
-// Every mark linked into this program, reached or not. Order is the linker's: sort by name before printing.
+// Returns all marks in the program, reached or not, in link order.
 [[nodiscard]] std::span<Mark* const> all_marks();
 
 }  // namespace conclave

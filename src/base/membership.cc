@@ -166,7 +166,7 @@ Result<Membership> Membership::decode(ByteView bytes) {
     if (!reader.ok() || role > 3 || role_before > 3) return fail(ErrorCode::kMalformed, "membership: bad member");
     member.role = static_cast<MemberRole>(role);
     member.role_before = static_cast<MemberRole>(role_before);
-    // Appended as they come: the order is checked below, so that each membership has one encoding.
+    // Keep the input order. Unsorted input is rejected below, so that each membership has only one encoding.
     membership.members_[membership.size_++] = member;
   }
   if (!reader.finished()) return fail(ErrorCode::kMalformed, "membership: bytes left over");

@@ -1,6 +1,5 @@
-// Who takes part in one group, and under which identity. A voter is (server, incarnation): a server that lost what it
-// had promised comes back as another voter, by a joint change, and its old identity never acts again. So re-admission
-// needs no rule of its own beyond joint consensus (dissertation 4.3).
+// The members of a Raft group. A voter is a pair of server and incarnation. A server that lost its state returns as a
+// different voter, so ordinary joint consensus (dissertation 4.3) is enough to readmit it safely.
 #pragma once
 
 #include <array>
@@ -18,9 +17,9 @@ namespace conclave {
 
 enum class MemberRole : uint8_t {
   kNone = 0,        // not a member of this configuration
-  kVoter = 1,       // counts in every quorum
-  kLearner = 2,     // receives the log, counts nowhere
-  kPromotable = 3,  // a learner whose add asked that it become a voter once caught up
+  kVoter = 1,       // counts toward quorums
+  kLearner = 2,     // receives the log but does not count toward quorums
+  kPromotable = 3,  // a learner that becomes a voter once it has caught up
 };
 [[nodiscard]] std::string_view to_string(MemberRole role);
 
@@ -28,18 +27,18 @@ struct Member {
   NodeId id;
   MemberRole role = MemberRole::kNone;  // in the newest configuration
   Incarnation incarnation;
-  // In the configuration being left, while the change is joint; otherwise none and zero.
+  // The role and incarnation in the old half of a joint configuration. They are unset otherwise.
   MemberRole role_before = MemberRole::kNone;
   Incarnation incarnation_before;
   friend bool operator==(const Member&, const Member&) = default;
 };
 
-// One configuration, or two while a joint change is under way. A value without heap: at most kMembersMax members,
-// sorted by id. Made valid by decode() and by the functions here; an invalid one never reaches raft.
+// A configuration, which is joint during a change. It holds up to kMembersMax members, sorted by id, without heap
+// allocation. decode() rejects invalid configurations, so they never reach Raft.
 class Membership {
  public:
   Membership() = default;
-  // Of these voters, each at incarnation 1: how a cluster begins.
+  // Returns the initial configuration of a cluster, with every voter at incarnation 1.
   static Membership of_voters(std::span<const NodeId> ids);
 
   [[nodiscard]] std::span<const Member> members() const { return {members_.data(), size_}; }
@@ -47,30 +46,29 @@ class Membership {
   [[nodiscard]] bool empty() const { return size_ == 0; }
   [[nodiscard]] const Member* find(NodeId id) const;
   [[nodiscard]] bool contains(NodeId id) const { return find(id) != nullptr; }
-  // A voter in either configuration, under this incarnation.
+  // Returns true if this incarnation of the server is a voter in the old or the new configuration.
   [[nodiscard]] bool is_voter(NodeId id, Incarnation incarnation) const;
-  // The highest incarnation the server has in either configuration; zero if it is no member.
+  // Returns the server's highest incarnation in either configuration, or zero if it is not a member.
   [[nodiscard]] Incarnation incarnation_of(NodeId id) const;
 
-  // Adds or replaces by id, keeping the order. False if full.
+  // Adds the member, or replaces the member with the same id. Returns false if there is no room.
   bool set(const Member& member);
   void remove(NodeId id);
   void set_joint(bool joint) { joint_ = joint; }
 
-  // The joint configuration that leads from this one (which must not be joint) to `target` (not joint either).
+  // Returns the joint configuration of this one and `target`. Neither may be joint already.
   [[nodiscard]] Membership joint_to(const Membership& target) const;
-  // The configuration a joint one leads to: what stands before is dropped, members without a role too.
+  // Returns the new half of this joint configuration.
   [[nodiscard]] Membership leave_joint() const;
 
-  // Why this cannot be a configuration, or empty: no voter in one of the two, a voter without incarnation, leftovers of
-  // a joint change outside one.
+  // Returns why the configuration is invalid, for example because it has no voter, or an empty string if it is valid.
   [[nodiscard]] std::string_view invalid_reason() const;
 
-  // Version 1 of the format, documented in docs/internals/formats/membership.md.
+  // The format is specified in docs/internals/formats/membership.md.
   void encode(std::string& out) const;
   [[nodiscard]] static Result<Membership> decode(ByteView bytes);
 
-  // "1 2 3", "(1 2 3)->(1 2 4) learners 5"; for traces and logs.
+  // Returns text for logs, such as "1 2 3" or "(1 2 3)->(1 2 4) learners 5".
   [[nodiscard]] std::string describe() const;
 
   friend bool operator==(const Membership& a, const Membership& b);

@@ -52,7 +52,7 @@ TEST(Membership, EncodingRoundTrips) {
   }
 }
 
-// Whatever is accepted is a valid configuration and encodes to the very bytes it came from.
+// Any input that decodes must be a valid configuration and must encode back to the same bytes.
 TEST(Membership, RandomBytesNeverMakeAnInvalidOne) {
   Random random(7);
   std::string good;

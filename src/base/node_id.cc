@@ -4,7 +4,7 @@
 
 namespace conclave {
 
-// FNV-1a, then a mix.
+// Computes FNV-1a and then mixes the bits.
 uint64_t hash_of_text(std::string_view text) {
   uint64_t hash = 0xcbf29ce484222325;
   for (const char byte : text) hash = (hash ^ static_cast<uint8_t>(byte)) * 0x100000001b3;

@@ -1,4 +1,4 @@
-// Ids made of names: the same wherever they are computed, so that nobody has to hand them out.
+// Derives ids from names by hashing, so that no coordination is needed to assign them.
 #pragma once
 
 #include <string_view>
@@ -7,11 +7,10 @@
 
 namespace conclave {
 
-// Never zero; similar texts differ in more than a few bits.
+// Returns a well-mixed hash that is never zero.
 [[nodiscard]] uint64_t hash_of_text(std::string_view text);
 
-// Of a server: of its name where the cluster began with it, of its peers' address, "HOST:PORT", where it was added to a
-// running one.
+// Returns a server's id. Pass the name of a founding member, or the peer address ("HOST:PORT") of a later member.
 [[nodiscard]] NodeId node_id_of(std::string_view name);
 
 }  // namespace conclave

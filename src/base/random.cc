@@ -29,7 +29,7 @@ uint64_t Random::next() {
 
 uint64_t Random::below(uint64_t bound) {
   ASSERT(bound > 0);
-  // Lemire's multiply-and-reject: the high half of next() * bound, rejecting the few low halves that would bias it.
+  // Lemire's method: take the high half of next() * bound, and reject the few values that would cause bias.
   __extension__ using Wide = unsigned __int128;
   Wide product = static_cast<Wide>(next()) * bound;
   if (static_cast<uint64_t>(product) < bound) {
@@ -40,8 +40,8 @@ uint64_t Random::below(uint64_t bound) {
 }
 
 Duration Random::exponential(Duration mean) {
-  // -ln(u) by halves: the leading zeros of a uniform word are geometric with mean 1 and give the integer part of
-  // -log2(u); the bits after the leading one, taken linearly, its fraction. ln 2 is 693147/1000000.
+  // Approximate -ln(u) as -log2(u) * ln 2. The leading zeros of a uniform word give the integer part of -log2(u), and
+  // the following bits approximate the fraction linearly.
   const uint64_t word = next() | 1;  // at most 63 leading zeros
   const auto zeros = static_cast<uint64_t>(std::countl_zero(word));
   const uint64_t mantissa = zeros == 63 ? 0 : (word << (zeros + 1)) >> 44;  // 20 bits

@@ -11,16 +11,15 @@
 
 namespace conclave {
 
-// xoshiro256** seeded by splitmix64 (Blackman and Vigna). Owned by one object, never shared between threads. Not for
-// secrets: those come from env::Random.
+// xoshiro256** seeded by splitmix64 (Blackman and Vigna). It is not thread-safe. Use env::Random for secrets.
 class Random {
  public:
   explicit Random(uint64_t seed);
 
   uint64_t next();
-  // Uniform in [0, bound); bound > 0. Without bias.
+  // Returns a uniform value in [0, bound). `bound` must be positive.
   uint64_t below(uint64_t bound);
-  // Uniform in [low, high], both included.
+  // Returns a uniform value in [low, high].
   uint64_t between(uint64_t low, uint64_t high) {
     ASSERT_CMP(low, <=, high);
     return high - low == UINT64_MAX ? next() : low + below(high - low + 1);
@@ -29,19 +28,19 @@ class Random {
     ASSERT(low <= high);
     return low + Duration(static_cast<int64_t>(below(static_cast<uint64_t>((high - low).count()) + 1)));
   }
-  // True `numerator` times in `denominator`.
+  // Returns true with probability numerator / denominator.
   bool chance(uint64_t numerator, uint64_t denominator) { return below(denominator) < numerator; }
   bool coin() { return (next() >> 63) != 0; }
-  // Roughly exponential with this mean, at most 16 times it: many small, few large. Integer arithmetic only.
+  // Returns a roughly exponentially distributed duration, capped at 16 times the mean.
   Duration exponential(Duration mean);
-  // An index below weights.size(), each as often as its weight says; the sum must not be zero.
+  // Returns an index with probability proportional to its weight. The weights must not all be zero.
   size_t weighted(std::span<const uint32_t> weights);
 
   template <class T>
   void shuffle(std::span<T> items) {
     for (size_t i = items.size(); i > 1; --i) std::swap(items[i - 1], items[below(i)]);
   }
-  // An independent generator: what it gives does not depend on how much is drawn here afterwards.
+  // Returns a new generator whose output does not depend on later use of this generator.
   Random fork() { return Random(next()); }
 
  private:

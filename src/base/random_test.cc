@@ -10,7 +10,7 @@
 namespace conclave {
 namespace {
 
-// Fixed for ever: seeds in the corpus of failures mean something only while these numbers stay.
+// The sequence must never change, or the recorded seeds would no longer reproduce their failures.
 TEST(Random, SequenceIsFixed) {
   Random random(1);
   const std::array<uint64_t, 3> first{random.next(), random.next(), random.next()};

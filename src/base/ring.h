@@ -1,4 +1,4 @@
-// A queue in one piece of memory that grows by doubling and is never freed: in steady state nothing is allocated.
+// A ring buffer that doubles when full and never shrinks, so it does not allocate in steady state.
 #pragma once
 
 #include <algorithm>
@@ -10,7 +10,7 @@
 
 namespace conclave {
 
-// Elements by position from the front. Dropped elements are reset to T{} so that what they own is released at once.
+// Indexes count from the front. A removed element is reset to T{} to release its resources immediately.
 template <class T>
 class Ring {
  public:

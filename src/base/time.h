@@ -1,4 +1,4 @@
-// Time as a value. The core is told what time it is; nothing in it can ask.
+// Time types. Deterministic code receives the current time as an argument and never reads a clock.
 #pragma once
 
 #include <chrono>
@@ -6,7 +6,7 @@
 
 namespace conclave {
 
-// A monotonic clock without now(): instants come from env::Clock or from the simulator, and only they make them.
+// A clock type without now(). Instants come only from env::Clock or from the simulator.
 struct MonotonicClock {
   using duration = std::chrono::nanoseconds;
   using rep = duration::rep;
@@ -18,14 +18,14 @@ struct MonotonicClock {
 using Duration = MonotonicClock::duration;
 using Instant = MonotonicClock::time_point;
 
-// Later than any instant that will ever be: "no deadline".
+// Means "no deadline". It compares later than every real instant.
 inline constexpr Instant kNever = Instant::max();
 
 [[nodiscard]] constexpr int64_t to_milliseconds(Duration d) {
   return std::chrono::duration_cast<std::chrono::milliseconds>(d).count();
 }
 
-// Nanoseconds since the clock's own zero; for traces and digests.
+// Returns the nanoseconds since the clock's epoch, for traces and digests.
 [[nodiscard]] constexpr int64_t to_nanoseconds(Instant t) {
   return t.time_since_epoch().count();
 }

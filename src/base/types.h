@@ -1,5 +1,4 @@
-// The words everyone uses: strong types for the numbers of the protocol. A term is never compared with an index by
-// accident, and none converts silently from or to an integer.
+// Strong integer types. They do not convert implicitly, so a term cannot be confused with an index.
 #pragma once
 
 #include <compare>
@@ -11,7 +10,7 @@
 
 namespace conclave {
 
-// A number that names a thing. Equality and order (for containers) only; no arithmetic.
+// An identifier. It supports comparison but no arithmetic.
 template <class Tag, class Rep = uint64_t>
 class Identity {
  public:
@@ -19,7 +18,7 @@ class Identity {
   constexpr Identity() = default;
   explicit constexpr Identity(Rep value) : value_(value) {}
   [[nodiscard]] constexpr Rep value() const { return value_; }
-  // Zero names nothing, in every identity type.
+  // Zero is never a valid identifier.
   [[nodiscard]] constexpr bool is_set() const { return value_ != 0; }
   friend constexpr auto operator<=>(const Identity&, const Identity&) = default;
 
@@ -27,7 +26,7 @@ class Identity {
   Rep value_ = 0;
 };
 
-// A number that counts: positions and epochs. Steps by plain integers; the difference of two is a plain integer.
+// A counter, such as a term or an index. Integers can be added to it, and the difference of two is an integer.
 template <class Tag, class Rep = uint64_t>
 class Ordinal {
  public:
@@ -36,7 +35,7 @@ class Ordinal {
   explicit constexpr Ordinal(Rep value) : value_(value) {}
   [[nodiscard]] constexpr Rep value() const { return value_; }
   [[nodiscard]] constexpr Ordinal next() const { return Ordinal(value_ + 1); }
-  // The one before; of zero, zero.
+  // Returns the previous value, saturating at zero.
   [[nodiscard]] constexpr Ordinal prev() const { return Ordinal(value_ == 0 ? 0 : value_ - 1); }
   constexpr Ordinal& operator++() {
     ++value_;
@@ -51,24 +50,22 @@ class Ordinal {
   Rep value_ = 0;
 };
 
-// Consensus.
 using Term = Ordinal<struct TermTag>;
-using LogIndex = Ordinal<struct LogIndexTag>;            // 1 is the first entry; 0 is "before the log"
-using WriteSequence = Ordinal<struct WriteSequenceTag>;  // numbers durable writes of one boot, in order
-using NodeId = Identity<struct NodeIdTag>;               // a server; never reused
-using GroupId = Identity<struct GroupIdTag>;             // one ordered log
+using LogIndex = Ordinal<struct LogIndexTag>;            // the first entry has index 1
+using WriteSequence = Ordinal<struct WriteSequenceTag>;  // numbers the log writes of one boot
+using NodeId = Identity<struct NodeIdTag>;               // identifies a server; never reused
+using GroupId = Identity<struct GroupIdTag>;             // identifies a Raft group
 using ClusterId = Identity<struct ClusterIdTag>;
-using Boot = Ordinal<struct BootTag>;                // one life of a server process; grows with each start
-using Incarnation = Ordinal<struct IncarnationTag>;  // one voting identity of a server; 0 is "may not vote"
-using ReadId = Ordinal<struct ReadIdTag>;            // one read-index round; never reused within a boot
+using Boot = Ordinal<struct BootTag>;                // increases with each start of a server
+using Incarnation = Ordinal<struct IncarnationTag>;  // a server's voting identity; zero cannot vote
+using ReadId = Ordinal<struct ReadIdTag>;            // a read-index round; unique within a boot
 
-// Keyspace. Signed, as etcd's API has them.
+// Revisions and lease ids are signed because they are signed in etcd's API.
 using Revision = Ordinal<struct RevisionTag, int64_t>;
 using LeaseId = Identity<struct LeaseIdTag, int64_t>;
 using SessionId = Identity<struct SessionIdTag>;
 
-// A fixed mix (the finaliser of splitmix64): each bit of the result hangs on all of the argument, on every compiler
-// alike.
+// Mixes the bits of `x` with the finalizer of splitmix64. The result is the same on every platform.
 [[nodiscard]] constexpr uint64_t mix64(uint64_t x) {
   x = (x ^ (x >> 30)) * 0xbf58476d1ce4e5b9ULL;
   x = (x ^ (x >> 27)) * 0x94d049bb133111ebULL;
@@ -80,7 +77,7 @@ using SessionId = Identity<struct SessionIdTag>;
 template <class Tag, class Rep>
 struct std::hash<conclave::Identity<Tag, Rep>> {
   size_t operator()(const conclave::Identity<Tag, Rep>& id) const noexcept {
-    // Not the library's, so that no order depends on it.
+    // Use our own hash, so that hash values do not depend on the standard library.
     return static_cast<size_t>(conclave::mix64(static_cast<uint64_t>(id.value())));
   }
 };

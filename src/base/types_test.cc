@@ -7,7 +7,7 @@
 namespace conclave {
 namespace {
 
-// The point of strong types: these must not compile.
+// Strong types must not convert to integers or to each other.
 static_assert(!std::is_convertible_v<uint64_t, Term>);
 static_assert(!std::is_convertible_v<Term, uint64_t>);
 static_assert(!std::is_constructible_v<Term, LogIndex>);

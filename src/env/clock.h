@@ -6,13 +6,13 @@
 
 namespace conclave::env {
 
-// Where instants come from. Any thread.
+// A source of time. Implementations are thread-safe.
 class Clock {
  public:
   virtual ~Clock() = default;
-  // Monotonic, and counting while the machine is suspended: a server that slept must see that its leases ran out.
+  // Returns monotonic time that keeps counting during suspend, so that a resumed server sees its leases as expired.
   [[nodiscard]] virtual Instant now() = 0;
-  // Milliseconds since 1970, for people and log lines only: it jumps, and nothing may be decided by it.
+  // Returns milliseconds since the Unix epoch. The wall clock can jump, so use it only for display.
   [[nodiscard]] virtual int64_t wall_milliseconds() = 0;
 };
 

@@ -1,13 +1,12 @@
-// Disk: the files of one data directory, as the log and the snapshots see them. Calls block their thread and are made
-// by one thread per disk; in the simulator a call returns at once and its time passes before the next one.
+// The file system interface for one data directory. Calls block. In the simulator they return immediately, and their
+// duration elapses before the next call.
 //
-// What is durable: bytes after sync() or write_durable() of their file, and names (created, renamed, removed) after
-// sync_directory() of their directory. Until then a crash may keep any subset of the sectors written, and any of the
-// names.
+// File contents are durable after sync() or write_durable(). Creating, renaming or removing a file is durable after
+// sync_directory(). Before that, a crash may keep any subset of the written sectors and directory changes.
 //
-// A failed write, write_durable, sync or sync_directory leaves unknown what is on the disk and may have made the page
-// cache lie: it must never be tried again, nothing after it acknowledged, and the process ends (faults D7, D8).
-// kNoSpace from write or resize is the exception: nothing was promised and the disk is sound.
+// After a failed write or sync, the state of the disk and the page cache is unknown. The caller must not retry or
+// acknowledge anything, and the process must exit (docs/internals/faults.md, D7 and D8). The only exception is kNoSpace
+// from write() or resize(), which is recoverable.
 #pragma once
 
 #include <cstddef>
@@ -26,63 +25,60 @@ namespace conclave::env {
 
 class File {
  public:
-  virtual ~File() = default;  // closes; durable only as far as synced
-  // Fills `into` from `offset`. kOutOfRange if the file ends before; kUnreadable if the device cannot give the bytes.
+  virtual ~File() = default;  // closes the file without syncing it
+  // Fills `into` from `offset`. Fails with kOutOfRange if the file is too short, or kUnreadable on a device error.
   [[nodiscard]] virtual Status read(uint64_t offset, std::span<char> into) = 0;
-  // Into the cache; extends the file where needed.
+  // Writes to the page cache, extending the file if necessary.
   [[nodiscard]] virtual Status write(uint64_t offset, ByteView bytes) = 0;
-  // Bytes and any change of size are durable when this returns. For a file opened direct, offset, size and address of
-  // the bytes are multiples of kBlockBytes.
+  // Writes and syncs the bytes. With direct I/O, the offset, size and address must be multiples of kBlockBytes.
   [[nodiscard]] virtual Status write_durable(uint64_t offset, ByteView bytes) = 0;
-  // All that was written to this file is durable when this returns.
+  // Makes all earlier writes to this file durable.
   [[nodiscard]] virtual Status sync() = 0;
-  // Hands what was written in this range to the device and waits until it is there, so that a later sync of a large
-  // file keeps nobody else waiting. Promises nothing. A disk without a cache has nothing to do.
+  // Flushes a range to the device, so that a later sync is short and does not stall other files. It does not guarantee
+  // durability.
   [[nodiscard]] virtual Status write_back(uint64_t /*offset*/, uint64_t /*bytes*/) { return {}; }
   [[nodiscard]] virtual Result<uint64_t> size() = 0;
-  // Cuts, or extends with zeros that may take no space.
+  // Truncates the file, or extends it with zeros that may be sparse.
   [[nodiscard]] virtual Status resize(uint64_t bytes) = 0;
 };
 
 enum class OpenMode : uint8_t {
-  kRead,    // must exist
-  kWrite,   // must exist; read and write
-  kCreate,  // must not exist; read and write
+  kRead,    // opens an existing file read-only
+  kWrite,   // opens an existing file for reading and writing
+  kCreate,  // creates a file, which must not exist yet
 };
 
 struct OpenOptions {
   OpenMode mode = OpenMode::kRead;
-  // Past the page cache, each write durable by itself (O_DIRECT | O_DSYNC). kInvalidArgument where the file system
-  // cannot.
+  // Opens the file with O_DIRECT | O_DSYNC. Fails with kInvalidArgument if the file system does not support that.
   bool direct = false;
 };
 
-// Held while the process lives or until destroyed.
+// An exclusive lock on a data directory. It is released on destruction or when the process exits.
 class DirectoryLock {
  public:
   virtual ~DirectoryLock() = default;
 };
 
-// Paths are relative to the data directory, with '/' between parts; "" is the directory itself.
+// Paths are relative to the data directory and use '/' as the separator. "" is the data directory itself.
 class Disk {
  public:
   virtual ~Disk() = default;
   [[nodiscard]] virtual Result<std::unique_ptr<File>> open(std::string_view path, OpenOptions options) = 0;
-  // Replaces `to` if it exists, atomically.
+  // Atomically replaces `to` if it exists.
   [[nodiscard]] virtual Status rename(std::string_view from, std::string_view to) = 0;
   [[nodiscard]] virtual Status remove(std::string_view path) = 0;
-  // One level; kAlreadyExists if it is there.
+  // Does not create parent directories. Fails with kAlreadyExists if the directory exists.
   [[nodiscard]] virtual Status create_directory(std::string_view path) = 0;
   [[nodiscard]] virtual Status sync_directory(std::string_view path) = 0;
-  // Names in the directory, sorted, without "." and "..".
+  // Returns the sorted names in a directory, without "." and "..".
   [[nodiscard]] virtual Result<std::vector<std::string>> list(std::string_view path) = 0;
-  // kLocked if another process holds the data directory.
+  // Fails with kLocked if another process has locked the data directory.
   [[nodiscard]] virtual Result<std::unique_ptr<DirectoryLock>> lock() = 0;
-  // Bytes that can still be written.
   [[nodiscard]] virtual Result<uint64_t> free_bytes() = 0;
 };
 
-// Memory aligned for direct writes. Grows by doubling, never shrinks; content beyond what is kept is undefined.
+// A buffer aligned for direct I/O. It grows by doubling and never shrinks.
 class AlignedBuffer {
  public:
   AlignedBuffer() = default;
@@ -93,7 +89,7 @@ class AlignedBuffer {
   AlignedBuffer& operator=(const AlignedBuffer&) = delete;
   ~AlignedBuffer();
 
-  // At least `capacity` bytes; the first `keep` bytes survive a move to larger memory.
+  // Grows the buffer to at least `capacity` bytes. Only the first `keep` bytes are preserved.
   void reserve(size_t capacity, size_t keep = 0);
   [[nodiscard]] char* data() { return data_; }
   [[nodiscard]] const char* data() const { return data_; }

@@ -8,27 +8,27 @@
 
 namespace conclave::env {
 
-// Frames of a lane never wait behind frames of a later one.
+// The priority of a frame, from highest to lowest. A frame never queues behind frames of a lower priority.
 enum class Lane : uint8_t {
   kConsensus,  // votes, heartbeats, appends
-  kForward,    // proposals and keep-alives on their way to the leader, and the answers
+  kForward,    // forwarded proposals and keep-alives, and their replies
   kBulk,       // snapshots and repair
 };
 
-// What a replica hears from the links to its peers. Called on the replica's thread.
+// Receives events from the links to peers. The callbacks run on the replica's thread.
 class NetworkReceiver {
  public:
   virtual ~NetworkReceiver() = default;
-  // A whole frame as the peer sent it: authenticated as coming from `from`, otherwise untrusted.
+  // Delivers a complete frame. The sender is authenticated, but the content is not trusted.
   virtual void on_frame(NodeId from, ByteView frame) = 0;
-  // A link to the peer stands, to a process that was not reached before or again.
+  // Called when a link to the peer is established or reestablished.
   virtual void on_link_up(NodeId peer) = 0;
-  // The link broke, as when the peer's process ended. A hint: the peer may live.
+  // Called when the link to the peer breaks. The peer may still be running.
   virtual void on_link_broken(NodeId peer) = 0;
 };
 
-// Links to the peers of one cluster. Sending never blocks, frames of one lane to one peer keep their order while the
-// link stands, and any frame may be lost; queues are bounded and what does not fit is dropped and counted.
+// Sends frames to peers without blocking. Frames in one lane to one peer stay in order while the link is up. Any frame
+// may be lost, and frames that do not fit into the bounded queue are dropped and counted.
 class Network {
  public:
   virtual ~Network() = default;

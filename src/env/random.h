@@ -4,7 +4,7 @@
 
 namespace conclave::env {
 
-// Unpredictable numbers: seeds, ids and secrets. Any thread.
+// A thread-safe source of unpredictable numbers for seeds, ids and secrets.
 class Random {
  public:
   virtual ~Random() = default;

@@ -1,6 +1,5 @@
-// What a leader has proposed in its term and not applied: its bytes, and since when the oldest of it waits. Both are
-// bounded. Where a link or a disk carries little, few bytes are a long time, and what is queued behind them is asked
-// for again before it is done: such a queue never drains by itself.
+// Tracks the size and age of a leader's unapplied proposals, so that both can be limited. A size limit alone is not
+// enough: on a slow link or disk, clients would time out and retry faster than the queue drains.
 #pragma once
 
 #include <cstddef>
@@ -13,24 +12,24 @@ namespace conclave::node {
 
 class Backlog {
  public:
-  // Up to `last`. What an earlier term left counts no more.
+  // Records proposals up to index `last`. A new term discards the backlog of earlier terms.
   void note_proposed(Instant now, Term term, LogIndex last, size_t bytes);
   void note_applied(Term term, LogIndex index, size_t bytes);
 
   [[nodiscard]] size_t bytes(Term term) const { return term == term_ ? bytes_ : 0; }
-  // How long the oldest has waited, kGrain more at most; nothing where nothing waits.
+  // Returns the age of the oldest proposal, overestimated by at most kGrain, or zero if there is none.
   [[nodiscard]] Duration age(Instant now, Term term) const;
 
   static constexpr Duration kGrain = std::chrono::milliseconds(10);
 
  private:
   struct Proposed {
-    Instant at;  // the first of them
+    Instant at;  // time of the first proposal in this bucket
     LogIndex last;
   };
   Term term_;
   size_t bytes_ = 0;
-  std::deque<Proposed> proposed_;  // ascending, a grain apart
+  std::deque<Proposed> proposed_;  // oldest first, at least kGrain apart
 };
 
 }  // namespace conclave::node

@@ -41,7 +41,7 @@ TEST(ReplicaTest, TheFeatureLevelIsRaisedOnceAllMembersKnowIt) {
   group.advance(seconds(3));
   EXPECT_EQ(levels(), "333");
   for (uint64_t id = 1; id <= 3; ++id) EXPECT_EQ(group.member(id).outdated_by, 0U);
-  // Of an older build again: it is told before it goes on.
+  // After a downgrade, the server reports that it is outdated.
   upgrade(2, 2);
   EXPECT_EQ(group.member(2).outdated_by, 3U);
   EXPECT_EQ(group.member(1).outdated_by, 0U);
@@ -61,7 +61,7 @@ TEST(ReplicaTest, AHeldFeatureLevelRisesOnceItIsLetGo) {
   group.advance(seconds(10));
   const uint64_t leader = group.elect();
   EXPECT_EQ(group.replica(leader).feature_level(), 1U);
-  // Back, and no server of it ends.
+  // A downgrade works while the level is held.
   group.member(1).build = 1;
   group.crash(1);
   group.restart(1);
@@ -88,12 +88,12 @@ TEST(ReplicaTest, ALearnerCountsForTheFeatureLevelToo) {
   for (uint64_t id = 1; id <= 3; ++id) group.restart(id);
   const uint64_t leader = group.elect();
   EXPECT_EQ(group.replica(leader).feature_level(), 2U);
-  // One of an older build is added all the same, and ends when it meets the level.
+  // A server with an older build can be added, but reports that it is outdated when it applies the level.
   const Ticket added = group.administer(leader, MemberChangeKind::kAddLearner, 4);
   group.advance(seconds(3));
   EXPECT_EQ(group.kind(added), "done");
   EXPECT_EQ(group.member(4).outdated_by, 2U);
-  // It keeps the level where it is, until it is gone or exchanged.
+  // The outdated learner keeps the level from rising until it is removed or upgraded.
   for (uint64_t id = 1; id <= 3; ++id) {
     group.member(id).build = 3;
     group.crash(id);

@@ -5,16 +5,16 @@
 namespace conclave::node {
 namespace {
 
-// Replicas apply the same index at about the same time; who is further behind is compared at a later one.
+// Replicas apply an index at about the same time. A replica that lags further is compared at a later index.
 constexpr size_t kIndexesKept = 8;
-// Of each index; above any number of members.
+// The limit on digests stored per index. It exceeds the maximum number of members.
 constexpr size_t kPeersKept = 64;
 
 }  // namespace
 
 DigestComparison::Said& DigestComparison::at(LogIndex index) {
   Said& said = kept_[index];
-  // The lowest goes, unless it is the one just made.
+  // Evict the lowest index, unless it was just added.
   if (kept_.size() > kIndexesKept && kept_.begin()->first != index) kept_.erase(kept_.begin());
   return said;
 }

@@ -1,6 +1,6 @@
-// DigestComparison: whether replicas that applied the same entries hold the same state. Each tells the others the
-// digest of its state at certain indexes; who finds a majority of the voters agreeing on another one than its own is
-// the odd one. Nobody judges anybody else: a server whose memory is wrong is not believed about others.
+// Detects state divergence by comparing the replicas' digests at the same log index. A server has diverged if a
+// majority of the voters agree on a different digest. Each server judges only itself, because a server with faulty
+// memory cannot be trusted to judge others.
 #pragma once
 
 #include <cstdint>
@@ -15,16 +15,15 @@ namespace conclave::node {
 class DigestComparison {
  public:
   enum class Verdict : uint8_t {
-    kNone,    // equal as far as is known
-    kDiffer,  // somebody's differs, and no majority says whose is right
-    kOdd,     // a majority of the voters agrees on another one than this server's
+    kNone,    // no mismatch is known
+    kDiffer,  // digests differ, but no majority contradicts this server
+    kOdd,     // a majority of the voters agree on a digest that differs from this server's
   };
 
-  // This server's state. Judged by the newest configuration: who has left it has no say, nor has a learner.
+  // Records this server's digest. Only the digests of voters in `membership` count toward a majority.
   [[nodiscard]] Verdict note_own(LogIndex index, uint64_t digest, const Membership& membership);
-  // A peer's; a later word replaces an earlier one of the same peer.
+  // Records a peer's digest, replacing any earlier digest from that peer for the same index.
   [[nodiscard]] Verdict note_peer(NodeId peer, LogIndex index, uint64_t digest, const Membership& membership);
-  // The state was replaced, or whoever spoke is of no account any more.
   void clear() { kept_.clear(); }
 
  private:

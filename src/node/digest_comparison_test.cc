@@ -9,7 +9,7 @@ namespace {
 
 using Verdict = DigestComparison::Verdict;
 
-// Servers 1 to `voters`, of which this is 1.
+// Returns a membership of the servers 1 to `voters`. The local server is 1.
 Membership of(uint64_t voters) {
   std::vector<NodeId> ids;
   for (uint64_t id = 1; id <= voters; ++id) ids.emplace_back(id);
@@ -27,7 +27,7 @@ TEST(DigestComparison, WhoeverHasAMajorityAgainstItIsTheOddOne) {
   DigestComparison comparison;
   EXPECT_EQ(comparison.note_own(LogIndex(8), 5, of(3)), Verdict::kNone);
   EXPECT_EQ(comparison.note_peer(NodeId(2), LogIndex(8), 6, of(3)), Verdict::kDiffer);
-  EXPECT_EQ(comparison.note_peer(NodeId(2), LogIndex(8), 6, of(3)), Verdict::kDiffer);  // said twice by one
+  EXPECT_EQ(comparison.note_peer(NodeId(2), LogIndex(8), 6, of(3)), Verdict::kDiffer);  // a duplicate
   EXPECT_EQ(comparison.note_peer(NodeId(3), LogIndex(8), 6, of(3)), Verdict::kOdd);
 }
 

@@ -3,7 +3,7 @@
 namespace conclave::node {
 namespace {
 
-// Told more often than a leader does, what comes between is passed over: this bounds what is kept.
+// Announcements that arrive closer together than this are ignored, which bounds memory use.
 constexpr Duration kToldApart = kAppliedToldEvery / 5;
 
 }  // namespace

@@ -1,5 +1,5 @@
-// Whether a follower lags: it has not applied what its leader had applied a second ago (architecture section 1, rule
-// 5). Its leader tells what it has applied twice a second; owns what was told of late.
+// Decides whether a follower lags, meaning that it has not applied an index that the leader had applied a second ago
+// (docs/internals/safety.md, rule 5). The leader announces its applied index twice a second.
 #pragma once
 
 #include <deque>
@@ -14,9 +14,9 @@ inline constexpr Duration kAppliedToldEvery = std::chrono::milliseconds(500);
 
 class FollowerLag {
  public:
-  // By the leader of `term`, and arrived now: it had applied that before.
+  // Records an applied index that the leader of `term` has just announced.
   void note(Instant now, Term term, LogIndex leader_applied);
-  // False where nothing is known of the leader of `term`: nobody is known to be further.
+  // Returns false if the leader of `term` has announced nothing.
   [[nodiscard]] bool is_lagging(Instant now, Term term, LogIndex applied) const;
 
  private:
@@ -25,7 +25,7 @@ class FollowerLag {
     LogIndex index;
   };
   Term term_;
-  std::deque<Told> told_;  // ascending; only the first may be older than kLagAfter at the last note()
+  std::deque<Told> told_;  // oldest first; at most one is older than kLagAfter
 };
 
 }  // namespace conclave::node

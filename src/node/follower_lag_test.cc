@@ -26,7 +26,7 @@ TEST(FollowerLag, OnlyWhatIsASecondOldCounts) {
   for (int i = 0; i < 100; ++i) {
     const Instant now = kStart + kAppliedToldEvery * i;
     lag.note(now, kTerm, LogIndex(static_cast<uint64_t>(i) * 1000));
-    // It has what the leader had applied at the last telling but one.
+    // The follower has applied exactly the index that the leader announced a second ago.
     const uint64_t second_ago = i < 2 ? 0 : static_cast<uint64_t>(i - 2) * 1000;
     EXPECT_FALSE(lag.is_lagging(now, kTerm, LogIndex(second_ago)));
     if (second_ago > 0) {
@@ -38,7 +38,7 @@ TEST(FollowerLag, OnlyWhatIsASecondOldCounts) {
 TEST(FollowerLag, AnIdleLeaderAndOneThatTellsTooMuch) {
   FollowerLag lag;
   lag.note(kStart, kTerm, LogIndex(10));
-  // The same again is not news, and does not put off what was told first.
+  // Repeating the same index must not reset the time of its first announcement.
   lag.note(kStart + milliseconds(500), kTerm, LogIndex(10));
   EXPECT_TRUE(lag.is_lagging(kStart + seconds(1), kTerm, LogIndex(9)));
   for (uint64_t i = 1; i <= 1000; ++i) lag.note(kStart + seconds(1) + milliseconds(i), kTerm, LogIndex(10 + i));

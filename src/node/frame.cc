@@ -90,7 +90,7 @@ bool read_flag(ByteReader& reader) {
   return byte == 1;
 }
 
-// A count of things that take at least `each` bytes: never more than can be there.
+// Reads a count of elements of at least `each` bytes. Rejects a count above `max` or too large for the input.
 uint64_t read_count(ByteReader& reader, uint64_t max, uint64_t each) {
   const uint64_t count = reader.varint();
   if (count > max || count * each > reader.rest().size()) {

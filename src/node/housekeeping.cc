@@ -13,12 +13,12 @@ wal::SnapshotName name_of(GroupId group, const SnapshotMark& mark) {
   return {.group = group, .last = mark.last};
 }
 
-// Files open for sending: the two of a group that are kept, and some.
+// The limit on snapshot files that are open for sending. It covers the two retained snapshots with room to spare.
 constexpr size_t kSendingMax = 4;
 
 }  // namespace
 
-// Each waits for one of the other kind at most.
+// Jobs and task steps alternate, so that neither starves.
 Status Housekeeping::work(std::vector<StorageResult>& results) {
   const bool takes_task = !tasks_.empty() && (task_is_next_ || jobs_.empty());
   task_is_next_ = !takes_task;
@@ -35,11 +35,10 @@ Status Housekeeping::work(std::vector<StorageResult>& results) {
   return std::visit([&](const auto& body) { return run(body, results); }, job);
 }
 
-// ---- Snapshots of our own ----
+// ---- Writing local snapshots ----
 
-// A start needs the newest snapshot and the log behind it. The one before is kept for the day that the newest turns out
-// rotten, which is less likely than that a server stays behind for good, or its log grows for good, for want of its
-// room.
+// Deletes the older snapshot, which is only a fallback in case the newest is corrupt. That risk is smaller than the
+// risk that a server can never catch up, or never trim its log, for lack of space.
 Status Housekeeping::make_room(GroupId group) {
   gauge_.set_snapshot_waits(true);
   const auto marked = marked_.find(group);
@@ -74,7 +73,7 @@ Status Housekeeping::run(const SnapshotBeginJob& job, std::vector<StorageResult>
 
 Status Housekeeping::run(const SnapshotContentJob& job, std::vector<StorageResult>& results) {
   const auto found = writing_.find(job.group);
-  if (found == writing_.end()) return {};  // refused for want of space: the rest of it comes to nothing
+  if (found == writing_.end()) return {};  // the snapshot was abandoned because the disk is full
   wal::SnapshotWriter& writer = *found->second.writer;
   if (const Status appended = writer.append(job.content); !appended) {
     if (appended.error().code == ErrorCode::kNoSpace) return no_space_for_snapshot(job.group, results);
@@ -146,7 +145,7 @@ Result<bool> Housekeeping::step(Seek& task, std::vector<StorageResult>& results)
   return read_chunk(task.job, results);
 }
 
-// An earlier chunk of this transfer is still being looked at; its sender is answered when that is over.
+// Returns true if a task is still processing an earlier chunk of this snapshot. That task will reply to the sender.
 bool Housekeeping::is_under_way(GroupId group, const SnapshotMark& mark) const {
   return std::ranges::any_of(tasks_, [&](const Task& task) {
     if (const auto* resume = std::get_if<Resume>(&task)) {
@@ -164,7 +163,7 @@ Status Housekeeping::run(const ChunkStoreJob& job, std::vector<StorageResult>& r
     if (receiving.receiver != nullptr) RETURN_IF_ERROR(receiving.receiver->abandon());
     receiving.receiver.reset();
     auto receiver = wal::SnapshotReceiver::begin(disk_, options_.owner.cluster, name_of(job.group, job.mark));
-    if (!receiver && receiver.error().code == ErrorCode::kNoSpace) return make_room(job.group);  // sent again later
+    if (!receiver && receiver.error().code == ErrorCode::kNoSpace) return make_room(job.group);  // the sender retries
     if (!receiver) return std::unexpected(receiver.error());
     receiving = {.mark = job.mark, .receiver = std::move(*receiver)};
   }
@@ -176,7 +175,7 @@ Status Housekeeping::run(const ChunkStoreJob& job, std::vector<StorageResult>& r
 
 Result<bool> Housekeeping::step(Resume& task, std::vector<StorageResult>& results) {
   const Receiving& receiving = receiving_[task.job.group];
-  // Another snapshot has taken its place.
+  // A transfer of another snapshot has replaced this one.
   if (receiving.receiver == nullptr || receiving.mark.last != task.job.mark.last) return true;
   const Result<bool> ready = receiving.receiver->resume();
   if (!ready && ready.error().code == ErrorCode::kNoSpace) {
@@ -226,7 +225,7 @@ Result<bool> Housekeeping::step(Check& task, std::vector<StorageResult>& results
   if (over) gauge_.set_snapshot_waits(false);
   if (!over) {
     const ErrorCode code = over.error().code;
-    if (code == ErrorCode::kNoSpace) {  // sent again later
+    if (code == ErrorCode::kNoSpace) {  // the sender retries
       RETURN_IF_ERROR(make_room(task.group));
       return true;
     }
@@ -234,7 +233,7 @@ Result<bool> Housekeeping::step(Check& task, std::vector<StorageResult>& results
         code != ErrorCode::kUnreadable) {
       return over;
     }
-    // Not what was asked for, and gone: from the beginning.
+    // The file failed verification and was deleted, so restart the transfer.
     REACHED(storage_transfer_was_bad);
     stored.complete = false;
     stored.offset = 0;
@@ -259,7 +258,7 @@ Result<bool> Housekeeping::step(Load& task, std::vector<StorageResult>& results)
   ASSIGN_OR_RETURN(const bool loaded, task.state.step());
   if (!loaded) return false;
   const SnapshotMark mark = task.state.mark();
-  // Two are kept, and what lies before them goes.
+  // Delete all but the two newest snapshots.
   if (const auto pruned = wal::prune_snapshots(disk_, task.group, mark.last.index); !pruned) {
     return std::unexpected(pruned.error());
   }
@@ -267,7 +266,7 @@ Result<bool> Housekeeping::step(Load& task, std::vector<StorageResult>& results)
   return true;
 }
 
-// ---- For the log ----
+// ---- Log segments ----
 
 Status Housekeeping::run(const SegmentMakeJob& job, std::vector<StorageResult>&) {
   tasks_.emplace_back(Make{.slot = job.slot});

@@ -1,9 +1,8 @@
-// Housekeeping: what a server does on its disk while nobody waits for it: snapshot files written, sent, received and
-// loaded, and new segments for the log. It is cut into small pieces, and what it writes goes to the device at once, so
-// that no write of the log has much to wait for on the disk that they share.
+// Background disk work: writing, sending, receiving and loading snapshots, and creating spare log segments. The work is
+// done in small steps and flushed continuously, so that it does not stall log writes on the same disk.
 //
-// What takes many pieces (loading a state, looking through a whole file) is a task: tasks go on in turns, and other
-// jobs are done between their pieces. Thread: one; not that of the journal, in the server.
+// Work that needs many steps, such as loading a snapshot, is a task. Tasks run round-robin, interleaved with short
+// jobs. The class is single-threaded; the server runs it on a different thread from the Journal.
 #pragma once
 
 #include <cstddef>
@@ -16,7 +15,7 @@
 #include <vector>
 
 #include "env/disk.h"
-#include "node/state_load.h"
+#include "node/state_loader.h"
 #include "node/storage_jobs.h"
 #include "wal/gauges.h"
 #include "wal/segment_maker.h"
@@ -26,15 +25,14 @@ namespace conclave::node {
 
 class Housekeeping {
  public:
-  // For a log with such segments.
   Housekeeping(env::Disk& disk, const StorageOptions& options, uint64_t segment_bytes, wal::SpaceGauge& gauge)
       : disk_(disk), options_(options), gauge_(gauge), maker_(disk, segment_bytes) {}
 
   void add(StorageJob job) { jobs_.push_back(std::move(job)); }
-  // One job, or a piece of one task; appends what is done. After an error the process must end.
+  // Runs one job or one step of a task and appends any results. After an error the process must exit.
   [[nodiscard]] Status work(std::vector<StorageResult>& results);
   [[nodiscard]] bool has_work() const { return !jobs_.empty() || !tasks_.empty(); }
-  // What the journal is to do or to know; once.
+  // Removes and returns the jobs that must be passed to the Journal.
   [[nodiscard]] std::vector<StorageJob> take_orders() { return std::exchange(orders_, {}); }
 
  private:
@@ -52,29 +50,27 @@ class Housekeeping {
     std::unique_ptr<wal::SnapshotReceiver> receiver;
   };
 
-  // ---- Tasks: what takes more than one piece ----
-
-  // A state being read into a keyspace. One of a group at a time: a later one takes the place of an earlier.
+  // Loads a snapshot into a keyspace. A new load replaces a running load of the same group.
   struct Load {
     GroupId group;
     StateLoad state;
   };
-  // A chunk to be read whose place in the file is being looked for.
+  // Locates a chunk in a snapshot file and then reads it.
   struct Seek {
     ChunkReadJob job;
   };
-  // A chunk that came while it is being looked at what an earlier try left. One of a group and mark at a time.
+  // Scans the partial file of an interrupted transfer and then stores a chunk. There is at most one per snapshot.
   struct Resume {
     ChunkStoreJob job;
   };
-  // A file that came whole and is being checked. One of a group and mark at a time.
+  // Verifies a completely received snapshot file. There is at most one per snapshot.
   struct Check {
     GroupId group;
     NodeId from;
     SnapshotMark mark;
     std::unique_ptr<wal::SnapshotReceiver> receiver;
   };
-  // A new segment for the log.
+  // Creates a spare log segment.
   struct Make {
     uint32_t slot = 0;
   };
@@ -88,11 +84,11 @@ class Housekeeping {
   Status run(const LoadJob& job, std::vector<StorageResult>& results);
   Status run(const SegmentMakeJob& job, std::vector<StorageResult>& results);
   Status run(const SnapshotMarkedJob& job, std::vector<StorageResult>& results);
-  // Those of the journal do not come here.
+  // These jobs belong to the Journal and never arrive here.
   Status run(const PersistJob&, std::vector<StorageResult>&) { return {}; }
   Status run(const UseReserveJob&, std::vector<StorageResult>&) { return {}; }
   Status run(const SegmentMadeJob&, std::vector<StorageResult>&) { return {}; }
-  // A piece; true once the task is over.
+  // Each overload runs one step of a task and returns true if the task is finished.
   [[nodiscard]] Result<bool> step(Load& task, std::vector<StorageResult>& results);
   [[nodiscard]] Result<bool> step(Seek& task, std::vector<StorageResult>& results);
   [[nodiscard]] Result<bool> step(Resume& task, std::vector<StorageResult>& results);
@@ -100,11 +96,11 @@ class Housekeeping {
   [[nodiscard]] Result<bool> step(Make& task, std::vector<StorageResult>& results);
   [[nodiscard]] bool is_under_way(GroupId group, const SnapshotMark& mark) const;
   [[nodiscard]] Result<Sending*> sending(GroupId group, const SnapshotMark& mark);
-  // True once the chunk was read, or cannot be.
+  // Returns true once the chunk has been read or the read has failed.
   [[nodiscard]] bool read_chunk(const ChunkReadJob& job, std::vector<StorageResult>& results);
   Status store_chunk(const ChunkStoreJob& job, std::vector<StorageResult>& results);
   Status no_space_for_snapshot(GroupId group, std::vector<StorageResult>& results);
-  // For a snapshot that found no space and comes again later.
+  // Frees disk space after a snapshot did not fit, so that the retry can succeed.
   Status make_room(GroupId group);
 
   env::Disk& disk_;
@@ -115,7 +111,7 @@ class Housekeeping {
   std::deque<StorageJob> jobs_;
   std::deque<Task> tasks_;
   bool task_is_next_ = false;
-  std::map<GroupId, LogIndex> marked_;  // the snapshot that a start begins with
+  std::map<GroupId, LogIndex> marked_;  // the newest snapshot recorded in each group's log
   std::map<GroupId, Writing> writing_;
   std::deque<Sending> sending_;  // at most kSendingMax, the newest last
   std::map<GroupId, Receiving> receiving_;

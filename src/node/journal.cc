@@ -32,7 +32,7 @@ Status Journal::work(std::vector<StorageResult>& results) {
   if (!queue_.empty()) {
     tickets_.clear();
     written = queue_.flush(*log_, tickets_, clock_, &gauge_);
-    // Of each group the last says it all.
+    // Report only the last of a group's consecutive writes, which implies the earlier ones.
     for (size_t i = 0; i < tickets_.size(); ++i) {
       if (i + 1 < tickets_.size() && tickets_[i + 1].group == tickets_[i].group) continue;
       results.emplace_back(Persisted{.group = tickets_[i].group, .sequence = tickets_[i].sequence});
@@ -59,7 +59,7 @@ Status Journal::upkeep(bool quiet, std::vector<StorageResult>& results) {
 }
 
 void Journal::order_spare() {
-  // One that found no space is tried again in upkeep().
+  // While the disk is full, only upkeep() retries.
   if (!log_->full()) order_if_wanted();
 }
 
@@ -69,7 +69,7 @@ void Journal::order_if_wanted() {
 
 void Journal::tell_mark(GroupId group) {
   const wal::GroupState* const state = log_->state(group);
-  if (state == nullptr) return;  // it has written nothing but empty batches
+  if (state == nullptr) return;  // the group has written only empty batches
   const LogIndex last = state->mark.index;
   if (std::exchange(told_marks_[group], last) != last)
     orders_.emplace_back(SnapshotMarkedJob{.group = group, .last = last});

@@ -1,8 +1,7 @@
-// Journal: the writes that a server acknowledges by: batches of the log, of all its replicas, those that wait in one
-// write. Nothing else is done here that a write would have to wait for; spare segments are ordered from the
-// housekeeping.
+// Performs the latency-critical log writes of all replicas on a server, and combines queued batches into one write.
+// Slow work, such as creating spare segments, is left to Housekeeping.
 //
-// Thread: one. After an error that is not kNoSpace nothing more is acknowledged and the process must end.
+// The class is single-threaded. After any error other than kNoSpace, the process must exit.
 #pragma once
 
 #include <map>
@@ -24,28 +23,27 @@ class Journal {
   Journal(std::unique_ptr<wal::Log> log, env::Clock& clock, wal::SpaceGauge& gauge);
 
   void add(StorageJob job);
-  // Does all writes that wait; appends what is done. kNoSpace: some wait for space, call again later.
+  // Writes all queued batches and appends the results. After kNoSpace some batches stay queued; call again later.
   [[nodiscard]] Status work(std::vector<StorageResult>& results);
   [[nodiscard]] bool has_work() const { return !queue_.empty() || log_->full() != told_full_; }
-  // After work(), where somebody else makes the segment meanwhile: under load there may be no time for upkeep().
+  // Requests a spare segment if one is needed. Call it after work(), because upkeep() may never run under load.
   void order_spare();
-  // For when there is no work: the idle mark if nothing was written for 20 ms, spare segments.
+  // Does idle-time work: manages spare segments, and writes an idle mark if the log has been `quiet` for 20 ms.
   [[nodiscard]] Status upkeep(bool quiet, std::vector<StorageResult>& results);
   [[nodiscard]] bool wants_idle_mark() const { return log_->wants_idle_mark(); }
-  // While the disk is full: upkeep() is to be called again after this, to see that there is space. Nothing else may
-  // come of itself: what a leader refuses for want of space is no work here. Ever more rarely, since a disk with a
-  // quota does not say that it is full before most of a segment was written.
+  // While the disk is full, returns the delay after which upkeep() must check for space again, since no write may
+  // arrive to trigger a check. The delay grows, because under a quota each check may write most of a segment.
   [[nodiscard]] std::optional<Duration> space_retry() const {
     return log_->full() ? std::optional(space_retry_) : std::nullopt;
   }
-  // Appends whether the disk is full where that has changed. work() and upkeep() do it at their end.
+  // Appends a SpaceChanged result if the disk became full or has space again. work() and upkeep() call this.
   void tell_space(std::vector<StorageResult>& results);
-  // What the housekeeping is to do or to know; once.
+  // Removes and returns the jobs that must be passed to Housekeeping.
   [[nodiscard]] std::vector<StorageJob> take_orders() { return std::exchange(orders_, {}); }
 
   [[nodiscard]] const wal::GroupState* state(GroupId group) const { return log_->state(group); }
   [[nodiscard]] wal::Space space() const { return log_->space(); }
-  // May be read by other threads.
+  // The gauge may be read from any thread.
   [[nodiscard]] const wal::WriteGauge& gauge() const { return gauge_; }
 
  private:

@@ -1,4 +1,4 @@
-// Who leads where disks are full and servers end.
+// Tests that leadership moves away from servers that have a full disk or are shutting down.
 #include <gtest/gtest.h>
 
 #include "node/testing/group.h"
@@ -65,7 +65,7 @@ TEST_F(StandingTest, WhereNobodyElseCanAServerWithoutSpaceLeads) {
   const Term term = group_.replica(group_.leader()).raft().status().term;
   group_.advance(seconds(60));
   EXPECT_EQ(group_.replica(full).raft().status().term, term) << "they know of each other, and the leader stays";
-  // There is space again: the term goes there at once.
+  // Once a follower has space again, leadership moves to it.
   const uint64_t follower = group_.leader() == full ? other : full;
   group_.replica(follower).on_storage(group_.now, SpaceChanged{.full = false});
   group_.advance(seconds(3));
@@ -112,7 +112,7 @@ TEST_F(StandingTest, ALeaderThatEndsHandsOver) {
 TEST_F(StandingTest, ARemovedServerRefusesAtOnceWhatItCannotDo) {
   const uint64_t removed = next(leader_);
   const Ticket removal = group_.administer(leader_, MemberChangeKind::kRemove, removed);
-  // Its requests go to a leader that does not know it any more.
+  // The removed server keeps forwarding writes to a leader that no longer accepts them.
   std::vector<Ticket> under_way;
   for (int i = 0; i < 200 && !group_.replica(removed).is_removed(); ++i) {
     if (i % 20 == 0) under_way.push_back(group_.put(removed, "key"));

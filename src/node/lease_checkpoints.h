@@ -1,10 +1,9 @@
-// What is left of long leases, kept over changes of the leader. A new leader gives every lease its full time, which for
-// one of hours would put its end off by hours; so the leader writes down what is left of each long lease, every
-// twentieth of its time, as a system record that hangs on it. Owns when the next is due, which are under way, and the
-// record's form.
+// Preserves the remaining time of long leases across leader changes. A new leader normally restarts each lease with its
+// full TTL, which could delay an expiry by hours. The leader therefore replicates a checkpoint of the remaining time 20
+// times per TTL, as a system record attached to the lease.
 //
-// Safe: a renewal is acknowledged only once no such record stands and none is under way; what a later
-// leader reads was true when it was written, and nothing was acknowledged after it.
+// A checkpoint cannot make a lease expire early, because a renewal is acknowledged only when no checkpoint exists and
+// none is in flight.
 #pragma once
 
 #include <map>
@@ -20,30 +19,30 @@
 
 namespace conclave::node {
 
-// Leases of at most this are not kept: after a change of the leader they end so much later at most.
+// Only leases with a longer TTL get checkpoints. A leader change can extend a shorter lease by up to its TTL.
 inline constexpr int64_t kCheckpointTtlMsAbove = 600'000;
 inline constexpr int64_t kCheckpointsPerTtl = 20;
 
 [[nodiscard]] std::string remaining_record_key(LeaseId lease);
 [[nodiscard]] std::string encode_remaining(int64_t remaining_ms);
-// Nothing if it is no such record's value.
+// Returns nullopt if the value is malformed.
 [[nodiscard]] std::optional<int64_t> decode_remaining(ByteView value);
-// Of a key of that form.
+// Returns the lease that a checkpoint's key refers to, or nullopt for any other key.
 [[nodiscard]] std::optional<LeaseId> lease_of_remaining(ByteView key);
 
 class LeaseCheckpoints {
  public:
-  // It has its full time, or what was written, from now on. Short ones are passed over.
+  // Starts or restarts the checkpoint timer of a lease. Short leases are ignored.
   void start(LeaseId lease, int64_t ttl_ms, Instant now);
   void end(LeaseId lease);
-  // This server leads no more.
+  // Forgets all leases. Called when this server loses leadership.
   void stop();
 
-  // Those due, at most `count`; each is due again a twentieth later.
+  // Returns up to `count` leases whose checkpoint is due, and schedules their next checkpoint.
   [[nodiscard]] std::vector<LeaseId> take_due(Instant now, size_t count);
   [[nodiscard]] Instant next_deadline() const { return due_.empty() ? kNever : due_.begin()->first; }
 
-  // A command that writes or erases the record of this lease was proposed; applied.
+  // These functions count the in-flight commands that write or erase a lease's checkpoint.
   void note_proposed(LeaseId lease) { ++under_way_[lease]; }
   void note_applied(LeaseId lease);
   [[nodiscard]] bool is_under_way(LeaseId lease) const { return under_way_.contains(lease); }

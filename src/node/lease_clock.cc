@@ -13,10 +13,10 @@ constexpr uint64_t kThousand = 1000;
 
 }  // namespace
 
-// ---- Rates ----
+// ---- Rate limits ----
 
 void LeaseClock::Allowance::refill(Instant now) {
-  // Thousandths of an end: exact for any rate at microsecond steps.
+  // Tokens are counted in thousandths to limit rounding errors over short intervals.
   const auto passed_us =
       static_cast<uint64_t>(std::chrono::duration_cast<std::chrono::microseconds>(now - refilled_at).count());
   const uint64_t gained = per_second * std::min<uint64_t>(passed_us, 1'000'000) / kThousand;
@@ -37,8 +37,8 @@ void LeaseClock::Allowance::give_one() {
   thousandths += kThousand;
 }
 
-// When something that is due at this time may be ended. The next end is earned within a millisecond at any rate above
-// 1,000 a second.
+// Returns the time at which a lease that is due at `at` may expire. At rates above 1,000 per second, a new token is
+// available within a millisecond.
 Instant LeaseClock::Allowance::next(Instant at) const {
   return has_one() ? at : std::max(at, refilled_at + std::chrono::milliseconds(1));
 }
@@ -96,7 +96,7 @@ void LeaseClock::remove(State& state) {
 // ---- Leases ----
 
 Instant LeaseClock::stretched(int64_t ttl_ms, Instant from) {
-  // TTL x 1.021. The longest TTL of etcd's API is 285,000 years; the clock ends in 292.
+  // Add TTL * 1.021, clamped to avoid overflow: etcd allows TTLs of 285,000 years, but an Instant spans only 292.
   const int64_t limit_ms = to_milliseconds(kNever - from) / 2;
   const int64_t bounded = std::min(ttl_ms, limit_ms);
   return from + std::chrono::milliseconds(bounded) + std::chrono::microseconds(bounded * 21);
@@ -138,7 +138,7 @@ bool LeaseClock::renew(LeaseId id, int64_t ttl_ms, Instant now) {
     REACHED(keep_alive_after_expiry_proposed);
     return false;
   }
-  // Never earlier than promised before.
+  // A renewal must never shorten a lease.
   state.deadline = std::max(state.deadline, stretched(ttl_ms, now));
   state.inherited = false;
   return true;
@@ -185,7 +185,7 @@ Instant LeaseClock::next_deadline() const {
 std::optional<int64_t> LeaseClock::remaining_ms(LeaseId id, Instant now) const {
   const auto found = leases_.find(id);
   if (found == leases_.end() || found->second.place == kNoPlace) return std::nullopt;
-  // Of the TTL as it was granted: it counts down from the first second, and reaches zero with the lease's end.
+  // Remove the 2.1 % drift margin, so that the result counts down from the granted TTL to zero.
   return std::max<int64_t>(0, to_milliseconds(found->second.deadline - now) * 1000 / 1021);
 }
 

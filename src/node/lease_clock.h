@@ -1,9 +1,8 @@
-// When leases end: the leader's clock over the leases of the keyspace. Not replicated; a new leader starts it anew with
-// every lease's full remaining time. Owns deadlines, never leases; decides nothing: what is due is proposed by the
-// replica as a command that carries the leader's term (architecture section 1, rules 2 and 6).
+// The leader's in-memory lease deadlines. They are not replicated; a new leader restarts them. This class only reports
+// due leases, and LeaseManager proposes their expiry (docs/internals/safety.md, rules 2 and 6).
 //
-// Never early: a holder trusts its lease for the TTL from when it sent its last acknowledged keep-alive; that arrived
-// later, and the TTL is stretched by 2.1 % for two clocks that are each off by 1 %. Late by the round and the rate.
+// A lease never expires early. The holder counts the TTL from sending a keep-alive. The leader counts from its arrival
+// and adds 2.1 %, since each clock may drift by 1 %. Replication and rate limits can make an expiry late.
 #pragma once
 
 #include <cstdint>
@@ -19,58 +18,59 @@ namespace conclave::node {
 class LeaseClock {
  public:
   struct Options {
-    // Leases ended a second: more would crowd out everything else (fault O4).
+    // Limits the expiry rate so that expiries cannot starve other work (docs/internals/faults.md, O4).
     uint64_t ends_per_second = 100'000;
-    // Of those whose time began with this leader, since they all began at once (fault L3).
+    // A lower limit for leases inherited from the previous leader, which become due together (docs/internals/faults.md,
+    // L3).
     uint64_t inherited_ends_per_second = 20'000;
   };
 
   explicit LeaseClock(const Options& options) : options_(options) {}
 
-  // From now on this server leads and has applied its term's first entry; start() follows for every lease there is.
+  // Called once this leader has applied the first entry of its term. The caller then inherits every existing lease.
   void lead(Instant now);
-  // It leads no more: nothing is due.
+  // Forgets all deadlines. Called when this server loses leadership.
   void stop();
   [[nodiscard]] bool is_leading() const { return leading_; }
 
-  // The lease was granted with this much time to go; once more, it counts anew.
+  // Sets the deadline of a newly granted lease, or restarts its timer.
   void start(LeaseId id, int64_t remaining_ms, Instant now) { start(id, remaining_ms, now, false); }
-  // It stood before this server led.
+  // Sets the deadline of a lease that existed before this server became the leader.
   void inherit(LeaseId id, int64_t remaining_ms, Instant now) { start(id, remaining_ms, now, true); }
   void end(LeaseId id);
 
-  // A keep-alive arrived: the whole TTL from now. False if there is no such lease, or its end is already proposed: then
-  // it must not be acknowledged.
+  // Extends the lease to a full TTL from now. Returns false if the lease is unknown or its expiry has been proposed;
+  // the keep-alive must not be acknowledged then.
   [[nodiscard]] bool renew(LeaseId id, int64_t ttl_ms, Instant now);
 
-  // Appends up to `count_max` leases that are due and within the rate; they are taken as proposed.
+  // Appends up to `count_max` due leases, subject to the rate limits, and marks their expiry as proposed.
   void take_due(Instant now, size_t count_max, std::vector<LeaseId>& due);
-  // The proposal came to nothing: they are due again, and used nothing of the rate. What take_due() just gave.
+  // Undoes take_due() for leases whose expiry failed. They become due again and their rate tokens are refunded.
   void give_back(const std::vector<LeaseId>& leases);
 
-  // When take_due() may have something.
+  // Returns the earliest time at which take_due() may return a lease.
   [[nodiscard]] Instant next_deadline() const;
   [[nodiscard]] size_t size() const { return leases_.size(); }
-  // Of them, those whose end is not proposed.
+  // Returns the number of leases whose expiry has not been proposed.
   [[nodiscard]] size_t waiting() const { return heap_.size(); }
-  // What is left of the TTL, at least zero; nothing if unknown or proposed.
+  // Returns the remaining time, which is never negative, or nullopt if the lease is unknown or is being expired.
   [[nodiscard]] std::optional<int64_t> remaining_ms(LeaseId id, Instant now) const;
 
  private:
   struct State {
     LeaseId id;
     Instant deadline;
-    uint32_t place = kNoPlace;  // in heap_; none once its end is proposed
-    bool inherited = false;     // and not renewed since
+    uint32_t place = kNoPlace;  // index in heap_; kNoPlace once the expiry is proposed
+    bool inherited = false;     // inherited from an earlier leader and not renewed since
   };
   struct Due {
-    Instant at;  // its deadline, or an earlier one: a renewal moves only the state, which is found out when it comes up
+    Instant at;  // may be earlier than the real deadline, because renewals update the heap lazily
     State* state;
   };
-  // So many ends a second, and a tenth of that at once: expiries come in rounds, not one by one.
+  // A token bucket for expiries. Its burst is a tenth of a second's worth, so that expiries are batched.
   struct Allowance {
     uint64_t per_second = 0;
-    uint64_t thousandths = 0;  // of an end, allowed now
+    uint64_t thousandths = 0;  // available tokens, in thousandths
     Instant refilled_at{};
     void refill(Instant now);
     [[nodiscard]] bool has_one() const;
@@ -91,10 +91,9 @@ class LeaseClock {
 
   Options options_;
   bool leading_ = false;
-  // By id; never walked. Its nodes stay where they are, so the heap points to them.
+  // The map is never iterated. Its elements have stable addresses, so the heap can point to them.
   std::unordered_map<LeaseId, State> leases_;
-  // Earliest first; ties by id, so that every run ends leases in the same order. One place per lease that is not
-  // proposed: what was granted and revoked leaves nothing behind.
+  // A min-heap with one element per lease that is not being expired. Ties are broken by id for determinism.
   std::vector<Due> heap_;
   Allowance all_;
   Allowance inherited_;

@@ -16,7 +16,7 @@ class LeaseClockTest : public ::testing::Test {
     clock.take_due(now, count_max, leases);
     return leases;
   }
-  // Ends all of them as fast as the clock lets; how long that took.
+  // Expires all leases as fast as the rate limit allows and returns the elapsed time.
   Duration end_all(size_t leases) {
     const Instant begin = now;
     size_t ended = 0;
@@ -75,7 +75,7 @@ TEST_F(LeaseClockTest, NoKeepAliveIsAcknowledgedOnceTheEndIsProposed) {
   EXPECT_TRUE(due().empty());
 }
 
-// Otherwise a leader that hands over in vain would end leases late when it goes on.
+// Without the refund, leases would expire late after a failed leadership transfer.
 TEST_F(LeaseClockTest, WhatIsGivenBackUsedNothingOfTheRate) {
   clock = LeaseClock({.ends_per_second = 10, .inherited_ends_per_second = 1});
   clock.lead(now);
@@ -109,7 +109,7 @@ TEST_F(LeaseClockTest, ManyEndAtABoundedRate) {
   constexpr size_t kLeases = 250'000;
   for (size_t i = 1; i <= kLeases; ++i) clock.start(LeaseId(static_cast<int64_t>(i)), 1'000, now);
   now += seconds(2);
-  // 100,000 a second, a tenth of that at once.
+  // The limit is 100,000 expiries per second, with a burst of 10,000.
   const Duration took = end_all(kLeases);
   EXPECT_GE(took, milliseconds(2'300));
   EXPECT_LE(took, milliseconds(2'600));
@@ -120,7 +120,7 @@ TEST_F(LeaseClockTest, WhatANewLeaderInheritedEndsSlowerHoweverLongItsTime) {
   constexpr size_t kLeases = 50'000;
   for (size_t i = 1; i <= kLeases; ++i) clock.inherit(LeaseId(static_cast<int64_t>(i)), 3'600'000, now);
   now += seconds(3'700);
-  // 20,000 a second.
+  // Inherited leases are limited to 20,000 expiries per second.
   const Duration took = end_all(kLeases);
   EXPECT_GE(took, milliseconds(2'300));
   EXPECT_LE(took, milliseconds(2'600));
@@ -137,11 +137,11 @@ TEST_F(LeaseClockTest, OnceRenewedALeaseIsNotInheritedAnyMore) {
   EXPECT_LE(end_all(kLeases), milliseconds(600));
 }
 
-// A client that grants and revokes long leases in a loop must not grow the leader.
+// Granting and revoking long leases in a loop must not leak memory on the leader.
 TEST_F(LeaseClockTest, WhatEndedLeavesNothingBehindAndTheOrderStands) {
   clock.lead(now);
   constexpr int64_t kLeases = 1'000;
-  // Deadlines in an order that is neither that of the ids nor its reverse.
+  // Scramble the deadlines so that their order differs from the order of the ids.
   for (int64_t i = 0; i < kLeases; ++i) clock.start(LeaseId(i), 1'000 + (i * 389) % kLeases, now);
   for (int64_t i = 0; i < kLeases; i += 2) clock.end(LeaseId(i));
   EXPECT_EQ(clock.size(), static_cast<size_t>(kLeases / 2));

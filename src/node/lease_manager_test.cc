@@ -20,7 +20,7 @@ bool is_timeout_now(const std::string& frame) {
   return message && std::holds_alternative<raft::TimeoutNow>(message->message().body);
 }
 
-// A faster server may have answered the grant; the leader must not tell the holder that its lease is gone.
+// A follower can acknowledge a grant before the leader applies it. The leader must not report that lease as missing.
 TEST(ReplicaTest, AKeepAliveThatOvertakesItsGrantWaitsForIt) {
   ReplicaOptions options;
   options.entries_per_turn = 1;
@@ -31,7 +31,7 @@ TEST(ReplicaTest, AKeepAliveThatOvertakesItsGrantWaitsForIt) {
   Group::Member& member = group.member(1);
   member.disk_stopped = true;
   for (int i = 0; i < 6; ++i) group.turn(member);
-  // All committed at once, and applied one by one.
+  // Commit all entries at once. They are applied one per turn.
   const WriteSequence last = member.writes.back().first;
   while (!member.writes.empty()) {
     testing::apply(member.durable, member.writes.front().second);
@@ -92,14 +92,13 @@ TEST(ReplicaTest, ANewLeaderGivesEveryLeaseItsFullTime) {
   EXPECT_EQ(group.count(leader, "held"), 0);
 }
 
-// While a leader hands over, consensus takes no proposal: what is due waits, and the leader does not turn in circles.
-// What is left of a long lease is kept; a renewal gives it all its time again, at every later leader too.
+// A long lease keeps its remaining time across a leader change, and a renewal restores its full TTL.
 TEST(ReplicaTest, ALongLeaseKeepsWhatIsLeftOfItOverANewLeader) {
   Group group(3);
   const int64_t ttl_ms = 1'000'000;
   const uint64_t first = group.elect();
   group.grant(first, 5, ttl_ms);
-  group.grant(first, 6, 500'000);  // not long
+  group.grant(first, 6, 500'000);  // too short for checkpoints
   group.advance(seconds(220));
   const auto left_at = [&](uint64_t at, int64_t lease) {
     return group.replica(at).lease_clock().remaining_ms(LeaseId(lease), group.now).value_or(-1);
@@ -119,9 +118,9 @@ TEST(ReplicaTest, ALongLeaseKeepsWhatIsLeftOfItOverANewLeader) {
   EXPECT_NEAR(static_cast<double>(left), 0.8 * ttl_ms, 0.03 * ttl_ms);
   const uint64_t second = fail_over();
   EXPECT_GE(left_at(second, 5), left - 10'000);
-  EXPECT_LE(left_at(second, 5), left + 60'000);  // a twentieth, and what the clocks may be off
+  EXPECT_LE(left_at(second, 5), left + 60'000);  // one checkpoint interval plus the drift margin
   EXPECT_GT(left_at(second, 6), 490'000);
-  // Not acknowledged before what was written is erased everywhere; through another server the same.
+  // A renewal, even through a follower, is acknowledged only after the checkpoint is erased.
   const uint64_t other = second == 1 ? 2 : 1;
   const Ticket alive = group.keep_alive(other, 5);
   group.advance(seconds(1));
@@ -132,15 +131,14 @@ TEST(ReplicaTest, ALongLeaseKeepsWhatIsLeftOfItOverANewLeader) {
   EXPECT_GT(left_at(third, 5), ttl_ms - 10'000);
 }
 
-// 1. What is left is being written down. 2. A renewal comes before that is applied. 3. The leader changes: what was
-// acknowledged must count there.
+// If a renewal were acknowledged while a checkpoint is in flight, the next leader could expire the lease early.
 TEST(ReplicaTest, ARenewalIsNotAcknowledgedWhileWhatWasLeftIsBeingWritten) {
   Group group(3);
   const uint64_t leader = group.elect();
   group.grant(leader, 5, 1'000'000);
   group.advance(seconds(49));
   for (uint64_t id = 1; id <= 3; ++id) group.member(id).disk_stopped = true;
-  group.advance(seconds(2));  // proposed, and not durable anywhere
+  group.advance(seconds(2));  // the checkpoint is proposed but not durable
   ASSERT_EQ(group.member(leader).keyspace().record(remaining_record_key(LeaseId(5))), nullptr);
   const Ticket alive = group.keep_alive(leader, 5);
   group.advance(seconds(1));
@@ -168,7 +166,7 @@ TEST(ReplicaTest, ALeaderThatHandsOverTriesToEndLeasesNowAndThen) {
   const uint64_t leader = group.elect();
   group.grant(leader, 5, 2'000);
   group.advance(milliseconds(1'900));
-  // The other never hears that it may lead.
+  // Drop TimeoutNow so that the transfer hangs. Raft then rejects expiries, and the leader must not spin on them.
   group.lose = [](uint64_t, uint64_t, const std::string& frame) { return is_timeout_now(frame); };
   EXPECT_EQ(group.replica(leader).transfer(group.now, NodeId()), raft::Refusal::kNone);
   int turns = 0;
@@ -198,7 +196,7 @@ TEST(ReplicaTest, AKeepAliveIsNotAcknowledgedByALeaderThatIsNone) {
   EXPECT_EQ(group.kind(alive), "refused");
 }
 
-// A leader that hears a server and is not heard by it: seed 1000461, where a lease lived on for as long as the run.
+// If the leader's replies are lost, the follower must stop retrying, or the lease never expires (seed 1000461).
 TEST(ReplicaTest, AKeepAliveWhoseAnswersAreLostIsNotAskedForEver) {
   Group group(3);
   const uint64_t leader = group.elect();

@@ -84,7 +84,7 @@ TEST(ReplicaTest, ChangesThatCannotBeAreRefused) {
     group.advance(seconds(1));
     for (const auto& [ticket, kind] : expected) EXPECT_EQ(group.kind(ticket), kind) << "at " << at;
   }
-  // 7 is nowhere: a learner that can never be promoted, and the only one there may be.
+  // Server 7 does not exist, so it can never be promoted, and it takes the only learner slot.
   const Ticket learner = group.administer(1, MemberChangeKind::kAddLearner, 7);
   const Ticket promoted = group.administer(1, MemberChangeKind::kPromote, 7);
   const Ticket second = group.administer(1, MemberChangeKind::kAddLearner, 8);
@@ -92,7 +92,7 @@ TEST(ReplicaTest, ChangesThatCannotBeAreRefused) {
   EXPECT_EQ(group.kind(learner), "done");
   EXPECT_EQ(group.kind(promoted), "not caught up");
   EXPECT_EQ(group.kind(second), "too many learners");
-  // Of three with one away none of the two may go, and the one that is away may.
+  // With one of three voters down, only that voter may be removed.
   const uint64_t dead = leader == 3 ? 2 : 3;
   const uint64_t other = 6 - leader - dead;
   group.crash(dead);
@@ -154,7 +154,7 @@ TEST(ReplicaTest, WhatBecameOfAChangeMayBeUnknown) {
   group.advance(seconds(2));
   EXPECT_EQ(group.kind(added), "unknown");
   EXPECT_TRUE(group.replica(leader).raft().membership().contains(NodeId(7)));
-  // Without a leader it was not even sent.
+  // Without a leader the change is never sent, so it is refused rather than unknown.
   group.lose = nullptr;
   group.crash(leader);
   group.crash(6 - leader - follower);
@@ -164,7 +164,7 @@ TEST(ReplicaTest, WhatBecameOfAChangeMayBeUnknown) {
   EXPECT_EQ(group.kind(alone), "no leader");
 }
 
-// A deposed leader's proposal that another entry took the place of was never made: it asks the next one.
+// If a deposed leader's change is overwritten, that server retries it with the next leader.
 TEST(ReplicaTest, AChangeThatALaterTermPassedByIsAskedForAgain) {
   Group group(3);
   const uint64_t leader = group.elect();

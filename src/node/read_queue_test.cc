@@ -1,4 +1,4 @@
-// Reads of the state as it is here, after a server was started again: never behind what it had answered before.
+// Tests that local reads after a restart never return older data than the server returned before.
 #include <gtest/gtest.h>
 
 #include "node/testing/group.h"
@@ -47,7 +47,7 @@ TEST_F(ReadsAfterAStart, TheyWaitForWhatTheLeaderHas) {
 }
 
 TEST_F(ReadsAfterAStart, WithoutALeaderTheyAreOfTheLastCommitMarkAfterTwoSeconds) {
-  // Nothing is written any more: the mark comes by itself.
+  // With no other writes, the commit index is persisted by itself after 100 ms.
   group_.advance(milliseconds(100));
   crash_all();
   group_.restart(follower_);

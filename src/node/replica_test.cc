@@ -52,7 +52,7 @@ TEST(ReplicaTest, ALeaderWhoseDiskIsFullHandsOver) {
   group.advance(milliseconds(500));
   ASSERT_NE(group.leader(), 0U);
   EXPECT_NE(group.leader(), full);
-  // Through the server with the full disk, too: it is the leader's that counts.
+  // A write through the full server succeeds, because only the leader's disk is checked.
   const Ticket put = group.put(full, "a");
   group.advance(milliseconds(100));
   EXPECT_EQ(group.kind(put), "applied");
@@ -62,13 +62,13 @@ bool is_standing(const std::string& frame) {
   return is_kind(frame, FrameKind::kStanding);
 }
 
-// As builds that do not say how they stand.
+// Simulates older builds, which do not announce their eligibility to lead.
 void make_silent(Group& group) {
   while (group.mail() > 0) group.drop(0);
   group.lose = [](uint64_t, uint64_t, const std::string& frame) { return is_standing(frame); };
 }
 
-// Builds that do not say how they stand: the one it was handed to was not there, or found no space either when it led.
+// With older builds, the leader must keep trying, because a transfer's target may be down or also full.
 TEST(ReplicaTest, ALeaderWhoseDiskIsFullHandsOverUntilSomebodyHasSpace) {
   Group group(3);
   make_silent(group);
@@ -94,7 +94,7 @@ TEST(ReplicaTest, ALeaderWhoseDiskIsFullHandsOverUntilSomebodyHasSpace) {
   EXPECT_EQ(group.leader(), spacious) << "it stays";
 }
 
-// Leases begin anew with each leader, and their ends are what may make space: they must come to their ends.
+// Each new leader restarts the lease timers. Transfers must back off so that leases can expire and free space.
 TEST(ReplicaTest, WhereAllDisksAreFullTheLeaderChangesEverMoreRarely) {
   Group group(3);
   make_silent(group);
@@ -122,7 +122,7 @@ TEST(ReplicaTest, TheLeaderHasOldHistoryCompacted) {
     group.advance(seconds(16));
   }
   for (uint64_t id = 1; id <= 3; ++id) {
-    // About the last four of nine revisions are younger than that.
+    // About four of the nine revisions are still within the retention time.
     EXPECT_GE(group.member(id).keyspace().compacted(), 4) << id;
     EXPECT_LE(group.member(id).keyspace().compacted(), 7) << id;
     EXPECT_EQ(group.count(id, "a"), 1);
@@ -139,7 +139,7 @@ TEST(ReplicaTest, OnlyTheServerThatWasAskedBuildsTheAnswer) {
     EXPECT_EQ(group.member(id).keyspace().reply().header.origin, NodeId(2));
     EXPECT_EQ(group.member(id).keyspace().reply().body.empty(), id != 2) << id;
   }
-  // Its next life answers nobody of the last.
+  // After a restart, the server builds no replies for requests from its previous boot.
   group.crash(2);
   group.restart(2);
   group.advance(milliseconds(500));
@@ -162,7 +162,7 @@ TEST(ReplicaTest, StatesAreComparedAndTheOddOneStops) {
                               encode(StateDigest{.group = kGroup, .index = compared, .digest = 12345}));
   };
   says_otherwise(2);
-  says_otherwise(9);  // no member
+  says_otherwise(9);  // server 9 is not a member
   EXPECT_EQ(group.replica(1).counters().digests_different, 1U);
   EXPECT_EQ(group.member(1).diverged_at, LogIndex()) << "one other is no majority";
   says_otherwise(3);
@@ -211,8 +211,7 @@ TEST(FrameTest, ComeBackAsTheyWereAndBrokenOnesAreRefused) {
   }
 }
 
-// Messages lost, repeated and reordered, servers crashing: whatever happens, each write is answered once, and the
-// answer is true: applied exactly once, or never.
+// Despite message faults and crashes, each write gets one truthful answer and is applied at most once.
 TEST(ReplicaChaos, EveryAnswerIsTrue) {
   std::map<std::string, int> kinds;
   for (uint64_t seed = 1; seed <= 150; ++seed) {
@@ -271,7 +270,7 @@ TEST(ReplicaChaos, EveryAnswerIsTrue) {
         EXPECT_EQ(there, 0) << "seed " << seed << " " << key;
       }
     }
-    // Each put that took effect made one revision: nothing was applied twice.
+    // Each applied put creates one revision, so the count shows that nothing was applied twice.
     int64_t present = 0;
     for (const auto& [ticket, key] : puts) present += group.count(1, key);
     EXPECT_EQ(group.member(1).keyspace().revision().value(), 1 + present) << "seed " << seed;
@@ -294,7 +293,7 @@ bool carries_entries(const std::string& frame) {
   return pulled != nullptr && pulled->entries.size() > 0;
 }
 
-// A follower that entries do not reach, for less than its election timeout: what tries to bring them is lost as well.
+// The follower receives heartbeats, but every message with entries is dropped.
 TEST(ReplicaLag, AFollowerKnowsThatItIsBehindForMoreThanASecond) {
   Group group(3);
   const uint64_t leader = group.elect();
@@ -316,7 +315,7 @@ TEST(ReplicaLag, AFollowerKnowsThatItIsBehindForMoreThanASecond) {
   EXPECT_FALSE(group.replica(slow).is_lagging(group.now));
 }
 
-// Where nobody leads nobody is known to be further: what is said here is as good as elsewhere.
+// Without a leader, no server is known to be ahead, so moving clients elsewhere would not help.
 TEST(ReplicaLag, WithoutALeaderNobodyLags) {
   Group group(3);
   const uint64_t leader = group.elect();
@@ -325,7 +324,7 @@ TEST(ReplicaLag, WithoutALeaderNobodyLags) {
   group.put(leader, "a");
   group.advance(milliseconds(1600));
   EXPECT_TRUE(group.replica(slow).is_lagging(group.now));
-  // From another than its leader, and of another term, it is not believed.
+  // An announcement from a non-leader or from another term is ignored.
   const uint64_t other = slow % 3 + 1;
   const Term term = group.replica(leader).raft().status().term;
   const auto tell_other = [&](uint64_t from, Term of) {

@@ -8,12 +8,12 @@
 
 #include "base/assert.h"
 #include "base/mark.h"
-#include "node/state_load.h"
+#include "node/state_loader.h"
 
 namespace conclave::node {
 namespace {
 
-// Those of this cluster.
+// Returns the intact snapshots that belong to this cluster.
 std::vector<wal::GoodSnapshot> good_of(const wal::SnapshotSurvey& survey, ClusterId cluster) {
   std::vector<wal::GoodSnapshot> good;
   for (const wal::SnapshotHeader& header : survey.good) {
@@ -30,8 +30,8 @@ Result<std::unique_ptr<keyspace::Keyspace>> load(env::Disk& disk, GroupId group,
   return load.take();
 }
 
-// The state to begin with: the newest good snapshot of the log's past that the log's entries follow. The mark in the
-// log may name one that is damaged since: then the older one serves, to which the log goes back.
+// Loads the newest intact snapshot that the log continues from. If the snapshot recorded in the log is damaged, this is
+// the older snapshot.
 Result<FoundReplica> restore(env::Disk& disk, ClusterId cluster, Recovered&& recovered, const wal::GroupState& log,
                              const wal::SnapshotSurvey& survey) {
   const GroupId group = recovered.group;
@@ -79,7 +79,7 @@ Result<Storage::Opened> Storage::open(env::Disk& disk, env::Clock& clock, const 
   Result<Opened> opened = try_open(disk, clock, options, false);
   if (opened) return opened;
   const ErrorCode code = opened.error().code;
-  // Beyond use: this server begins again as one that lost its disk, and is re-admitted by its peers.
+  // If the data is beyond repair, delete it and start empty. The leader will readmit this server.
   if (code != ErrorCode::kUnreadable && code != ErrorCode::kMalformed) return opened;
   REACHED(storage_discarded);
   const std::string reason = opened.error().message;
@@ -158,7 +158,7 @@ wal::Batch Storage::bootstrap_batch(GroupId group, NodeId self, const Membership
   return batch;
 }
 
-// ---- Work, by one thread ----
+// ---- Single-threaded use ----
 
 void Storage::add(StorageJob job) {
   if (is_for_journal(job)) {

@@ -1,9 +1,8 @@
-// Storage: everything a server does on its disk, for all its replicas. It has two sides: the journal, for whose writes
-// somebody waits (node/journal.h), and the housekeeping, for which nobody does (node/housekeeping.h). In the server
-// each has a thread; in simulation and tests work() does both in turns.
+// All disk work of a server. The Journal does the latency-critical log writes, and Housekeeping does the background
+// work. The server gives each its own thread, while simulations and tests run both through work().
 //
-// Life: Storage::open recovers; then the work. After an error of it nothing more is acknowledged and the process must
-// end.
+// Storage::open() recovers the state on disk. After a fatal error nothing more is acknowledged and the process must
+// exit.
 #pragma once
 
 #include <map>
@@ -25,65 +24,65 @@
 
 namespace conclave::node {
 
-// A replica as found on the disk.
+// The state of a replica as recovered from disk.
 struct FoundReplica {
   Recovered recovered;
-  std::unique_ptr<keyspace::Keyspace> keyspace;  // the state of recovered.snapshot
+  std::unique_ptr<keyspace::Keyspace> keyspace;  // loaded from recovered.snapshot
 };
 
 class Storage {
  public:
   struct Opened {
     std::unique_ptr<Storage> storage;
-    wal::Recovery recovery;  // its groups are moved to `replicas`
+    wal::Recovery recovery;  // recovery.groups has been moved into `replicas`
     std::map<GroupId, FoundReplica> replicas;
-    bool discarded =
-        false;  // the log or the state was beyond use: the directory begins anew, as one that lost its disk
+    bool discarded = false;  // the data was damaged beyond repair and was deleted, so the server starts empty
     std::string discard_reason;
   };
-  // Recovers the log and loads each replica's newest good snapshot. kLocked, kForeign, kVersion, kIo, kNoSpace.
+  // Recovers the log and loads each replica's newest intact snapshot. Fails with kLocked, kForeign, kVersion, kIo or
+  // kNoSpace.
   [[nodiscard]] static Result<Opened> open(env::Disk& disk, env::Clock& clock, const StorageOptions& options);
-  // The same of a directory that is only looked at: nothing is written, no storage is there to go on with.
+  // The result of reading a data directory without modifying it.
   struct Seen {
-    wal::LogContent log;  // its groups are moved to `replicas`
+    wal::LogContent log;  // log.groups has been moved into `replicas`
     std::map<GroupId, FoundReplica> replicas;
   };
   [[nodiscard]] static Result<Seen> look(env::Disk& disk, ClusterId cluster);
   Storage(const Storage&) = delete;
   Storage& operator=(const Storage&) = delete;
 
-  // What a member of a new cluster begins with: the first membership as the committed entry 1 of term 1, and the right
-  // to vote in it. The same on every member, so that nothing has to be agreed (docs/internals/architecture.md).
+  // Returns the first write of a founding member: the initial membership as committed entry 1 of term 1, and a voting
+  // identity. The entry is the same on all members, so they need no agreement to start.
   [[nodiscard]] static wal::Batch bootstrap_batch(GroupId group, NodeId self, const Membership& membership);
-  // The same as recovered.
+  // Returns the state that recovery would find after bootstrap_batch() was written.
   [[nodiscard]] static Recovered bootstrap_state(GroupId group, NodeId self, const Membership& membership);
 
-  // ---- One thread for all
+  // ---- Single-threaded use ----
 
   void add(StorageJob job);
-  // Does all writes that wait, and then one piece of housekeeping; appends what is done. kNoSpace: some writes wait for
-  // space, call again later. Any other error: the process must end.
+  // Writes all queued batches, runs one housekeeping step and appends the results. After kNoSpace, call again later.
+  // After any other error the process must exit.
   [[nodiscard]] Status work(std::vector<StorageResult>& results);
   [[nodiscard]] bool has_work() const { return journal_.has_work() || housekeeping_.has_work(); }
-  // Upkeep for when there is no work (Journal::upkeep). True if there is more to do at once.
+  // Does idle-time work (see Journal::upkeep). Returns true if there is more to do immediately.
   [[nodiscard]] Result<bool> idle(bool quiet, std::vector<StorageResult>& results);
   [[nodiscard]] bool wants_idle_mark() const { return journal_.wants_idle_mark(); }
   [[nodiscard]] std::optional<Duration> space_retry() const { return journal_.space_retry(); }
   [[nodiscard]] wal::Space space() const { return journal_.space(); }
 
-  // ---- Or a thread for each side, which passes on what the other is to do (take_orders)
+  // ---- Use with two threads, which pass jobs to each other with take_orders() ----
 
   [[nodiscard]] Journal& journal() { return journal_; }
   [[nodiscard]] Housekeeping& housekeeping() { return housekeeping_; }
 
-  // These two may be read by any thread.
+  // Both gauges may be read from any thread.
   [[nodiscard]] const wal::WriteGauge& gauge() const { return journal_.gauge(); }
   [[nodiscard]] const wal::SpaceGauge& space_gauge() const { return space_gauge_; }
 
  private:
   Storage(env::Disk& disk, env::Clock& clock, const StorageOptions& options, std::unique_ptr<wal::Log> log);
 
-  // `discarded`: of a directory whose log was just given up.
+  // `discarded` is true if the directory's previous log has just been deleted.
   static Result<Opened> try_open(env::Disk& disk, env::Clock& clock, const StorageOptions& options, bool discarded);
   void pass_orders();
 

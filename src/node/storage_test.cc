@@ -27,7 +27,7 @@ Entry command(uint64_t index, uint64_t term, size_t bytes = 20) {
           .payload = SharedBytes::copy_of(std::string(bytes, static_cast<char>('a' + index % 26)))};
 }
 
-// One server's directory and what runs on it.
+// A temporary data directory with a Storage on it.
 class Server {
  public:
   explicit Server(uint64_t id) : id_(id) {
@@ -45,7 +45,7 @@ class Server {
   Server(const Server&) = delete;
   Server& operator=(const Server&) = delete;
 
-  // The process ends, and another begins.
+  // Starts or restarts the storage.
   void start() {
     storage.reset();
     found.reset();
@@ -88,7 +88,7 @@ class Server {
     const std::array ids = {NodeId(1), NodeId(2)};
     return Membership::of_voters(ids);
   }
-  // A snapshot of a state in which `values` keys stand, of about a KiB each.
+  // Writes a snapshot with `values` keys of about 1 KiB each.
   SnapshotMark take_snapshot(uint64_t term, uint64_t index, uint64_t values = 0) {
     keyspace::Keyspace keyspace;
     Random random(3);
@@ -143,8 +143,7 @@ ChunkRead read_chunk(Server& from, const SnapshotMark& mark, uint64_t offset) {
   return std::get<ChunkRead>(std::move(results.at(0)));
 }
 
-// The snapshot is sent as the core's transfer does: chunk by chunk, from where the receiver says. Its install is not
-// written.
+// Copies a snapshot chunk by chunk, as Raft does, but does not record its installation in the log.
 void transfer(Server& from, Server& to, const SnapshotMark& mark) {
   uint64_t offset = 0;
   for (int chunks = 0; chunks < 1000; ++chunks) {
@@ -164,8 +163,8 @@ void transfer(Server& from, Server& to, const SnapshotMark& mark) {
   FAIL() << "the transfer does not end";
 }
 
-// (1) An old leader has entries of term 2 that were never committed; (2) the snapshot of the log that took their place
-// comes whole; (3) it ends before the install is written.
+// An old leader with uncommitted entries receives a conflicting snapshot and crashes before installing it. Recovery
+// must not combine that snapshot with the old log.
 TEST(Storage, ASnapshotReceivedAndNotInstalledIsNoPastOfAnotherLog) {
   Server leader(1);
   leader.bootstrap();
@@ -182,7 +181,7 @@ TEST(Storage, ASnapshotReceivedAndNotInstalledIsNoPastOfAnotherLog) {
   EXPECT_EQ(recovered.last, (Position{.term = Term(2), .index = LogIndex(10)}));
   EXPECT_EQ(recovered.entries.size(), 10U);
   EXPECT_EQ(follower.found->keyspace->applied(), LogIndex());
-  // Sent again and installed, it counts.
+  // After it is installed, the snapshot is used.
   transfer(leader, follower, mark);
   wal::Batch install;
   install.install(kGroup, mark);
@@ -207,7 +206,7 @@ TEST(Storage, ASnapshotOfTheSameLogServesBeforeItIsInstalled) {
   EXPECT_EQ(follower.found->recovered.last.index, LogIndex(10));
 }
 
-// Files are checked as they are stored, which says nothing of what is in them.
+// A snapshot can have valid checksums and still fail to load.
 TEST(Storage, AnOlderSnapshotServesWhereTheNewerCannotBeLoaded) {
   Server server(1);
   server.bootstrap();
@@ -224,7 +223,7 @@ TEST(Storage, AnOlderSnapshotServesWhereTheNewerCannotBeLoaded) {
   EXPECT_EQ(server.found->keyspace->applied(), LogIndex(9));
 }
 
-// The segment's first batch that holds this text gets a wrong bit.
+// Flips a bit in the first occurrence of `text` in the file.
 void damage(const std::string& path, const std::string& text) {
   std::ifstream in(path, std::ios::binary);
   std::string bytes((std::istreambuf_iterator<char>(in)), std::istreambuf_iterator<char>());
@@ -254,13 +253,13 @@ TEST(Storage, AHoleBelowASnapshotThatTheLogDoesNotReachStaysAHole) {
   }
 }
 
-// While anything of a snapshot is done, each call does all writes that wait, and reads little.
+// Checks that snapshot work never delays log writes and reads only a little per call.
 class Pieces : public ::testing::Test {
  protected:
   static constexpr uint64_t kValues = 6000;
-  static constexpr uint64_t kReadMax = uint64_t{3} << 19;  // a piece, and the block begun
+  static constexpr uint64_t kReadMax = uint64_t{3} << 19;  // one step plus a partly read block
 
-  // Works until `is_done` says so, with a write in every call; how many calls it took.
+  // Calls work() with a new log write each time until `is_done` returns true. Returns the number of calls.
   template <class IsDone>
   static int work_until(Server& server, uint64_t& index, IsDone is_done) {
     for (int calls = 1; calls < 10'000; ++calls) {
@@ -339,7 +338,7 @@ TEST_F(Pieces, CheckingAndResumingATransferDelayNoWrite) {
     }
     most = std::max(most, calls);
     if (offset > total * 3 / 4 && follower.recovery.created) {
-      // Goes on where it was.
+      // Restart the receiver. The transfer must resume where it stopped.
       follower.start();
       restarted = true;
     }
@@ -359,7 +358,7 @@ TEST_F(Pieces, PeersThatPullTheSameFileDoNotPayForEachOther) {
   const SnapshotMark mark = leader.take_snapshot(5, kValues + 1, kValues);
   const ChunkRead first = read_chunk(leader, mark, 0);
   const uint64_t total = first.total;
-  // One is at the begin again and again while the other is far ahead.
+  // One peer repeatedly reads the start of the file while another reads near the end.
   for (int i = 0; i < 20; ++i) {
     leader.disk->bytes_read = 0;
     const ChunkRead far = read_chunk(leader, mark, total - 50'000);
@@ -369,7 +368,7 @@ TEST_F(Pieces, PeersThatPullTheSameFileDoNotPayForEachOther) {
     EXPECT_EQ(again.bytes, first.bytes);
     EXPECT_LE(leader.disk->bytes_read, kReadMax);
   }
-  // Damage in what one asks for is found, and only there.
+  // Only the chunk that contains the damage fails to read.
   const std::string name = std::filesystem::directory_iterator(leader.file("snapshots"))->path().filename().string();
   damage(leader.file("snapshots/" + name), read_chunk(leader, mark, total / 2).bytes.substr(0, 100));
   EXPECT_FALSE(read_chunk(leader, mark, total / 2).found);
@@ -398,7 +397,7 @@ TEST(Storage, ATransferThatFindsNoSpaceTakesThatOfTheOlderSnapshot) {
   EXPECT_EQ(snapshots(), 1U);
   transfer(leader, follower, mark);
   EXPECT_FALSE(follower.storage->space_gauge().snapshot_waits());
-  // The snapshot and the log that a start needs are there all the time.
+  // The snapshot and the log needed for a restart must still exist.
   follower.start();
   ASSERT_TRUE(follower.found);
   EXPECT_EQ(follower.found->recovered.snapshot.last.index, LogIndex(9));

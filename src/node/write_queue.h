@@ -10,7 +10,7 @@
 #include <vector>
 
 #include "node/applied_state.h"
-#include "node/numbered.h"
+#include "node/sequence_map.h"
 #include "node/raft_driver.h"
 #include "node/replica_context.h"
 

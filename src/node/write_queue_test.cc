@@ -47,7 +47,7 @@ TEST(ReplicaTest, ALeaderThatHasTooMuchUnderWayStillTakesReleases) {
     ASSERT_LT(taken, 200U);
   } while (group.kind(put) != "refused");
   EXPECT_GT(taken, 5U);
-  // From a follower it is refused, too; a release of either is taken.
+  // A forwarded put is refused too, but deletions are accepted from both servers.
   const Ticket forwarded = group.put(follower, "key");
   const Ticket release = group.erase(leader, "key");
   const Ticket forwarded_release = group.erase(follower, "key");
@@ -61,7 +61,7 @@ TEST(ReplicaTest, ALeaderThatHasTooMuchUnderWayStillTakesReleases) {
   EXPECT_EQ(group.kind(forwarded_release), "applied");
 }
 
-// However few bytes it is: what came behind would be asked for again before it is done.
+// An old backlog blocks new writes even if it is small, because they would time out behind it.
 TEST(ReplicaTest, ALeaderWhoseOldestWaitsForLongTakesNoMore) {
   ReplicaOptions options;
   options.request_timeout = milliseconds(400);
@@ -139,7 +139,7 @@ TEST(ReplicaTest, AWriteOutlivesItsLeader) {
   Group group(3);
   const uint64_t old = group.elect();
   const uint64_t follower = old == 1 ? 2 : 1;
-  // Forwarded, and lost with the leader.
+  // Drop the forwarded write, so that the old leader never sees it.
   group.lose = [](uint64_t, uint64_t, const std::string& frame) { return is_forward(frame); };
   const Ticket put = group.put(follower, "a");
   group.settle();
@@ -164,7 +164,7 @@ TEST(ReplicaTest, ALostForwardIsSentAgainUnderItsNumber) {
   };
   const Ticket first = group.put(follower, "a");
   group.settle();
-  const Ticket second = group.put(follower, "b");  // tells the leader of the gap
+  const Ticket second = group.put(follower, "b");  // reveals the gap to the leader
   group.advance(milliseconds(100));
   EXPECT_TRUE(lost);
   EXPECT_EQ(group.kind(first), "applied");
@@ -172,9 +172,9 @@ TEST(ReplicaTest, ALostForwardIsSentAgainUnderItsNumber) {
   EXPECT_LT(group.answers[first].number, group.answers[second].number);
 }
 
-// 1. What was forwarded is lost. 2. Its sender loses sight of the leader, and the time to send it again comes. 3. It
-// hears of the leader again, in the same term; its queue is full, so that nothing new shows the leader the gap. Seed
-// 404 of the simulation of sessions' clients: such a server took no write any more in that term.
+// A forwarded write is lost, and the retry timer fires while the leader is out of contact. The leader returns in the
+// same term, but the follower's full queue admits no new write that would reveal the gap. The follower must still
+// resend the write, or it stays blocked for the whole term.
 TEST(ReplicaTest, ALostForwardIsSentAgainAfterTheLeaderWasLostSightOf) {
   ReplicaOptions options;
   options.writes_pending_max = 1;
@@ -196,8 +196,7 @@ TEST(ReplicaTest, ALostForwardIsSentAgainAfterTheLeaderWasLostSightOf) {
   EXPECT_EQ(group.kind(put), "applied");
 }
 
-// One repeated frame had its answer repeat what was still on its way, each of those frames the same, and so on for
-// ever: a follower with many writes spent a fifth of its time on it.
+// The reply to a duplicate frame must not trigger a resend, which would create duplicates without end.
 TEST(ReplicaTest, WhatIsOnItsWayToTheLeaderIsSentOnce) {
   Group group(3);
   const uint64_t leader = group.elect();
@@ -207,7 +206,7 @@ TEST(ReplicaTest, WhatIsOnItsWayToTheLeaderIsSentOnce) {
     if (is_forward(frame)) sent += std::get<Forward>(decode_frame(frame).value()).commands.size();
     return false;
   };
-  // Each message takes one round, so that a write is always under way.
+  // Each message takes one round to arrive, so a write is always in flight.
   std::vector<Ticket> puts;
   for (int round = 0; round < 300; ++round) {
     const size_t arriving = group.mail();
@@ -263,8 +262,7 @@ TEST(ReplicaTest, AnOverloadedLeaderRefusesWhatIsForwarded) {
   EXPECT_EQ(group.count(leader, "a"), 0);
 }
 
-// What waited for a leader can be more than a segment of the log holds. Soak seed 1001457: a server whose log could not
-// write what it was sent ended, began again, and ended, for ever.
+// Queued writes can exceed a log segment. Writing them as one batch would cause a crash loop (seed 1001457).
 TEST(ReplicaTest, WhatIsProposedInOneTurnIsWrittenInBatches) {
   constexpr size_t kBatchBytes = 300;
   Group group(3, {.batch_bytes_max = kBatchBytes});

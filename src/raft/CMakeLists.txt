@@ -1,5 +1,5 @@
 conclave_library(conclave_raft
-  SOURCES check.cc codec.cc describe.cc election.cc follower.cc identity.cc invariants.cc leadership_transfer.cc log.cc
+  SOURCES check.cc codec.cc describe.cc election.cc follower.cc identity_verifier.cc invariants.cc leadership_transfer.cc log.cc
           log_fetcher.cc membership_changer.cc peer_set.cc persistent_state.cc raft.cc read_index.cc replicator.cc
           snapshot_transfer.cc step.cc
   DEPENDS conclave_base)

@@ -1,5 +1,5 @@
-// Random inputs to a few cores, each step judged by the invariants: the cheap net under the simulator's fine one. Finds
-// what goes wrong in the core alone within milliseconds.
+// Feeds random inputs to a small Raft cluster and checks the invariants after each step. It is cruder than the
+// simulator but finds bugs in Raft itself within milliseconds.
 #include <gtest/gtest.h>
 
 #include "base/random.h"
@@ -20,7 +20,7 @@ class Chaos {
     }
   }
 
-  // The first violation, or empty.
+  // Returns the first violation, or an empty string.
   std::string run(int steps) {
     for (int i = 0; i < steps && cluster_.violations().empty(); ++i) act();
     if (!cluster_.violations().empty()) return cluster_.violations().front();
@@ -45,14 +45,14 @@ class Chaos {
     const uint64_t id = pick();
     const uint64_t kind = random_.below(100);
     if (kind < 45) {
-      // Any message under way may come next.
+      // Deliver a random in-flight message.
       const size_t skip = random_.below(cluster_.flights().size() + 1);
       size_t seen = 0;
       cluster_.deliver_one([&](const Message&) { return seen++ == skip; });
     } else if (kind < 55) {
       if (cluster_.up(id)) cluster_.propose(id, std::to_string(++commands_));
     } else if (kind < 70) {
-      // The earliest deadline of all: nobody's clock stands still for long.
+      // Advance the clock of all servers.
       cluster_.advance(random_.between(Duration::zero(), std::chrono::milliseconds(30)));
     } else if (kind < 73) {
       if (cluster_.up(id)) cluster_.read(id, ++reads_);
@@ -92,7 +92,7 @@ class Chaos {
     }
     cluster_.start_disk(id);
     std::vector<LogIndex> holes;
-    // Only one server has damage, and only where a good copy is left: what is lost everywhere nobody can bring back.
+    // Damage only server 1, and only entries that another server has, so that repair is always possible.
     if (faulty_disks_ && id == 1) {
       for (const auto& [index, entry] : cluster_.server(id).durable.entries) {
         bool elsewhere = false;
@@ -112,7 +112,7 @@ class Chaos {
     if (target.is_joint()) return;
     const uint64_t other = random_.between(1, size_ + 2);
     if (other > size_ && target.members().size() < 6) {
-      // A server that is not there: a learner, for ever behind.
+      // Add a learner that does not exist and therefore never catches up.
       target.set({.id = NodeId(other), .role = random_.coin() ? MemberRole::kLearner : MemberRole::kPromotable});
     } else if (const Member* member = target.find(NodeId(other))) {
       Member changed = *member;
@@ -129,7 +129,7 @@ class Chaos {
     cluster_.step(id, ProposeMembership{.target = target});
   }
 
-  // Everything works again: what is pending must end.
+  // Removes all faults, after which the cluster must make progress.
   void heal() {
     cluster_.heal_all();
     for (uint64_t id = 1; id <= size_; ++id) {
@@ -162,7 +162,7 @@ class Chaos {
 TEST(ChaosTest, NothingIsEverViolatedAndHealingBringsALeader) {
   uint64_t from = 1;
   uint64_t to = 3000;
-  // One seed of a failure: CHAOS_SEED=n with CHAOS_TRACE=1 tells its story.
+  // To debug a failure, set CHAOS_SEED=n and CHAOS_TRACE=1.
   if (const char* seed = std::getenv("CHAOS_SEED")) from = to = std::stoull(seed);  // NOLINT(concurrency-mt-unsafe)
   for (uint64_t seed = from; seed <= to; ++seed) {
     Chaos chaos(seed);

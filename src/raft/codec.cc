@@ -11,7 +11,7 @@ namespace {
 
 constexpr uint8_t kVersion = 1;
 
-// Format numbers: the order of Body, never renumbered.
+// Returns the wire number of a message type. It is derived from the order of Body, which must never change.
 template <class T>
 constexpr uint8_t kind_of() {
   return []<size_t... I>(std::index_sequence<I...>) {
@@ -45,7 +45,7 @@ class Encoder {
     put(floor.term);
     put(floor.last);
   }
-  // Indexes follow from the place before the first.
+  // Indexes are not encoded, because they follow from the message's `prev`.
   void put(const EntrySlices& entries) {
     writer_.varint(entries.size());
     for (size_t i = 0; i < entries.size(); ++i) {
@@ -158,10 +158,10 @@ class Decoder {
     get(floor.term);
     get(floor.last);
   }
-  // Into the decoder's entries, to which the message will point once it has come to rest.
+  // Decodes the entries into the decoder's vector. The message is pointed at them after decoding.
   void get_entries(LogIndex prev) {
     const uint64_t count = reader_.varint();
-    // Each takes three bytes at least: nothing is reserved for entries that are not there.
+    // Each entry takes at least three bytes, so a false count cannot cause a large allocation.
     if (count > kEntriesPerMessageMax || count * 3 > reader_.rest().size() || prev.value() > kProtocolNumberMax) {
       if (count > 0) reader_.reject();
       return;
@@ -266,7 +266,7 @@ class Decoder {
     get(body.last);
     get_entries(body.prev.index);
   }
-  // Makes the body of the kind's type and reads it; false for a kind that is none.
+  // Decodes a body of the given kind. Returns false if the kind is unknown.
   bool get_body(uint8_t kind, Body& body) {
     return [&]<size_t... I>(std::index_sequence<I...>) {
       return ((kind == I + 1 ? ((*this)(body.emplace<I>()), true) : false) || ...);
@@ -323,7 +323,7 @@ Result<OwnedMessage> OwnedMessage::decode(ByteView bytes) {
   if (auto* append = std::get_if<AppendRequest>(&owned.message_.body)) append->entries = EntrySlices(owned.entries_);
   if (auto* pulled = std::get_if<PullReply>(&owned.message_.body)) pulled->entries = EntrySlices(owned.entries_);
   if (auto* chunk = std::get_if<SnapshotChunk>(&owned.message_.body)) {
-    // A short string lives inside the object and would move with it: keep the bytes on the heap.
+    // Force a heap allocation. With the small-string optimization, moving the message would invalidate the view.
     owned.bytes_.reserve(64);
     chunk->bytes = owned.bytes_;
   }

@@ -1,5 +1,5 @@
-// Messages as bytes. Version 1; documented byte by byte in docs/internals/formats/peer.md. What decodes is well-formed;
-// whether it is believable is for Raft::step to say.
+// Encodes and decodes Raft messages (docs/internals/formats/peer.md). The decoder checks only the syntax, and
+// Raft::step() validates the content.
 #pragma once
 
 #include <string>
@@ -13,14 +13,14 @@ namespace conclave::raft {
 // Appends the message to `out`.
 void encode(const Message& message, std::string& out);
 
-// A message with the memory it points into. Moving keeps it valid; copying is by copy_of.
+// A message together with the memory that it points into. It can be moved; use copy_of() to copy it.
 class OwnedMessage {
  public:
   OwnedMessage() = default;
   OwnedMessage(OwnedMessage&&) = default;
   OwnedMessage& operator=(OwnedMessage&&) = default;
   [[nodiscard]] static OwnedMessage copy_of(const Message& message);
-  // kMalformed or kVersion with the reason; nothing is allocated beyond the bytes present.
+  // Fails with kMalformed or kVersion. Allocations are bounded by the size of the input.
   [[nodiscard]] static Result<OwnedMessage> decode(ByteView bytes);
 
   [[nodiscard]] const Message& message() const { return message_; }

@@ -10,7 +10,7 @@ std::string describe(Position place) {
 
 std::string describe(const EntrySlices& entries) {
   std::string text = "[";
-  // Runs of one term and type.
+  // Print consecutive entries of the same term and type as one range.
   for (size_t i = 0; i < entries.size();) {
     size_t end = i + 1;
     while (end < entries.size() && entries[end].term == entries[i].term && entries[end].type == entries[i].type) ++end;

@@ -1,4 +1,4 @@
-// Messages, writes and states as short text: for traces of scripts, for the log of a failed simulation.
+// Formats messages, writes and states as short text, for test traces and simulation logs.
 #pragma once
 
 #include <string>
@@ -9,9 +9,10 @@
 
 namespace conclave::raft {
 
-[[nodiscard]] std::string describe(Position place);              // "2:7", term:index
-[[nodiscard]] std::string describe(const EntrySlices& entries);  // "[5..7 t2]"
-[[nodiscard]] std::string describe(const Message& message);      // "1->2 t3 append prev 2:7 commit 5 round 4 [8..9 t3]"
+[[nodiscard]] std::string describe(Position place);              // term and index, such as "2:7"
+[[nodiscard]] std::string describe(const EntrySlices& entries);  // for example "[5..7 t2]"
+// for example "1->2 t3 append prev 2:7 commit 5 round 4 [8..9 t3]"
+[[nodiscard]] std::string describe(const Message& message);
 [[nodiscard]] std::string describe(const Write& write);
 [[nodiscard]] std::string describe(const Status& status);
 

@@ -23,7 +23,7 @@ bool is_vote(const Message& message) {
 
 class DissertationTest : public testing::Test {
  protected:
-  // Three servers, 1 leads, all settled.
+  // Each test starts with three idle servers, led by server 1.
   void SetUp() override { cluster.elect(1); }
   void TearDown() override {
     for (const std::string& violation : cluster.violations()) ADD_FAILURE() << violation;
@@ -33,7 +33,7 @@ class DissertationTest : public testing::Test {
   Position last(uint64_t id) { return cluster.raft(id).status().last; }
   Role role(uint64_t id) { return cluster.raft(id).status().role; }
 
-  // A message from `from` to `to` as it would come from a well-behaved server in this term.
+  // Builds a message with a valid header.
   OwnedMessage message(uint64_t from, uint64_t to, uint64_t message_term, const Body& body) {
     return OwnedMessage::copy_of({.header = {.group = GroupId(7),
                                              .from = NodeId(from),
@@ -45,7 +45,7 @@ class DissertationTest : public testing::Test {
                                              .proven = true},
                                   .body = body});
   }
-  // What server `to` answers at once to this message; the first message of the output.
+  // Delivers a message to server `to` and returns its first reply.
   Message answer(uint64_t from, uint64_t to, uint64_t message_term, const Body& body) {
     const OwnedMessage sent = message(from, to, message_term, body);
     const Output& output = cluster.step(to, Receive{.message = sent.message()});
@@ -87,7 +87,7 @@ TEST_F(DissertationTest, S34_AtMostOneVotePerTermAlsoAcrossARestart) {
   const OwnedMessage first = message(3, 2, 7, VoteRequest{.campaign_term = Term(7), .last = position});
   cluster.step(2, Receive{.message = first.message()});
   EXPECT_EQ(cluster.raft(2).vote().candidate, NodeId(3));
-  cluster.deliver_all();  // durable
+  cluster.deliver_all();  // makes the vote durable
   cluster.crash(2);
   cluster.restart(2);
   EXPECT_EQ(cluster.raft(2).vote().candidate, NodeId(3));
@@ -194,7 +194,7 @@ TEST_F(DissertationTest, S35_ARepeatedOrReorderedAppendChangesNothing) {
   const OwnedMessage shorter = message(1, 2, 1, AppendRequest{.prev = prev, .entries = EntrySlices(one)});
   cluster.step(2, Receive{.message = longer.message()});
   EXPECT_EQ(last(2).index, LogIndex(3));
-  // The shorter one was sent first and comes late: what follows it stays.
+  // The shorter append arrives late and must not truncate the log.
   cluster.step(2, Receive{.message = shorter.message()});
   EXPECT_EQ(last(2).index, LogIndex(3));
 }
@@ -351,7 +351,7 @@ TEST_F(DissertationTest, S51_ASnapshotOfAPrefixLeavesTheSuffixStanding) {
   const SnapshotMark mark{.last = {.term = Term(1), .index = LogIndex(2)}, .membership = cluster.raft(1).membership()};
   cluster.start_disk(3);
   cluster.isolate(3);
-  // A late chunk of what it has already.
+  // Deliver a late chunk of a snapshot that the server no longer needs.
   const OwnedMessage chunk =
       message(1, 3, 1, SnapshotChunk{.mark = mark, .commit = LogIndex(3), .total = 4, .bytes = "abcd"});
   cluster.step(3, Receive{.message = chunk.message()});
@@ -379,7 +379,7 @@ TEST_F(DissertationTest, S62_ALeaderThatReachesNoQuorumStepsDown) {
 }
 
 TEST_F(DissertationTest, S64_AReadNeedsARoundBegunAfterItArrived) {
-  // Answers to the heartbeat before the read are under way; they prove nothing about later.
+  // Replies to a heartbeat that was sent before the read must not confirm the read.
   cluster.fire_deadline(1);
   cluster.deliver_one(is_append);
   cluster.deliver_one(is_append);
@@ -448,7 +448,7 @@ TEST_F(DissertationTest, S96_ACandidateRaisesItsTermOnlyAfterAMajorityWouldVote)
 TEST_F(DissertationTest, S1021_TheLeaderWritesAndSendsInParallel) {
   const Output& output = cluster.propose(1, "a");
   (void)output;
-  // The append leaves without waiting for the write.
+  // The append is sent without waiting for the leader's own write.
   size_t sent = 0;
   for (const OwnedMessage& flight : cluster.flights()) {
     const auto* append = std::get_if<AppendRequest>(&flight.message().body);

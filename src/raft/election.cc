@@ -5,7 +5,7 @@
 #include "base/assert.h"
 #include "base/mark.h"
 #include "raft/follower.h"
-#include "raft/identity.h"
+#include "raft/identity_verifier.h"
 #include "raft/leadership_transfer.h"
 #include "raft/log_fetcher.h"
 #include "raft/read_index.h"

@@ -1,5 +1,4 @@
-// Peers are authenticated, and still their messages are input like any other: what is malformed is refused with a
-// reason and changes nothing, and nothing that a message can say makes a server fail an ASSERT.
+// Tests that invalid messages are rejected without any effect, and that no message can trigger an assertion.
 #include <gtest/gtest.h>
 
 #include "base/random.h"
@@ -10,7 +9,7 @@
 namespace conclave::raft {
 namespace {
 
-// A short text of all that a message could have changed.
+// Summarizes all the state that a message could change.
 std::string fingerprint(Cluster& cluster, uint64_t id) {
   const Raft& raft = cluster.raft(id);
   std::string text = describe(raft.status()) + raft.membership().describe() + describe(raft.snapshot().last);
@@ -158,7 +157,7 @@ TEST_F(HostileTest, SnapshotsThatCannotBe) {
   expect_refused(from_leader(bad), Refusal::kUnexpected);
 }
 
-// What lies before the log's start is not compared; the start is. Entries of another log must not go on behind it.
+// Compacted entries cannot be compared, but the log's start position can. A batch that differs there is rejected.
 TEST_F(HostileTest, EntriesThatPassTheLogsStartWithAnotherTerm) {
   cluster.elect(3);
   for (const char* command : {"d", "e"}) cluster.propose(3, command);
@@ -178,7 +177,7 @@ TEST_F(HostileTest, EntriesThatPassTheLogsStartWithAnotherTerm) {
   expect_refused(message, Refusal::kConflictsWithCommitted);
 }
 
-// A leader's snapshot cannot be of another log than what it appended itself.
+// A leader's snapshot must agree with the entries that the same leader sent.
 TEST_F(HostileTest, ASnapshotThatContradictsItsLeadersEntries) {
   SnapshotChunk chunk{.mark = {.last = last(), .membership = cluster.raft(1).membership()},
                       .commit = last().index,
@@ -187,7 +186,7 @@ TEST_F(HostileTest, ASnapshotThatContradictsItsLeadersEntries) {
                       .bytes = "abcd"};
   chunk.mark.last.term = Term(0);
   expect_refused(from_leader(chunk), Refusal::kBadNumber);
-  // Appended by the leader of term 2, and not committed as far as this server knows.
+  // The leader of term 2 appends an entry, which stays uncommitted.
   cluster.elect(3);
   cluster.set_filter([](const Message& message) { return message.header.to == NodeId(3); });
   cluster.propose(3, "d");
@@ -202,7 +201,7 @@ TEST_F(HostileTest, ASnapshotThatContradictsItsLeadersEntries) {
   expect_refused(message, Refusal::kConflictsWithCommitted);
 }
 
-// A message that was on its way while its sender took a new identity does not bring the old one back.
+// A delayed message must not restore an incarnation that its sender has since replaced.
 TEST_F(HostileTest, AnIdentityIsNotTakenBackWithinALife) {
   auto hello = [](uint64_t incarnation) {
     return Message{.header = {.group = GroupId(7),
@@ -226,8 +225,8 @@ TEST_F(HostileTest, AnIdentityIsNotTakenBackWithinALife) {
   EXPECT_TRUE(peer().proven);
 }
 
-// Well-formed messages with numbers drawn at random around the true ones, from every member: whatever they say, no
-// server fails, its own state stays sound, and what was refused changed nothing.
+// Sends well-formed messages with random, nearly correct numbers. No server may crash or violate an invariant, and a
+// rejected message must have no effect.
 TEST(HostileFuzz, RandomBelievableMessages) {
   Random random(11);
   std::map<Refusal, int> reasons;
@@ -239,7 +238,7 @@ TEST(HostileFuzz, RandomBelievableMessages) {
     for (const char* command : {"a", "b", "c", "d"}) cluster.propose(1, command);
     cluster.deliver_all();
     if (round % 3 == 1) {
-      // Logs that begin behind a snapshot, with something uncommitted on the second server.
+      // Start with compacted logs, and sometimes with an uncommitted entry.
       for (uint64_t id = 1; id <= 3; ++id) cluster.snapshot(id, random.below(2));
       if (random.coin()) {
         cluster.isolate(1);
@@ -248,7 +247,7 @@ TEST(HostileFuzz, RandomBelievableMessages) {
         cluster.deliver_all();
       }
     } else if (round % 3 == 2) {
-      // A hole, and its repair under way.
+      // Start with a hole that is being repaired.
       cluster.set_filter([](const Message& message) {
         return std::holds_alternative<PullReply>(message.body) || std::holds_alternative<AppendRequest>(message.body);
       });
@@ -358,7 +357,7 @@ TEST(HostileFuzz, RandomBelievableMessages) {
 }
 
 TEST(CodecTest, EveryMessageComesBackAsItWas) {
-  // The messages of a lively cluster, through bytes and back.
+  // Encode and decode every message that a busy cluster sends.
   Cluster cluster(3);
   size_t seen = 0;
   cluster.set_filter([&](const Message& message) {
@@ -406,7 +405,7 @@ TEST(CodecTest, BrokenBytesAreRefused) {
     }
   }
   EXPECT_GT(refused, 100U);
-  // A count of entries far beyond the bytes reserves nothing.
+  // A huge entry count must not cause a huge allocation.
   EXPECT_FALSE(
       OwnedMessage::decode(std::string("\x01\x04\x07\x01\x02\x01\x01\x01\x01\x01", 10) + std::string(9, '\xff')));
 }

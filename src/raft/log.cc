@@ -7,7 +7,7 @@
 namespace conclave::raft {
 namespace {
 
-// Some 20 us, where nothing of it is in the processor's cache.
+// Freeing this many entries takes about 20 us with a cold cache.
 constexpr size_t kFreedAtOnce = 256;
 
 }  // namespace
@@ -19,8 +19,7 @@ Log::Log(Recovered&& recovered) {
   size_t begin = 0;
   if (!entries.empty()) {
     ASSERT_CMP(entries.front().index, <=, snapshot.index.next());
-    // Where a hole lies at or below the snapshot, or the term before the first entry is not known, what the snapshot
-    // covers is dropped: a hole there is none.
+    // If the snapshot covers a hole, drop all entries that it covers, so that the hole needs no repair.
     bool hole_below = false;
     for (const Entry& entry : entries) {
       if (entry.index > snapshot.index) break;
@@ -28,7 +27,7 @@ Log::Log(Recovered&& recovered) {
     }
     while (begin < entries.size() && hole_below && entries[begin].index <= snapshot.index) ++begin;
     if (begin == 0 && entries.front().index <= snapshot.index) {
-      // The first entry serves as the known place before the others.
+      // The term before the first entry is unknown, so the first entry becomes the start position.
       start_ = {.term = entries.front().term, .index = entries.front().index};
       begin = 1;
     }
@@ -47,7 +46,7 @@ Log::Log(Recovered&& recovered) {
     entries_.push_back(std::move(entry));
   }
   ASSERT_CMP(last_index(), ==, std::max(recovered.last.index, start_.index));
-  // Terms never fall along the log: between two equal ones there is no other.
+  // Terms never decrease, so a hole between two entries of the same term has that term too.
   Term next;
   for (size_t i = entries_.size(); i-- > 0;) {
     if (entries_[i].term.value() != 0) {
@@ -81,7 +80,7 @@ bool Log::matches(Position place) const {
 }
 
 Position Log::last_at_or_before(LogIndex at, Term term) const {
-  // Terms never fall along the log: a binary search over its contiguous part.
+  // Terms never decrease, so the part before the first gap can be binary searched.
   uint64_t low = start_.index.value();
   uint64_t high = std::max(std::min(at, contiguous_last()), start_.index).value();
   while (low < high) {
@@ -131,7 +130,7 @@ void Log::append(Entry entry) {
 void Log::truncate_from(LogIndex index) {
   ASSERT_CMP(index, >, start_.index);
   while (last_index() >= index) entries_.pop_back();
-  // A gap with nothing behind it is a gap only as far as it has places.
+  // Remove or shorten the gaps in the truncated range.
   while (!gaps_.empty() && gaps_.back().from >= index) gaps_.pop_back();
   if (!gaps_.empty() && gaps_.back().to >= index) gaps_.back().to = index.prev();
 }
@@ -144,7 +143,7 @@ void Log::fill_first(Entry entry) {
   ASSERT(entry.type != EntryType::kHole);
   entries_[slot(entry.index)] = std::move(entry);
   ++gap.from;
-  // Nothing behind: nothing left to prove.
+  // If no entries follow the filled gap, there is no suffix to prove.
   if (gap.from > last_index()) gaps_.erase(gaps_.begin());
 }
 

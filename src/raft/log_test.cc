@@ -14,7 +14,7 @@ Entry entry_at(LogIndex index) {
   return {.index = index, .term = Term(1), .payload = SharedBytes::copy_of(std::to_string(index.value()))};
 }
 
-// What a snapshot covers leaves the log at once, and its memory over many steps.
+// Compacted entries leave the log immediately, but their memory is freed over many steps.
 TEST(Log, AgreesWithADequeWhileItIsFreedInPieces) {
   Random random(1);
   Log log;

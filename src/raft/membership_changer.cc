@@ -4,7 +4,7 @@
 
 #include "base/mark.h"
 #include "raft/election.h"
-#include "raft/identity.h"
+#include "raft/identity_verifier.h"
 #include "raft/leadership_transfer.h"
 #include "raft/read_index.h"
 #include "raft/replicator.h"

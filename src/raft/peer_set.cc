@@ -5,7 +5,7 @@
 #include <utility>
 
 #include "base/mark.h"
-#include "raft/identity.h"
+#include "raft/identity_verifier.h"
 
 namespace conclave::raft {
 

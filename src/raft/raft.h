@@ -10,7 +10,7 @@
 
 #include "raft/election.h"
 #include "raft/follower.h"
-#include "raft/identity.h"
+#include "raft/identity_verifier.h"
 #include "raft/leadership_transfer.h"
 #include "raft/log_fetcher.h"
 #include "raft/membership_changer.h"

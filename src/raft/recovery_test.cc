@@ -1,5 +1,4 @@
-// What a server does with a log that has holes, and from whom it takes what it lacks: the cases of log.h and
-// recovery.cc.
+// Tests hole repair and catch-up before elections (log.h, log_fetcher.h).
 #include <gtest/gtest.h>
 
 #include "raft/describe.h"
@@ -19,7 +18,7 @@ Position place(uint64_t term, uint64_t index) {
   return {.term = Term(term), .index = LogIndex(index)};
 }
 
-// Server 2 of three, restarted with a log of the test's making; the others say what the test says.
+// Restarts server 2 of 3 with a crafted log. The tests then impersonate the other two servers.
 class RecoveryTest : public testing::Test {
  protected:
   void start(std::vector<Entry> entries, uint64_t term) {
@@ -30,7 +29,7 @@ class RecoveryTest : public testing::Test {
     recovered.last = {.term = entries.back().term, .index = entries.back().index};
     recovered.entries = std::move(entries);
     cluster.restart_with(2, std::move(recovered));
-    cluster.deliver_all();  // the others answer its hello
+    cluster.deliver_all();  // completes the Hello handshake
     cluster.isolate(2);
     cluster.drop([](const Message&) { return true; });
   }
@@ -70,7 +69,7 @@ TEST_F(RecoveryTest, TermsOfHolesBetweenEqualTermsAreKnown) {
   EXPECT_EQ(log().last(), place(3, 6));
 }
 
-// The case told in log.h, step by step.
+// Plays the example from the top of log.h.
 TEST_F(RecoveryTest, TheSuffixBehindAFilledHoleIsNotTrustedUntilProven) {
   start({entry(1, 1), hole(2), entry(3, 2)}, 2);
   const std::vector<Entry> fill{entry(2, 1, "of another log")};
@@ -137,7 +136,7 @@ TEST_F(RecoveryTest, CatchesUpOnlyFromALogThatEndsLater) {
   while (cluster.raft(2).status().role != Role::kPreCandidate) cluster.fire_deadline(2);
   cluster.drop([](const Message&) { return true; });
   const Term campaign = cluster.raft(2).status().term.next();
-  // Longer, but of an earlier last term: it refuses for whatever reason, and is nobody's source.
+  // A longer log with a lower last term must never be fetched, whatever the reason for the rejected vote.
   for (const VoteRefusal refusal : {VoteRefusal::kLogBehind, VoteRefusal::kLeaderAlive, VoteRefusal::kMayNotVote}) {
     for (uint64_t from : {1, 3}) {
       const Output& output =
@@ -145,7 +144,7 @@ TEST_F(RecoveryTest, CatchesUpOnlyFromALogThatEndsLater) {
       EXPECT_EQ(sent<PullRequest>(output), nullptr) << to_string(refusal);
     }
   }
-  // Of a later one: asked, from the place where the logs may agree.
+  // A log with a higher last term is fetched.
   for (uint64_t from : {1, 3}) {
     say(from, 3,
         VoteReply{.pre = true, .campaign_term = campaign, .refusal = VoteRefusal::kLogBehind, .last = place(3, 5)});

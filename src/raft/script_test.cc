@@ -1,8 +1,8 @@
-// Scenarios a person reads: testdata/*.txt. Lines that begin with "> " are commands, lines that begin with "#" say what
-// the scenario shows; everything else is the trace that the command before it must produce. `assert` commands state the
-// point of the scenario apart from the trace: they hold whatever the trace looks like.
+// Runs the scenarios in testdata/*.txt. Lines that start with "> " are commands, lines that start with "#" are
+// comments, and all other lines are the expected trace. `assert` commands check the outcome independently of the trace.
 //
-//     CONCLAVE_REWRITE=1 raft_test --gtest_filter='*Script*'     writes the traces anew: review the difference
+// To regenerate the traces, run this and review the diff:
+//   CONCLAVE_REWRITE=1 raft_test --gtest_filter='*Script*'
 #include <cstdlib>
 #include <filesystem>
 #include <fstream>
@@ -25,7 +25,7 @@ std::vector<std::string> split(const std::string& text, char separator = ' ') {
   return parts;
 }
 
-// "key=value" words of a command.
+// Returns the value of a command's "key=value" argument.
 std::string option(const std::vector<std::string>& words, const std::string& key, const std::string& otherwise = "") {
   for (const std::string& word : words) {
     if (word.starts_with(key + "=")) return word.substr(key.size() + 1);
@@ -40,7 +40,7 @@ Duration duration(const std::string& text) {
 
 class Script {
  public:
-  // Runs one command; the trace it makes.
+  // Runs one command and returns its trace.
   std::string run(const std::string& line) {
     trace_.clear();
     std::vector<std::string> words = split(line);
@@ -109,7 +109,7 @@ class Script {
         if (c.up(each)) c.step(each, ClockLease{.enabled = words[1] == "on"});
       }
     } else if (command == "unwilling" || command == "willing") {
-      // Known to all that are there.
+      // Notify every running server.
       for (uint64_t each = 1; c.has(each); ++each) {
         if (c.up(each)) c.step(each, Willing{.server = NodeId(id), .willing = command == "willing"});
       }
@@ -162,7 +162,7 @@ class Script {
     }
   }
 
-  // "1->2" and a word of the description, both optional.
+  // Matches a message against an optional route such as "1->2" and an optional word from its description.
   static bool matches(const Message& message, const std::vector<std::string>& words) {
     for (size_t i = 1; i < words.size(); ++i) {
       if (words[i].starts_with("count=")) continue;
@@ -209,7 +209,7 @@ class Script {
       return;
     }
     if (what == "refused") {
-      // assert refused N reason words
+      // Syntax: assert refused COUNT REASON...
       std::string reason;
       for (size_t i = 3; i < words.size(); ++i) reason += (i > 3 ? " " : "") + words[i];
       int count = 0;
@@ -244,7 +244,7 @@ class Script {
       for (size_t i = 3; i < words.size(); ++i) expected += (i > 3 ? " " : "") + words[i];
       EXPECT_EQ(c.raft(id).membership().describe(), expected) << text;
     } else if (what == "read") {
-      // assert read ID CONTEXT index N | failed | waiting
+      // Syntax: assert read ID CONTEXT (index N | failed | waiting)
       const auto& reads = c.server(id).reads;
       const auto found = std::ranges::find(reads, number(words[3]), &ReadResult::context);
       if (words[4] == "waiting") {

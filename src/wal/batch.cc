@@ -41,7 +41,7 @@ Result<std::vector<Floor>> decode_floors(ByteView bytes) {
 
 Operation& Batch::add(ChangeKind kind, GroupId group) {
   ASSERT(group.is_set());
-  // What a change costs in the head, both copies, at most; a membership or floors are added by their callers.
+  // Allow for the change's size in both copies of the head. Callers add the size of any payload.
   bytes_ += 64;
   Operation& operation = operations_.emplace_back();
   operation.kind = kind;

@@ -1,5 +1,4 @@
-// Batch: what the caller wants durable, in order, for any number of groups. Collected while the last write runs, made
-// durable by one Log::write, then cleared and used again.
+// A batch of log operations for any number of groups. One Log::write() makes the whole batch durable.
 #pragma once
 
 #include <cstdint>
@@ -14,70 +13,70 @@
 
 namespace conclave::wal {
 
-// What a record or a change in a batch's head says. Stored: numbers are format, never renumbered.
+// The kinds of log operation. The values are part of the disk format and must not change.
 enum class ChangeKind : uint8_t {
-  kEntries = 1,        // entries at index.. of one term; what the group had from there on is gone
-  kFill = 2,           // one entry where a hole is; what stands behind it stays
-  kTruncate = 3,       // entries from index on are gone
-  kVote = 4,           // the group's vote
-  kSnapshot = 5,       // a snapshot of our own state stands at (term, index); entries stay
-  kInstall = 6,        // a snapshot from elsewhere replaced the log: no entry before it stays, the log ends there
-  kRelease = 7,        // entries at or below index are not needed any more
-  kCommit = 8,         // committed up to index; and floors
-  kConfiguration = 9,  // the second and third copy of a configuration entry that is also a record
+  kEntries = 1,        // appends entries of one term, replacing any entries from `index` on
+  kFill = 2,           // repairs one hole and keeps the later entries
+  kTruncate = 3,       // removes the entries from `index` on
+  kVote = 4,           // sets the group's vote
+  kSnapshot = 5,       // records a local snapshot and keeps the entries
+  kInstall = 6,        // replaces the whole log with a snapshot from a peer
+  kRelease = 7,        // allows the entries up to `index` to be discarded
+  kCommit = 8,         // records the commit index and the peers' watermarks
+  kConfiguration = 9,  // a redundant copy of a configuration entry, stored in the batch head
 };
 
-// Of one group; more are refused when decoding. Twice the members: old incarnations may linger.
+// The limit on watermarks per group. Each member can have one for its current boot and one for earlier boots.
 inline constexpr size_t kFloorsMax = 2 * kMembersMax;
 
 void encode_floors(std::span<const Floor> floors, std::string& out);
 [[nodiscard]] Result<std::vector<Floor>> decode_floors(ByteView bytes);
 
-// A batch of urgent kind may take the space kept in reserve: votes, truncations, releases, commit marks, and entries
-// whose effect is to free something.
+// An urgent batch may use the reserved disk space. Votes, truncations, releases, commit indexes and entries that free
+// space are urgent.
 enum class Urgency : uint8_t { kNormal, kUrgent };
 
-// One step. Plain: a batch of thousands costs one vector.
+// One operation in a batch. All kinds share this flat struct so that a batch is a single vector.
 struct Operation {
   ChangeKind kind = ChangeKind::kEntries;
   EntryType type = EntryType::kNoop;
   GroupId group;
   LogIndex index;
   Term term;
-  uint64_t candidate = 0;    // of a vote
-  uint64_t incarnation = 0;  // of a vote
-  bool promises = false;     // of a vote
-  SharedBytes payload;       // of an entry; the encoded membership of a snapshot; the encoded floors of a commit
+  uint64_t candidate = 0;    // for kVote
+  uint64_t incarnation = 0;  // for kVote
+  bool promises = false;     // for kVote
+  SharedBytes payload;       // an entry's payload, a snapshot's encoded membership, or a commit's encoded watermarks
 };
 
-// Order is kept within a group. Limits: Log::write refuses a batch that fits in no segment.
+// The operations of a group keep their order. Log::write() rejects a batch that is larger than a segment.
 class Batch {
  public:
-  // An entry at its index: everything the group had at or above it is gone. Not a hole.
+  // Appends an entry, replacing any entries from its index on. The entry must not be a hole.
   void append(GroupId group, const Entry& entry);
-  // The content of a hole: what stands behind it stays.
+  // Repairs a hole and keeps the later entries.
   void fill(GroupId group, const Entry& entry);
-  // Entries at `from` and above are gone, without a new one.
+  // Removes the entries from `from` on.
   void truncate(GroupId group, LogIndex from);
   void vote(GroupId group, const Vote& vote);
-  // The group's newest snapshot is durable in its own file. Entries stay until released.
+  // Records a local snapshot whose file is already durable. Entries are kept until release().
   void snapshot(GroupId group, const SnapshotMark& mark);
-  // A snapshot from a peer is durable in its own file and replaces the log: entries before and after it are gone.
+  // Replaces the group's whole log with a snapshot from a peer, whose file is already durable.
   void install(GroupId group, const SnapshotMark& mark);
-  // Entries at or below `through` will not be asked for: they are covered by the older of the two snapshots kept.
+  // Allows the entries up to `through` to be discarded. The older retained snapshot must cover them.
   void release(GroupId group, LogIndex through);
-  // Committed at least up to here; floors as known now (empty: as before). At most kFloorsMax.
+  // Records the commit index and up to kFloorsMax watermarks. An empty list keeps the previous watermarks.
   void commit(GroupId group, LogIndex index, std::span<const Floor> floors);
 
   void set_urgency(Urgency urgency) { urgency_ = urgency; }
   [[nodiscard]] Urgency urgency() const { return urgency_; }
   [[nodiscard]] std::span<const Operation> operations() const { return operations_; }
   [[nodiscard]] bool empty() const { return operations_.empty(); }
-  // About what it takes in the log, without padding: to stop collecting at a limit.
+  // Returns the approximate size on disk, without padding.
   [[nodiscard]] size_t bytes() const { return bytes_; }
-  // Appends all of `other`, which is left empty. Urgent only if both are.
+  // Moves all operations of `other` to the end of this batch. The result is urgent only if both batches were.
   void absorb(Batch& other);
-  // A batch of its operations from..from + count.
+  // Returns a batch with `count` operations starting at `from`.
   [[nodiscard]] Batch part(size_t from, size_t count, size_t bytes) const;
   void clear();
 

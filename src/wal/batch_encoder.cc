@@ -39,7 +39,7 @@ void changes_of(std::span<const Operation> operations, std::vector<Change>& chan
     if (!is_record(operation)) {
       change.bytes = operation.payload.view();
     } else if (operation.type == EntryType::kConfiguration) {
-      // What must never be lost stands three times: in the body and in both copies of the head.
+      // A configuration must not be lost, so it is stored in the body and in both copies of the head.
       Change copy = change;
       copy.kind = ChangeKind::kConfiguration;
       copy.bytes = operation.payload.view();
@@ -115,7 +115,7 @@ ByteView BatchEncoder::encode(const Head& head, std::span<const Operation> opera
   store_le(trailer + 4, kTrailerMagic);
 
   if (head.idle && head_.size() + kTrailerBytes <= kSectorPayloadBytes) {
-    // Nothing but the head: one copy in every sector, so that an idle mark is lost only as a whole.
+    // An idle mark has no body, so repeat its head in every sector for redundancy.
     for (uint32_t i = 0; i < head.sectors; ++i) {
       put(head_);
       put_zeros(kSectorPayloadBytes - head_.size() - kTrailerBytes);

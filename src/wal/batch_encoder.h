@@ -1,4 +1,4 @@
-// BatchEncoder: lays a batch out in sectors, each payload copied once, straight into the memory the disk takes.
+// Encodes a batch into sectors. Each payload is copied once, directly into the aligned write buffer.
 #pragma once
 
 #include <cstdint>
@@ -11,27 +11,26 @@
 
 namespace conclave::wal {
 
-// Behind the tail's copy of the head, in the last bytes of a batch's last sector: the copy's length, and a magic.
+// A batch ends with a second copy of its head and a trailer, which holds the copy's length and a magic number.
 inline constexpr size_t kTrailerBytes = 8;
-inline constexpr uint32_t kTrailerMagic = 0x74776c43;  // "Clwt"
+inline constexpr uint32_t kTrailerMagic = 0x74776c43;  // "Clwt" in ASCII
 
-// Sectors the tail's copy of a head of this length takes.
+// Returns the number of sectors that the second copy of a head occupies, including the trailer.
 [[nodiscard]] constexpr size_t tail_sectors(size_t head_size) {
   return (head_size + kTrailerBytes + kSectorPayloadBytes - 1) / kSectorPayloadBytes;
 }
 
-// The changes a batch's operations make, for its head and for the writer's own account. Views point into the
-// operations.
+// Summarizes operations as the changes listed in a batch head. The changes point into the operations.
 void changes_of(std::span<const Operation> operations, std::vector<Change>& changes);
 
-// One thread; memory is kept from batch to batch.
+// The encoder is not thread-safe, and it reuses its buffers between batches.
 class BatchEncoder {
  public:
-  // Step one: the batch's size. `head` has its place and flags; changes, records, body_bytes and sectors are set here.
-  // Returns its bytes, a multiple of kBlockBytes. kInvalidArgument if head or body exceed what the format can say.
+  // Returns the encoded size, a multiple of kBlockBytes. The caller sets the location and flags in `head`, and this
+  // function sets the rest. Fails with kInvalidArgument if the batch exceeds the format's limits.
   [[nodiscard]] Result<size_t> measure(Head& head, std::span<const GroupState* const> directory,
                                        std::span<const Operation> operations, uint32_t seed);
-  // Step two: the bytes, valid until the next call. The same head and operations, unchanged.
+  // Encodes the batch that was just passed to measure(). The result is valid until the next call.
   [[nodiscard]] ByteView encode(const Head& head, std::span<const Operation> operations, uint32_t seed);
 
  private:
@@ -42,7 +41,7 @@ class BatchEncoder {
   std::string head_;
   env::AlignedBuffer buffer_;
   std::vector<uint16_t> first_records_;
-  size_t at_ = 0;  // in the stream of payload bytes
+  size_t at_ = 0;  // the write offset, counting only the payload bytes of sectors
 };
 
 }  // namespace conclave::wal

@@ -34,7 +34,7 @@ Result<bool> is_blank(env::Disk& disk) {
   }
   ASSIGN_OR_RETURN(const ManifestFinding found, read_manifests(disk));
   if (!found.valid) return are_segments_blank(disk, *names);
-  // Each life begins a segment, and one that nothing was written to is given back.
+  // A restart reuses an empty segment, so a second segment means that something was written.
   if (found.manifest.segments.size() != 1) return false;
   ASSIGN_OR_RETURN(const bool has_only_this, are_segments_blank(disk, *names, found.manifest.segments.front().slot));
   if (!has_only_this) return false;

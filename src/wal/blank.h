@@ -1,5 +1,4 @@
-// Blank: whether a directory's log was ever written to. For a server that has to know before it opens, and so writes,
-// anything.
+// Checks whether a log has ever been written to, without opening or modifying it.
 #pragma once
 
 #include <optional>
@@ -10,12 +9,11 @@
 
 namespace conclave::wal {
 
-// True where nothing was ever recorded: there is no log, its making did not end, or it was made and no batch came to
-// its end. False where something was, or may have been and is lost.
+// Returns true if the log is absent, incompletely created, or has no complete batch. Returns false if it has data or
+// may have lost data.
 [[nodiscard]] Result<bool> is_blank(env::Disk& disk);
 
-// Of these names those that are segments, but for `except`: whether they are as they were made, all zeros where every
-// use begins.
+// Returns true if every segment file in `names`, other than slot `except`, still starts with zeros.
 [[nodiscard]] Result<bool> are_segments_blank(env::Disk& disk, const std::vector<std::string>& names,
                                               std::optional<uint32_t> except = std::nullopt);
 

@@ -1,5 +1,4 @@
-// EntryIndex: where each entry of one group stands on the disk: which batch of which segment. Runs of entries of one
-// batch are one row, so that it costs little however long the log is.
+// Maps a group's log indexes to the batches that hold the entries. Consecutive entries in a batch share one element.
 #pragma once
 
 #include <cstdint>
@@ -12,26 +11,26 @@
 namespace conclave::wal {
 
 struct BatchPlace {
-  uint64_t sequence = 0;  // of the segment's use
+  uint64_t sequence = 0;  // the segment's sequence number
   uint32_t start_sector = 0;
-  uint32_t sectors = 0;  // none: lost, in this use or a later one
+  uint32_t sectors = 0;  // zero if the batch was lost, in this segment or a later one
   friend bool operator==(const BatchPlace&, const BatchPlace&) = default;
 };
 
 class EntryIndex {
  public:
-  // Entries first..first+count-1 stand there; what was known at `first` and above is forgotten.
+  // Records the location of `count` entries starting at `first`, and forgets any later entries.
   void append(LogIndex first, uint64_t count, const BatchPlace& place);
-  // One entry stands there too, instead of where it stood.
+  // Records a new location for one entry.
   void fill(LogIndex index, const BatchPlace& place);
   void truncate(LogIndex from);
-  // Forgets entries at or below.
+  // Forgets the entries up to and including `through`.
   void release(LogIndex through);
   void clear();
-  // Takes over what `behind` knows, all of it behind what is known here.
+  // Appends another index, whose entries must all come after the entries in this one.
   void join(EntryIndex&& behind);
   [[nodiscard]] std::optional<BatchPlace> find(LogIndex index) const;
-  // The oldest segment use that still holds an entry; nothing if none does.
+  // Returns the sequence number of the oldest segment that holds an entry, or nullopt if the index is empty.
   [[nodiscard]] std::optional<uint64_t> oldest_sequence() const;
 
  private:
@@ -40,7 +39,7 @@ class EntryIndex {
     uint64_t count = 0;
     BatchPlace place;
   };
-  std::deque<Run> runs_;  // ascending, without overlap
+  std::deque<Run> runs_;  // sorted and non-overlapping
   std::map<LogIndex, BatchPlace> fills_;
 };
 

@@ -1,4 +1,4 @@
-// Each format by itself: what is written is read, what is changed is refused.
+// Tests that each on-disk structure survives a round trip and that corruption is detected.
 #include <gtest/gtest.h>
 
 #include <array>
@@ -38,7 +38,7 @@ TEST(Sector, EachBitCounts) {
     rotten[bit / 8] = static_cast<char>(rotten[bit / 8] ^ static_cast<char>(1U << (bit % 8)));
     const SectorFinding found = examine_sector(rotten.data(), use, 9);
     const bool in_stamp = bit / 8 < kSlotAt || bit / 8 >= kStampBackAt;
-    // One stamp stands in for the other; nothing else may change.
+    // A flipped bit in one stamp is tolerated because of the other stamp. Any other flip is detected.
     EXPECT_EQ(found.state, in_stamp ? SectorState::kGood : SectorState::kBad) << bit;
     EXPECT_EQ(found.number, 123U) << bit;
   }
@@ -84,7 +84,7 @@ TEST(Record, ComesBackAsItWas) {
   const ByteView bytes(raw.data(), raw.size());
   EXPECT_EQ(decode_record_header(bytes).value(), header);
   EXPECT_FALSE(decode_record_header(bytes.substr(1)));
-  raw[36] = 0;  // a hole is never stored
+  raw[36] = 0;  // type kHole, which is never stored
   EXPECT_FALSE(decode_record_header(bytes));
 }
 

@@ -1,5 +1,4 @@
-// What threads other than the log's may read of its work at any time: how long writes take and what space there is.
-// Each number by itself is true; two read one after the other may be of different moments.
+// Log statistics that any thread may read. Each value is atomic, but several values do not form a consistent snapshot.
 #pragma once
 
 #include <array>
@@ -11,11 +10,10 @@
 
 namespace conclave::wal {
 
-// Writes of the log, each with its sync. A disk that hangs cannot say so itself: the one under way is here, too.
+// Measures the latency of log writes, including the sync. It also exposes the running write, to reveal a hung disk.
 class WriteGauge {
  public:
-  // Writes are counted by how long they took: up to 1 ms, 2 ms, and so on doubled; the last counts all that took longer
-  // than 8.192 s. The bounds are those of etcd's histogram of syncs.
+  // The histogram has the buckets of etcd's fsync histogram: 1 ms, doubling up to 8.192 s, and one for slower writes.
   static constexpr size_t kBounds = 14;
   static constexpr Duration kFirstBound = std::chrono::milliseconds(1);
 
@@ -30,16 +28,16 @@ class WriteGauge {
     counts_[bucket].fetch_add(1, std::memory_order_relaxed);
     sum_.fetch_add(took, std::memory_order_relaxed);
   }
-  // Zero if no write is under way.
+  // Returns how long the current write has been running, or zero if there is none.
   [[nodiscard]] Duration running_for(Instant now) const {
     const int64_t began = began_.load(std::memory_order_relaxed);
     return began == 0 ? Duration(0) : Duration(to_nanoseconds(now) + 1 - began);
   }
-  // Of the last write that ended.
+  // Returns the duration of the last completed write.
   [[nodiscard]] Duration last() const { return Duration(last_.load(std::memory_order_relaxed)); }
-  // Writes that took at most the bound of this number, and longer than the one before.
+  // Returns the number of writes in one bucket. The counts are not cumulative.
   [[nodiscard]] uint64_t count(size_t bucket) const { return counts_[bucket].load(std::memory_order_relaxed); }
-  // Of all writes that ended.
+  // Returns the total duration of all completed writes.
   [[nodiscard]] Duration sum() const { return Duration(sum_.load(std::memory_order_relaxed)); }
 
  private:
@@ -49,7 +47,7 @@ class WriteGauge {
   std::atomic<int64_t> sum_{0};
 };
 
-// The space of the log, as of the end of its last piece of work.
+// The log's disk usage as of its last operation.
 class SpaceGauge {
  public:
   void set(uint64_t live_bytes, uint64_t spare_bytes, bool full) {
@@ -60,7 +58,7 @@ class SpaceGauge {
   [[nodiscard]] uint64_t live_bytes() const { return live_bytes_.load(std::memory_order_relaxed); }
   [[nodiscard]] uint64_t spare_bytes() const { return spare_bytes_.load(std::memory_order_relaxed); }
   [[nodiscard]] bool full() const { return full_.load(std::memory_order_relaxed); }
-  // The newest try to store a snapshot, one's own or a leader's, found no space.
+  // Records whether the last attempt to store a snapshot failed because the disk was full.
   void set_snapshot_waits(bool waits) { snapshot_waits_.store(waits, std::memory_order_relaxed); }
   [[nodiscard]] bool snapshot_waits() const { return snapshot_waits_.load(std::memory_order_relaxed); }
 

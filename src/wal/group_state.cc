@@ -33,7 +33,7 @@ bool GroupState::has_passed(const Position& snapshot) const {
 }
 
 void GroupState::doubt(Certainty why) {
-  // Of two reasons the graver stays: a lost vote is more than a lost position.
+  // Keep the more severe reason. A lost vote is worse than a lost log position.
   if (certainty == Certainty::kCertain) doubted = vote.incarnation;
   if (certainty == Certainty::kCertain || why > certainty) certainty = why;
 }

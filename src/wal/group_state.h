@@ -1,6 +1,5 @@
-// What the log knows of one group besides its entries: kept by the writer, rebuilt by recovery, written whole at the
-// start of each segment (the base) and in short in each batch's head (the directory). One set of rules moves it, so
-// that writer and recovery cannot differ.
+// A group's log metadata, such as its vote and last position. The first batch of a segment (the base) stores all of it,
+// and other batch heads store a summary (the directory). The writer and recovery update it with the same code.
 #pragma once
 
 #include <cstdint>
@@ -13,61 +12,58 @@
 
 namespace conclave::wal {
 
-// Entries from `first` on have `term`, up to the next row.
+// The entries from `first` up to the next row have this term.
 struct TermRow {
   LogIndex first;
   Term term;
   friend bool operator==(const TermRow&, const TermRow&) = default;
 };
 
-// Rows a head's directory carries: the newest. Terms change rarely, so there are seldom more than two; each takes some
-// four bytes. Should more change within one gap, what lies below the rows and above the commit mark counts as lost
-// (replay.h).
+// The number of newest term rows in a batch head. There are rarely more than two, of about four bytes each. If more
+// terms begin within lost batches, recovery treats the uncommitted entries below the rows as lost (replay.h).
 inline constexpr size_t kDirectoryRowsMax = 16;
-// Rows a base carries.
+// The number of term rows in the first batch of a segment.
 inline constexpr size_t kBaseRowsMax = 64;
 
-// A change as a batch's head tells it, operations of a batch alike but without payloads.
+// An operation as recorded in a batch head, without entry payloads.
 struct Change {
   ChangeKind kind = ChangeKind::kEntries;
   GroupId group;
-  LogIndex index;      // first entry; the index of the others
-  Term term;           // of entries, vote, snapshot, configuration
-  uint64_t count = 0;  // of entries
+  LogIndex index;  // for kEntries, the index of the first entry
+  Term term;
+  uint64_t count = 0;  // the number of entries
   NodeId candidate;
   Incarnation incarnation;
   bool promises = false;
-  ByteView bytes;  // encoded membership, floors, or a configuration entry's payload
+  ByteView bytes;  // an encoded membership, encoded watermarks, or a configuration entry's payload
 };
 
 struct GroupState {
   GroupId group;
   Vote vote;
-  Position mark;      // the newest snapshot
-  LogIndex released;  // entries at or below are not kept
-  Position last;      // logical: holes included
+  Position mark;      // the position of the newest snapshot
+  LogIndex released;  // entries up to this index are no longer retained
+  Position last;      // the last log position, including holes
   LogIndex commit;
-  std::vector<TermRow> terms;  // ascending; the first row may begin before `released`
-  bool terms_cut = false;      // older rows were left out
+  std::vector<TermRow> terms;  // sorted; the first row may start before `released`
+  bool terms_cut = false;      // true if older rows were omitted
   Certainty certainty = Certainty::kCertain;
-  Incarnation doubted;  // the newest incarnation when certainty was lost; a vote under a later one restores it
-  // Encoded. Empty where not known or not told: a directory has neither.
-  std::string membership;  // at the mark
+  Incarnation doubted;  // the incarnation whose state became uncertain; a vote under a later one clears that
+  // These two fields are encoded, and are empty if unknown. Only the first batch of a segment repeats them.
+  std::string membership;  // as of the newest snapshot
   std::string floors;
 
-  // Moves by one change. kFill and kConfiguration move nothing.
+  // Applies one change. kFill and kConfiguration have no effect.
   void apply(const Change& change);
-  // The term at `index` as the rows tell it; zero if they do not.
+  // Returns the term of the entry at `index`, or zero if it is unknown.
   [[nodiscard]] Term term_at(LogIndex index) const;
-  // A snapshot taken at this position is one of this log's past: of what is committed here, or of the same term at its
-  // index, by log matching. Another one, received and not installed, is of a log that is still to take this one's
-  // place: (1) a leader's suffix to (2, 100) was never committed; (2) it receives the snapshot (5, 90); (3) it ends
-  // before the install is written. Begun from that snapshot, the entries of term 2 behind it would count as following
-  // it.
+  // Returns true if a snapshot at this position is a prefix of this log, because the index is committed or has the same
+  // term here. A snapshot that was received but not installed before a crash may not be. For example, the log may have
+  // uncommitted entries of term 2 up to index 100, which do not follow a snapshot at term 5, index 90.
   [[nodiscard]] bool has_passed(const Position& snapshot) const;
-  // Takes away certainty, once.
+  // Marks the state as uncertain.
   void doubt(Certainty why);
-  // Drops rows that no index above `released` needs.
+  // Drops the rows that cover only released entries.
   void forget_old_terms();
 
  private:

@@ -10,9 +10,9 @@
 namespace conclave::wal {
 namespace {
 
-constexpr uint32_t kMagic = 0x68776c43;  // "Clwh"
+constexpr uint32_t kMagic = 0x68776c43;  // "Clwh" in ASCII
 constexpr uint8_t kFormatVersion = 1;
-constexpr size_t kSectorsAt = 42;  // of the field `sectors` in an encoding
+constexpr size_t kSectorsAt = 42;  // the offset of Head::sectors in the encoding
 constexpr uint8_t kBaseFlag = 1;
 constexpr uint8_t kFullFlag = 2;
 constexpr uint8_t kIdleFlag = 4;
@@ -189,7 +189,7 @@ void encode_head(const Head& head, std::span<const GroupState* const> directory,
   const size_t begin = out.size();
   ByteWriter writer(out);
   writer.fixed(kMagic);
-  writer.fixed(uint32_t{0});  // the length, below
+  writer.fixed(uint32_t{0});  // placeholder for the length
   writer.fixed(kFormatVersion);
   const unsigned flags = (head.base ? kBaseFlag : 0U) | (head.full ? kFullFlag : 0U) | (head.idle ? kIdleFlag : 0U);
   writer.fixed(static_cast<uint8_t>(flags));
@@ -252,7 +252,7 @@ Status decode_head(ByteView bytes, uint32_t seed, Head& head) {
   head.records = reader.fixed<uint32_t>();
   head.directory.clear();
   head.changes.clear();
-  // Counts are not trusted for memory: each element is read before it is kept, and takes bytes that must be present.
+  // Do not reserve memory based on the untrusted counts. The loops stop when the input runs out.
   const uint64_t groups = reader.varint();
   for (uint64_t i = 0; i < groups && reader.ok(); ++i) head.directory.push_back(decode_group(reader, head.base));
   const uint64_t changes = reader.varint();
@@ -263,7 +263,7 @@ Status decode_head(ByteView bytes, uint32_t seed, Head& head) {
       head.body_bytes > uint64_t{head.sectors} * kSectorPayloadBytes) {
     reader.reject();
   }
-  // Each entry told of is a record in the body: nobody loops further than there are bytes.
+  // The entry counts must match the number of records, which bounds later loops by the size of the body.
   uint64_t records = 0;
   for (const Change& change : head.changes) {
     if (change.count > head.records) reader.reject();

@@ -1,6 +1,6 @@
-// The head of a batch: its place, what each group was before it (the directory, which attests all earlier batches), and
-// what it changes. Written twice, at the batch's begin and in its last sectors, so that votes, memberships and the
-// account of what was written survive the loss of either. Format: docs/internals/formats/log.md, "Head".
+// The head of a batch holds the batch's location, the state of the groups before the batch (the directory), and the
+// batch's changes. It is written at both ends of the batch, so that this metadata survives the loss of one copy. See
+// "Head" in docs/internals/formats/log.md.
 #pragma once
 
 #include <cstdint>
@@ -15,39 +15,37 @@
 
 namespace conclave::wal {
 
-// Groups whose state every head repeats as long as there are no more than this; beyond, a head repeats those that the
-// batch before it touched.
+// With up to this many groups, every head lists all of them. With more, it lists those that the previous batch changed.
 inline constexpr size_t kDirectoryGroupsMax = 8;
-// Both copies of a head must leave room for a body in a segment; a base of some thousand groups fits.
+// The maximum size of a head. It is enough for thousands of groups and leaves room in a segment for the body.
 inline constexpr size_t kHeadBytesMax = size_t{4} << 20;
-// Magic, length, and the checksum at the end.
+// The size of the magic number, the length and the checksum.
 inline constexpr size_t kHeadBytesMin = 12;
 
 struct Head {
-  bool base =
-      false;  // the first batch of a segment: the directory is of all groups, with membership, floors, certainty
-  bool full = false;  // the directory is of all groups
-  bool idle = false;  // an idle mark: attests, changes nothing
+  bool base = false;  // the first batch of a segment, whose directory has the complete state of all groups
+  bool full = false;  // the directory lists all groups
+  bool idle = false;  // an empty batch that only proves that the previous write completed
   uint64_t number = 0;
-  uint64_t previous_number = 0;  // of the batch before; zero if there is none
-  uint64_t sequence = 0;         // of the segment's use
+  uint64_t previous_number = 0;  // the number of the previous batch, or zero
+  uint64_t sequence = 0;         // the segment's sequence number
   uint32_t slot = 0;
   uint32_t start_sector = 0;
-  uint32_t sectors = 0;     // of the batch; a multiple of kSectorsPerBlock
-  uint32_t body_bytes = 0;  // right behind the head's first copy
+  uint32_t sectors = 0;     // the size of the batch; a multiple of kSectorsPerBlock
+  uint32_t body_bytes = 0;  // the size of the records, which follow the first copy of the head
   uint32_t records = 0;
-  std::vector<GroupState> directory;  // as decoded
-  std::vector<Change> changes;        // views into the bytes decoded from
+  std::vector<GroupState> directory;  // filled in only by decode_head()
+  std::vector<Change> changes;        // these point into the decoded bytes
 };
 
-// Appends the encoding to `out`, checksum and all, with this directory instead of head.directory, which is the
-// decoder's. Its length does not depend on sectors, body_bytes and records.
+// Appends the encoded head to `out`, using `directory` instead of head.directory. The encoded length does not depend on
+// head.sectors, head.body_bytes or head.records.
 void encode_head(const Head& head, std::span<const GroupState* const> directory, uint32_t seed, std::string& out);
-// Sets the sectors of an encoding made above, once its length has told them.
+// Patches the sector count, which depends on the head's length, into an encoded head.
 void set_head_sectors(uint32_t sectors, uint32_t seed, std::string& encoded);
-// The length an encoding that begins with these bytes claims, 12 or more of them; kMalformed if it is none or too long.
+// Returns the length of a head, given at least its first 12 bytes. Fails with kMalformed if they are invalid.
 [[nodiscard]] Result<uint32_t> head_bytes(ByteView begin);
-// Of exactly these bytes. `head` is overwritten and its memory used again. kMalformed, kVersion.
+// Decodes exactly one head into `head`, reusing its memory. Fails with kMalformed or kVersion.
 [[nodiscard]] Status decode_head(ByteView bytes, uint32_t seed, Head& head);
 
 }  // namespace conclave::wal

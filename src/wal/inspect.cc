@@ -5,7 +5,7 @@
 namespace conclave::wal {
 namespace {
 
-// Counts what goes by on its way to the replay.
+// Counts batches and gaps and forwards them to a Replay.
 class Counter final : public ScanVisitor {
  public:
   Counter(Replay& replay, InspectedSegment& segment) : replay_(replay), segment_(segment) {}

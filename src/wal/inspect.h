@@ -1,5 +1,5 @@
-// A log looked at without being opened: no lock, nothing written, no verdict made to last. For `conclave inspect` and
-// `conclave recover`; of a log in use the newest batches may be missed.
+// Reads a log without locking or modifying it, for `conclave inspect` and `conclave recover`. If the log is in use, the
+// newest batches may be missed.
 #pragma once
 
 #include <cstdint>
@@ -27,7 +27,7 @@ struct InspectedSegment {
 
 struct InspectedGroup {
   GroupState state;
-  LogIndex first;  // of the entries kept; zero if none
+  LogIndex first;  // the first retained entry, or zero
   uint64_t entries = 0;
   std::vector<Hole> holes;
 };
@@ -43,15 +43,15 @@ struct LogInspection {
 };
 [[nodiscard]] std::string_view to_string(TailVerdict verdict);
 
-// kNotFound: there is no log. kUnreadable: no copy of the manifest can be read. Else as File and Disk.
+// Fails with kNotFound if there is no log, with kUnreadable if both manifests are damaged, or with a disk error.
 [[nodiscard]] Result<LogInspection> inspect_log(env::Disk& disk);
 
-// The same, with what opening would hand over of each group.
+// An inspection together with the state that Log::open() would recover.
 struct LogContent {
   LogInspection inspection;
-  std::vector<Recovered> groups;  // by id
+  std::vector<Recovered> groups;  // sorted by id
 };
-// `snapshots`: as LogOptions::snapshots.
+// `snapshots` has the same meaning as LogOptions::snapshots.
 [[nodiscard]] Result<LogContent> read_log(env::Disk& disk, std::span<const GoodSnapshot> snapshots);
 
 }  // namespace conclave::wal

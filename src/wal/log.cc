@@ -11,7 +11,7 @@
 namespace conclave::wal {
 namespace {
 
-// Spare segments kept beyond the reserve; more are given back to the file system.
+// The number of spare segments kept in addition to the reserve. Further released segments are deleted.
 constexpr size_t kSparesBeyondReserve = 2;
 
 }  // namespace
@@ -27,7 +27,7 @@ Status Log::fail_for_good(Error error) {
     failed_ = true;
     failure_ = error.message;
   }
-  // The first error keeps its code: the simulator's loss of power is not a device's error.
+  // Report every failure as kIo, except for a simulated power loss.
   if (error.code != ErrorCode::kCrashed) error.code = ErrorCode::kIo;
   return std::unexpected(std::move(error));
 }
@@ -113,7 +113,7 @@ Status Log::write_operations(std::span<const Operation> operations, Urgency urge
 Status Log::settle(Status status) {
   if (status || failed_) return status;
   const ErrorCode code = status.error().code;
-  // These two leave everything as it was.
+  // These two errors leave the log unchanged, so they are not fatal.
   if (code == ErrorCode::kNoSpace || code == ErrorCode::kInvalidArgument) return status;
   return fail_for_good(std::move(status).error());
 }
@@ -130,7 +130,7 @@ Status Log::idle_mark() {
 
 Status Log::write_idle_mark() {
   if (uint64_t{at_sector_} * kSectorBytes + kBlockBytes > manifest_.segment_bytes) {
-    // No room: the sealing of the segment attests as well.
+    // The idle mark does not fit. Sealing the segment also proves that the last write completed.
     Status rolled = roll(Urgency::kUrgent);
     if (!rolled && rolled.error().code == ErrorCode::kNoSpace) return {};
     return rolled;
@@ -155,7 +155,7 @@ Status Log::commit_manifest(Manifest manifest) {
 std::vector<uint32_t> Log::drop_released(Manifest& manifest, bool newest_has_base) const {
   uint64_t needed = UINT64_MAX;
   for (const auto& [id, group] : groups_) needed = std::min(needed, group.index.oldest_sequence().value_or(UINT64_MAX));
-  // What stays must begin with a base: votes and marks of the segments that go are only there.
+  // The oldest remaining segment must start with a base batch, which repeats the state from the dropped segments.
   size_t keep_from = 0;
   for (size_t i = 1; i < manifest.segments.size(); ++i) {
     if (manifest.segments[i - 1].sequence >= needed) break;
@@ -174,7 +174,7 @@ Status Log::take_back(std::span<const uint32_t> slots) {
   for (const uint32_t slot : slots) {
     const std::string path = segment_path(slot);
     auto file = disk_.open(path, {});
-    // A segment that was missing or cut is no spare; nothing in it is needed.
+    // A missing or truncated segment cannot be reused as a spare.
     uint64_t size = 0;
     if (file) {
       ASSIGN_OR_RETURN(size, (*file)->size());
@@ -191,8 +191,8 @@ Status Log::take_back(std::span<const uint32_t> slots) {
     Status removed = disk_.remove(path);
     if (removed) continue;
     if (removed.error().code != ErrorCode::kNoSpace) return removed;
-    // A file system that copies on write needs space to give some back. What stays is one more spare; or, cut, a file
-    // that the next start removes.
+    // On a copy-on-write file system even a deletion can fail for lack of space. Keep a full-size file as a spare. A
+    // truncated file is deleted at the next start.
     REACHED(wal_no_space_to_remove);
     if (size == manifest_.segment_bytes) spares_.push_back(slot);
   }
@@ -237,9 +237,8 @@ Status Log::roll(Urgency urgency) {
       {.sequence = manifest.segments.back().sequence + 1, .slot = slot, .first_number = next_number_});
   const std::vector<uint32_t> slots = drop_released(manifest, false);
   RETURN_IF_ERROR(commit_manifest(std::move(manifest)));
-  // At once: from here on nothing may be written to the segment before, which is sealed. Scenario: (1) the manifest
-  // moves; (2) something fails for want of space, and what was to be written is refused as if nothing had happened; (3)
-  // a smaller batch still fits into the sealed segment and is acknowledged; (4) recovery reads no further than its end.
+  // Switch segments before anything else can fail. Recovery ignores data after the end of a sealed segment, so a later
+  // batch written to the old segment would be acknowledged and then lost.
   spares_.erase(spares_.begin());
   if (Status begun = begin_segment(slot); !begun) return fail_for_good(std::move(begun).error());
   return take_back(slots);
@@ -317,7 +316,7 @@ Result<std::vector<Entry>> Log::read(GroupId group, LogIndex from, LogIndex to, 
   std::optional<BatchPlace> loaded;
   for (LogIndex index = from; index <= std::min(to, known.state.last.index); ++index) {
     const auto place = known.index.find(index);
-    // The first entry must come; whatever keeps a later one away ends the answer.
+    // An unreadable first entry is an error. An unreadable later entry only ends the result.
     const auto stop = [&](std::string_view why) -> Result<std::vector<Entry>> {
       if (!entries.empty()) return std::move(entries);
       return fail(ErrorCode::kUnreadable, "group {} entry {}: {}", group, index, why);

@@ -1,10 +1,8 @@
-// Log: the write-ahead log of one data directory, for all the groups of one server. Formats and rules:
-// docs/internals/formats/log.md.
+// The write-ahead log of one data directory, shared by all groups on the server (docs/internals/formats/log.md).
 //
-// Life: Log::open recovers what is there and begins a new segment; then write() makes batches durable, one after the
-// other. After the first failed write every call fails with kIo: nothing may be acknowledged any more and the process
-// must end. Thread: one, the disk's; it never sleeps and owns no thread. All memory of what is durable is in it; raft
-// holds the entries themselves.
+// Log::open() recovers the existing log and starts a new segment. write() then makes batches durable one at a time.
+// After a failed write every call fails with kIo, and the process must exit. The class is single-threaded. It keeps
+// only metadata in memory; Raft holds the entries.
 #pragma once
 
 #include <array>
@@ -31,49 +29,46 @@
 
 namespace conclave::wal {
 
-// A write of 64 KiB costs little more than one of 4 KiB here; beyond some hundred segments recovery and release are
-// cheap either way. Large enough that rolling (some syncs) is rare, small enough that a spare is written in a tenth of
-// a second.
+// Large enough that switching segments, which takes several syncs, is rare. Small enough that a spare segment can be
+// created in about 100 ms.
 inline constexpr uint64_t kSegmentBytesDefault = uint64_t{64} << 20;
-// The smallest that holds a base and a batch; simulations use small ones to roll often.
+// The minimum size that holds a segment's first batch and one more. Simulations use small segments to switch often.
 inline constexpr uint64_t kSegmentBytesMin = uint64_t{16} << 10;
 
 struct LogOptions {
   Owner owner;
-  uint64_t segment_bytes = kSegmentBytesDefault;  // a multiple of kBlockBytes; of an existing log, its own counts
-  // Segments kept ready that only urgent batches may use when the disk is full. Two: what frees space again (a
-  // snapshot's mark, a release) must find room behind votes, keep-alives and deletes that have begun the first.
+  uint64_t segment_bytes = kSegmentBytesDefault;  // a multiple of kBlockBytes; ignored for an existing log
+  // The number of spare segments reserved for urgent batches when the disk is full. Votes and deletions may fill the
+  // first, and the second leaves room for the snapshot and release records that free space.
   uint32_t reserve_segments = 2;
-  WritePath write_path = WritePath::kBuffered;  // becomes what was chosen
-  env::Clock* clock = nullptr;                  // for the probe only
-  // All good snapshots, as their files tell: a hole at or below one that the log has passed is none.
+  WritePath write_path = WritePath::kBuffered;  // open() replaces this with the chosen path
+  env::Clock* clock = nullptr;                  // needed only for WritePath::kProbe
+  // The intact snapshots on disk. Recovery ignores holes that one of them covers.
   std::vector<GoodSnapshot> snapshots;
-  // Of a log that is made: another one stood here, and nobody knows what it held. Until the first batch the new one
-  // says that groups may be missing, at each start.
+  // Set if a new log replaces a lost one. Until the first batch is written, recovery then reports unknown_groups.
   bool follows_a_lost_one = false;
 };
 
 struct Recovery {
-  bool created = false;  // there was nothing: groups are empty and may vote nowhere but in a new cluster
-  bool unknown_groups =
-      false;  // groups may be missing from the list altogether: treat an unlisted one as kVoteUncertain
-  std::vector<Recovered> groups;  // by id
-  std::vector<Hole> holes;        // by group and index
-  std::vector<Finding> findings;  // for people
-  bool torn_tail = false;         // a write that did not complete was left out
+  bool created = false;           // no log existed, so this server may vote only if it is founding a cluster
+  bool unknown_groups = false;    // whole groups may have been lost; treat an unlisted group as kVoteUncertain
+  std::vector<Recovered> groups;  // sorted by id
+  std::vector<Hole> holes;        // sorted by group and index
+  std::vector<Finding> findings;  // human-readable descriptions of damage
+  bool torn_tail = false;         // an incomplete final write was discarded
   uint64_t segments = 0;
   uint64_t batches = 0;
   uint64_t records = 0;
   uint64_t bytes = 0;
-  std::string write_path;  // which one and why, for the server's log
+  std::string write_path;  // describes the chosen write path, for logging
 };
 
 struct Space {
-  uint64_t live_bytes = 0;   // of segments that hold something needed, whole files
-  uint64_t spare_bytes = 0;  // ready to be used
+  uint64_t live_bytes = 0;   // the size of the segments in use
+  uint64_t spare_bytes = 0;  // the size of the spare segments
   uint32_t live_segments = 0;
   uint32_t spare_segments = 0;
-  bool full = false;  // the last try to make a segment found no space: normal batches are refused at a segment's end
+  bool full = false;  // no space for another segment, so normal batches fail once the current segment fills
 };
 
 class Log {
@@ -82,47 +77,48 @@ class Log {
     std::unique_ptr<Log> log;
     Recovery recovery;
   };
-  // Takes the directory's lock. kLocked: another process has it. kForeign: of another cluster or server. kUnreadable:
-  // both copies of the manifest are lost though segments are there; kMalformed: more is lost than can be told: the
-  // directory is of no more use, discard() it and be re-admitted. kVersion, kIo, kNoSpace.
+  // Locks the directory and recovers the log. Besides kVersion, kIo and kNoSpace, it fails with:
+  //   - kLocked if another process has the lock,
+  //   - kForeign if the log belongs to another cluster or server,
+  //   - kUnreadable if segments exist but both manifests are lost,
+  //   - kMalformed if the damage is too extensive to account for.
+  // After the last two, discard() the log and let the cluster readmit the server.
   [[nodiscard]] static Result<Opened> open(env::Disk& disk, LogOptions options);
-  // Removes every file of the log: a server that is to begin again empty, as one that may not vote. `disk` must not be
-  // open elsewhere.
+  // Deletes all files of the log. The log must not be open.
   [[nodiscard]] static Status discard(env::Disk& disk);
 
   ~Log();
   Log(const Log&) = delete;
   Log& operator=(const Log&) = delete;
 
-  // All of the batch is durable when this returns; in one write unless a segment must be begun first. kNoSpace: nothing
-  // was written, try again later. kInvalidArgument: it fits in no segment, nothing was written. kIo: see above.
+  // Makes the batch durable, starting a new segment if necessary. Nothing is written if it fails with kNoSpace, which
+  // can be retried, or with kInvalidArgument, which means that the batch exceeds a segment.
   [[nodiscard]] Status write(const Batch& batch);
-  // Attests the last batch, if nothing does yet. Called when nothing was written for 20 ms.
+  // Writes an empty batch, which proves to recovery that the previous write completed. Call it after 20 ms of idleness.
   [[nodiscard]] Status idle_mark();
-  // True if an idle mark would do something.
+  // Returns true if nothing on disk proves yet that the last write completed.
   [[nodiscard]] bool wants_idle_mark() const { return !attested_ && !failed_; }
 
-  // Spare segments, so that no write waits until one is made. Either the log makes them itself: one small step, between
-  // writes when there is time; true if there is more to do. No space is not an error here but space().full.
+  // Does one small step of creating spare segments, and returns true if more steps are needed. Call it between writes.
+  // A full disk is reported by space().full and is not an error.
   [[nodiscard]] Result<bool> maintain();
-  // Or somebody else does, beside the log: the slot of the next that is to be made (SegmentMaker), if one is wanted and
-  // none under way. The answer is take_spare().
+  // An alternative to maintain() for creating spares on another thread. Returns the slot to create with a SegmentMaker,
+  // if one is needed and none is in progress. Report the result with take_spare().
   [[nodiscard]] std::optional<uint32_t> order_spare();
   void take_spare(uint32_t slot, bool is_made);
-  // Takes back released segments where spares are short. Between writes, when there is time.
+  // Recycles released segments if there are too few spares. Call it between writes.
   [[nodiscard]] Status reclaim();
 
-  // Entries from..to of the group, as far as they stand contiguous and fit in bytes_max; at least one. kOutOfRange: not
-  // in the log. kUnreadable: damaged since; a hole now.
+  // Reads the entries in [from, to], stopping at a hole or at `bytes_max` but returning at least one. Fails with
+  // kOutOfRange if `from` is not in the log, or with kUnreadable if that entry is damaged.
   [[nodiscard]] Result<std::vector<Entry>> read(GroupId group, LogIndex from, LogIndex to, uint64_t bytes_max);
 
   [[nodiscard]] Space space() const;
-  // As space().full, for asking after every write.
+  // Equivalent to space().full, but cheap enough to call after every write.
   [[nodiscard]] bool full() const { return full_; }
-  // What the log knows of a group; null if nothing.
+  // Returns null for an unknown group.
   [[nodiscard]] const GroupState* state(GroupId group) const;
-  // The group whose entries keep the oldest segment from being reused: the one to take a snapshot of when space is
-  // short.
+  // Returns the group that pins the oldest segment. Taking a snapshot of that group frees space.
   [[nodiscard]] std::optional<GroupId> oldest_group() const;
   [[nodiscard]] uint64_t segment_bytes() const { return manifest_.segment_bytes; }
   [[nodiscard]] bool failed() const { return failed_; }
@@ -134,13 +130,13 @@ class Log {
   };
   Log(env::Disk& disk, LogOptions options);
 
-  // open.cc
+  // Recovery, defined in open.cc.
   Status recover(Recovery& recovery);
   Status find_spares(bool& manifest_lost, uint64_t& highest_number);
   Status start_empty(Recovery& recovery);
   Status begin_after_recovery(Replay& replay, const ScanResult& newest);
 
-  // log.cc
+  // Writing, defined in log.cc.
   Status fail_for_good(Error error);
   Status settle(Status status);
   Status write_idle_mark();
@@ -154,7 +150,7 @@ class Log {
   Status take_back(std::span<const uint32_t> slots);
   Status commit_manifest(Manifest manifest);
   [[nodiscard]] bool lacks_spares() const { return spares_.size() <= options_.reserve_segments; }
-  // A step of making a spare; true once it is there.
+  // Does one step of creating a spare segment. Returns true when the segment is complete.
   Result<bool> make_step();
   Status make_spare();
   Status begin_segment(uint32_t slot);
@@ -165,28 +161,28 @@ class Log {
   std::unique_ptr<env::DirectoryLock> lock_;
   Manifest manifest_;
   std::vector<uint32_t> spares_;
-  std::optional<SegmentMaker> maker_;      // once the segments' size is known
-  std::optional<uint32_t> making_;         // by it
-  std::optional<uint32_t> ordered_spare_;  // of somebody else
+  std::optional<SegmentMaker> maker_;      // created on first use, when the segment size is known
+  std::optional<uint32_t> making_;         // the slot that maker_ is creating
+  std::optional<uint32_t> ordered_spare_;  // the slot that another thread is creating
   uint32_t next_slot_ = 1;
   bool full_ = false;
 
-  std::unique_ptr<env::File> file_;  // of the newest segment
-  uint32_t at_sector_ = 0;           // where its next batch goes
+  std::unique_ptr<env::File> file_;  // the newest segment
+  uint32_t at_sector_ = 0;           // the offset of the next batch in that segment
   uint64_t next_number_ = 1;
   uint64_t previous_number_ = 0;
-  bool attested_ = true;     // nothing, an idle mark or a sealing stands behind the last batch that carried something
-  uint64_t sound_from_ = 0;  // segments from this use on have a base that was seen or written whole
+  bool attested_ = true;     // whether the disk shows that the last batch was written completely
+  uint64_t sound_from_ = 0;  // segments from this sequence number on are known to have an intact first batch
   bool failed_ = false;
   std::string failure_;
 
   std::map<GroupId, Group> groups_;
-  std::vector<GroupId> touched_;  // by the batch before
+  std::vector<GroupId> touched_;  // the groups that the previous batch changed
   std::vector<const GroupState*> directory_;
   BatchEncoder encoder_;
   Head head_;
 
-  // Reading of old entries.
+  // The segment that read() used last.
   std::unique_ptr<env::File> read_file_;
   uint64_t read_sequence_ = 0;
 };

@@ -74,7 +74,7 @@ TEST_F(LogTest, WhatWasWrittenIsThereAgain) {
   EXPECT_EQ(group.last, (Position{.term = Term(2), .index = LogIndex(2)}));
   EXPECT_EQ(group.commit, LogIndex(1));
   ASSERT_EQ(group.floors.size(), 1U);
-  // Of the life before this one, or a server would be told that it forgot what it has acknowledged since it started.
+  // The watermark must keep its boot number, or a healthy server could be mistaken for a rolled-back one.
   EXPECT_EQ(group.floors[0].boot, Boot(9));
   EXPECT_EQ(group.floors[0].incarnation, Incarnation(4));
   EXPECT_EQ(recovery.groups[1].entries.size(), 1U);
@@ -173,7 +173,7 @@ TEST_F(LogTest, SparesMayBeMadeBesideTheLog) {
   EXPECT_NE(next, slot);
   log.take_spare(*next, false);
   EXPECT_TRUE(log.full());
-  // A write does not depend on them: the log makes its own where none is there in time.
+  // If the requested spare segment is not ready in time, the log creates one itself.
   const auto late = log.order_spare();
   ASSERT_TRUE(late);
   Batch batch;

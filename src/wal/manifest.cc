@@ -13,12 +13,12 @@
 namespace conclave::wal {
 namespace {
 
-constexpr uint32_t kMagic = 0x6d776c43;  // "Clwm"
+constexpr uint32_t kMagic = 0x6d776c43;  // "Clwm" in ASCII
 constexpr uint32_t kFormatVersion = 1;
 constexpr std::string_view kSegmentPrefix = "segment-";
 constexpr size_t kHeaderBytes = 12;  // magic, version, length
 constexpr std::array<std::string_view, 2> kPaths = {"wal/manifest-a", "wal/manifest-b"};
-// Where a segment's sectors are numbered in 32 bits, this leaves room.
+// Keeps sector indexes well within 32 bits.
 constexpr uint64_t kSegmentBytesMax = uint64_t{1} << 32;
 
 Result<std::string> read_file(env::Disk& disk, std::string_view path) {
@@ -50,7 +50,7 @@ void encode_manifest(const Manifest& manifest, std::string& out) {
   ByteWriter writer(out);
   writer.fixed(kMagic);
   writer.fixed(kFormatVersion);
-  writer.fixed(uint32_t{0});  // the length, below
+  writer.fixed(uint32_t{0});  // placeholder for the length
   writer.fixed(manifest.owner.cluster.value());
   writer.fixed(manifest.owner.node.value());
   writer.fixed(manifest.generation);
@@ -79,7 +79,7 @@ Result<Manifest> decode_manifest(ByteView bytes) {
       load_le<uint32_t>(bytes.data()) != kMagic) {
     return fail(ErrorCode::kMalformed, "manifest: none here");
   }
-  // The file may be longer: an older, longer content lies behind.
+  // The file may be longer than the manifest, because it is overwritten in place.
   const auto length = load_le<uint32_t>(bytes.data() + 8);
   if (length < kHeaderBytes + 4 || length > bytes.size()) return fail(ErrorCode::kMalformed, "manifest: cut");
   const ByteView covered = bytes.substr(0, length - 4);
@@ -110,7 +110,7 @@ Result<Manifest> decode_manifest(ByteView bytes) {
     segment.all_uncertain = (flags & 2) != 0;
     const uint64_t end_sector = reader.varint();
     const uint64_t doubts = reader.varint();
-    // Every segment but the last is sealed; numbers and uses grow.
+    // Sequence and batch numbers must increase, and every segment except the last must be sealed.
     const bool in_order = manifest.segments.empty() || (manifest.segments.back().sequence < segment.sequence &&
                                                         manifest.segments.back().first_number < segment.first_number);
     if (flags > 3 || slot > UINT32_MAX || end_sector > manifest.segment_bytes / kSectorBytes || !in_order ||
@@ -137,7 +137,7 @@ Result<Manifest> decode_manifest(ByteView bytes) {
 Result<ManifestFinding> read_manifests(env::Disk& disk) {
   ManifestFinding finding;
   for (const std::string_view path : kPaths) {
-    finding.second_damaged = true;  // until the loop has come to its end
+    finding.second_damaged = true;  // cleared below if this copy is intact
     auto bytes = read_file(disk, path);
     if (!bytes) {
       const ErrorCode code = bytes.error().code;
@@ -155,7 +155,7 @@ Result<ManifestFinding> read_manifests(env::Disk& disk) {
     finding.present = true;
     auto manifest = decode_manifest(*bytes);
     if (!manifest) {
-      // A version to come is not damage: the file is whole and must not be written over.
+      // A manifest from a newer version is not damaged and must not be overwritten.
       if (manifest.error().code == ErrorCode::kVersion) return std::unexpected(std::move(manifest).error());
       finding.damage.push_back(fmt::format("{}: {}", path, manifest.error().message));
       continue;

@@ -1,6 +1,6 @@
-// The manifest: which segments make up the log, in order, and how far the sealed ones go. Two files, each written whole
-// in place, one after the other: while one is being written the other is good, and since nothing is begun under a new
-// generation before both have it, either alone is the truth. Format: docs/internals/formats/manifest.md.
+// The manifest lists the log's segments in order, with the length of each sealed segment. It is stored in two files
+// that are overwritten one after the other, so one is always intact. The log acts on a change only after both are
+// written, so either copy is sufficient. See docs/internals/formats/manifest.md.
 #pragma once
 
 #include <cstdint>
@@ -17,25 +17,25 @@ namespace conclave::wal {
 
 inline constexpr std::string_view kLogDirectory = "wal";
 [[nodiscard]] std::string segment_path(uint32_t slot);
-// The slot of "segment-00000012"; nothing for other names.
+// Parses the slot number from a name like "segment-00000012". Returns nullopt for other names.
 [[nodiscard]] std::optional<uint32_t> slot_of(std::string_view name);
 
-// Segments of one log: a million of 64 MiB are 64 TiB.
+// The maximum number of segments in a log, which allows 64 TiB at the default size.
 inline constexpr size_t kSegmentsMax = size_t{1} << 20;
-// A manifest file larger than this is none.
+// A larger manifest file is treated as corrupt.
 inline constexpr uint64_t kManifestBytesMax = uint64_t{256} << 20;
 
-// Written when a manifest file is made, so that changing it on a full disk needs no space: some 600 segments fit.
+// Manifest files are preallocated for about 600 segments, so that they can be updated on a full disk.
 inline constexpr size_t kManifestReservedBytes = size_t{8} << 10;
 
 struct ManifestSegment {
-  uint64_t sequence = 0;      // of this use; grows by one
-  uint32_t slot = 0;          // the file
-  uint64_t first_number = 0;  // no batch of this use has a lower one
-  bool sealed = false;        // every segment but the last
-  uint32_t end_sector = 0;    // of a sealed one
-  // The uncertainties that stood when this segment was begun. Its base repeats them; until that is durable they are
-  // here.
+  uint64_t sequence = 0;      // the segment's position in the log
+  uint32_t slot = 0;          // the number in the file name; files are recycled
+  uint64_t first_number = 0;  // the lowest batch number that this segment can hold
+  bool sealed = false;        // true for every segment except the last
+  uint32_t end_sector = 0;    // set only if sealed
+  // The groups whose state was uncertain when this segment was started. The segment's first batch repeats this, but a
+  // crash can happen before that batch is written.
   bool all_uncertain = false;
   std::vector<Doubt> doubts;
   friend bool operator==(const ManifestSegment&, const ManifestSegment&) = default;
@@ -48,29 +48,29 @@ struct Manifest {
   std::vector<ManifestSegment> segments;
   friend bool operator==(const Manifest&, const Manifest&) = default;
 
-  // Batch numbers one use of a segment can need: one for each block.
+  // Returns the maximum number of batches in a segment. Each batch takes at least one block.
   [[nodiscard]] uint64_t numbers_per_segment() const { return segment_bytes / kBlockBytes; }
 };
 
 void encode_manifest(const Manifest& manifest, std::string& out);
-// kMalformed, kVersion.
+// Fails with kMalformed or kVersion.
 [[nodiscard]] Result<Manifest> decode_manifest(ByteView bytes);
 
 struct ManifestFinding {
-  bool present = false;         // one of the files exists
-  bool valid = false;           // and one of them is good: `manifest` is the newest that is
-  bool second_damaged = false;  // the second copy cannot be read: it is the one to write first
+  bool present = false;         // at least one of the two files exists
+  bool valid = false;           // at least one file is intact; `manifest` is the newest intact copy
+  bool second_damaged = false;  // the second copy is unreadable, so it must be overwritten first
   Manifest manifest;
-  std::vector<std::string> damage;  // for people
+  std::vector<std::string> damage;  // human-readable descriptions
 };
 
-// Reads both files. Errors: those of the disk other than missing or unreadable files.
+// Reads both files. A missing or unreadable file is reported in the result and is not an error.
 [[nodiscard]] Result<ManifestFinding> read_manifests(env::Disk& disk);
 
 enum class ManifestOrder : uint8_t { kFirstCopyFirst, kSecondCopyFirst };
 
-// Writes both files, one after the other, each durable; the one that is good last, if only one is. After an error
-// nothing may be written to the log any more, but for kNoSpace from creating them.
+// Writes and syncs the two files in turn. If only one is intact, `order` must put it last. Any error is fatal for the
+// log, except kNoSpace while the files are first created.
 [[nodiscard]] Status write_manifests(env::Disk& disk, const Manifest& manifest,
                                      ManifestOrder order = ManifestOrder::kFirstCopyFirst);
 

@@ -1,8 +1,7 @@
-// Log::open: recovery, and the new segment each life of the log begins with.
+// Opening and recovering the log.
 //
-// Why a new segment: what stands behind a torn end is never written over in part, so that no sector of one attempt is
-// ever mixed with another's; and the manifest that lists the new segment attests everything kept of the old ones, so
-// that a verdict once reached stays.
+// Every start begins a new segment. The remains of a torn write are therefore never partly overwritten and mixed with
+// new sectors. The new manifest also seals the old segments, so later recoveries reach the same conclusions.
 #include <algorithm>
 #include <limits>
 
@@ -17,10 +16,10 @@
 namespace conclave::wal {
 namespace {
 
-// What the first block of a file that no live segment has tells: every use begins there.
+// A summary of a segment file's first block, which shows when the file was last used.
 struct FirstBlock {
-  uint64_t highest_number = 0;  // of any whole sector of this owner
-  int of_newer_use = 0;         // sectors at their place, whatever file they were written for, from `newer` on
+  uint64_t highest_number = 0;  // the highest batch number in any intact sector
+  int of_newer_use = 0;         // the number of intact sectors with a batch number of at least `newer`
 };
 Result<FirstBlock> examine_first_block(env::File& file, uint32_t seed, uint64_t newer) {
   SegmentImage image;
@@ -29,7 +28,7 @@ Result<FirstBlock> examine_first_block(env::File& file, uint32_t seed, uint64_t 
   for (uint32_t place = 0; place < image.sectors(); ++place) {
     const char* sector = image.sector(place);
     uint64_t number = 0;
-    // Any slot: two files may have changed their names.
+    // Accept any slot number, because files may have been swapped.
     if (sector == nullptr || !is_whole_sector(sector, seed, load_le<uint32_t>(sector + kSlotAt), place, number))
       continue;
     found.highest_number = std::max(found.highest_number, number);
@@ -49,10 +48,9 @@ SegmentPlan plan_of(const Manifest& manifest, const ManifestSegment& segment, ui
           .end_sector = segment.end_sector};
 }
 
-// What a process sees at its start may be in the page cache alone: the one before may have been killed between a write
-// and its sync. Scenario: (1) a batch is written and the process killed before the sync ends; (2) the next one reads it
-// whole and seals its segment behind it; (3) power is lost: the manifest tells of a batch that the disk does not have.
-// So nothing that was read is built on before it is synced: both manifests, the names, the newest segment.
+// Syncs the manifests, the directory and the newest segment before recovery relies on them. If the previous process was
+// killed between a write and its sync, a batch may exist only in the page cache. Sealing the segment and then losing
+// power would leave a manifest that refers to a batch that is not on disk.
 Status sync_recovered_files(env::Disk& disk, const Manifest& manifest, ManifestOrder order) {
   RETURN_IF_ERROR(write_manifests(disk, manifest, order));
   RETURN_IF_ERROR(disk.sync_directory(kLogDirectory));
@@ -83,8 +81,7 @@ Status scan_all(env::Disk& disk, const Manifest& manifest, uint32_t seed, Replay
     }
     ASSIGN_OR_RETURN(newest, scan_segment(image, plan, replay));
     recovery.bytes += uint64_t{newest.end_sector} * kSectorBytes;
-    // The newest segment's place is known to have been written to its full size before it was listed: where its end or
-    // all of it is gone, batches may be gone with it.
+    // The newest segment was created at full size. If the file is shorter now, batches may have been lost.
     if (!segment.sealed && uint64_t{image.sectors()} * kSectorBytes < manifest.segment_bytes &&
         newest.end_sector >= image.sectors()) {
       REACHED(wal_newest_segment_cut);
@@ -118,7 +115,7 @@ Status Log::discard(env::Disk& disk) {
     if (names.error().code == ErrorCode::kNotFound) return {};
     return std::unexpected(std::move(names).error());
   }
-  // Manifests last: until they are gone, what is left is still known to be the rest of a log.
+  // Delete the manifests last, so that a partly deleted log is still recognized as a log.
   for (const bool manifests : {false, true}) {
     for (const std::string& name : *names) {
       if (name.starts_with("manifest-") != manifests) continue;
@@ -164,8 +161,7 @@ Status Log::recover(Recovery& recovery) {
   next_number_ = std::max(manifest_.segments.back().first_number, highest_number) + manifest_.numbers_per_segment();
   RETURN_IF_ERROR(choose_write_path(disk_, options_.clock, options_.write_path, recovery.write_path));
   RETURN_IF_ERROR(begin_after_recovery(replay, newest));
-  // Where something is damaged, a later segment's base may be, too: what was read here is then written anew before any
-  // old segment goes.
+  // If there was damage, the base batches may be affected too. Keep the old segments until a new base is written.
   if (recovery.findings.size() > (recovery.torn_tail ? 1U : 0U)) sound_from_ = manifest_.segments.back().sequence;
 
   for (auto& [id, replayed] : replay.groups()) {
@@ -184,7 +180,7 @@ Status Log::find_spares(bool& manifest_lost, uint64_t& highest_number) {
     const std::string path = fmt::format("{}/{}", kLogDirectory, name);
     const auto slot = slot_of(name);
     if (!slot) {
-      // Segments whose preparation did not end, a probe's file.
+      // Delete leftovers, such as half-created segments and the probe file.
       if (!name.starts_with("manifest-")) RETURN_IF_ERROR(disk_.remove(path));
       continue;
     }
@@ -194,9 +190,8 @@ Status Log::find_spares(bool& manifest_lost, uint64_t& highest_number) {
     ASSIGN_OR_RETURN(const auto file, disk_.open(path, {}));
     ASSIGN_OR_RETURN(const FirstBlock first, examine_first_block(*file, seed_, newer));
     highest_number = std::max(highest_number, first.highest_number);
-    // Used after the newest segment the manifest knows, or the newest segment under another name: what is listed is not
-    // all there was. One sector alone is a write that went astray. The numbers to come begin above these, so that a
-    // file not listed can be a spare as any other.
+    // Batches newer than the manifest mean that it was rolled back or that files were swapped. A single such sector is
+    // only a misdirected write. New batch numbers start above these, so the file can still become a spare.
     if (first.of_newer_use > 1) manifest_lost = true;
     if (std::ranges::find(manifest_.segments, *slot, &ManifestSegment::slot) != manifest_.segments.end()) continue;
     ASSIGN_OR_RETURN(const uint64_t size, file->size());
@@ -217,8 +212,7 @@ Status Log::start_empty(Recovery& recovery) {
   if (!made && made.error().code != ErrorCode::kAlreadyExists) return made;
   RETURN_IF_ERROR(disk_.sync_directory(""));
   ASSIGN_OR_RETURN(const auto names, disk_.list(kLogDirectory));
-  // Segments without a manifest: either the first start of this directory ended early, and nothing was ever written to
-  // them, or the manifest is lost.
+  // Segments without a manifest are blank if the first start was interrupted. Otherwise the manifest has been lost.
   ASSIGN_OR_RETURN(const bool is_new, are_segments_blank(disk_, names));
   if (!is_new) return fail(ErrorCode::kUnreadable, "segments are there, and no copy of the manifest can be read");
   for (const std::string& name : names) RETURN_IF_ERROR(disk_.remove(fmt::format("{}/{}", kLogDirectory, name)));
@@ -241,7 +235,7 @@ Status Log::begin_after_recovery(Replay& replay, const ScanResult& newest) {
   manifest.segments.back().sealed = true;
   manifest.segments.back().end_sector = newest.end_sector;
   if (newest.end_sector == 0) {
-    // Nothing in it: used again at once, under another use.
+    // The newest segment is empty, so reuse its file under a new sequence number.
     REACHED(wal_newest_segment_empty);
     manifest.segments.pop_back();
     auto file = disk_.open(segment_path(old.slot), {});
@@ -265,8 +259,8 @@ Status Log::begin_after_recovery(Replay& replay, const ScanResult& newest) {
   RETURN_IF_ERROR(commit_manifest(std::move(manifest)));
   previous_number_ = replay.last_number();
   touched_.assign(replay.last_touched().begin(), replay.last_touched().end());
-  // The rest of the old segment will not be written again: its space goes back, so that starting often does not fill
-  // the disk. A segment whose end is in doubt is left as it is, for people to look at.
+  // Truncate the unused rest of the old segment, so that frequent restarts do not fill the disk. A segment with an
+  // uncertain tail is left intact for inspection.
   const bool settled = newest.tail == TailVerdict::kClean || newest.tail == TailVerdict::kTorn;
   if (newest.end_sector > 0 && settled) {
     ASSIGN_OR_RETURN(const auto file, disk_.open(segment_path(old.slot), {.mode = env::OpenMode::kWrite}));

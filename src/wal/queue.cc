@@ -63,7 +63,7 @@ Status Queue::flush(Log& log, std::vector<Ticket>& done, env::Clock& clock, Writ
   return {};
 }
 
-// Each by itself, since what was refused may stand in the same write.
+// Writes the urgent batches one by one, because a combined write may also contain batches that have to wait.
 Status Queue::flush_urgent(Log& log, std::vector<Ticket>& done, env::Clock& clock, WriteGauge* gauge) {
   std::set<GroupId> blocked;
   bool refused = false;

@@ -1,5 +1,5 @@
-// Queue: what arrived while the last write ran, to go out with the next one. In the order it came: a ticket is handed
-// back only when its batch and all before it are durable.
+// Group commit for the log: batches that arrive during one write are combined into the next. A batch is reported as
+// durable only when the earlier batches of its group are durable too.
 #pragma once
 
 #include <cstdint>
@@ -14,46 +14,46 @@
 
 namespace conclave::wal {
 
-// What raft wants to hear of again when it is durable.
+// Identifies a batch in the queue's completion reports.
 struct Ticket {
   GroupId group;
   WriteSequence sequence;
   friend bool operator==(const Ticket&, const Ticket&) = default;
 };
 
-// One thread, the log's. Bounded by its callers: they stop pushing at bytes() of their choice.
+// The queue is used only on the log's thread. It has no size limit of its own; callers watch bytes().
 class Queue {
  public:
-  // One write is cut at this: a MiB takes half a millisecond here, and what waits behind it waits as long.
+  // The size limit of a combined write. Writing 1 MiB delays the following writes by about half a millisecond.
   static constexpr size_t kWriteBytesMax = size_t{1} << 20;
 
-  // For a log with such segments. One write fits into a segment, with half of it for what a write has beside the
-  // batches (head, directory, a vote once more); a single batch is the business of who makes it.
+  // Combined writes are also limited to half a segment, which leaves room for their metadata. The caller must make sure
+  // that a single batch fits into a segment.
   explicit Queue(uint64_t segment_bytes = kSegmentBytesDefault)
       : write_bytes_max_(std::min<uint64_t>(kWriteBytesMax, segment_bytes / 2)) {}
 
-  // Takes the batch's content; empty batches give their ticket with the next flush.
+  // Moves the content out of `batch`. An empty batch completes with the next flush().
   void push(Batch& batch, Ticket ticket);
   [[nodiscard]] bool empty() const { return writes_.empty(); }
   [[nodiscard]] size_t bytes() const { return bytes_; }
 
-  // What waits of the group may use the log's reserve from now on, though it was pushed as normal.
+  // Makes the group's queued batches urgent, so that they may use the reserved disk space.
   void use_reserve(GroupId group);
 
-  // Writes what waits, in as few writes as that allows, and appends the tickets that are durable to `done`,
-  // in order. kNoSpace: the urgent batches that no refused one of their group stands before were written; the rest
-  // stays. Other errors: as Log::write; nothing more will ever be durable. The gauge may be null.
+  // Writes the queued batches and appends their ids to `done`. On kNoSpace, only urgent batches are written, unless an
+  // earlier batch of their group is blocked, and the rest stay queued. Other errors are as in Log::write(). `gauge` may
+  // be null.
   [[nodiscard]] Status flush(Log& log, std::vector<Ticket>& done, env::Clock& clock, WriteGauge* gauge);
 
  private:
-  // One batch pushed, as part of a write.
+  // Describes one of the batches in a combined write.
   struct Part {
     Ticket ticket;
     size_t operations = 0;
     size_t bytes = 0;
     Urgency urgency = Urgency::kNormal;
   };
-  // What goes out together: put together as it comes, so that nothing is copied when it is time to write.
+  // A combined write. It is assembled during push(), so that flush() need not copy anything.
   struct Write {
     Batch batch;
     std::vector<Part> parts;
@@ -65,7 +65,7 @@ class Queue {
   size_t write_bytes_max_;
   std::deque<Write> writes_;
   size_t bytes_ = 0;
-  Write spare_;  // keeps its memory
+  Write spare_;  // a finished write, kept to reuse its memory
 };
 
 }  // namespace conclave::wal

@@ -1,6 +1,5 @@
-// The record: one entry in the body of a batch. Its header is known apart from its payload, so that an entry whose
-// payload rotted is still known by term, index, type and payload checksum, and can be asked for by them. Format:
-// docs/internals/formats/log.md, "Record".
+// A record stores one entry in the body of a batch. If the payload is corrupt, the header still identifies the entry,
+// so it can be fetched from a peer. See "Record" in docs/internals/formats/log.md.
 #pragma once
 
 #include <cstddef>
@@ -16,15 +15,15 @@ namespace conclave::wal {
 
 inline constexpr size_t kRecordHeaderBytes = 40;
 
-// Without a checksum of its own: it is read from sectors whose checksums hold, place and owner included, and compared
-// with what the batch's head says of it. A third sum would cost a quarter of what a small record costs.
+// The header has no checksum of its own. It is covered by the sector checksums and is compared with the batch head.
+// Another checksum would add a quarter to the cost of a small record.
 struct RecordHeader {
   uint32_t payload_bytes = 0;
-  uint32_t payload_checksum = 0;  // of the payload alone: a peer's copy of the entry has the same
+  uint32_t payload_checksum = 0;  // unseeded, so it is the same on every server
   GroupId group;
   Term term;
   LogIndex index;
-  uint32_t ordinal = 0;  // which record of its batch, from 0
+  uint32_t ordinal = 0;  // the record's position in its batch, starting at 0
   EntryType type = EntryType::kNoop;
   ChangeKind kind = ChangeKind::kEntries;  // kEntries or kFill
   friend bool operator==(const RecordHeader&, const RecordHeader&) = default;
@@ -33,7 +32,7 @@ struct RecordHeader {
 [[nodiscard]] uint32_t payload_checksum(ByteView payload);
 
 void encode_record_header(const RecordHeader& header, char* out);
-// kMalformed if it cannot be one.
+// Fails with kMalformed if a field is invalid.
 [[nodiscard]] Result<RecordHeader> decode_record_header(ByteView bytes);
 
 }  // namespace conclave::wal

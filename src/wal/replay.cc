@@ -11,8 +11,8 @@
 namespace conclave::wal {
 namespace {
 
-// The newest index up to which both logs are the same, by log matching; `none` if the told rows do not reach that far
-// down.
+// Returns the last index at which both logs have the same term. Clears `known` if the term rows in `told` do not reach
+// back that far.
 LogIndex matching_index(const GroupState& ours, const GroupState& told, bool& known) {
   known = true;
   LogIndex at = std::min(ours.last.index, told.last.index);
@@ -24,7 +24,7 @@ LogIndex matching_index(const GroupState& ours, const GroupState& told, bool& kn
     }
     const Term term = ours.term_at(at);
     if (term == theirs) return at;
-    // Down to where the row of the later term begins: nothing between can agree.
+    // Skip to the start of the higher term, because no index within that term can match.
     LogIndex next = at;
     for (const GroupState* state : {&ours, &told}) {
       if (state->term_at(at) != std::max(term, theirs)) continue;
@@ -87,7 +87,7 @@ void Replay::drop_from(ReplayedGroup& group, LogIndex from) {
   group.index.truncate(from);
 }
 
-// Each lost entry was a record in lost bytes.
+// Charges the holes against the unreadable bytes. Returns false if those bytes could not have held so many records.
 bool Replay::pay_for_holes(LogIndex from, LogIndex to) {
   if (to - from >= lost_bytes_ / kRecordHeaderBytes) return false;
   lost_bytes_ -= (to - from + 1) * kRecordHeaderBytes;
@@ -107,8 +107,8 @@ void Replay::add_holes(ReplayedGroup& group, LogIndex from, LogIndex to) {
 }
 
 void Replay::list_holes(ReplayedGroup& group, LogIndex from, LogIndex to) {
-  // The segment of the first lost bytes stays as long as these entries are neither released nor written again: the
-  // next start is to know of them by the same account.
+  // Pin the segment with the first unreadable bytes until the holes are released or repaired, so that the next recovery
+  // finds the same holes.
   group.index.append(from, to - from + 1, {.sequence = lost_sequence_});
   for (LogIndex index = from; index <= to; ++index) {
     const Term term = group.state.term_at(index);
@@ -121,7 +121,7 @@ void Replay::put(ReplayedGroup& group, Entry entry, const std::optional<Hole>& h
   const LogIndex index = entry.index;
   if (group.entries.empty()) group.start = index;
   if (index != group.start + group.entries.size()) {
-    // Checksums hold and yet this cannot have been written so.
+    // The checksums are valid, but the log cannot have written this sequence.
     if (status_) status_ = fail(ErrorCode::kMalformed, "group {}: entry {} does not follow", group.state.group, index);
     return;
   }
@@ -137,16 +137,16 @@ void Replay::reconcile(const GroupState& told, bool base) {
     const bool first_sight = state.last.index.value() == 0 && ours.entries.empty();
     bool known = true;
     LogIndex match = matching_index(state, told, known);
-    // Beyond the rows told: what was committed never changes.
+    // If the terms cannot be compared, keep only committed entries, which never change.
     if (!known) match = std::min(match, state.commit);
     if (!first_sight) {
       REACHED(wal_reconciled);
       const size_t had = ours.entries.size();
       drop_from(ours, match.next());
-      // What was read and is given up, where the rows told do not reach, was lost with the rows: it may be told again.
+      // The dropped entries may come back as holes, so add them to the budget for holes.
       lost_bytes_ += (had - ours.entries.size()) * kRecordHeaderBytes;
     }
-    // Takes over terms and last, so that the holes get their terms; older rows of our own stay where they agree.
+    // Adopt the directory's terms so that the holes get terms. Keep the older rows that lie in the matching prefix.
     std::vector<TermRow> rows;
     for (const TermRow& row : state.terms) {
       if (!told.terms.empty() && row.first < told.terms.front().first && row.first <= match) rows.push_back(row);
@@ -163,7 +163,7 @@ void Replay::reconcile(const GroupState& told, bool base) {
       ours.start = match.next();
     }
     if (first_sight && base) {
-      // The oldest segment kept: what stood before it was released, or is found missing at the end.
+      // This is the oldest retained segment. Earlier entries were released, or finish() will report them as lost.
       ours.start = told.last.index.next();
     } else {
       state.mark = told.mark;
@@ -217,7 +217,7 @@ void Replay::take_records(const Change& change, BatchBody& body, uint32_t& ordin
     drop_from(ours, change.index);
     const LogIndex missing = ours.entries.empty() ? expected : ours.start + ours.entries.size();
     if (change.index > missing) {
-      // Only behind a gap that no directory has told of.
+      // This happens only after a gap for which no directory listed this group.
       REACHED(wal_entries_behind_untold_gap);
       add_holes(ours, missing, change.index.prev());
     }
@@ -260,7 +260,7 @@ void Replay::on_batch(const Head& head, BatchBody& body, BatchVerdict verdict) {
   for (const GroupState& told : head.directory) reconcile(told, head.base);
   if (head.full || head.base) {
     unknown_groups_ = false;
-    // All groups there were are told: one that is not was made by a batch that is lost, if at all.
+    // The directory lists every group, so the gap cannot hide any further state.
     for (auto& [id, replayed] : groups_) replayed.in_gap = false;
   }
   const BatchPlace place{.sequence = plan_.sequence, .start_sector = head.start_sector, .sectors = head.sectors};
@@ -274,7 +274,7 @@ void Replay::on_batch(const Head& head, BatchBody& body, BatchVerdict verdict) {
         take_records(change, body, ordinal, place);
         break;
       case ChangeKind::kConfiguration: {
-        // The body's copy was taken just before; if it is lost, this one is not.
+        // If the configuration's record was unreadable, restore the entry from this copy in the head.
         ReplayedGroup& ours = group(change.group);
         const auto hole = ours.holes.find(change.index);
         if (hole == ours.holes.end() || hole->second.term != change.term) break;
@@ -299,8 +299,8 @@ void Replay::on_batch(const Head& head, BatchBody& body, BatchVerdict verdict) {
            : fmt::format("batch {}: the last one, perhaps acknowledged, damaged", head.number));
   if (verdict != BatchVerdict::kUncertain) return;
   for (const Change& change : head.changes) {
-    // A fill that is lost leaves the hole it was for: known before, and still. A configuration entry whose record is
-    // lost was read from the head.
+    // Only lost appends cause uncertainty. A lost repair leaves a known hole, and configurations are restored from the
+    // head.
     if (change.kind != ChangeKind::kEntries) continue;
     ReplayedGroup& ours = group(change.group);
     const auto lost = ours.holes.lower_bound(change.index);
@@ -322,14 +322,14 @@ void Replay::finish(const ScanResult& newest, bool manifest_lost) {
   if (all) unknown_groups_ = true;
   for (auto& [id, replayed] : groups_) {
     if (all || replayed.in_gap) replayed.state.doubt(Certainty::kVoteUncertain);
-    // Entries the log should still have, before the first that was found.
+    // Check for unreleased entries that are missing before the first entry found.
     const LogIndex needed = replayed.state.released.next();
     if (replayed.start > needed && replayed.state.last.index >= needed) {
       REACHED(wal_oldest_entries_lost);
       const LogIndex last_lost = std::min(replayed.start.prev(), replayed.state.last.index);
       if (!pay_for_holes(needed, last_lost)) {
-        // Scenario: (1) entries are released and their segments go; (2) the newest segment is lost, and with it the
-        // word of the release. Not listed one by one: the log begins behind them, and a snapshot must cover them.
+        // The entries were probably released, and the release record was then lost with the newest segment. Do not list
+        // them as holes: the log starts after them, and a snapshot must cover them.
         REACHED(wal_oldest_entries_without_bytes);
         note(0, 0, fmt::format("group {}: entries {} to {} are lost, and so is what held them", id, needed, last_lost));
         continue;
@@ -356,7 +356,7 @@ Recovered hand_over(ReplayedGroup& group, std::span<const GoodSnapshot> snapshot
     if (snapshot.group != group.state.group || snapshot.last.index <= snapshot_index) continue;
     if (group.state.has_passed(snapshot.last)) snapshot_index = snapshot.last.index;
   }
-  // A hole the snapshot covers is none, nor is anything before it of use.
+  // Drop everything up to the last hole that the snapshot covers.
   const auto behind = group.holes.upper_bound(snapshot_index);
   if (behind != group.holes.begin()) {
     REACHED(wal_hole_below_snapshot);

@@ -1,9 +1,8 @@
-// Replay: rebuilds every group from what the scans of the segments report, and knows what is lost.
+// Rebuilds the state of every group from the scanned batches, and determines which entries are lost.
 //
-// After a gap (batches of which nothing can be read) the directory of a later batch tells where each group stood. Which
-// of the entries read before the gap are still part of the log is settled by the log matching property
-// (dissertation 3.5): two logs that agree in the term at an index agree in everything before it. So the newest index at
-// which both terms are equal divides what is kept from what is a hole.
+// After a gap of unreadable batches, the directory in the next head gives each group's state. By Log Matching
+// (dissertation 3.5), the replayed entries are valid up to the last index at which their term equals the directory's.
+// The entries after that index become holes.
 #pragma once
 
 #include <cstdint>
@@ -21,18 +20,18 @@
 
 namespace conclave::wal {
 
-// A hole as it can be asked for from a peer.
+// Describes a lost entry, which can be fetched from a peer.
 struct Hole {
   GroupId group;
   LogIndex index;
   Term term;  // zero if not known
-  // Of the lost payload, if its record's header was readable: what fills the hole must have these.
+  // The checksum and type of the lost payload, if the record's header was readable.
   std::optional<uint32_t> payload_checksum;
   EntryType type = EntryType::kHole;
   friend bool operator==(const Hole&, const Hole&) = default;
 };
 
-// One thing recovery found wrong, for people.
+// A human-readable description of damage that recovery found.
 struct Finding {
   uint64_t sequence = 0;
   uint32_t slot = 0;
@@ -41,7 +40,7 @@ struct Finding {
   std::string what;
 };
 
-// What a later segment's start must remember of an uncertain end before it (manifest.h).
+// Records in the manifest that a group's state was uncertain when a segment was started.
 struct Doubt {
   GroupId group;
   Certainty certainty = Certainty::kCertain;
@@ -52,32 +51,33 @@ struct Doubt {
 struct ReplayedGroup {
   GroupState state;
   EntryIndex index;
-  // Contiguous; the first one's index is `start`. Empty: start is where the next will stand.
+  // Consecutive entries, beginning at index `start`. If there are none, `start` is the next index.
   std::vector<Entry> entries;
   LogIndex start;
   std::map<LogIndex, Hole> holes;
-  bool in_gap = false;  // a gap lies behind the last that is known of it
+  bool in_gap = false;  // unreadable batches follow the group's last known state
 };
 
 class Replay final : public ScanVisitor {
  public:
-  // Before each scan. `doubts` and `all_uncertain` are what the manifest remembers at this segment's start.
+  // Must be called before each segment is scanned. `doubts` and `all_uncertain` come from the manifest.
   void begin_segment(const SegmentPlan& plan, std::span<const Doubt> doubts, bool all_uncertain);
   void on_batch(const Head& head, BatchBody& body, BatchVerdict verdict) override;
   void on_gap(uint32_t from_sector, uint32_t to_sector) override;
-  // After the scan of the newest segment. `manifest_lost`: the directory is older than what is on the disk.
+  // Must be called after the last segment is scanned. `manifest_lost` means that the manifest is older than the
+  // segments.
   void finish(const ScanResult& newest, bool manifest_lost);
 
-  // kMalformed if what the disk says cannot be: among it more entries lost than the lost bytes could have held. That
-  // bounds what is listed of them by what is on the disk, whatever numbers a head tells.
+  // Returns kMalformed if the log is inconsistent, for example if more entries are missing than the unreadable bytes
+  // could hold. That check also keeps a corrupt head from causing a huge list of holes.
   [[nodiscard]] const Status& status() const { return status_; }
   [[nodiscard]] std::map<GroupId, ReplayedGroup>& groups() { return groups_; }
   [[nodiscard]] std::vector<Finding>& findings() { return findings_; }
-  // Groups may have existed of which nothing is known.
+  // Returns true if whole groups may have been lost.
   [[nodiscard]] bool unknown_groups() const { return unknown_groups_; }
   [[nodiscard]] uint64_t batches() const { return batches_; }
   [[nodiscard]] uint64_t records() const { return records_; }
-  // The newest batch seen; zero if none.
+  // Returns the number of the last batch replayed, or zero.
   [[nodiscard]] uint64_t last_number() const { return last_number_; }
   [[nodiscard]] std::span<const GroupId> last_touched() const { return last_touched_; }
 
@@ -102,20 +102,20 @@ class Replay final : public ScanVisitor {
   uint64_t batches_ = 0;
   uint64_t records_ = 0;
   uint64_t last_number_ = 0;
-  // Bytes of batches that cannot be read, less what the holes told so far took; where the first of them lies.
+  // The unreadable bytes that no hole accounts for yet, and the first segment with unreadable bytes.
   uint64_t lost_bytes_ = 0;
   uint64_t lost_sequence_ = 0;
   Status status_;
 };
 
-// A good snapshot, in a file of its own.
+// Identifies an intact snapshot file.
 struct GoodSnapshot {
   GroupId group;
   Position last;
 };
 
-// What raft is given of one group. Leaves the group without its entries. Holes at or below the newest of these
-// snapshots that the log has passed (GroupState::has_passed) are none: the entries handed over begin behind them.
+// Moves the group's entries into the state that Raft starts from. If a snapshot is a prefix of this log and covers
+// holes, the returned entries begin after those holes.
 [[nodiscard]] Recovered hand_over(ReplayedGroup& group, std::span<const GoodSnapshot> snapshots);
 
 }  // namespace conclave::wal

@@ -13,7 +13,7 @@ uint32_t sector_checksum(const char* sector, uint32_t seed) {
 }
 
 bool is_zero(const char* sector) {
-  // Compares the sector with itself, one byte on.
+  // If the first byte is zero and every byte equals the next, all bytes are zero.
   return sector[0] == 0 && std::memcmp(sector, sector + 1, kSectorBytes - 1) == 0;
 }
 
@@ -40,7 +40,7 @@ uint64_t number_of_stamp(uint32_t seed, uint64_t stamp) {
 
 namespace {
 
-// All but the checksum.
+// Fills in all of a sector's metadata except the checksum.
 void frame_sector(char* sector, uint64_t stamp, uint32_t slot, uint32_t place, uint16_t first_record) {
   store_le(sector + kStampFrontAt, stamp);
   store_le(sector + kSlotAt, slot);
@@ -109,21 +109,20 @@ SectorFinding examine_sector(const char* sector, const SegmentUse& use, uint32_t
   const bool intact = front != 0 && load_le<uint32_t>(sector + kChecksumAt) == sector_checksum(sector, use.seed);
   const bool here = load_le<uint32_t>(sector + kSlotAt) == use.slot && load_le<uint32_t>(sector + kPlaceAt) == place;
   if (intact) {
-    // Whole, but written for another place: a misdirected write, whatever its number says.
+    // An intact sector with the wrong location is a misdirected write.
     if (!here) return {.state = SectorState::kBad};
     if (current(front)) return {.state = SectorState::kGood, .number = front};
-    // Of an earlier use. A later number cannot be: damage that passes a checksum, or a segment used after it was
-    // listed.
+    // A lower batch number is stale data from before recycling. A higher number is impossible and counts as damage.
     return {.state = front < use.first_number ? SectorState::kUnwritten : SectorState::kBad};
   }
   if (is_zero(sector)) return {.state = SectorState::kUnwritten};
 
-  // The checksum is wrong: the stamps tell a sector written in part from one that was whole and rotted. A rotten bit
-  // hits one stamp at most, so a sector of this use keeps the other.
+  // The checksum is wrong, so use the stamps to distinguish a torn write from corruption. A flipped bit damages at most
+  // one of the two stamps.
   const uint64_t back_stamp = load_le<uint64_t>(sector + kStampBackAt);
   const uint64_t back = number_of_stamp(use.seed, back_stamp);
   if (here && current(back) && front != back) {
-    // Perhaps only the stamp in front is wrong: by a bit, or by a tear in its middle. The one behind stands in for it.
+    // Perhaps only the front stamp is damaged. Recompute the checksum with the back stamp in its place.
     const uint32_t checksum = crc32c(ByteView(sector + kSlotAt, kChecksumAt - kSlotAt),
                                      crc32c(ByteView(sector + kStampBackAt, sizeof(back_stamp)), use.seed));
     if (load_le<uint32_t>(sector + kChecksumAt) == checksum) return {.state = SectorState::kGood, .number = back};

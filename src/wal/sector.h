@@ -1,6 +1,6 @@
-// The sector: the grain of everything that tears or rots. Every 512 bytes of a segment carry the number of the batch
-// they belong to, twice, their place, and a checksum. From these four recovery tells what a sector is without knowing
-// what it should be. Format: docs/internals/formats/log.md, "Sector".
+// The 512-byte sector is the unit in which the log detects torn writes and corruption. Each sector carries its batch
+// number at both ends, its own location and a checksum, so recovery can classify it in isolation. See "Sector" in
+// docs/internals/formats/log.md.
 #pragma once
 
 #include <cstddef>
@@ -12,70 +12,68 @@
 
 namespace conclave::wal {
 
-// Whose log this is. Part of every checksum: a sector of another server's log is never taken for one of ours.
+// The server that a log belongs to. It seeds the checksums, so that another server's sectors are never accepted.
 struct Owner {
   ClusterId cluster;
   NodeId node;
   friend bool operator==(const Owner&, const Owner&) = default;
 };
-// Where every checksum of this owner's segments begins.
 [[nodiscard]] uint32_t checksum_seed(const Owner& owner);
 
 inline constexpr size_t kSectorsPerBlock = kBlockBytes / kSectorBytes;
 
-// Offsets inside a sector.
-inline constexpr size_t kStampFrontAt = 0;    // 8: the batch's stamp
-inline constexpr size_t kSlotAt = 8;          // 4: the file
-inline constexpr size_t kPlaceAt = 12;        // 4: the sector's place in the file
-inline constexpr size_t kFirstRecordAt = 16;  // 2: where in the payload the first record begins, or kNoRecord
+// Byte offsets of the fields in a sector.
+inline constexpr size_t kStampFrontAt = 0;    // 8 bytes: the batch number and its check bits
+inline constexpr size_t kSlotAt = 8;          // 4 bytes: the segment file's number
+inline constexpr size_t kPlaceAt = 12;        // 4 bytes: the sector's index in the file
+inline constexpr size_t kFirstRecordAt = 16;  // 2 bytes: payload offset of the first record, or kNoRecord
 inline constexpr size_t kPayloadAt = 20;
-inline constexpr size_t kChecksumAt = 500;   // 4: of all before it
-inline constexpr size_t kStampBackAt = 504;  // 8: the stamp again; only read where the checksum is wrong
+inline constexpr size_t kChecksumAt = 500;   // 4 bytes: the checksum of all preceding bytes
+inline constexpr size_t kStampBackAt = 504;  // 8 bytes: a copy of the stamp, read only if the checksum fails
 inline constexpr size_t kSectorPayloadBytes = kChecksumAt - kPayloadAt;
 inline constexpr uint16_t kNoRecord = 0xffff;
 
-// Batch numbers are never used twice in one log, whatever crashes: so a stamp alone tells the lap of a recycled
-// segment. 48 bits: ten thousand batches a second for 892 years.
+// Batch numbers are never reused, even after a crash, so they reveal stale sectors in a recycled segment. At 10,000
+// batches per second, 48 bits last 892 years.
 inline constexpr uint64_t kBatchNumberMax = (uint64_t{1} << 48) - 1;
 
-// The number, and 16 bits of checksum above it.
+// Returns a stamp, which has the batch number in its low 48 bits and a checksum in its high 16 bits.
 [[nodiscard]] uint64_t make_stamp(uint32_t seed, uint64_t number);
-// Zero if it is no stamp of this owner.
+// Returns the batch number in a stamp, or zero if the stamp's checksum is wrong.
 [[nodiscard]] uint64_t number_of_stamp(uint32_t seed, uint64_t stamp);
 
-// Completes a sector whose payload stands: stamps, place, checksum.
+// Adds the stamps, the location and the checksum to a sector whose payload is already filled in.
 void seal_sector(char* sector, uint32_t seed, uint64_t stamp, uint32_t slot, uint32_t place, uint16_t first_record);
-// The same of neighbours, from `place` on, one for each of first_records; several at once.
+// Seals consecutive sectors starting at `place`, one per element of `first_records`. Faster than seal_sector().
 void seal_sectors(char* sectors, uint32_t seed, uint64_t stamp, uint32_t slot, uint32_t place,
                   std::span<const uint16_t> first_records);
 
 enum class SectorState : uint8_t {
-  kGood,       // of this use of the segment, whole
-  kUnwritten,  // not written in this use: zeros, or what an earlier use left
-  kTorn,       // one of its stamps is of this use, the other is not: written in part
-  kBad,        // none of these: damage, or not readable
+  kGood,       // intact, and written since the segment was last recycled
+  kUnwritten,  // all zeros, or left over from before the segment was recycled
+  kTorn,       // partly written: only one of its two stamps is current
+  kBad,        // corrupt or unreadable
 };
 
-// One use of a segment file: the numbers its batches can have.
+// One use of a recycled segment file, identified by its range of batch numbers.
 struct SegmentUse {
   uint32_t seed = 0;
   uint32_t slot = 0;
   uint64_t first_number = 0;
-  uint64_t end_number = 0;  // one past the last possible
+  uint64_t end_number = 0;  // exclusive
 };
 
 struct SectorFinding {
   SectorState state = SectorState::kBad;
-  // The batch of this use it belongs to, or zero. Of a torn or bad sector: what one of its stamps claims.
+  // The sector's batch number, or zero if it has no current stamp. It is unverified for a torn or bad sector.
   uint64_t number = 0;
 };
 [[nodiscard]] SectorFinding examine_sector(const char* sector, const SegmentUse& use, uint32_t place);
 
-// True if each of four neighbours from `place` on is good and of batch `number`, as nearly all are: quicker than to
-// examine them one by one.
+// Returns true if the four sectors starting at `place` are intact and belong to batch `number`. This is the fast path.
 [[nodiscard]] bool are_four_good(const char* sectors, const SegmentUse& use, uint32_t place, uint64_t number);
 
-// True if the sector is whole and of this owner, slot and place, whatever its use; then `number` is its batch's.
+// Returns true, and sets `number`, if the sector's checksum and location are right, even if the sector is stale.
 [[nodiscard]] bool is_whole_sector(const char* sector, uint32_t seed, uint32_t slot, uint32_t place, uint64_t& number);
 
 }  // namespace conclave::wal

@@ -7,7 +7,7 @@
 namespace conclave::wal {
 namespace {
 
-// Read ahead by this much: what was just read is worked on while it is in the processor's cache.
+// The read-ahead size is small enough that the data is still in the CPU cache when it is processed.
 constexpr uint32_t kReadAheadSectors = (256U << 10) / kSectorBytes;
 
 }  // namespace

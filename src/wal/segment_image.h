@@ -1,4 +1,4 @@
-// SegmentImage: a segment file in memory, read ahead in pieces, with what could not be read known sector by sector.
+// An in-memory view of a segment file. It reads ahead and tracks which sectors are unreadable.
 #pragma once
 
 #include <cstdint>
@@ -9,24 +9,23 @@
 
 namespace conclave::wal {
 
-// One thread. Memory is kept from segment to segment.
+// The image is not thread-safe, and it reuses its buffer between segments.
 class SegmentImage {
  public:
-  // Begins anew with this file, which must outlive its use here. At most `bytes_max` of it are looked at.
-  // Errors: those of File::size.
+  // Switches to the first `bytes_max` bytes of `file`, which must stay open. Fails only if File::size() fails.
   [[nodiscard]] Status attach(env::File& file, uint64_t bytes_max);
-  // Begins anew with these sectors of the file alone; all others count as missing, and places stay those of the file.
+  // Switches to a range of sectors in `file`. Other sectors appear missing, and indexes stay relative to the file.
   [[nodiscard]] Status attach_window(env::File& file, uint32_t from_sector, uint32_t sectors);
-  // Of bytes already in memory, which must outlive their use here; for tests of what reads an image.
+  // Switches to bytes in memory, which must stay valid. Used by tests.
   void attach(ByteView bytes);
-  // A segment without a file: no sector of it can be had.
+  // Switches to a segment whose file is missing, so that every sector is unreadable.
   void attach_missing();
 
-  // Whole sectors the file has.
+  // Returns the number of complete sectors in the file.
   [[nodiscard]] uint32_t sectors() const { return sectors_; }
-  // Null where the file ends before, or the device does not give it.
+  // Returns null if the sector is unreadable or past the end of the file.
   [[nodiscard]] const char* sector(uint32_t place);
-  // Anything but unreadable places: then what sector() said is worth nothing and recovery must stop.
+  // Returns any error other than an unreadable sector. After such an error, recovery must stop.
   [[nodiscard]] const Status& status() const { return status_; }
 
  private:
@@ -38,7 +37,7 @@ class SegmentImage {
   std::vector<uint8_t> missing_;
   uint32_t sectors_ = 0;
   uint32_t loaded_ = 0;
-  uint32_t window_ = 0;  // places before it are missing and have no memory
+  uint32_t window_ = 0;  // the first sector in the buffer; earlier sectors appear missing
   Status status_;
 };
 

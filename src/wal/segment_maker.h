@@ -1,9 +1,8 @@
-// SegmentMaker: makes the files that the log will be written to. A segment is full of zeros before its first use, so
-// that each write of the log finds blocks that are allocated and initialised, and its sync has nothing to do but that
-// write.
+// Creates segment files. A segment is filled with zeros before its first use, so that log writes need no block
+// allocation and their syncs update no metadata.
 //
-// It works in small steps, since all syncs of one disk wait for what stands before them. The log has one for when no
-// spare is there in time; who makes them beside the log (node/housekeeping.h) has another. They share the disk alone.
+// The work is done in small steps so that it does not stall other syncs on the disk. Housekeeping normally creates the
+// segments, and the Log has its own SegmentMaker for when no spare is ready.
 #pragma once
 
 #include <cstdint>
@@ -18,8 +17,8 @@ class SegmentMaker {
  public:
   SegmentMaker(env::Disk& disk, uint64_t segment_bytes) : disk_(disk), segment_bytes_(segment_bytes) {}
 
-  // A step of making the segment of this slot; true once it is there under its name, and durable. The same slot until
-  // then. kNoSpace: nothing is left of it, and nothing was promised. After any other error the process must end.
+  // Does one step, and returns true once the segment is durable under its final name. Pass the same slot until then. On
+  // kNoSpace the partial file is removed. After any other error the process must exit.
   [[nodiscard]] Result<bool> step(uint32_t slot);
 
  private:
@@ -29,7 +28,7 @@ class SegmentMaker {
 
   env::Disk& disk_;
   uint64_t segment_bytes_;
-  std::unique_ptr<env::File> file_;  // null: none is under way
+  std::unique_ptr<env::File> file_;  // null unless a segment is being created
   uint64_t written_ = 0;
   WriteBack write_back_;
 };

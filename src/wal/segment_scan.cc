@@ -14,7 +14,7 @@ SectorFinding examine(SegmentImage& image, const SegmentUse& use, uint32_t place
   return examine_sector(sector, use, place);
 }
 
-// A batch of this use begins or ends in almost no sector a scan looks at: this asks first what costs least.
+// A cheap filter before the checksum: returns true if either stamp has a batch number in the segment's current range.
 bool claims_current_use(SegmentImage& image, const SegmentUse& use, uint32_t place) {
   const char* sector = image.sector(place);
   if (sector == nullptr) return false;
@@ -25,7 +25,8 @@ bool claims_current_use(SegmentImage& image, const SegmentUse& use, uint32_t pla
   return current(kStampFrontAt) || current(kStampBackAt);
 }
 
-// The bytes of a head that begins with sector `from`, if all its sectors are good and of batch `number`.
+// Copies the head that starts at sector `from` into `out`. Fails unless all its sectors are intact and in batch
+// `number`.
 bool gather_head(SegmentImage& image, const SegmentUse& use, uint32_t from, uint64_t number, std::string& out) {
   const char* first = image.sector(from);
   if (first == nullptr) return false;
@@ -49,7 +50,7 @@ class Scan {
     limit_ = plan.sealed ? plan.end_sector : image.sectors();
   }
 
-  // The first batch at or behind `from` that has a readable copy of its head, with a number above `last`.
+  // Finds the first batch at or after sector `from` that has a readable head and a number above `last`.
   bool find_head(uint32_t from, uint64_t last, Head& head, std::string& text) {
     for (uint32_t place = from; place < limit_; ++place) {
       if (!claims_current_use(image_, plan_.use, place)) continue;
@@ -61,7 +62,8 @@ class Scan {
     return false;
   }
 
-  // True if a sector at or behind `from` is of a batch later than `number`: one begun only when that one was durable.
+  // Returns true if batch `number` is known to have been durable, because the segment is sealed or a later batch was
+  // started.
   bool attested_by_later(uint32_t from, uint64_t number) {
     if (plan_.sealed) return true;
     for (uint32_t place = from; place < limit_; ++place) {
@@ -72,7 +74,7 @@ class Scan {
     return false;
   }
 
-  // What lies behind the last batch that was found: no head there can be read.
+  // Classifies the sectors after the last batch that has a readable head.
   TailVerdict judge_rest(uint32_t from, uint64_t last, bool& attested_gap) {
     attested_gap = false;
     uint32_t claimed_end = from;
@@ -87,14 +89,14 @@ class Scan {
       highest = std::max(highest, finding.number);
     }
     if (lowest != highest) {
-      // Remains of two batches: the earlier one was durable before the later began.
+      // There are remains of two batches, so the earlier batch must have been durable.
       REACHED(wal_two_headless_batches);
       attested_gap = true;
       return TailVerdict::kUncertainLost;
     }
     if (from >= limit_) return TailVerdict::kClean;
-    // Every batch covers whole blocks and its first one. A sector there that this use never wrote, or wrote in part,
-    // shows that its write did not complete; if nothing claims to be of a batch, that none was begun.
+    // A batch covers whole blocks. An unwritten or torn sector in those blocks shows that the write did not complete,
+    // or, if no sector has a new stamp, that no write was started.
     const uint32_t claimed_block = (claimed_end + kSectorsPerBlock - 1) / kSectorsPerBlock * kSectorsPerBlock;
     const uint32_t end = std::min(limit_, std::max<uint32_t>(from + kSectorsPerBlock, claimed_block));
     for (uint32_t place = from; place < end; ++place) {
@@ -153,7 +155,7 @@ void BatchBody::attach(SegmentImage& image, const SegmentUse& use, const Head& h
     const uint32_t place = head.start_sector + i;
     if (i % 4 == 0 && i + 4 <= head.sectors) {
       const char* first = image.sector(place);
-      // Neighbours lie side by side in memory; one that could not be read leaves there what was read before.
+      // Check that all four sectors were readable, because an unreadable sector leaves stale data in the buffer.
       const bool together = first != nullptr && image.sector(place + 1) != nullptr &&
                             image.sector(place + 2) != nullptr && image.sector(place + 3) != nullptr;
       if (together && are_four_good(first, use, place, head.number)) {
@@ -220,7 +222,7 @@ const std::vector<FoundRecord>& BatchBody::records() {
         continue;
       }
     }
-    // No header here: on at the next sector that knows where a record begins in it.
+    // The record header is unreadable. Resume at the next intact sector in which a record starts.
     REACHED(wal_record_resynchronised);
     uint32_t sector = at / static_cast<uint32_t>(kSectorPayloadBytes) + 1;
     for (; sector < head_->sectors; ++sector) {
@@ -270,7 +272,7 @@ Result<ScanResult> scan_segment(SegmentImage& image, const SegmentPlan& plan, Sc
       break;
     }
     if (head.start_sector > at) {
-      // A later batch stands here: all between was durable before it began.
+      // A later batch exists, so the unreadable batches before it were durable.
       REACHED(wal_gap);
       visitor.on_gap(at, head.start_sector);
     }
@@ -285,7 +287,7 @@ Result<ScanResult> scan_segment(SegmentImage& image, const SegmentPlan& plan, Sc
       }
       if (!body.records_good()) verdict = attested ? BatchVerdict::kDamaged : BatchVerdict::kUncertain;
     } else if (!body.records_good()) {
-      // Whole sectors whose records do not read: written so, by a fault before the checksums were made.
+      // The sectors are intact but the records are not, so the data was corrupted before it was checksummed.
       REACHED(wal_whole_sectors_bad_records);
       const bool attested = scan.attested_by_later(head.start_sector + head.sectors, head.number);
       verdict = attested ? BatchVerdict::kDamaged : BatchVerdict::kUncertain;

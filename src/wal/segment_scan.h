@@ -1,6 +1,5 @@
-// The walk through one segment: which batches stand in it, which are lost, and what its end means. The rules of section
-// 5 of the architecture ("torn, hole or uncertain") are here and nowhere else; docs/internals/formats/log.md tells them
-// with their reasons.
+// Scans a segment for batches and classifies damage as a torn write, a hole or an uncertain tail.
+// docs/internals/formats/log.md explains the rules.
 #pragma once
 
 #include <cstdint>
@@ -13,42 +12,41 @@
 
 namespace conclave::wal {
 
-// What the manifest knows of a segment.
+// The manifest's information about a segment.
 struct SegmentPlan {
   SegmentUse use;
   uint64_t sequence = 0;
-  // Sealed: everything before `end_sector` was durable before something later began. Otherwise the segment is the
-  // newest and its end is to be found.
+  // In a sealed segment, everything before `end_sector` was durable. Otherwise the scan has to find the end.
   bool sealed = false;
-  uint32_t end_sector = 0;  // of a sealed one
+  uint32_t end_sector = 0;  // set only if sealed
 };
 
-// A record as found. Both parts may be lost independently.
+// A scanned record. Its header can be intact while its payload is damaged.
 struct FoundRecord {
   bool header_good = false;
   bool payload_good = false;
   RecordHeader header;
-  uint32_t payload_at = 0;  // in the batch's stream
+  uint32_t payload_at = 0;  // offset into the batch's concatenated sector payloads
 };
 
-// One batch inside an image: which of its sectors are good, and what stands in its body.
+// Gives access to the records of one batch in a SegmentImage.
 class BatchBody {
  public:
-  // Attached by the scan before each report.
+  // Switches to another batch and verifies its sectors.
   void attach(SegmentImage& image, const SegmentUse& use, const Head& head, uint32_t head_size);
-  // The records, by ordinal; those not found at all have neither part. Cheap to call once, not to repeat.
+  // Returns the records in order. A record that was not found has neither a good header nor a good payload.
   [[nodiscard]] const std::vector<FoundRecord>& records();
-  // The payload of a record whose payload is good: in place, or gathered into `scratch`.
+  // Returns an intact record's payload. It is copied into `scratch` if it spans sectors.
   [[nodiscard]] ByteView payload(const FoundRecord& record, std::string& scratch);
-  // Every sector of the batch is good.
+  // Returns true if every sector of the batch is intact.
   [[nodiscard]] bool whole() const { return whole_; }
-  // Some sector of the batch was never written, or written in part.
+  // Returns true if any sector of the batch is unwritten or torn.
   [[nodiscard]] bool has_stale() const { return has_stale_; }
-  // Every record can be read, whatever else is damaged.
+  // Returns true if every record is readable, even if other parts of the batch are damaged.
   [[nodiscard]] bool records_good();
 
  private:
-  // `bytes` from `offset` of the stream, in place or in scratch; empty optional-like: false if a sector is not good.
+  // Sets `out` to a range of the batch's payload, using `scratch` if needed. Returns false if a sector is damaged.
   bool gather(uint32_t offset, uint32_t bytes, std::string& scratch, ByteView& out);
 
   SegmentImage* image_ = nullptr;
@@ -63,36 +61,37 @@ class BatchBody {
 };
 
 enum class BatchVerdict : uint8_t {
-  kWhole,      // every record reads; whatever else is damaged carried nothing that is lost
-  kDamaged,    // attested, and some record does not read: holes
-  kUncertain,  // the last one, not attested, written in full, and some record does not read
+  kWhole,      // every record is readable
+  kDamaged,    // the batch was durable, but some records are now unreadable and become holes
+  kUncertain,  // the last batch was fully written and may have been acknowledged, but has unreadable records
 };
 
 enum class TailVerdict : uint8_t {
-  kClean,          // ends where the last batch ends
-  kTorn,           // a batch that was never acknowledged lies behind the end
+  kClean,          // nothing follows the last batch
+  kTorn,           // an incomplete write follows, which was never acknowledged
   kUncertain,      // the last batch was reported as uncertain
-  kUncertainLost,  // a batch that may have been acknowledged lies behind the end and cannot be read at all
+  kUncertainLost,  // a completely unreadable batch follows, which may have been acknowledged
 };
 
 class ScanVisitor {
  public:
   virtual ~ScanVisitor() = default;
   virtual void on_batch(const Head& head, BatchBody& body, BatchVerdict verdict) = 0;
-  // One batch or more between these sectors were acknowledged and nothing of them can be read.
+  // Reports that the sectors in this range held acknowledged batches that are completely unreadable.
   virtual void on_gap(uint32_t from_sector, uint32_t to_sector) = 0;
 };
 
 struct ScanResult {
   TailVerdict tail = TailVerdict::kClean;
-  uint32_t end_sector = 0;   // of the last batch reported, gaps included
-  uint64_t last_number = 0;  // of that batch; zero if none
+  uint32_t end_sector = 0;   // the end of the last batch or gap
+  uint64_t last_number = 0;  // the number of the last batch, or zero
 };
 
-// Reads each batch from the segment's begin. Errors: those of reading other than unreadable places.
+// Reports each batch and gap to `visitor`, in order. Unreadable sectors are not an error.
 [[nodiscard]] Result<ScanResult> scan_segment(SegmentImage& image, const SegmentPlan& plan, ScanVisitor& visitor);
 
-// Reads one batch by its place. kUnreadable if neither copy of its head can be read.
+// Decodes the head of the batch at `start_sector` and returns its size. Fails with kUnreadable if both copies are
+// damaged.
 [[nodiscard]] Result<uint32_t> find_batch(SegmentImage& image, const SegmentPlan& plan, uint32_t start_sector,
                                           Head& head, std::string& head_text);
 

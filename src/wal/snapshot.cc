@@ -18,9 +18,9 @@ namespace {
 constexpr std::string_view kSuffix = ".snapshot";
 constexpr std::string_view kUnfinishedSuffix = ".writing";
 constexpr std::string_view kReceivedSuffix = ".receiving";
-// Headers of blocks a sender looks at in one step: reads of 32 bytes each, a microsecond or so.
+// The number of block headers that a sender indexes per step. Each takes about a microsecond to read.
 constexpr int kHeadersPerStep = 256;
-// A transfer is made durable in steps of this: what a crash may cost is sent again.
+// A receiver syncs after this many bytes, which limits how much must be resent after a crash.
 constexpr uint64_t kReceiveSyncBytes = uint64_t{4} << 20;
 
 std::string base_path(const SnapshotName& name) {
@@ -33,7 +33,7 @@ std::string received_path(const SnapshotName& name) {
   return base_path(name) + std::string(kReceivedSuffix);
 }
 
-// "<16 hex>-<16 hex>-<16 hex>" and the suffix: group, index, term.
+// Parses "<group>-<index>-<term><suffix>", where each number has 16 hex digits.
 std::optional<SnapshotName> parse_name(std::string_view name, std::string_view suffix) {
   if (!name.ends_with(suffix) || name.size() != 50 + suffix.size() || name[16] != '-' || name[33] != '-' ||
       name.find_first_of("ABCDEF") != std::string_view::npos) {
@@ -70,7 +70,7 @@ Result<std::unique_ptr<env::File>> create_anew(env::Disk& disk, const std::strin
   return disk.open(path, {.mode = env::OpenMode::kCreate});
 }
 
-// A step of looking at a file's blocks; false once all of it was good. `good_to` is where the last good block ends.
+// Verifies the next blocks and sets `good_to` to the end of the last intact one. Returns false at the end of the file.
 Result<bool> look_at_blocks(SnapshotReader& reader, uint64_t& good_to) {
   std::string content;
   for (size_t looked = 0; looked < kSnapshotStepBytes; looked += content.size()) {
@@ -106,7 +106,7 @@ Status remove_unfinished_snapshots(env::Disk& disk) {
   for (const std::string& name : names) {
     if (name.ends_with(kUnfinishedSuffix)) RETURN_IF_ERROR(disk.remove(fmt::format("{}/{}", kSnapshotDirectory, name)));
   }
-  // A process that was killed may have left names in the page cache alone; what is read here will be built on.
+  // A killed process may have left unsynced directory entries. Sync them before recovery relies on them.
   Status synced = disk.sync_directory(kSnapshotDirectory);
   if (!synced && synced.error().code == ErrorCode::kNotFound) return {};
   return synced;
@@ -114,7 +114,7 @@ Status remove_unfinished_snapshots(env::Disk& disk) {
 
 Status remove_abandoned_transfers(env::Disk& disk, const SnapshotSurvey& survey) {
   ASSIGN_OR_RETURN(const auto names, names_in_directory(disk));
-  // What a transfer must be behind to be of use.
+  // A partial transfer is useful only if it is newer than the group's newest snapshot.
   std::map<GroupId, LogIndex> have;
   for (const SnapshotHeader& good : survey.good) have[good.group] = std::max(have[good.group], good.mark.last.index);
   std::vector<SnapshotName> transfers;
@@ -308,7 +308,7 @@ Result<SnapshotSurvey> survey_snapshots(env::Disk& disk) {
 // ---- Sending ----
 
 Result<std::unique_ptr<SnapshotSender>> SnapshotSender::open(env::Disk& disk, const SnapshotName& name) {
-  // Checks the header and the name.
+  // Opening a reader verifies that the header matches the file name.
   ASSIGN_OR_RETURN(const auto reader, SnapshotReader::open(disk, name));
   auto sender = std::unique_ptr<SnapshotSender>(new SnapshotSender);
   ASSIGN_OR_RETURN(sender->file_, disk.open(snapshot_path(name), {}));
@@ -341,7 +341,7 @@ Result<bool> SnapshotSender::find(uint64_t offset) {
 Result<std::string> SnapshotSender::read(uint64_t offset, size_t bytes_max) {
   if (offset >= size_) return std::string();
   const uint64_t end = offset + std::min<uint64_t>(bytes_max, size_ - offset);
-  // From the block that holds the first byte; the header of the file counts as the begin of the first.
+  // Start at the block that contains `offset`. The file header counts as part of the first block.
   auto number = static_cast<uint64_t>(std::ranges::upper_bound(begins_, offset) - begins_.begin());
   number -= number > 0 ? 1 : 0;
   const uint64_t from = offset < begins_.front() ? 0 : begins_[number];
@@ -413,7 +413,7 @@ Result<bool> SnapshotReceiver::resume() {
     }
   }
   if (reader_ != nullptr) {
-    // As far as whole good blocks go; a footer is sent again.
+    // Keep only complete, intact blocks. The footer is always received again.
     const auto looked = look_at_blocks(*reader_, at_);
     more = looked && *looked;
   }

@@ -1,8 +1,8 @@
-// Snapshot files of one data directory. A file is written beside, synced, renamed, and its directory synced: under its
-// name it is whole or damaged later, never half. Two of each group are kept, and the log back to the older one, so that
-// a rotten newest snapshot costs nothing but time.
+// The snapshot files of a data directory. A file is written under a temporary name, synced and then renamed, so a
+// partial file never has a final name. Each group keeps two snapshots and the log back to the older one, so a corrupt
+// snapshot loses no data.
 //
-// Thread: one, the disk's. Nothing here is shared with Log; both may be used by the same thread in turns.
+// These classes are not thread-safe. They share no state with Log.
 #pragma once
 
 #include <cstdint>
@@ -20,10 +20,10 @@ namespace conclave::wal {
 
 inline constexpr std::string_view kSnapshotDirectory = "snapshots";
 inline constexpr size_t kSnapshotsKept = 2;
-// Content looked at in one step where a whole file must be: some hundred microseconds, between two writes of the log.
+// The bytes processed per step when a whole file is scanned. A step takes a few hundred microseconds.
 inline constexpr size_t kSnapshotStepBytes = size_t{512} << 10;
 
-// A file under its final name, by what the name says.
+// The parsed name of a finished snapshot file.
 struct SnapshotName {
   GroupId group;
   Position last;
@@ -31,31 +31,30 @@ struct SnapshotName {
 };
 [[nodiscard]] std::string snapshot_path(const SnapshotName& name);
 
-// All of them by group and index. Removes nothing. Empty if there is no directory yet.
+// Returns all snapshots, sorted by group and position. A missing directory yields an empty list.
 [[nodiscard]] Result<std::vector<SnapshotName>> list_snapshots(env::Disk& disk);
-// At start, before any other: removes what a crash left (files that were being written; partial transfers stay) and
-// makes the names that are there durable.
+// Must be called first at startup. Deletes half-written local snapshots, keeps partial transfers, and syncs the
+// directory.
 [[nodiscard]] Status remove_unfinished_snapshots(env::Disk& disk);
 struct SnapshotSurvey;
-// At start, behind the survey: of partial transfers those stay that may be gone on with, the newest of each group if it
-// is of a later state than the group's newest good snapshot.
+// Deletes partial transfers at startup, except each group's newest if it is ahead of the group's intact snapshots.
 [[nodiscard]] Status remove_abandoned_transfers(env::Disk& disk, const SnapshotSurvey& survey);
-// Of the group's snapshots up to `newest` all but the last `kept` are removed. Returns the oldest kept: the log
-// may be released up to there. Later ones stay: received and not installed yet, or of a log that was lost and is being
-// caught up with. kNotFound if there is none up to `newest`.
+// Deletes all but the last `kept` of the group's snapshots up to index `newest`. Returns the oldest remaining one, up
+// to which the log may be released, or kNotFound. Later snapshots are left alone: they are not installed yet, or date
+// from before the log was lost.
 [[nodiscard]] Result<SnapshotName> prune_snapshots(env::Disk& disk, GroupId group, LogIndex newest,
                                                    size_t kept = kSnapshotsKept);
 
-// Takes content in pieces of any size; memory is one block.
+// Writes a snapshot file from pieces of any size, buffering one block.
 class SnapshotWriter {
  public:
-  // kIo as for every write: after it nothing more may be acknowledged. kNoSpace: abandon() it, nothing was promised.
+  // For all functions of this class, kIo is fatal. After kNoSpace the caller should call abandon().
   [[nodiscard]] static Result<std::unique_ptr<SnapshotWriter>> begin(env::Disk& disk, const SnapshotHeader& header,
                                                                      bool compress);
   [[nodiscard]] Status append(ByteView content);
-  // Durable under its name when this returns. Replaces a file of the same name.
+  // Makes the file durable under its final name, replacing any existing file.
   [[nodiscard]] Result<SnapshotName> finish();
-  // Removes what was written.
+  // Deletes the partial file.
   [[nodiscard]] Status abandon();
   [[nodiscard]] uint64_t content_bytes() const { return footer_.content_bytes; }
   [[nodiscard]] uint64_t file_bytes() const { return at_; }
@@ -77,20 +76,18 @@ class SnapshotWriter {
   SnapshotFooter footer_;
 };
 
-// Gives the content block by block, each checked before it is given.
+// Reads a snapshot file block by block and verifies each block.
 class SnapshotReader {
  public:
-  // kNotFound, kUnreadable, kMalformed, kVersion.
+  // Fails with kNotFound, kUnreadable, kMalformed or kVersion.
   [[nodiscard]] static Result<std::unique_ptr<SnapshotReader>> open(env::Disk& disk, const SnapshotName& name);
-  // The same of any path, as inspection needs it; the name is not compared.
+  // Like open(), but takes any path and does not compare the file name with the header.
   [[nodiscard]] static Result<std::unique_ptr<SnapshotReader>> open_path(env::Disk& disk, std::string_view path);
 
   [[nodiscard]] const SnapshotHeader& header() const { return header_; }
-  // The next block's content; false once all was given and the footer agrees. kMalformed and kUnreadable name the block
-  // and its offset.
+  // Reads the next block. Returns false at the end, after verifying the footer. Errors name the block and its offset.
   [[nodiscard]] Result<bool> next(std::string& content) { return advance(&content); }
-  // Only checks the next block as it is stored, which is many times faster; the checksum of all content stays
-  // unchecked.
+  // Verifies the next block without decompressing it. This is much faster but skips the whole-file checksum.
   [[nodiscard]] Result<bool> skip() { return advance(nullptr); }
   [[nodiscard]] uint64_t offset() const { return at_; }
   [[nodiscard]] uint64_t blocks() const { return footer_.blocks; }
@@ -106,34 +103,32 @@ class SnapshotReader {
   SnapshotHeader header_;
   uint32_t seed_ = 0;
   uint64_t at_ = 0;
-  SnapshotFooter footer_;  // of what was read so far
-  bool skipped_ = false;   // some of it was not unpacked
+  SnapshotFooter footer_;  // totals of the blocks read so far
+  bool skipped_ = false;   // true once skip() has been called
   std::string bytes_;
 };
 
-// Reads and unpacks a whole file: it holds what was written.
+// Reads, decompresses and verifies a whole snapshot file.
 [[nodiscard]] Status verify_snapshot(env::Disk& disk, const SnapshotName& name);
 
-// The good snapshots, by group and index; what is damaged is told and stays. They are checked as they are stored:
-// whoever loads one still may find it bad, and takes the one before.
+// The intact and the damaged snapshots, sorted by group and position. The survey does not decompress the files, so
+// loading can still fail, and the caller must then fall back to an older snapshot.
 struct SnapshotSurvey {
   std::vector<SnapshotHeader> good;
   std::vector<std::pair<SnapshotName, Error>> damaged;
 };
 [[nodiscard]] Result<SnapshotSurvey> survey_snapshots(env::Disk& disk);
 
-// The sending side of a transfer: pieces of one file as it lies. All blocks that a piece touches are checked before it
-// leaves, so that no peer is given damage for ever. Any number of peers at any offsets, each paying for its own piece.
+// Reads raw chunks of a snapshot file at any offset, for any number of peers. It verifies every block that a chunk
+// touches, so that corrupt data is not resent forever.
 class SnapshotSender {
  public:
-  // kNotFound, kUnreadable, kMalformed, kVersion.
+  // Fails with kNotFound, kUnreadable, kMalformed or kVersion.
   [[nodiscard]] static Result<std::unique_ptr<SnapshotSender>> open(env::Disk& disk, const SnapshotName& name);
-  // Of the whole file.
   [[nodiscard]] uint64_t file_bytes() const { return size_; }
-  // Learns from the blocks' headers where those up to `offset` begin, in steps: false if there is more to do. Once
-  // learned it is known for all.
+  // Does one step of indexing the blocks up to `offset`. Returns true when they are indexed. The index is cached.
   [[nodiscard]] Result<bool> find(uint64_t offset);
-  // `bytes_max` bytes from `offset`, fewer at the file's end, none behind it. Only where find() said true.
+  // Reads up to `bytes_max` bytes at `offset`. find() must have returned true for that offset.
   [[nodiscard]] Result<std::string> read(uint64_t offset, size_t bytes_max);
 
  private:
@@ -142,34 +137,33 @@ class SnapshotSender {
   std::unique_ptr<env::File> file_;
   uint64_t size_ = 0;
   uint32_t seed_ = 0;
-  // Where each block begins, in order; at the last of these stands the first that was not looked at, or the footer. A
-  // block is 64 KiB of content, so a GiB of them takes 128 KiB here.
+  // The offsets of the indexed blocks, followed by that of the next block or the footer. Takes 128 KiB per GiB.
   std::vector<uint64_t> begins_;
   bool footer_found_ = false;
 };
 
-// The receiving side of a transfer, resumed across restarts: the partial file says by its own checksums how far it is
-// good. What takes a look at the whole file goes in steps of kSnapshotStepBytes. Life: begin, resume until it is true,
-// append to the end, check until it is true, finish.
+// Receives a snapshot file. A transfer can resume after a restart, because the block checksums show how much of the
+// partial file is intact. Call begin(), resume() until it returns true, append() for each chunk, check() until it
+// returns true, and finish(). Each resume() or check() scans kSnapshotStepBytes.
 class SnapshotReceiver {
  public:
-  // Begins anew or takes up what an earlier try left.
+  // Creates the partial file, or opens the one left by an earlier attempt.
   [[nodiscard]] static Result<std::unique_ptr<SnapshotReceiver>> begin(env::Disk& disk, ClusterId cluster,
                                                                        const SnapshotName& name);
-  // A step towards where the last good block of an earlier try ends; true once offset() is there.
+  // Scans part of the partial file. Returns true once offset() is the end of its last intact block.
   [[nodiscard]] Result<bool> resume();
-  // Where the next chunk must begin. Only once resume() said true.
+  // Returns the offset of the next chunk. Valid once resume() has returned true.
   [[nodiscard]] uint64_t offset() const { return at_; }
-  // What is durable of it: what a sender may forget.
+  // Returns the number of bytes that have been synced.
   [[nodiscard]] uint64_t durable_offset() const { return durable_; }
-  // kOutOfRange: not the chunk that comes next; offset() tells which does. kNoSpace, kIo.
+  // Fails with kOutOfRange if `offset` is not offset(), or with kNoSpace or kIo.
   [[nodiscard]] Status append(uint64_t offset, ByteView chunk);
-  // A step of checking all of it; true once it is known as good. kMalformed, kForeign, kVersion, kUnreadable: it is
-  // not what was asked for, or damaged, and was removed; begin again.
+  // Verifies part of the file and returns true when all of it is verified. A damaged or wrong file is deleted, and the
+  // call fails with kMalformed, kForeign, kVersion or kUnreadable.
   [[nodiscard]] Result<bool> check();
-  // Makes it durable under its name. Only once check() said true.
+  // Makes the file durable under its final name. check() must have returned true.
   [[nodiscard]] Result<SnapshotName> finish();
-  // Removes what was received.
+  // Deletes the partial file.
   [[nodiscard]] Status abandon();
 
  private:
@@ -186,7 +180,7 @@ class SnapshotReceiver {
   WriteBack write_back_;
   bool resumed_ = false;
   bool checked_ = false;
-  std::unique_ptr<SnapshotReader> reader_;  // of resume() or check() under way
+  std::unique_ptr<SnapshotReader> reader_;  // set while resume() or check() is in progress
 };
 
 }  // namespace conclave::wal

@@ -9,11 +9,11 @@
 namespace conclave::wal {
 namespace {
 
-constexpr uint32_t kHeaderMagic = 0x73776c43;  // "Clws"
-constexpr uint32_t kBlockMagic = 0x62776c43;   // "Clwb"
-constexpr uint32_t kFooterMagic = 0x66776c43;  // "Clwf"
+constexpr uint32_t kHeaderMagic = 0x73776c43;  // "Clws" in ASCII
+constexpr uint32_t kBlockMagic = 0x62776c43;   // "Clwb" in ASCII
+constexpr uint32_t kFooterMagic = 0x66776c43;  // "Clwf" in ASCII
 constexpr uint32_t kFormatVersion = 1;
-// Snapshots are taken beside the service: the fastest level already takes most of what can be had of keys and values.
+// Snapshots compete with requests for CPU, and the fastest level already achieves most of the compression.
 constexpr int kZstdLevel = 1;
 
 }  // namespace
@@ -23,7 +23,7 @@ void encode_snapshot_header(const SnapshotHeader& header, std::string& out) {
   ByteWriter writer(out);
   writer.fixed(kHeaderMagic);
   writer.fixed(kFormatVersion);
-  writer.fixed(uint32_t{0});  // the length, below
+  writer.fixed(uint32_t{0});  // placeholder for the length
   writer.fixed(header.cluster.value());
   writer.fixed(header.group.value());
   writer.fixed(header.mark.last.term.value());
@@ -144,7 +144,7 @@ Status decode_block_content(const SnapshotBlock& block, ByteView stored, uint32_
     content.assign(stored);
     return {};
   }
-  // At most kSnapshotBlockBytesMax, checked with the header.
+  // decode_block_header() has limited this size to kSnapshotBlockBytesMax.
   content.resize(block.content_bytes);
   const size_t size = ZSTD_decompress(content.data(), content.size(), stored.data(), stored.size());
   if (ZSTD_isError(size) != 0 || size != block.content_bytes) {

@@ -1,6 +1,5 @@
-// The bytes of a snapshot file: a header that says whose state it is and of when, blocks with checksums, a footer with
-// the checksum of all. Nothing in it is of one server: it is sent to others as it lies. Format:
-// docs/internals/formats/snapshot.md.
+// The snapshot file format: a header, checksummed blocks and a footer (docs/internals/formats/snapshot.md). Nothing in
+// the file is specific to one server, so it is sent to peers unchanged.
 #pragma once
 
 #include <cstddef>
@@ -15,29 +14,29 @@
 
 namespace conclave::wal {
 
-// Content per block. Large enough that zstd finds something and the headers cost nothing (0.04 %), small enough that a
-// rotten one is found before much was applied.
+// The uncompressed size of a block. It is large enough for good compression and negligible header overhead, and small
+// enough that corruption is detected early.
 inline constexpr size_t kSnapshotBlockBytes = size_t{64} << 10;
-// A block's content and stored form are never larger, whatever a file claims.
+// The decoder rejects blocks that claim a larger size, compressed or not.
 inline constexpr size_t kSnapshotBlockBytesMax = size_t{1} << 20;
 inline constexpr size_t kSnapshotHeaderBytesMax = size_t{4} << 10;
 
 struct SnapshotHeader {
   ClusterId cluster;
   GroupId group;
-  SnapshotMark mark;  // the state after applying mark.last, and the membership in force there
+  SnapshotMark mark;
   friend bool operator==(const SnapshotHeader&, const SnapshotHeader&) = default;
 };
 
-// Bytes before the length of a header is known.
+// The number of bytes needed to determine the header's length.
 inline constexpr size_t kSnapshotPrefixBytes = 12;
 
 void encode_snapshot_header(const SnapshotHeader& header, std::string& out);
-// The whole header's length, from its first kSnapshotPrefixBytes. kMalformed, kVersion.
+// Returns the header's length, given its first kSnapshotPrefixBytes. Fails with kMalformed or kVersion.
 [[nodiscard]] Result<uint32_t> snapshot_header_bytes(ByteView prefix);
-// Of exactly those bytes. kMalformed, kVersion.
+// `bytes` must be exactly one header. Fails with kMalformed or kVersion.
 [[nodiscard]] Result<SnapshotHeader> decode_snapshot_header(ByteView bytes);
-// What every block's checksum begins with: binds it to its file.
+// Returns the seed for the block checksums, which ties each block to its file.
 [[nodiscard]] uint32_t snapshot_seed(ByteView encoded_header);
 
 enum class SnapshotCodec : uint8_t { kPlain = 0, kZstd = 1 };
@@ -45,21 +44,20 @@ enum class SnapshotCodec : uint8_t { kPlain = 0, kZstd = 1 };
 inline constexpr size_t kBlockHeaderBytes = 32;
 
 struct SnapshotBlock {
-  uint64_t number = 0;  // from 0
+  uint64_t number = 0;  // starts at 0
   uint32_t content_bytes = 0;
   uint32_t stored_bytes = 0;
   uint32_t stored_checksum = 0;
   SnapshotCodec codec = SnapshotCodec::kPlain;
 };
 
-// Appends header and stored bytes. `content` is at most kSnapshotBlockBytesMax; compressed if asked and if that is
-// shorter.
+// Appends a block of at most kSnapshotBlockBytesMax to `out`. Compression is skipped if it would not save space.
 void encode_snapshot_block(ByteView content, uint64_t number, bool compress, uint32_t seed, std::string& out);
-// kMalformed if it is none of this file and number, or a footer.
+// Fails with kMalformed unless the bytes are the header of block `number` in this file.
 [[nodiscard]] Result<SnapshotBlock> decode_block_header(ByteView bytes, uint64_t number, uint32_t seed);
-// Checks what is stored, without unpacking it. kMalformed.
+// Verifies a block's checksum without decompressing it. Fails with kMalformed.
 [[nodiscard]] Status check_block_stored(const SnapshotBlock& block, ByteView stored, uint32_t seed);
-// Checks and unpacks; `content` is overwritten. kMalformed.
+// Verifies a block and decompresses it into `content`. Fails with kMalformed.
 [[nodiscard]] Status decode_block_content(const SnapshotBlock& block, ByteView stored, uint32_t seed,
                                           std::string& content);
 
@@ -68,12 +66,12 @@ inline constexpr size_t kSnapshotFooterBytes = 32;
 struct SnapshotFooter {
   uint64_t blocks = 0;
   uint64_t content_bytes = 0;
-  uint32_t content_checksum = 0;  // of all content in order
+  uint32_t content_checksum = 0;  // covers the uncompressed content of all blocks
 };
 void encode_snapshot_footer(const SnapshotFooter& footer, uint32_t seed, std::string& out);
-// kMalformed if it is none of this file.
+// Fails with kMalformed unless the bytes are the footer of this file.
 [[nodiscard]] Result<SnapshotFooter> decode_snapshot_footer(ByteView bytes, uint32_t seed);
-// True if these bytes can only be a footer, whole or not: what follows the last block.
+// Returns true if the bytes start a footer rather than a block. The footer is not verified.
 [[nodiscard]] bool looks_like_footer(ByteView bytes);
 
 }  // namespace conclave::wal

@@ -33,7 +33,7 @@ class SnapshotTest : public testing::Test {
   }
   SnapshotName write(uint64_t index, bool compress) {
     auto writer = SnapshotWriter::begin(*disk_, header(index), compress).value();
-    // Pieces of odd sizes.
+    // Append pieces of irregular sizes.
     ByteView left = content_;
     for (size_t size = 1; !left.empty(); size = size * 3 + 1) {
       const size_t part = std::min(size, left.size());
@@ -56,7 +56,7 @@ class SnapshotTest : public testing::Test {
     file.seekp(static_cast<std::streamoff>(bit / 8));
     file.put(static_cast<char>(byte ^ (1 << (bit % 8))));
   }
-  // The file as it lies, as a sender gives it.
+  // Returns the raw bytes of a snapshot file.
   std::string whole(const SnapshotName& name) {
     auto sender = SnapshotSender::open(*disk_, name).value();
     EXPECT_TRUE(sender->find(0).value());
@@ -97,8 +97,8 @@ TEST_F(SnapshotTest, TwoAreKept) {
   EXPECT_EQ(prune_snapshots(*disk_, GroupId(2), LogIndex(40)).error().code, ErrorCode::kNotFound);
 }
 
-// Scenario: (1) the log is lost, snapshots at 30 and 40 stay; (2) the server begins empty and is caught up with; (3) it
-// takes a snapshot at 20, which is the one its log must be kept back to, not those.
+// A server loses its log but keeps the snapshots at 30 and 40. While catching up, it takes a snapshot at 20. Pruning
+// must ignore the later snapshots.
 TEST_F(SnapshotTest, LaterOnesThanTheLogHasReachedNeitherGoNorCount) {
   for (uint64_t index : {10, 20, 30, 40}) write(index, true);
   EXPECT_EQ(prune_snapshots(*disk_, GroupId(1), LogIndex(20)).value().last.index, LogIndex(10));
@@ -183,7 +183,7 @@ TEST_F(SnapshotTest, OfPartialTransfersTheNewestOfEachGroupStays) {
     const SnapshotName name{.group = GroupId(group), .last = {.term = Term(3), .index = LogIndex(index)}};
     ASSERT_TRUE(receive(ClusterId(7), name)->append(0, "begun"));
   };
-  // Of what is there already, of two marks one of which is older, of another group.
+  // Start transfers that are older and newer than the existing snapshot, and two for another group.
   for (const uint64_t index : {8, 10, 12, 14}) begin(1, index);
   for (const uint64_t index : {2, 5}) begin(9, index);
   const auto partial = [&] {

@@ -1,5 +1,4 @@
-// WriteBack: keeps a file that is written from its beginning to its end from piling up in the cache. What a large file
-// leaves to its sync, every other sync on that disk waits for.
+// Flushes a sequentially written file as it grows. Otherwise its final sync would stall every other sync on the disk.
 #pragma once
 
 #include <cstdint>
@@ -8,19 +7,19 @@
 
 namespace conclave::wal {
 
-// A quarter of a millisecond of the disk, or less.
+// Flushing this much occupies the disk for about a quarter of a millisecond.
 inline constexpr uint64_t kWriteBackBytes = uint64_t{128} << 10;
 
 class WriteBack {
  public:
-  // The file is written up to `end` now.
+  // Records that the file is written up to `end`, and flushes if enough data has accumulated.
   [[nodiscard]] Status note(env::File& file, uint64_t end) {
     if (end < done_ + kWriteBackBytes) return {};
     const uint64_t from = done_;
     done_ = end;
     return file.write_back(from, end - from);
   }
-  // It is durable up to `end`, or begins there.
+  // Records that the bytes before `end` need no flushing.
   void begin_at(uint64_t end) { done_ = end; }
 
  private:

@@ -32,7 +32,7 @@ Status choose_write_path(env::Disk& disk, env::Clock* clock, WritePath& path, st
     explanation = "buffered writes and fdatasync, as configured";
     return {};
   }
-  // A file of its own, of zeros: nothing that is measured here can be taken for a log.
+  // Probe with a separate file of zeros, which recovery cannot mistake for log data.
   constexpr uint64_t kProbeBytes = uint64_t{256} << 10;
   constexpr int kRounds = 16;
   env::AlignedBuffer zeros(kProbeBytes);
@@ -43,7 +43,7 @@ Status choose_write_path(env::Disk& disk, env::Clock* clock, WritePath& path, st
     ASSIGN_OR_RETURN(const auto file, disk.open(kProbePath, {.mode = env::OpenMode::kCreate}));
     const Status written = file->write_durable(0, ByteView(zeros.data(), kProbeBytes));
     if (!written && written.error().code == ErrorCode::kNoSpace) {
-      // A full disk keeps nobody from starting: the log has segments that it made before.
+      // A full disk must not prevent startup, because the log may still have spare segments.
       REACHED(wal_no_space_for_probe);
       path = WritePath::kBuffered;
       explanation = "buffered writes and fdatasync: there is no space to try others";

@@ -1,15 +1,14 @@
-// Writers under which servers are killed: each writes increasing numbers to a key of its own, a number at a time, as a
-// transaction that only holds on the number before it. So a write whose outcome is unknown can be tried again without
-// ever standing twice, and every number that was acknowledged must be found again. Driven by kill_loop.py over standard
-// input, a command a line:
+// The client workload for kill_loop.py. Each writer increments its own key with a compare-and-swap, so a write with an
+// unknown outcome is safe to retry. Every acknowledged value must survive the kills.
 //
-//   mark    ends an interval: prints the longest time in it without any acknowledgement, and how many came
-//   check   reads all keys, linearizable, through each endpoint that answers; prints what was compared
-//   stop    ends the writers, reads once more, and ends with exit code 0
+// Usage: writers ENDPOINTS [CLIENTS]
 //
-// The first violation is printed and ends the process with exit code 1.
+// Commands on standard input:
+//   mark    prints the longest gap between acknowledgements, and their count, since the previous mark
+//   check   verifies all keys with linearizable reads through each reachable endpoint
+//   stop    stops the writers, checks once more and exits with status 0
 //
-//   writers ENDPOINTS [CLIENTS]
+// On the first violation, the program prints it and exits with status 1.
 #include <cstdio>
 #include <cstdlib>
 #include <iostream>
@@ -35,12 +34,11 @@ using namespace std::chrono_literals;
 
 constexpr std::string_view kTxnPath = "/etcdserverpb.KV/Txn";
 constexpr std::string_view kRangePath = "/etcdserverpb.KV/Range";
-// An attempt that has no answer by then is made again elsewhere: a forwarded request may wait for a leader that is
-// dead.
+// After this timeout a request is retried on another server, because it may have been forwarded to a dead leader.
 constexpr Duration kAttempt = 200ms;
 constexpr Duration kReadAttempt = 1s;
 constexpr Duration kPauseAfterFailure = 5ms;
-// A cluster of three with two running that serves nothing for so long is a violation.
+// With two of three servers running, an outage of this length is a violation.
 constexpr Duration kSilenceMax = 60s;
 
 void say(const std::string& line) {
@@ -54,14 +52,14 @@ void say(const std::string& line) {
   std::_Exit(1);
 }
 
-// What is known of one key.
+// The acknowledged state of one key.
 struct Record {
   std::string key;
-  uint64_t acknowledged = 0;  // the last number that was
-  int64_t revision = 0;       // at which it was written
+  uint64_t acknowledged = 0;  // the last acknowledged value
+  int64_t revision = 0;       // the revision of that write
 };
 
-// What a read may not fall behind: taken when it begins.
+// The state acknowledged when a read starts. The read must not return anything older.
 struct Floor {
   int64_t revision = 0;
   std::vector<uint64_t> acknowledged;
@@ -73,7 +71,7 @@ class World {
     const auto run = static_cast<uint64_t>(to_nanoseconds(clock_.now()));
     prefix_ = fmt::format("crash/{:x}/", run);
     for (const cli::Endpoint& endpoint : endpoints) {
-      // Own connections for reads, so that they do not wait behind writes.
+      // Reads use separate connections so that they do not queue behind writes.
       writing_.push_back(net::Channel::make(loop_, endpoint.host, endpoint.port, endpoint.tls));
       reading_.push_back(net::Channel::make(loop_, endpoint.host, endpoint.port, endpoint.tls));
     }
@@ -92,7 +90,7 @@ class World {
         loop_.post([this, line] { command(line); });
         if (line == "stop") return;
       }
-      std::_Exit(1);  // whoever drives this is gone
+      std::_Exit(1);  // standard input was closed
     });
     loop_.run();
     commands.join();
@@ -104,7 +102,7 @@ class World {
       const Duration gap = std::max(longest_gap_, clock_.now() - last_ack_);
       say(fmt::format("mark gap_ms={:.1f} acknowledged={}", std::chrono::duration<double, std::milli>(gap).count(),
                       std::exchange(acknowledged_, 0)));
-      longest_gap_ = Duration::zero();  // a gap that goes on is told again, in its whole length
+      longest_gap_ = Duration::zero();  // an ongoing gap is reported again with its full length
     } else if (line == "check") {
       check([] {});
     } else if (line == "stop") {
@@ -148,7 +146,7 @@ class World {
                              });
   }
 
-  // The next number stands: written now, or by an attempt before whose answer did not come.
+  // Handles a write's response. The value was written either by this attempt or by an earlier one that timed out.
   void answered(size_t client, size_t endpoint, int64_t floor, ByteView message) {
     etcdserverpb::TxnResponse response;
     if (!response.ParseFromArray(message.data(), static_cast<int>(message.size()))) violation("unreadable answer");
@@ -174,7 +172,7 @@ class World {
     ++acknowledged_;
   }
 
-  // Revisions never go back for anyone who asked after another's answer; terms never for who asks the same server.
+  // Checks that revisions never decrease across the cluster, and that terms never decrease on one server.
   void see(size_t endpoint, int64_t floor, const etcdserverpb::ResponseHeader& header) {
     if (header.revision() < floor) {
       violation(fmt::format("revision {} after {} had been seen", header.revision(), floor));
@@ -188,7 +186,7 @@ class World {
     revision_ = std::max(revision_, header.revision());
   }
 
-  // Through every endpoint, one after the other; those that do not answer are left out, but one must.
+  // Verifies the keys through each endpoint in turn. At least one endpoint must respond.
   void check(std::function<void()> done) {
     struct Progress {
       size_t endpoint = 0;
@@ -243,7 +241,7 @@ class World {
       if (value < floor.acknowledged[i]) {
         violation(fmt::format("{} is {}, {} was acknowledged", records_[i].key, value, floor.acknowledged[i]));
       }
-      // Each number was written exactly once.
+      // The key's version shows that each value was written exactly once.
       if (static_cast<uint64_t>(kv->second->version()) != value) {
         violation(fmt::format("{} is {} and was written {} times", records_[i].key, value, kv->second->version()));
       }
@@ -260,12 +258,12 @@ class World {
   std::vector<std::unique_ptr<net::Channel>> writing_;
   std::vector<std::unique_ptr<net::Channel>> reading_;
   std::vector<Record> records_;
-  std::vector<uint64_t> terms_;  // of each endpoint
+  std::vector<uint64_t> terms_;  // the highest term seen from each endpoint
   uint64_t cluster_ = 0;
-  int64_t revision_ = 0;  // the newest seen by anyone
+  int64_t revision_ = 0;  // the highest revision seen by any writer
   Instant last_ack_;
   Duration longest_gap_{};
-  uint64_t acknowledged_ = 0;  // since the last mark
+  uint64_t acknowledged_ = 0;  // writes acknowledged since the last `mark` command
   bool stopping_ = false;
 };
 

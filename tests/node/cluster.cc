@@ -15,15 +15,15 @@ using std::chrono::milliseconds;
 
 constexpr GroupId kGroup{1};
 constexpr ClusterId kCluster{7};
-// A message takes one.
+// The length of a time step, which is also the network latency.
 constexpr Duration kStep = milliseconds(1);
-// Longer than a step: there are writes that wait for another to be done.
+// Disk work takes longer than a step, so that writes queue up.
 constexpr Duration kDiskWork = 2 * kStep;
 constexpr Duration kQuiet = milliseconds(20);
 
 }  // namespace
 
-// ---- Starting and ending ----
+// ---- Starts and crashes ----
 
 Cluster::Cluster(const ClusterOptions& options) : options_(options) {
   std::vector<NodeId> voters;
@@ -64,7 +64,7 @@ void Cluster::start(NodeId id) {
   hook(server);
   auto opened = Storage::open(*server.disk, clock_, storage_options(id));
   if (server.id == options_.victim && left_) {
-    if (opened) opened->storage.reset();  // before its disk
+    if (opened) opened->storage.reset();  // must be destroyed before its disk
     crash(server);
     return;
   }
@@ -128,7 +128,7 @@ std::optional<CrashPoint> Cluster::crash_now(const sim::TraceDisk& disk) const {
   return point;
 }
 
-// What the process was told by the call that it ends in, and by those after it, never happened.
+// Stops the victim and discards the results of all its disk calls from the crash point on.
 void Cluster::crash(Server& server) {
   ++crashes_;
   server.replica.reset();
@@ -147,7 +147,7 @@ void Cluster::violate(const Server& server, std::string_view what) {
   check_.violate(fmt::format("server {}, boot {}: {}", server.id, server.boot, what));
 }
 
-// ---- What a process finds ----
+// ---- Checks after recovery ----
 
 void Cluster::check_found(const Server& server, const Storage::Opened& opened, const FoundReplica& found) {
   const Recovered& recovered = found.recovered;
@@ -177,7 +177,7 @@ void Cluster::check_found(const Server& server, const Storage::Opened& opened, c
     violate(server, fmt::format("in term {} it voted for {}, and finds that it did for {}", promised.term,
                                 promised.candidate, recovered.vote.candidate));
   }
-  // A later leader may have taken back what was acknowledged to an earlier one.
+  // Compare only within one term, because a later leader may have truncated acknowledged entries.
   if (recovered.vote.term == promised.match_term && recovered.last.index < promised.match) {
     violate(server, fmt::format("in term {} it acknowledged entries to {}, and finds them to {}", promised.match_term,
                                 promised.match, recovered.last.index));
@@ -188,7 +188,7 @@ void Cluster::check_found(const Server& server, const Storage::Opened& opened, c
   }
 }
 
-// A configuration is never another than one that was written; NodeCheck says the same of votes and positions.
+// Checks that the recovered configuration is one that was written. NodeCheck does the same for votes and positions.
 void Cluster::check_written(Server& server) {
   const raft::Raft& raft = server.replica->raft();
   const Membership& membership = raft.membership();
@@ -210,7 +210,7 @@ void Cluster::check_written(Server& server) {
   server.under_way.clear();
 }
 
-// A message is sent when all it says is durable: of the term and the identity in its header, and of what it grants.
+// Records the term, identity, vote and acknowledgement in an outgoing message. All of them must survive a crash.
 void Cluster::note_promises(Server& server, ByteView frame) {
   if (frame.empty() || frame.front() != static_cast<char>(FrameKind::kConsensus)) return;
   const auto decoded = raft::OwnedMessage::decode(frame.substr(1));
@@ -374,7 +374,7 @@ void Cluster::deliver(const Mail& mail) {
   }
 }
 
-// To both ends of each link of this server.
+// Queues a link event for both ends of each of the server's links.
 void Cluster::tell_links(NodeId id, Mail::Kind kind) {
   for (const auto& [other, server] : servers_) {
     if (other == id || server.replica == nullptr) continue;
@@ -479,7 +479,7 @@ void Cluster::Server::on_applied(const keyspace::Effects&) {
 
 void Cluster::Server::store(StorageJob job) {
   if (const auto* persist = std::get_if<PersistJob>(&job)) {
-    // From within the constructor nothing is stored.
+    // `replica` is already set, because its constructor submits no jobs.
     const raft::Raft& raft = replica->raft();
     cluster->check_.note_written(id.value(), persist->sequence, {.vote = raft.vote(), .last = raft.log().last()});
     under_way.push_back({.sequence = persist->sequence,
@@ -503,7 +503,7 @@ void Cluster::Server::on_outdated(uint64_t level) {
   cluster->violate(*this, fmt::format("it meets feature level {}", level));
 }
 
-// ---- What is seen ----
+// ---- Observers ----
 
 NodeId Cluster::leader() const {
   const Server* leads = nullptr;

@@ -1,10 +1,9 @@
-// Cluster: whole servers below the wire on one thread, each the product's Replica and Storage on a TraceDisk, driven as
-// the real server drives them. Time, messages and disks move by the test's hand, a millisecond a step, so that the same
-// calls give the same run. One of them, the victim, can be made to end in the middle of any storage call, with what
-// that call left of its disk; another process of it then begins on that.
+// A deterministic, single-threaded cluster for crash tests. Each server is a real Replica and Storage on a TraceDisk,
+// and time advances in steps of one millisecond. One server, the victim, can be crashed during any disk call and
+// restarted from the resulting disk image.
 //
-// It keeps what the victim has promised to others, and holds against it what the next process finds. What must hold
-// over all servers, and between them and their clients, NodeCheck knows.
+// The cluster records the victim's votes and acknowledgements and checks that they survive the crash. NodeCheck checks
+// the cluster-wide and client-visible properties.
 #pragma once
 
 #include <deque>
@@ -25,10 +24,10 @@
 
 namespace conclave::node {
 
-// Where a process ends, and what is left of what it had not synced: see TraceDisk::crash_torn.
+// The point at which a process crashes, and which of its unsynced writes survive. See TraceDisk::crash_torn().
 struct CrashPoint {
   static constexpr size_t kNothingTorn = SIZE_MAX;
-  uint64_t call = 0;  // the n-th storage call of the process, from 1 on
+  uint64_t call = 0;  // the number of the disk call, starting at 1
   std::vector<bool> kept;
   size_t torn = kNothingTorn;
   size_t cut = 0;
@@ -39,26 +38,26 @@ struct CrashPoint {
   }
 };
 
-// One end of the victim, and perhaps one more of the process that takes its place.
+// One crash of the victim, and optionally a second crash after its restart.
 struct CrashPlan {
   CrashPoint first;
-  Duration down{};           // after each
-  uint64_t second_call = 0;  // of the second process; zero: it goes on
-  uint64_t second_kept = 0;  // of what is not synced then, by bit, from the lowest on and over again
+  Duration down{};           // the downtime after each crash
+  uint64_t second_call = 0;  // the disk call of the second crash, or zero for none
+  uint64_t second_kept = 0;  // a repeating bit mask of the unsynced writes that survive the second crash
 };
 
-// What the newest process of the victim found, where an earlier one has ended.
+// The state that the victim recovered after its latest crash.
 struct Found {
   Position snapshot;
   std::string membership;
-  // Of a write that the earlier process was not told to be durable.
+  // Whether a write was in flight at the crash, and whether that write survived.
   bool had_write_under_way = false;
   bool has_write_under_way = false;
 };
 
 struct ClusterOptions {
   uint64_t voters = 3;
-  uint64_t spares = 0;  // servers with an empty disk, numbered behind the voters: a leader must reach them
+  uint64_t spares = 0;  // extra servers with empty disks, numbered after the voters
   NodeId victim{1};
   ReplicaOptions replica;
   StorageOptions storage;
@@ -66,26 +65,24 @@ struct ClusterOptions {
 
 class Cluster {
  public:
-  // Called in the middle of a storage call of the victim.
+  // Called during each disk call of the victim.
   using Visit = std::function<void(const sim::TraceDisk& disk, uint64_t call)>;
 
-  // Server 1 asks for votes before the others do, and leads.
+  // Server 1 campaigns first and becomes the leader.
   explicit Cluster(const ClusterOptions& options);
   Cluster(const Cluster&) = delete;
   Cluster& operator=(const Cluster&) = delete;
 
-  // ---- The victim's storage calls, from count_calls() on ----
+  // ---- Crash injection. Disk calls are numbered from count_calls() on. ----
   void count_calls() { counting_ = true; }
   void visit_calls(Visit visit) { visit_ = std::move(visit); }
   void crash_at(const CrashPlan& plan) { plan_ = plan; }
-  // From now on it lives.
   void crash_no_more() { plan_.reset(); }
   [[nodiscard]] uint64_t crashes() const { return crashes_; }
 
   // ---- Time ----
   void start(NodeId id);
-  // Steps until the condition holds; false if it did not within `most`, or the victim crashed before, or something is
-  // wrong.
+  // Runs until the condition holds. Returns false on timeout, on a crash of the victim, or on a violation.
   [[nodiscard]] bool run_until(const std::function<bool()>& holds, Duration most);
   void run_for(Duration duration);
 
@@ -97,27 +94,27 @@ class Cluster {
   void put(NodeId at, const std::string& key, const std::string& value);
   void get(NodeId at, const std::string& key);
   void administer(NodeId at, const MemberChange& change);
-  // All that was asked of servers that are up is answered.
+  // Returns true if all requests to running servers have been answered.
   [[nodiscard]] bool is_answered() const { return pending_.empty(); }
 
-  // ---- What is seen ----
+  // ---- Observers ----
   [[nodiscard]] const Replica& replica(NodeId id) const { return *servers_.at(id).replica; }
   [[nodiscard]] bool is_up(NodeId id) const { return servers_.at(id).replica != nullptr; }
-  // Of the highest term; not set: none.
+  // Returns the leader with the highest term, or zero.
   [[nodiscard]] NodeId leader() const;
   [[nodiscard]] bool is_member(NodeId id) const;
-  // Nothing to send, to apply or to write.
+  // Returns true if nothing is left to send, apply or write.
   [[nodiscard]] bool is_quiet() const;
-  // Why not all members of the leader's configuration stand at one place with one state; empty if they do.
+  // Describes how the members differ in applied index or state. Returns an empty string if they have converged.
   [[nodiscard]] std::string why_not_even() const;
-  // Changes of membership that were acknowledged, and are not in the leader's configuration; empty if all are.
+  // Describes the acknowledged membership changes that are missing from the leader's configuration, if any.
   [[nodiscard]] std::string lost_changes() const;
   [[nodiscard]] uint64_t changes_refused() const { return changes_refused_; }
   [[nodiscard]] std::string judge_history() const { return check_.judge(operations_); }
   [[nodiscard]] const Found& found() const { return found_; }
-  // The first thing wrong, or empty.
+  // Returns the first violation, or an empty string.
   [[nodiscard]] const std::string& violation() const { return check_.violation(); }
-  // Over what the victim owes to others: it differs where one image must be judged differently.
+  // Hashes the victim's votes and acknowledgements. Equal disk images with equal hashes need only one check.
   [[nodiscard]] uint64_t promises_hash() const;
 
  private:
@@ -127,21 +124,21 @@ class Cluster {
     int64_t wall_milliseconds() override { return to_milliseconds(now_shown.time_since_epoch()); }
     const Instant& now_shown;
   };
-  // What a server has told others, in all its lives.
+  // The votes and acknowledgements that a server has sent, across all its restarts.
   struct Promises {
     Term term;
     Incarnation incarnation;
-    NodeId candidate;  // voted for in `term`
-    Term match_term;   // of the newest acknowledgement of entries
+    NodeId candidate;  // the vote cast in `term`
+    Term match_term;   // the term in which `match` was acknowledged
     LogIndex match;
     LogIndex installed;
   };
-  // A server's log as of a write.
+  // The state of a server's log after one write.
   struct Written {
     WriteSequence sequence;
     Vote vote;
     Position last;
-    Membership membership;  // the newest, committed or not
+    Membership membership;  // the newest configuration, even if uncommitted
   };
   struct Server final : ReplicaWorld, ReplicaClients {
     Cluster* cluster = nullptr;
@@ -149,18 +146,18 @@ class Cluster {
     Boot boot;
     std::unique_ptr<sim::TraceDisk> disk;
     std::unique_ptr<Storage> storage;
-    std::unique_ptr<Replica> replica;  // null: down
+    std::unique_ptr<Replica> replica;  // null while the server is down
     std::vector<StorageJob> inbox;
-    std::vector<StorageResult> results;  // told when the disk is done
+    std::vector<StorageResult> results;  // delivered when the simulated disk latency has elapsed
     Instant worked_at{};
     Instant disk_busy_until{};
     bool wants_idle = false;
     bool has_background = false;
     bool is_replaced = false;
-    const keyspace::Keyspace* keyspace_before = nullptr;  // than the last that came from a leader
+    const keyspace::Keyspace* keyspace_before = nullptr;  // the keyspace that the last snapshot replaced
     bool is_cut_off = false;
     Promises promises;
-    // The last write known to be durable, and those handed over after it.
+    // The last write known to be durable, and the writes submitted after it.
     Written durable;
     std::deque<Written> under_way;
 
@@ -183,11 +180,11 @@ class Cluster {
       is_replaced = true;
       keyspace_before = &replica->keyspace();
     }
-    // What is read from now on is the other one.
+    // The new keyspace must already be in place.
     void on_state_loaded() override { ASSERT(&replica->keyspace() != keyspace_before); }
     void on_role_changed(const raft::Status&) override {}
   };
-  // A frame, or news of the link to `from`; they keep their order.
+  // A frame or a link event. They share one queue so that they stay in order.
   struct Mail {
     enum class Kind : uint8_t { kFrame, kLinkUp, kLinkBroken } kind = Kind::kFrame;
     NodeId from;
@@ -196,7 +193,7 @@ class Cluster {
   };
   struct Request {
     NodeId at;
-    size_t operation = SIZE_MAX;  // none: a change
+    size_t operation = SIZE_MAX;  // index into operations_; SIZE_MAX for a membership change
     MemberChange change;
   };
 
@@ -234,10 +231,10 @@ class Cluster {
   Ticket last_ticket_ = 0;
 
   bool counting_ = false;
-  uint64_t calls_ = 0;  // of the victim's process
+  uint64_t calls_ = 0;  // disk calls since the victim's last start
   Visit visit_;
   std::optional<CrashPlan> plan_;
-  std::optional<sim::TraceImage> left_;  // by a crash: the process is over as soon as the call under way returns
+  std::optional<sim::TraceImage> left_;  // the disk image at the crash; the process stops when the current call returns
   Instant restart_at_ = kNever;
   uint64_t crashes_ = 0;
   Found found_;

@@ -1,11 +1,9 @@
-// One of some servers ends in the middle of every storage call it makes around a commit, its own snapshot, the install
-// of another's and each change of membership, with every legal state of its disk that such an end may leave. A new
-// process of it begins on that, and all must be legal: what was acknowledged is there, what was promised is kept, a
-// state or a configuration is the old or the new one, a crash is never taken for damage, and soon it is even with the
-// others.
+// Crashes one server during every disk call of a commit, a snapshot, a snapshot installation and a membership change,
+// and restarts it from each possible disk state. Acknowledged writes and votes must survive, changes must be atomic,
+// the crash must not be mistaken for corruption, and the server must catch up.
 //
-// A scenario is a list of steps, each an act and the condition that ends it. It is played once to find the crash points
-// and what may be left at each; then from its beginning for each of them.
+// A scenario is a list of steps, each with an action and a completion condition. It runs once to list the crash states
+// and then once for each state.
 #include <algorithm>
 #include <cstdlib>
 #include <map>
@@ -40,19 +38,18 @@ struct Scenario {
   std::string name;
   ClusterOptions options;
   std::vector<Step> steps;
-  size_t counted_from = 0;  // crash points are in the steps from this one on
-  // So many distinct images there must be; and, found by the processes that begin on them, so many snapshots and
-  // configurations.
+  size_t counted_from = 0;  // the first step in which crashes are injected
+  // The minimum numbers of distinct disk images, recovered snapshots and recovered configurations.
   size_t images_min = 0;
   size_t snapshots_min = 0;
   size_t memberships_min = 0;
-  std::vector<std::string> reaches;  // marks of the product (base/mark.h)
+  std::vector<std::string> reaches;  // the REACHED marks that the scenario must hit
 };
 
-// ---- What a crash may leave ----
+// ---- Crash states ----
 
-// Up to this many unsynced pieces every subset is tried; beyond, those that differ from nothing or all by one piece or
-// by a prefix, of at most so many pieces.
+// With up to kEveryPieces unsynced pieces, every subset is tried. With more, the test tries prefixes and keeps or drops
+// single pieces, at up to kSampledPieces positions.
 constexpr size_t kEveryPieces = 7;
 constexpr size_t kSampledPieces = 16;
 
@@ -78,7 +75,7 @@ void each_crash(const sim::TraceDisk& disk, uint64_t call, const std::function<v
       kept.flip();
       visit_kept();
     }
-    // Within a sector.
+    // Also tear a write in the middle of a sector.
     for (const bool front : {true, false}) {
       visit({.call = call,
              .kept = std::vector<bool>(pieces, true),
@@ -89,18 +86,17 @@ void each_crash(const sim::TraceDisk& disk, uint64_t call, const std::function<v
   }
 }
 
-// Of every so many processes that begin after a crash one ends again, in one of its first so many calls.
+// Every third restarted process crashes again, during one of its first 24 disk calls.
 constexpr size_t kSecondCrashes = 3;
 constexpr uint64_t kSecondCalls = 24;
 
-// CONCLAVE_NODE_CRASH_STRIDE in the environment: of the crash states found only every n-th is gone on from
-// (sanitizers).
+// If CONCLAVE_NODE_CRASH_STRIDE=n is set, only every n-th crash state is tested. Sanitizer builds use this.
 size_t stride_of_states() {
   const char* text = std::getenv("CONCLAVE_NODE_CRASH_STRIDE");  // NOLINT(concurrency-mt-unsafe): one thread
   return text == nullptr ? 1 : std::max(1UL, std::strtoul(text, nullptr, 10));
 }
 
-// Marks of the product that only damage, or a full disk, leads to.
+// The REACHED marks that indicate corruption or a full disk. A crash must never hit them.
 constexpr std::string_view kOfDamage[] = {"storage_discarded",
                                           "storage_older_snapshot_serves",
                                           "storage_own_snapshot_damaged",
@@ -129,9 +125,9 @@ uint64_t hits_of(std::string_view name) {
   return hits;
 }
 
-// ---- Playing ----
+// ---- Running a scenario ----
 
-// False if the victim ended, or a step did not.
+// Runs the steps. Returns false if the victim crashed or a step did not complete.
 bool play(const Scenario& scenario, Cluster& cluster, std::string& at) {
   for (size_t i = 0; i < scenario.steps.size(); ++i) {
     const Step& step = scenario.steps[i];
@@ -144,7 +140,7 @@ bool play(const Scenario& scenario, Cluster& cluster, std::string& at) {
   return true;
 }
 
-// All that are members become even, take a write each and show it. Why not, or empty.
+// Checks that all members converge and that each can write and read. Returns the failure, or an empty string.
 std::string come_together(const Scenario& scenario, Cluster& cluster) {
   const NodeId victim = scenario.options.victim;
   const auto become_even = [&](std::string_view when) -> std::string {
@@ -154,7 +150,7 @@ std::string come_together(const Scenario& scenario, Cluster& cluster) {
       why = cluster.why_not_even();
       return why.empty();
     };
-    // Once more if the second process ends, too.
+    // Wait again if the restarted process crashes too.
     const uint64_t crashes = cluster.crashes();
     bool over = cluster.run_until(is_even, seconds(30));
     if (!over && cluster.crashes() > crashes) over = cluster.run_until(is_even, seconds(30));
@@ -197,7 +193,7 @@ void enumerate(const Scenario& scenario) {
   std::map<std::string_view, uint64_t> reached_before;
   for (const std::string& name : scenario.reaches) reached_before[name] = hits_of(name);
   std::set<uint64_t> images;
-  std::set<std::pair<uint64_t, uint64_t>> states;  // image, and what must hold of it
+  std::set<std::pair<uint64_t, uint64_t>> states;  // hashes of the disk image and of the victim's promises
   std::vector<CrashPoint> points;
   uint64_t calls = 0;
   std::string at;
@@ -222,7 +218,7 @@ void enumerate(const Scenario& scenario) {
   Random random(points.size());
   uint64_t gone_on = 0;
   uint64_t twice = 0;
-  uint64_t with = 0;  // found with the write that was under way
+  uint64_t with = 0;  // recoveries in which the in-flight write survived
   uint64_t without = 0;
   std::set<Position> snapshots;
   std::set<std::string> memberships;
@@ -230,7 +226,7 @@ void enumerate(const Scenario& scenario) {
     const CrashPoint& point = points[i];
     Cluster cluster(scenario.options);
     CrashPlan plan{.first = point, .down = random.coin() ? milliseconds(20) : Duration(seconds(4))};
-    // Some of the processes that begin on what is left end, too, most of them while they recover.
+    // Crash some restarted processes again, mostly during recovery.
     if (i % kSecondCrashes == 0) {
       plan.second_call = 1 + i / kSecondCrashes % kSecondCalls;
       plan.second_kept = random.next();
@@ -255,7 +251,7 @@ void enumerate(const Scenario& scenario) {
   EXPECT_GE(images.size(), scenario.images_min);
   EXPECT_GE(gone_on, images.size() / stride);
   for (const auto& [name, hits] : damage_before) EXPECT_EQ(hits_of(name), hits) << name << ", of a crash";
-  if (stride > 1) return;  // a sample shows less
+  if (stride > 1) return;  // a sample cannot meet the coverage minimums
   for (const auto& [name, hits] : reached_before) EXPECT_GT(hits_of(name), hits) << name;
   EXPECT_GT(twice, 0U);
   EXPECT_GT(with, 0U);
@@ -276,7 +272,7 @@ Step start_servers(uint64_t count) {
       .is_done = [](const Cluster& cluster) { return cluster.leader() == kFirst && cluster.why_not_even().empty(); }};
 }
 
-// A write, once the one before is answered.
+// Sends one write and waits for its response.
 Step write(NodeId at, int number, size_t bytes) {
   return {.name = fmt::format("write {} at {}", number, at),
           .act =
@@ -290,7 +286,7 @@ void add_writes(std::vector<Step>& steps, NodeId at, int from, int to, size_t by
   for (int number = from; number <= to; ++number) steps.push_back(write(at, number, bytes));
 }
 
-// Writes that wait for no answer: each finds the disks at work for those before.
+// Sends writes without waiting for responses, so that they overlap on the disks.
 Step stream(NodeId at, int from, int to) {
   return {.name = "stream",
           .act =
@@ -337,8 +333,7 @@ ClusterOptions small(NodeId victim) {
   return options;
 }
 
-// Writes stored, replicated, acknowledged and applied; some at once, some of several sectors, one that brings the
-// commit mark, and the idle mark behind them.
+// Commits concurrent writes and multi-sector writes, followed by a commit record and an idle mark.
 Scenario commit(std::string name, uint64_t voters, NodeId victim) {
   Scenario scenario{.name = std::move(name), .options = small(victim), .images_min = 500, .reaches = {"wal_tail_torn"}};
   scenario.options.voters = voters;
@@ -372,8 +367,7 @@ TEST(CrashPoints, CommitOfOneServer) {
   enumerate(commit("commit, one server", 1, kFirst));
 }
 
-// Three snapshots: the mark of each goes to the log, what the older of two covers is released, the third takes the
-// first one away, and segments come back.
+// Takes three snapshots, which releases log entries, deletes the first snapshot and recycles segments.
 Scenario own_snapshot(std::string name, NodeId victim) {
   Scenario scenario{.name = std::move(name),
                     .options = small(victim),
@@ -403,11 +397,11 @@ TEST(CrashPoints, SnapshotOfAFollower) {
   enumerate(own_snapshot("snapshot, follower", kSecond));
 }
 
-// One whose file is written in several pieces, with writes of the log between them.
+// Takes a snapshot that is written in several pieces, interleaved with log writes.
 Scenario large_snapshot(std::string name, NodeId victim) {
   Scenario scenario{
       .name = std::move(name), .options = small(victim), .counted_from = 14, .images_min = 250, .snapshots_min = 2};
-  scenario.options.replica.snapshot_log_bytes = 120'000;  // the second of three takes its first at two thirds of it
+  scenario.options.replica.snapshot_log_bytes = 120'000;  // server 2 takes its first snapshot at 2/3 of this
   scenario.options.storage.segment_bytes = 2 * wal::kSegmentBytesMin;
   scenario.options.storage.compress_snapshots = false;
   auto& steps = scenario.steps;
@@ -428,8 +422,7 @@ TEST(CrashPoints, SnapshotOfSeveralPieces) {
   enumerate(large_snapshot("snapshot, several pieces", kSecond));
 }
 
-// The third server has a state of its own and is away until the log it would need is released; then the snapshot comes
-// in pieces, takes the place of its log and state, and entries follow.
+// Disconnects server 3 until the entries that it needs are compacted. It then installs a snapshot and catches up.
 Scenario install(std::string name, NodeId victim, size_t images_min, size_t snapshots_min) {
   Scenario scenario{.name = std::move(name),
                     .options = small(victim),
@@ -475,8 +468,8 @@ TEST(CrashPoints, InstallFromALeader) {
   enumerate(install("install, leader", kFirst, 100, 1));
 }
 
-// The first leader is cut off with writes that nobody else has, and learns later than the log of the next one reaches
-// back: its own log goes, and the snapshot takes the place of what it applied.
+// Disconnects a leader with unreplicated writes until the next leader has compacted its log. A snapshot then replaces
+// the old leader's log and state.
 Scenario install_over_own_log(std::string name) {
   Scenario scenario{.name = std::move(name),
                     .options = small(kFirst),
@@ -524,7 +517,7 @@ TEST(CrashPoints, InstallOverTheLogOfADeposedLeader) {
   enumerate(install_over_own_log("install, deposed leader"));
 }
 
-// A learner comes and is promoted, a voter is replaced in one joint change, one is removed, and last the leader itself.
+// Adds and promotes a learner, replaces a voter, removes a voter, and finally removes the leader.
 Scenario membership(std::string name, NodeId victim, size_t images_min, size_t memberships_min) {
   Scenario scenario{.name = std::move(name),
                     .options = small(victim),

@@ -1,4 +1,4 @@
-// Members that come back: whole servers below the wire, with logs short enough that states are sent.
+// Tests members that rejoin, with logs so short that they must catch up from a snapshot.
 #include <gtest/gtest.h>
 
 #include "tests/node/cluster.h"
@@ -8,7 +8,7 @@ namespace {
 
 using namespace std::chrono_literals;
 
-// The log in which it was removed is gone by then: a state is all that tells it that it is a member again.
+// The log is compacted, so the server learns only from a snapshot that it is a member again.
 TEST(Membership, AServerThatWasRemovedAndIsAddedAgainServes) {
   constexpr NodeId kFirst{1};
   constexpr NodeId kThird{3};
@@ -21,7 +21,7 @@ TEST(Membership, AServerThatWasRemovedAndIsAddedAgainServes) {
 
   cluster.administer(kFirst, {.kind = MemberChangeKind::kRemove, .id = kThird});
   ASSERT_TRUE(cluster.run_until([&] { return cluster.replica(kThird).is_removed(); }, 10s));
-  // Added again while it hears nothing.
+  // Add the server again while it is disconnected.
   cluster.cut_off(kThird);
   cluster.administer(kFirst, {.kind = MemberChangeKind::kAddLearner, .id = kThird});
   ASSERT_TRUE(cluster.run_until([&] { return cluster.is_member(kThird) && cluster.is_answered(); }, 10s));

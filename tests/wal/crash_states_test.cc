@@ -1,5 +1,5 @@
-// A loss of power in the middle of every storage call the log makes, every legal subset of what was not synced: what is
-// recovered is what was acknowledged, with or without the batch under way, and nothing else.
+// Simulates a power loss during every disk call of the log, keeping various subsets of the unsynced writes. Recovery
+// must find exactly the acknowledged data, with or without the in-flight batch.
 #include <algorithm>
 #include <array>
 #include <set>
@@ -24,16 +24,16 @@ LogOptions small_segments() {
   return {.owner = kOwner, .segment_bytes = uint64_t{32} << 10};
 }
 
-// Up to this many unsynced pieces every subset is tried; beyond, subsets are drawn.
+// With up to this many unsynced pieces, every subset is tried. With more, random subsets are tried.
 constexpr size_t kEveryPieces = 9;
 constexpr size_t kDrawn = 300;
 
 class CrashStates {
  public:
-  // `hashes`: of the images seen so far, in all lives.
+  // `hashes` collects the disk images that were already checked, across all runs.
   CrashStates(uint64_t seed, std::set<uint64_t>& hashes) : random_(seed), hashes_(hashes) {}
 
-  // What recovery may find: one of the two.
+  // Recovery must match one of these two models.
   Model acknowledged;
   Model under_way;
 
@@ -48,7 +48,7 @@ class CrashStates {
       }
     } else {
       for (size_t lost = 0; lost <= pieces; ++lost) {
-        // Each prefix, each suffix, all but one, one alone.
+        // Keep each prefix, each suffix, all pieces but one, and each single piece.
         for (size_t i = 0; i < pieces; ++i) kept[i] = i < lost;
         check_kept();
         kept.flip();
@@ -63,7 +63,7 @@ class CrashStates {
         check_kept();
       }
     }
-    // Within a sector: front or back of it alone is new, the others as they fall.
+    // Tear one sector at these offsets, keeping either its front or its back.
     static constexpr size_t kCuts[] = {1, 7, 8, 12, 20, 21, 140, 260, 480, 499, 500, 503, 504, 507, 511};
     for (size_t torn = 0; torn < pieces; ++torn) {
       for (const size_t cut : kCuts) {
@@ -76,7 +76,7 @@ class CrashStates {
 
   [[nodiscard]] uint64_t with_batch() const { return with_batch_; }
   [[nodiscard]] uint64_t without_batch() const { return without_batch_; }
-  // Storage calls of recovery itself that were crashed in, too.
+  // Returns the number of crashes injected during recovery itself.
   [[nodiscard]] uint64_t nested() const { return nested_; }
 
  private:
@@ -128,7 +128,7 @@ class CrashStates {
   uint64_t nested_ = 0;
 };
 
-// A life of the log, with restarts, rolls, releases and recycling, crashed at every call.
+// Runs a workload with restarts, segment switches and recycling, and simulates a crash at every disk call.
 void live(uint64_t seed, CrashStates& states, int batches, size_t drawn) {
   TraceDisk disk;
   History history(seed, {.groups = 1 + seed % 3, .payload_max = seed % 2 == 0 ? 300U : 900U});
@@ -181,8 +181,8 @@ TEST(CrashStates, EveryStorageCallOfSmallLogs) {
   EXPECT_GT(nested, 100U);
 }
 
-// Snapshots written, received in two tries and pruned, crashed at every call: one that finish() returned is whole under
-// its name, an older one stays until two newer are, and what is listed is never half.
+// Crashes at every disk call while snapshots are written, received and pruned. A finished snapshot must stay intact
+// until two newer ones exist, and a partial file must never be listed.
 TEST(CrashStates, EveryStorageCallOfSnapshots) {
   const std::string content(3000, 's');
   const auto header = [](uint64_t index) {
@@ -193,8 +193,8 @@ TEST(CrashStates, EveryStorageCallOfSnapshots) {
         .mark = {.last = {.term = Term(1), .index = LogIndex(index)}, .membership = Membership::of_voters(ids)}};
   };
   TraceDisk disk;
-  std::set<uint64_t> durable;  // indexes that finish() returned and no prune took
-  std::set<uint64_t> pruning;  // that a prune under way may take
+  std::set<uint64_t> durable;  // snapshots that are finished and not pruned
+  std::set<uint64_t> pruning;  // snapshots that the running prune may delete
   std::set<uint64_t> hashes;
   Random random(3);
   const auto check = [&](const TraceImage& image, std::string_view call) {

@@ -1,12 +1,9 @@
-// Random damage to the disk of one server, each verdict compared with what is known to be true: which batches were
-// acknowledged, where each one's sectors lie, and which of them were damaged. That account is kept by looking at what
-// each write changed on the disk, not by asking the log.
+// Damages a disk at random and compares the result of recovery with the ground truth. The test derives the truth from
+// the sectors that each write changed, independently of the log.
 //
-// One limit is physical and not tested against: what makes the log's end as it was before its last write. Within the 20
-// ms before an idle mark, a sector of the last batch that holds its earlier content is a write that did not complete,
-// whether the disk lied or the power failed; and a newest segment rolled back as a whole, idle mark and all, is a log
-// that ended earlier. Peers notice both by their floors (architecture, section 5). So damage that makes places old
-// again is drawn only once the last batch is attested, and leaves a part of the newest batch or mark.
+// Damage that exactly reverts the last write cannot be distinguished from a write that never completed. Only peers can
+// detect it, through their watermarks. The test therefore reverts sectors only after a later write has confirmed their
+// batch, and always leaves part of the newest write.
 #include <algorithm>
 #include <array>
 #include <cstdlib>
@@ -27,7 +24,7 @@ namespace {
 
 using sim::TraceDisk;
 using sim::TraceImage;
-using Place = std::pair<std::string, size_t>;  // file, sector
+using Place = std::pair<std::string, size_t>;  // file name and sector index
 
 const Owner kOwner{.cluster = ClusterId(7), .node = NodeId(3)};
 
@@ -35,28 +32,28 @@ LogOptions small_segments() {
   return {.owner = kOwner, .segment_bytes = uint64_t{32} << 10};
 }
 
-// A batch as the disk saw it.
+// The sectors and entries that one batch wrote.
 struct WrittenBatch {
   std::vector<Place> sectors;
-  std::set<std::pair<uint64_t, uint64_t>> entries;  // group, index
+  std::set<std::pair<uint64_t, uint64_t>> entries;  // pairs of group and index
   bool idle = false;
 };
 
-// A disk with a history, and the truth about it.
+// A disk image and the ground truth about its contents.
 struct Case {
   TraceImage image;
-  TraceImage earlier;  // the same disk some time before: what a stale sector or a rolled-back file holds
+  TraceImage earlier;  // an older image, the source of stale sectors and rolled-back files
   Model truth;
-  Model truth_with_torn;  // the same, and the batch that was under way
+  Model truth_with_torn;  // `truth` plus the in-flight batch
   std::vector<WrittenBatch> batches;
-  std::map<Place, size_t> owner_of;  // the batch whose content the sector holds
-  std::set<Place> hurt;              // damaged before, and its holes filled
-  // All that was ever written, by group, index and term.
+  std::map<Place, size_t> owner_of;  // maps a sector to the batch that last wrote it
+  std::set<Place> hurt;              // sectors that were damaged earlier and whose holes were repaired
+  // Every entry ever written, keyed by group, index and term.
   std::map<std::array<uint64_t, 3>, Entry> entries;
-  size_t attested = 0;  // so many of `batches` are attested by an idle mark, a later batch or a restart
-  bool torn = false;    // the last of `batches` was under way and is partly there
+  size_t attested = 0;  // the number of batches confirmed by an idle mark, a later batch or a restart
+  bool torn = false;    // the last batch was only partly written
   std::vector<Place> written;
-  std::string newest_file;  // of the segments
+  std::string newest_file;  // the path of the newest segment
 };
 
 bool is_segment(const std::string& path) {
@@ -67,7 +64,7 @@ class CaseMaker {
  public:
   explicit CaseMaker(uint64_t seed)
       : random_(seed),
-        // Braces: drawn in this order by every compiler.
+        // Braces fix the evaluation order, so every compiler draws the same random numbers.
         history_{random_.next(), {.groups = random_.between(1, 3), .payload_max = random_.coin() ? 400U : 1500U}} {}
 
   Case make() {
@@ -83,7 +80,7 @@ class CaseMaker {
       if (!case_.torn && random_.chance(1, last ? 2 : 6)) idle();
     }
     if (!case_.torn) case_.image = disk_.current();
-    // A restart cuts a segment behind its end: what a torn batch left there is gone.
+    // Forget the sectors that a restart removed when it truncated the segment.
     std::erase_if(case_.owner_of, [&](const auto& owned) {
       const auto file = case_.image.files.find(owned.first.first);
       return file == case_.image.files.end() || file->second.size() < (owned.first.second + 1) * kSectorBytes;
@@ -126,17 +123,17 @@ class CaseMaker {
     case_.batches.push_back(std::move(batch));
   }
 
-  // A sector rots that the log can do without, and a peer fills the holes found at the next start.
+  // Corrupts an old sector, restarts the log, and repairs the resulting holes.
   void hurt_and_fill() {
     if (case_.batches.size() < 4) return;
     const WrittenBatch& batch = case_.batches[random_.below(case_.batches.size() - 2)];
     const Place place = batch.sectors[random_.below(batch.sectors.size())];
-    // Written again since, perhaps by the last batch, which nothing attests.
+    // Skip a sector that a recent batch has overwritten, because damage there could make the log uncertain.
     if (case_.owner_of.at(place) + 2 >= case_.batches.size()) return;
     TraceImage image = disk_.current();
     const auto file = image.files.find(place.first);
     if (file == image.files.end() || file->second.size() < (place.second + 1) * kSectorBytes) return;
-    // Neither a stamp nor what the sector's place is told by: the batch stays what it is.
+    // Flip a bit in the payload, so that the sector's stamps and location stay intact.
     char& byte = file->second[place.second * kSectorBytes + random_.between(20, 499)];
     byte = static_cast<char>(byte ^ static_cast<char>(1U << random_.below(8)));
     case_.hurt.insert(place);
@@ -161,7 +158,7 @@ class CaseMaker {
   }
 
   void write_batch(const Batch& batch, const Model& after, bool torn) {
-    // Spares are made outside, so that all that differs in a segment is the batch.
+    // Create the spare segments first, so that the batch is the only change to the disk.
     for (;;) {
       auto more = log_->maintain();
       ASSERT_TRUE(more);
@@ -177,7 +174,7 @@ class CaseMaker {
     }
     before_ = disk_.current();
     if (torn) {
-      // Keeps the disk as it is in the middle of the last write of a segment.
+      // Capture the disk in the middle of the write.
       disk_.set_hook([&](std::string_view call) {
         if (call != "write_durable") return;
         std::vector<bool> kept(disk_.unsynced());
@@ -191,7 +188,7 @@ class CaseMaker {
     case_.truth_with_torn = after;
     if (!torn) case_.truth = after;
     case_.torn = torn;
-    // What was written before this is durable, and this shows it: if anything of it is there.
+    // A complete write confirms that all earlier batches were durable.
     if (!torn) case_.attested = case_.batches.size();
     note(std::move(written));
   }
@@ -214,7 +211,7 @@ class CaseMaker {
   History history_;
   TraceDisk disk_;
   std::unique_ptr<Log> log_;
-  std::vector<Hole> holes_;  // as the last start found them
+  std::vector<Hole> holes_;  // the holes found by the latest recovery
   TraceImage before_;
   Case case_;
 };
@@ -225,7 +222,7 @@ enum class Damage : uint8_t {
   kZero,
   kStale,
   kMisdirected,
-  kMisdirectedWrite,  // the sector's own content lies elsewhere, over something else; here is what was before
+  kMisdirectedWrite,  // the write went to another sector, and this sector keeps its old content
   kBlock,
   kRange,
   kUnreadable,
@@ -236,8 +233,8 @@ enum class Damage : uint8_t {
   kManifestOne,
   kManifestBoth,
   kManifestRolledBack,
-  kLastBatch,  // a bit or garbage in the last acknowledged batch
-  kSpare,      // where nothing of this use was written
+  kLastBatch,  // corrupts the last acknowledged batch
+  kSpare,      // corrupts an unused part of a segment
   kCount,
 };
 constexpr std::array<std::string_view, static_cast<size_t>(Damage::kCount)> kDamageNames = {"bit",
@@ -261,9 +258,9 @@ constexpr std::array<std::string_view, static_cast<size_t>(Damage::kCount)> kDam
 
 struct Damaged {
   TraceImage image;
-  std::set<Place> sectors;  // whose content is not what it was
+  std::set<Place> sectors;  // the sectors whose content was changed
   std::set<Place> unreadable;
-  bool whole_file = false;  // the shape of a segment file, or the manifest, changed: where things end may be unknowable
+  bool whole_file = false;  // a whole segment or the manifest was damaged, so the log's end may be unknown
   bool manifests = false;
 };
 
@@ -290,7 +287,7 @@ class DamageTest {
     }
     const bool makes_old = kind == Damage::kZero || kind == Damage::kStale || kind == Damage::kMisdirectedWrite ||
                            kind == Damage::kRange || kind == Damage::kBlock;
-    // See the top: not in the last batch while nothing attests it.
+    // Never revert a sector of an unconfirmed batch (see the top of this file).
     if (makes_old) {
       for (int i = 0; i < 200 && from.owner_of.at(place) >= from.attested; ++i) {
         place = from.written[random_.below(from.written.size())];
@@ -345,7 +342,8 @@ class DamageTest {
         break;
       case Damage::kMisdirected: {
         const Place other = from.written[random_.below(from.written.size())];
-        // What rotted before and then goes astray looks like what an earlier use left and rotted in its place.
+        // Skip sectors that are already corrupt. A misdirected copy of one is indistinguishable from corrupt stale
+        // data.
         if (other == place || from.hurt.contains(other)) break;
         std::copy_n(sector_of(other), kSectorBytes, sector_of(place));
         out.sectors.insert(place);
@@ -415,7 +413,7 @@ class DamageTest {
         for (const char* path : {"wal/manifest-a", "wal/manifest-b"}) {
           if (kind == Damage::kManifestOne && random_.coin()) continue;
           std::string& content = out.image.files[path];
-          // Behind the manifest's own length lies nothing that counts: the damage is drawn at its begin.
+          // Damage the start of the file, because the rest is padding.
           const size_t bytes = std::min<size_t>(content.size(), 60);
           const size_t byte = random_.below(bytes);
           content[byte] = static_cast<char>(content[byte] ^ static_cast<char>(1U << random_.below(8)));
@@ -450,10 +448,10 @@ class DamageTest {
     return at == recovery.groups.end() ? recovery.unknown_groups : at->certainty != Certainty::kCertain;
   }
 
-  // Empty if what was found is this truth, but for what the damage took.
+  // Returns an empty string if the recovered state matches the truth, apart from losses that the damage explains.
   static std::string compare(const Case& from, const Model& truth, const Damaged& damaged, const Recovery& recovery,
                              const Model& found, const std::set<size_t>& reached) {
-    // No wrong data, no hole where nothing is lost.
+    // Recovery must return no wrong data, and no holes for undamaged entries.
     for (const auto& [id, group] : found.groups) {
       const bool uncertain = is_uncertain(recovery, id);
       const auto expected = truth.groups.find(id);
@@ -472,8 +470,8 @@ class DamageTest {
           if (!lost) return fmt::format("group {}: a hole at {} whose batch is not damaged", id, index);
           continue;
         }
-        // An uncertain group may show entries that a lost batch took back, and the batch under way; a certain one may
-        // not. Nothing shows what was never written.
+        // An uncertain group may contain entries that were overwritten or still in flight. No group may contain an
+        // entry that was never written.
         if (right != nullptr && *right == entry) continue;
         if (uncertain) {
           const auto once = from.entries.find({id, index, entry.term.value()});
@@ -484,7 +482,7 @@ class DamageTest {
             right == nullptr ? std::string("nothing is there") : fmt::format("term {} is there", right->term));
       }
     }
-    // Nothing acknowledged is missing.
+    // No acknowledged data may be missing.
     for (const auto& [id, group] : truth.groups) {
       if (group == ModelGroup{} || is_uncertain(recovery, id)) continue;
       const auto at = found.groups.find(id);
@@ -500,7 +498,7 @@ class DamageTest {
       if (at->second.entries.size() != group.entries.size()) return fmt::format("group {}: entries too many", id);
       if (at->second.mark.last != group.mark.last) return fmt::format("group {}: the snapshot mark was lost", id);
     }
-    // Votes are right wherever they are not called uncertain.
+    // Every vote must be correct unless it is reported as uncertain.
     for (const Recovered& group : recovery.groups) {
       if (group.certainty == Certainty::kVoteUncertain) continue;
       const auto at = truth.groups.find(group.group.value());
@@ -509,7 +507,7 @@ class DamageTest {
     return {};
   }
 
-  // Empty if the verdict is right.
+  // Recovers the damaged disk. Returns an empty string if the result is correct.
   std::string judge(const Case& from, const Damaged& damaged, Verdicts& verdicts) {
     TraceDisk disk(damaged.image);
     for (const auto& [path, sector] : damaged.unreadable) disk.make_unreadable(path, sector);
@@ -525,7 +523,7 @@ class DamageTest {
     bool uncertain = recovery.unknown_groups;
     for (const Recovered& group : recovery.groups) uncertain = uncertain || group.certainty != Certainty::kCertain;
 
-    // What the damage reached.
+    // Find the batches that the damage affected.
     std::set<size_t> reached;
     std::map<size_t, size_t> sectors_reached;
     for (const Place& place : damaged.sectors) {
@@ -537,7 +535,7 @@ class DamageTest {
     const size_t last = from.batches.size() - 1;
     bool may_be_uncertain = damaged.whole_file || damaged.manifests;
     if (!reached.empty() && *reached.rbegin() >= from.attested) may_be_uncertain = true;
-    // The block where the next batch would have stood is lost as a whole: one may have stood there.
+    // If a whole block after the last batch is damaged, recovery cannot rule out that it held a batch.
     for (const Place& place : damaged.sectors) {
       bool block = place.second % kSectorsPerBlock == 0 && place.first == from.newest_file;
       for (size_t i = 0; i < kSectorsPerBlock; ++i) {
@@ -549,7 +547,7 @@ class DamageTest {
         may_be_uncertain = true;
     }
     for (const auto& [batch, count] : sectors_reached) {
-      // Both copies of a head may be gone. Any later batch that is untouched tells what it was.
+      // Both copies of the head may be lost, but any intact later batch restores the metadata.
       bool told = false;
       for (size_t later = batch + 1; later <= last; ++later) {
         told = told || (!reached.contains(later) && !(from.torn && later == last));
@@ -559,7 +557,7 @@ class DamageTest {
     if (uncertain && !may_be_uncertain) return "uncertain though everything needed is there";
 
     std::string wrong = compare(from, from.truth, damaged, recovery, found, reached);
-    // The batch under way may be there as a whole, or not at all.
+    // The in-flight batch must be either fully present or absent.
     if (!wrong.empty() && from.torn && compare(from, from.truth_with_torn, damaged, recovery, found, reached).empty()) {
       wrong.clear();
     }
@@ -584,7 +582,7 @@ class DamageTest {
   Random random_;
 };
 
-// What recovery said, and what was hit.
+// Describes the damage and the result of recovery, for failure messages.
 std::string explain(const Case& from, const Damaged& damaged) {
   std::string text;
   for (const Place& place : damaged.sectors) {
@@ -613,7 +611,7 @@ std::string explain(const Case& from, const Damaged& damaged) {
   return text + "\n";
 }
 
-// CONCLAVE_WAL_DAMAGES and CONCLAVE_WAL_SEED in the environment: how many, and from which seed on (make soak).
+// Reads a number from the environment. `make soak` sets CONCLAVE_WAL_DAMAGES (the count) and CONCLAVE_WAL_SEED.
 uint64_t setting(const char* name, uint64_t otherwise) {
   const char* text = std::getenv(name);  // NOLINT(concurrency-mt-unsafe): one thread
   return text == nullptr ? otherwise : std::strtoull(text, nullptr, 10);

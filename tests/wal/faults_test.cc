@@ -1,7 +1,8 @@
-// The world failing under the log: full disks, failed writes, verdicts that must outlive a restart.
+// Tests the log with full disks, failed writes, and damage that must still be reported after a restart.
 #include <gtest/gtest.h>
 
 #include "sim/trace_disk.h"
+#include "env/testing/forwarding_disk.h"
 #include "tests/wal/model.h"
 #include "wal/log.h"
 #include "wal/manifest.h"
@@ -31,7 +32,7 @@ Entry command(uint64_t index, uint64_t term, size_t bytes) {
 }
 
 TEST(Faults, AfterAFailedWriteNothingIsTakenEver) {
-  // Every storage call of a life fails once, in turn.
+  // Fail each disk call in turn.
   for (uint64_t failing = 0;; ++failing) {
     TraceDisk disk;
     auto opened = Log::open(disk, options()).value();
@@ -62,7 +63,7 @@ TEST(Faults, AfterAFailedWriteNothingIsTakenEver) {
       EXPECT_GT(failing, 30U);
       return;
     }
-    // What was acknowledged before is there, whatever the failed call left.
+    // All acknowledged data must survive the failed call.
     std::vector<bool> kept(disk.unsynced());
     TraceDisk after(disk.crash(kept));
     const auto again = Log::open(after, options());
@@ -93,7 +94,7 @@ TEST(Faults, AFullDiskRefusesAndRecoversByItself) {
   EXPECT_TRUE(log.space().full);
   EXPECT_EQ(log.space().spare_segments, 2U) << "the reserve";
   EXPECT_EQ(log.state(kGroup)->last.index, LogIndex(index - 1)) << "nothing of the refused batch";
-  // Votes and releases go on out of the reserve.
+  // Votes and releases still succeed by using the reserved space.
   batch.clear();
   batch.vote(kGroup, {.term = Term(9), .candidate = NodeId(3), .incarnation = Incarnation(1)});
   batch.set_urgency(Urgency::kUrgent);
@@ -107,7 +108,7 @@ TEST(Faults, AFullDiskRefusesAndRecoversByItself) {
   batch.release(kGroup, LogIndex(index - 1));
   batch.set_urgency(Urgency::kUrgent);
   ASSERT_TRUE(log.write(batch));
-  // The released segments serve again, and nothing more of the disk is needed.
+  // The released segments are recycled, so writes need no new disk space.
   while (log.maintain().value()) {
   }
   for (int i = 0; i < 100; ++i) {
@@ -120,34 +121,20 @@ TEST(Faults, AFullDiskRefusesAndRecoversByItself) {
   EXPECT_LE(log.space().live_segments + log.space().spare_segments, had);
 }
 
-// A file system that needs space to give some back: it copies on write.
-class NoSpaceToRemove final : public env::Disk {
+// Simulates a copy-on-write file system, on which deleting a file fails when the disk is full.
+class NoSpaceToRemove final : public env::ForwardingDisk {
  public:
-  explicit NoSpaceToRemove(TraceDisk& disk) : disk_(disk) {}
-  bool full = false;
+  using ForwardingDisk::ForwardingDisk;
   uint64_t refused = 0;
 
-  Result<std::unique_ptr<env::File>> open(std::string_view path, env::OpenOptions options) override {
-    return disk_.open(path, options);
-  }
-  Status rename(std::string_view from, std::string_view to) override { return disk_.rename(from, to); }
   Status remove(std::string_view path) override {
-    if (!full) return disk_.remove(path);
+    if (!full) return ForwardingDisk::remove(path);
     ++refused;
     return fail(ErrorCode::kNoSpace, "remove {}: no space", path);
   }
-  Status create_directory(std::string_view path) override { return disk_.create_directory(path); }
-  Status sync_directory(std::string_view path) override { return disk_.sync_directory(path); }
-  Result<std::vector<std::string>> list(std::string_view path) override { return disk_.list(path); }
-  Result<std::unique_ptr<env::DirectoryLock>> lock() override { return disk_.lock(); }
-  Result<uint64_t> free_bytes() override { return full ? Result<uint64_t>(0) : disk_.free_bytes(); }
-
- private:
-  TraceDisk& disk_;
 };
 
-// (1) A batch makes the log roll, which releases more segments than are kept as spares: the rest is removed; (2) a
-// removal finds no space; (3) smaller batches follow, which the segment before would still have held.
+// A deletion fails with ENOSPC during a segment switch. Later small batches must not go to the sealed segment.
 TEST(Faults, NoSpaceInTheMiddleOfARollLosesNothing) {
   TraceDisk memory;
   NoSpaceToRemove disk(memory);
@@ -175,7 +162,7 @@ TEST(Faults, NoSpaceInTheMiddleOfARollLosesNothing) {
   acknowledged.release(kGroup, LogIndex(index - 1));
   disk.full = true;
   for (int i = 0; i < 60; ++i) {
-    // A refusal is no failure; what is taken is.
+    // The log may refuse a write, but it must not lose an accepted write.
     const Status written = write(i % 2 == 0 ? 3000 : 10);
     ASSERT_TRUE(written || written.error().code == ErrorCode::kNoSpace) << written.error().message;
   }
@@ -189,7 +176,7 @@ TEST(Faults, NoSpaceInTheMiddleOfARollLosesNothing) {
   EXPECT_EQ(difference(acknowledged, found), "");
 }
 
-// A disk whose last batch was whole on the disk and then rotted in its body, before anything attested it.
+// Returns a disk whose last batch was fully written and then corrupted, with no idle mark after it.
 TraceImage with_rotten_last_batch() {
   TraceDisk disk;
   {
@@ -203,7 +190,7 @@ TraceImage with_rotten_last_batch() {
     EXPECT_TRUE(opened.log->write(batch));
   }
   TraceImage image = disk.current();
-  // The second batch begins at the second block; its body reaches into the third sector.
+  // Corrupt the body of the second batch, in the third sector of the second block.
   image.files["wal/segment-00000001"][kBlockBytes + 2 * kSectorBytes + 100] ^= 1;
   return image;
 }
@@ -219,7 +206,7 @@ TEST(Faults, AnUncertainEndStaysUncertainUntilALaterIncarnation) {
     EXPECT_EQ(opened.recovery.holes[0].index, LogIndex(2));
     EXPECT_EQ(opened.recovery.holes[0].term, Term(1));
     EXPECT_TRUE(opened.recovery.holes[0].payload_checksum) << "its header was readable";
-    // Something is written in the second life: then the base carries it.
+    // Write after one restart, so that the uncertainty is also stored in a segment's first batch.
     if (restart == 1) {
       Batch batch;
       batch.vote(kGroup, {.term = Term(2)});
@@ -241,7 +228,7 @@ TEST(Faults, AnUncertainEndStaysUncertainUntilALaterIncarnation) {
 
 TEST(Faults, AnIdleMarkMakesTheSameDamageAHole) {
   TraceImage image = with_rotten_last_batch();
-  image.files["wal/segment-00000001"][kBlockBytes + 2 * kSectorBytes + 100] ^= 1;  // whole again
+  image.files["wal/segment-00000001"][kBlockBytes + 2 * kSectorBytes + 100] ^= 1;  // undo the damage
   TraceDisk disk(image);
   {
     auto opened = Log::open(disk, options()).value();
@@ -302,7 +289,7 @@ TEST(Faults, AHoleThatAGoodSnapshotCoversIsNone) {
 }
 
 TEST(Faults, MoreLostEntriesThanLostBytesCouldHoldAreNotBelieved) {
-  // One block is lost; the batch behind it tells of a group's last index.
+  // Replay one unreadable block, followed by a batch that claims the given last index.
   const auto tell = [](uint64_t last) {
     Replay replay;
     replay.begin_segment({.use = {.seed = 1, .slot = 1, .first_number = 1, .end_number = 9}, .sequence = 1}, {}, false);
@@ -335,7 +322,7 @@ TEST(Faults, AHoleWhoseBatchIsLostIsToldAgainAfterTheSegmentsAroundItWereRelease
       ASSERT_TRUE(opened.log->write(batch));
     }
   }
-  // All of one batch, both copies of its head.
+  // Overwrite a whole batch, including both copies of its head.
   TraceImage rotten = disk.current();
   std::string& segment = rotten.files["wal/segment-00000001"];
   std::fill_n(segment.begin() + 2 * kBlockBytes, kBlockBytes, '\x55');
@@ -359,7 +346,7 @@ TEST(Faults, AHoleWhoseBatchIsLostIsToldAgainAfterTheSegmentsAroundItWereRelease
       batch.clear();
     }
   }
-  // Filled and released, its segment goes with the others.
+  // Once the hole is repaired and released, its segment can be recycled.
   auto opened = Log::open(again, options()).value();
   Batch batch;
   batch.fill(kGroup, command(3, 1, 1500));

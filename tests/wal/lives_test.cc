@@ -1,5 +1,4 @@
-// Many lives of one log on the simulator's disk: power lost in the middle of calls, sectors torn, processes killed; and
-// rot at rest, compared with the disk's own atlas of what is true.
+// Restarts one log many times on the simulated disk, with power losses, torn sectors, killed processes and bit rot.
 #include <array>
 #include <map>
 
@@ -57,13 +56,13 @@ TEST(Lives, PowerAndProcessesEndAtAnyCall) {
             ASSERT_EQ(written.error().code, ErrorCode::kCrashed) << written.error().message;
             break;
           }
-          // The write is acknowledged when its time has passed.
+          // The write is acknowledged once its simulated latency has elapsed.
           scheduler.run_until(disk.busy_until());
           acknowledged = under_way;
           if (random.chance(1, 5) && !opened->log->idle_mark()) break;
           scheduler.run_until(disk.busy_until());
         }
-        // History goes on from what the log will show: one of the two, known at the next start.
+        // The next recovery determines whether the history continues with or without the in-flight batch.
       }
       opened = fail(ErrorCode::kCrashed, "over");
       disk.crash(random.chance(1, 4) ? sim::CrashMode::kProcessKilled : sim::CrashMode::kPowerLoss);
@@ -85,7 +84,7 @@ TEST(Lives, RotAtRestIsNeverTakenForData) {
     Random random(seed);
     History history(seed, {.groups = 2, .payload_max = 900});
     Model truth;
-    std::map<std::array<uint64_t, 3>, Entry> once;  // all that was ever written, by group, index and term
+    std::map<std::array<uint64_t, 3>, Entry> once;  // every entry ever written, keyed by group, index and term
     Batch batch;
     {
       auto opened = Log::open(disk, options()).value();
@@ -108,7 +107,7 @@ TEST(Lives, RotAtRestIsNeverTakenForData) {
     disk.damage_random(kKinds[random.below(3)], random.between(1, 4), random);
     const auto opened = Log::open(disk, options());
     if (!opened) {
-      // Both copies of the manifest, or more: said so.
+      // Opening may fail only because both manifests are unreadable.
       ASSERT_EQ(opened.error().code, ErrorCode::kUnreadable) << seed << ": " << opened.error().message;
       continue;
     }

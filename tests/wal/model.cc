@@ -65,7 +65,7 @@ Model as_model(const Recovery& recovery) {
 std::string difference(const Model& expected, const Model& found) {
   for (const auto& [id, group] : expected.groups) {
     const auto at = found.groups.find(id);
-    // A group nothing was ever written of.
+    // A group without any writes need not be recovered.
     if (at == found.groups.end() && group == ModelGroup{}) continue;
     if (at == found.groups.end()) return fmt::format("group {} is missing", id);
     const ModelGroup& other = at->second;
@@ -92,7 +92,7 @@ std::string difference(const Model& expected, const Model& found) {
 }
 
 SharedBytes History::payload() {
-  // Few are large, so that records lie in one sector, across two, and over many.
+  // Vary the size so that records span one, two or many sectors.
   const size_t size = random_.below(random_.chance(1, 6) ? options_.payload_max + 1 : options_.payload_max / 4 + 1);
   std::string bytes(size, '\0');
   for (char& byte : bytes) byte = static_cast<char>(random_.below(256));
@@ -135,7 +135,7 @@ void History::operation(GroupId group, Batch& batch, Model& model) {
       return;
     }
     case 2: {
-      // A conflict: a new leader's entries over ours, never over what is committed.
+      // Simulate a new leader overwriting uncommitted entries.
       if (state.last.index <= state.commit || state.last.index <= state.released)
         return append(state.last.index.next(), term);
       const uint64_t from =
@@ -149,7 +149,7 @@ void History::operation(GroupId group, Batch& batch, Model& model) {
       if (from.prev() <= state.released) return;
       batch.truncate(group, from);
       model.truncate(group, from);
-      // What comes next is of a later term: no term has two entries at one index.
+      // Start a new term, because one term never has two different entries at the same index.
       const Vote vote{.term = term.next(), .incarnation = Incarnation(1)};
       batch.vote(group, vote);
       model.vote(group, vote);
@@ -180,7 +180,7 @@ void History::operation(GroupId group, Batch& batch, Model& model) {
       return;
     }
     case 7: {
-      // As if it had been a hole: what is written is what stands there, so the model stays as it is.
+      // Repair an entry with its own content, which leaves the model unchanged.
       if (state.entries.empty()) return;
       auto filled = state.entries.begin();
       std::advance(filled, random_.below(state.entries.size()));

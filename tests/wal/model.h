@@ -1,5 +1,4 @@
-// What a log should hold, kept by the simplest means: the reference the crash and damage tests compare with. Shares no
-// code with wal/.
+// A simple reference model of the log's contents for the crash and damage tests. It shares no logic with src/wal.
 #pragma once
 
 #include <map>
@@ -13,7 +12,7 @@
 namespace conclave::wal {
 
 struct ModelGroup {
-  std::map<uint64_t, Entry> entries;  // by index
+  std::map<uint64_t, Entry> entries;  // keyed by log index
   Vote vote;
   SnapshotMark mark;
   LogIndex released;
@@ -36,23 +35,23 @@ struct Model {
   friend bool operator==(const Model&, const Model&) = default;
 };
 
-// What recovery found, as a model. Holes are entries of type kHole.
+// Converts the result of recovery to a model. Holes become entries of type kHole.
 [[nodiscard]] Model as_model(const Recovery& recovery);
 
-// The first difference in words; empty if there is none.
+// Describes the first difference, or returns an empty string.
 [[nodiscard]] std::string difference(const Model& expected, const Model& found);
 
 struct HistoryOptions {
   uint64_t groups = 2;
   size_t payload_max = 200;
-  uint64_t operations_max = 4;  // of one batch
+  uint64_t operations_max = 4;  // per batch
 };
 
-// Draws plausible histories: what raft would write, all kinds of changes, and applies each to the model.
+// Generates random batches like those that Raft would write.
 class History {
  public:
   History(uint64_t seed, HistoryOptions options) : random_(seed), options_(options) {}
-  // One batch; the model moves with it.
+  // Generates one batch and applies it to the model.
   void next(Batch& batch, Model& model);
 
  private:

@@ -1,5 +1,5 @@
-// Segments used again, and segments let go: no batch number comes twice, so that nothing an earlier use of a slot left
-// is taken for what this use wrote; and what only an old segment holds is not lost with it.
+// Tests segment recycling. Stale sectors must never be mistaken for new ones, and releasing a segment must not lose
+// metadata that only this segment holds.
 #include <algorithm>
 #include <array>
 #include <cstring>
@@ -41,7 +41,7 @@ Vote vote_of(uint64_t term) {
   return {.term = Term(term), .candidate = NodeId(2), .incarnation = Incarnation(1)};
 }
 
-// The sectors of segments that differ, by the batch number they carry now.
+// Returns the batch numbers of the sectors that differ between the two images.
 std::vector<uint64_t> numbers_written(const TraceImage& before, const TraceImage& now) {
   const uint32_t seed = checksum_seed(kOwner);
   std::vector<uint64_t> numbers;
@@ -57,7 +57,7 @@ std::vector<uint64_t> numbers_written(const TraceImage& before, const TraceImage
 }
 
 TEST(Reuse, NoBatchNumberComesTwice) {
-  // Lives of every length, so that a segment is left at every fill, the full one with it.
+  // Vary the number of writes between restarts, so that segments are left at every fill level.
   TraceDisk disk;
   uint64_t highest = 0;
   uint64_t index = 0;
@@ -85,9 +85,8 @@ TEST(Reuse, NoBatchNumberComesTwice) {
 }
 
 TEST(Reuse, WhatAnEarlierUseLeftAttestsNothing) {
-  // A segment filled to its end keeps its size, so it is used again with all it held; starts between the two uses that
-  // wrote little bring the numbers of both as near to each other as they can come. In the use that follows, each batch
-  // is cut in its middle: what stands behind it must not make it a hole.
+  // Recycle a full segment after short runs, so that its old and new batch numbers are as close as possible. Then tear
+  // each new batch. The stale sectors after a torn batch must not make it look acknowledged.
   for (uint64_t starts = 0; starts < kBlocks + 2; ++starts) {
     TraceDisk disk;
     uint64_t index = 0;
@@ -106,7 +105,7 @@ TEST(Reuse, WhatAnEarlierUseLeftAttestsNothing) {
     for (uint64_t i = 0; i < starts; ++i) {
       auto opened = Log::open(disk, options()).value();
       write(*opened.log, true);
-      // Takes the full segment back: the next start uses it.
+      // Recycle the full segment so that the next start uses it.
       while (opened.log->maintain().value()) {
       }
     }
@@ -115,7 +114,7 @@ TEST(Reuse, WhatAnEarlierUseLeftAttestsNothing) {
       TraceImage torn;
       disk.set_hook([&](std::string_view call) {
         if (call != "write_durable") return;
-        // Half of the batch, the head among it.
+        // Keep the first half of the batch, which includes the head.
         std::vector<bool> kept(disk.unsynced());
         for (size_t piece = 0; piece < kept.size() / 2; ++piece) kept[piece] = true;
         torn = disk.crash(kept);
@@ -134,7 +133,7 @@ TEST(Reuse, WhatAnEarlierUseLeftAttestsNothing) {
 }
 
 TEST(Reuse, AVoteOutlivesTheSegmentsItWasWrittenIn) {
-  // Nothing here keeps a segment but what only a base repeats. Power is lost at every storage call.
+  // The log holds only votes, so no entry pins a segment. Simulate a power loss at every disk call.
   TraceDisk disk;
   uint64_t acknowledged = 0;
   uint64_t under_way = 0;
@@ -191,8 +190,8 @@ TEST(Reuse, AVoteOutlivesTheSegmentsItWasWrittenIn) {
 }
 
 TEST(Reuse, ASegmentStaysWhileTheBaseBehindItCannotBeRead) {
-  // The membership stands in the first segment and in the base of the second, which rots. Later batches tell of the
-  // vote; of the membership nothing but the first segment does, until a base is written anew.
+  // The membership is stored in the first segment and in the second segment's base batch, which gets corrupted. The
+  // first segment must then be kept until a new base batch is written.
   const std::array ids = {NodeId(1), NodeId(2), NodeId(3)};
   const SnapshotMark mark{.last = {.term = Term(1), .index = LogIndex(5)}, .membership = Membership::of_voters(ids)};
   TraceDisk disk;
@@ -236,7 +235,7 @@ TEST(Reuse, ASegmentStaysWhileTheBaseBehindItCannotBeRead) {
   {
     auto opened = Log::open(rotten, options()).value();
     expect_all(opened.recovery);
-    // The base written now says it all again: with the next segment begun, the old ones go.
+    // The new base batch repeats the membership, so the old segments can be released.
     for (uint64_t i = 0; i <= kBlocks; ++i) {
       batch.clear();
       batch.vote(kGroup, vote_of(3));

@@ -4,7 +4,7 @@
 
 namespace conclave::env {
 
-// CLOCK_BOOTTIME: monotonic, counts suspend.
+// Uses CLOCK_BOOTTIME, which is monotonic and includes time spent in suspend.
 class PosixClock final : public Clock {
  public:
   [[nodiscard]] Instant now() override;

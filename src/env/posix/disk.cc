@@ -27,8 +27,8 @@ std::unexpected<Error> fail_errno(const char* call, std::string_view path, int e
   return fail(code, "{} {}: {}", call, path, strerror_r(error, text, sizeof(text)));
 }
 
-// What a failed sync left behind is unknown, whatever the reason it gives: never "no space", after which one goes on
-// (faults D7, D8).
+// A failed sync always maps to kIo, even for ENOSPC, because the state of the file is unknown
+// (docs/internals/faults.md, D7 and D8).
 std::unexpected<Error> fail_sync(const char* call, std::string_view path, int error) {
   return fail(ErrorCode::kIo, "{} {}: {}", call, path, std::generic_category().message(error));
 }
@@ -72,7 +72,7 @@ class PosixFile final : public File {
     if (direct_) {
       ASSERT(offset % kBlockBytes == 0 && bytes.size() % kBlockBytes == 0);
       ASSERT(reinterpret_cast<uintptr_t>(bytes.data()) % kBlockBytes == 0);
-      // O_DSYNC: durable when pwrite returns, and a failure is one of a sync.
+      // With O_DSYNC the write includes a sync, so any failure is treated as a failed sync.
       if (const Status written = write(offset, bytes); !written)
         return fail(ErrorCode::kIo, "{}", written.error().message);
       return {};
@@ -89,7 +89,7 @@ class PosixFile final : public File {
   Status write_back(uint64_t offset, uint64_t bytes) override {
     constexpr unsigned kAndWait = SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER;
     if (sync_file_range(descriptor_, static_cast<off_t>(offset), static_cast<off_t>(bytes), kAndWait) == 0) return {};
-    // Some sandboxes do not have it: then the sync does all.
+    // Some sandboxes lack sync_file_range. The final sync then flushes everything.
     if (errno == ENOSYS || errno == EINVAL) return {};
     return fail_sync("sync_file_range", path_, errno);
   }
@@ -183,7 +183,7 @@ Result<std::vector<std::string>> PosixDisk::list(std::string_view path) {
   }
   std::vector<std::string> names;
   errno = 0;
-  // One thread per disk, one stream per call: readdir is safe here (readdir(3), "Attributes").
+  // readdir is safe here because no other thread uses this stream (readdir(3), "Attributes").
   while (const dirent* entry = readdir(stream)) {  // NOLINT(concurrency-mt-unsafe)
     const std::string_view name = entry->d_name;
     if (name != "." && name != "..") names.emplace_back(name);
@@ -196,9 +196,9 @@ Result<std::vector<std::string>> PosixDisk::list(std::string_view path) {
 }
 
 Result<std::unique_ptr<DirectoryLock>> PosixDisk::lock() {
-  // A lock of the open file description, on a descriptor of its own: it ends with the process, however that ends.
+  // The kernel releases an flock when its descriptor is closed, even if the process crashes.
   int descriptor = openat(descriptor_, "lock", O_RDWR | O_CREAT | O_CLOEXEC, 0600);
-  // No server runs on a read-only file system. Commands that only read there lock the directory itself.
+  // On a read-only file system, offline tools lock the directory itself. No server can be running there.
   if (descriptor < 0 && errno == EROFS) descriptor = openat(descriptor_, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   if (descriptor < 0) return fail_errno("open", "lock", errno);
   if (flock(descriptor, LOCK_EX | LOCK_NB) != 0) {

@@ -7,8 +7,8 @@
 
 namespace conclave::env {
 
-// A directory of the real file system. Names are resolved against an open descriptor of it, so that the directory may
-// be renamed under a running server without harm.
+// A Disk on the real file system. Paths are resolved against an open descriptor, so the directory can be renamed while
+// the server runs.
 class PosixDisk final : public Disk {
  public:
   // The directory must exist.

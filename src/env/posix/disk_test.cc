@@ -17,7 +17,7 @@ namespace {
 int next_sync_fails_with = 0;
 }  // namespace
 
-// In the place of the C library's, so that a sync can fail as only some file systems make it fail.
+// Overrides the C library's fdatasync so that tests can inject errors.
 extern "C" int fdatasync(int descriptor) {
   if (const int error = std::exchange(next_sync_fails_with, 0); error != 0) {
     errno = error;
@@ -59,7 +59,7 @@ TEST_F(PosixDiskTest, WhatIsWrittenIsRead) {
   EXPECT_EQ((*file)->size().value(), 4U);
 }
 
-// After "no space" of a write one goes on; never after that of a sync.
+// ENOSPC from a write is recoverable, but ENOSPC from a sync is not.
 TEST_F(PosixDiskTest, AFailedSyncIsFinalWhateverItsError) {
   auto file = disk_->open("a", {.mode = OpenMode::kCreate});
   ASSERT_TRUE(file) << file.error().message;

@@ -8,7 +8,7 @@ namespace conclave::env {
 
 uint64_t PosixRandom::next() {
   uint64_t value = 0;
-  // Up to 256 bytes are never cut short once the pool is ready (getrandom(2)).
+  // getrandom(2) never returns a short read for requests of up to 256 bytes.
   const ssize_t got = getrandom(&value, sizeof(value), 0);
   ASSERT_CMP(got, ==, static_cast<ssize_t>(sizeof(value)));
   return value;

@@ -4,7 +4,7 @@
 
 namespace conclave::env {
 
-// getrandom(2): the kernel's generator.
+// Reads from the kernel's generator with getrandom(2).
 class PosixRandom final : public Random {
  public:
   [[nodiscard]] uint64_t next() override;

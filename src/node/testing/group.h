@@ -1,4 +1,4 @@
-// For tests of replicas: a group of them in one thread, with the clock, messages and writes in the test's hands.
+// A single-threaded test cluster of replicas, in which the test controls the clock, the messages and the writes.
 #pragma once
 
 #include <deque>
@@ -60,7 +60,7 @@ inline std::string grant_body(int64_t ttl_seconds, int64_t id) {
   return body;
 }
 
-// What the log would keep of these batches.
+// Applies a batch to the in-memory model of the disk.
 inline void apply(raft::Durable& durable, const wal::Batch& batch) {
   for (const wal::Operation& operation : batch.operations()) {
     switch (operation.kind) {
@@ -85,7 +85,6 @@ inline void apply(raft::Durable& durable, const wal::Batch& batch) {
   }
 }
 
-// Replicas in one thread, with messages and writes in the test's hands.
 class Group {
  public:
   struct Answer {
@@ -97,18 +96,18 @@ class Group {
     uint64_t id = 0;
     raft::Durable durable;
     Boot boot;
-    std::unique_ptr<Replica> replica;  // null: down
+    std::unique_ptr<Replica> replica;  // null while the server is down
     std::deque<std::pair<WriteSequence, wal::Batch>> writes;
     bool disk_stopped = false;
     int reserves_used = 0;
-    uint64_t build = 1;  // the feature level it knows from its next start on
+    uint64_t build = 1;  // the highest supported feature level after the next restart
 
     void store(StorageJob job) override {
       if (std::holds_alternative<UseReserveJob>(job)) {
         ++reserves_used;
         return;
       }
-      auto& persist = std::get<PersistJob>(job);  // none of these logs is long enough for a snapshot
+      auto& persist = std::get<PersistJob>(job);  // these tests write too little to trigger a snapshot
       writes.emplace_back(persist.sequence, std::move(persist.batch));
     }
     [[nodiscard]] keyspace::Keyspace& keyspace() const { return replica->keyspace(); }
@@ -152,7 +151,7 @@ class Group {
     for (uint64_t id = 1; id <= count; ++id) restart(id);
   }
 
-  // A server with an empty disk, which waits for a leader to reach it.
+  // Starts a server with an empty disk that is not yet a member.
   void add_empty(uint64_t id) {
     Member& member = members_[id];
     member.group = this;
@@ -206,7 +205,7 @@ class Group {
       member.replica->flush(now);
     }
   }
-  // One message, by its place in the queue.
+  // Delivers the message at position `which` in the queue.
   void deliver(size_t which) {
     auto [from, to, frame] = std::move(mail_[which]);
     mail_.erase(mail_.begin() + static_cast<ptrdiff_t>(which));
@@ -288,7 +287,7 @@ class Group {
     return last_ticket_;
   }
   std::string kind(Ticket ticket) { return answers.contains(ticket) ? answers.at(ticket).kind : "none"; }
-  // Keys of that name in the state of a replica: 0 or 1.
+  // Returns 1 if the key exists on replica `at`, and 0 otherwise.
   int64_t count(uint64_t at, const std::string& key) {
     std::string body;
     keyspace::RangeRequest request;

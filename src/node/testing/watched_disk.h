@@ -1,6 +1,5 @@
 #pragma once
 
-#include <atomic>
 #include <cstdint>
 #include <memory>
 #include <span>
@@ -11,33 +10,26 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
-#include "env/disk.h"
+#include "env/testing/forwarding_disk.h"
 
 namespace conclave::node::testing {
 
-// Counts what is read, and can be full.
-class WatchedDisk final : public env::Disk {
+// A Disk wrapper that counts the bytes read and can simulate a full disk.
+class WatchedDisk final : public env::ForwardingDisk {
  public:
-  explicit WatchedDisk(env::Disk& disk) : disk_(disk) {}
+  using ForwardingDisk::ForwardingDisk;
   uint64_t bytes_read = 0;
-  std::atomic<bool> full = false;
-  bool snapshots_full = false;  // until a snapshot is removed
+  bool snapshots_full = false;  // snapshot writes fail until a snapshot is removed
 
   Result<std::unique_ptr<env::File>> open(std::string_view path, env::OpenOptions options) override {
-    ASSIGN_OR_RETURN(auto file, disk_.open(path, options));
+    ASSIGN_OR_RETURN(auto file, ForwardingDisk::open(path, options));
     return std::make_unique<File>(std::move(file), bytes_read,
                                   path.starts_with("snapshots/") ? &snapshots_full : nullptr);
   }
-  Status rename(std::string_view from, std::string_view to) override { return disk_.rename(from, to); }
   Status remove(std::string_view path) override {
     if (path.starts_with("snapshots/")) snapshots_full = false;
-    return disk_.remove(path);
+    return ForwardingDisk::remove(path);
   }
-  Status create_directory(std::string_view path) override { return disk_.create_directory(path); }
-  Status sync_directory(std::string_view path) override { return disk_.sync_directory(path); }
-  Result<std::vector<std::string>> list(std::string_view path) override { return disk_.list(path); }
-  Result<std::unique_ptr<env::DirectoryLock>> lock() override { return disk_.lock(); }
-  Result<uint64_t> free_bytes() override { return full ? Result<uint64_t>(0) : disk_.free_bytes(); }
 
  private:
   class File final : public env::File {
@@ -61,9 +53,8 @@ class WatchedDisk final : public env::Disk {
    private:
     std::unique_ptr<env::File> file_;
     uint64_t& bytes_read_;
-    const bool* full_;  // null: never
+    const bool* full_;  // null if writes to this file never fail
   };
-  env::Disk& disk_;
 };
 
 }  // namespace conclave::node::testing

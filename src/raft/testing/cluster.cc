@@ -10,7 +10,7 @@ namespace conclave::raft {
 namespace {
 
 constexpr GroupId kGroup{7};
-// Snapshots in these tests have this many bytes, sent in pieces of four.
+// The sizes of the fake snapshots and of their chunks.
 constexpr uint64_t kSnapshotBytes = 10;
 constexpr uint64_t kChunkBytes = 4;
 
@@ -110,7 +110,7 @@ void Cluster::finish_step(Server& stepped) {
   }
   for (Outgoing& outgoing : output_.messages) {
     if (auto* chunk = std::get_if<SnapshotChunk>(&outgoing.message.body)) {
-      // The driver's part: the bytes.
+      // Fill in the chunk's bytes, as the real driver does.
       static const std::string bytes(kSnapshotBytes, 's');
       chunk->total = kSnapshotBytes;
       chunk->bytes = ByteView(bytes).substr(chunk->offset, kChunkBytes);
@@ -176,7 +176,7 @@ bool Cluster::deliver_one(const std::function<bool(const Message&)>& wanted) {
   auto found = std::ranges::find_if(
       flights_, [&](const OwnedMessage& flight) { return wanted == nullptr || wanted(flight.message()); });
   if (found == flights_.end()) return false;
-  // Through bytes and back, as a real link carries it.
+  // Encode and decode the message to exercise the codec.
   std::string bytes;
   encode(found->message(), bytes);
   flights_.erase(found);
@@ -202,7 +202,7 @@ void Cluster::drop(const std::function<bool(const Message&)>& unwanted) {
 
 void Cluster::deliver_all() {
   for (auto& [id, each] : servers_) complete_writes(each);
-  // Bounded: a storm that feeds itself is a violation too.
+  // An endless exchange of messages counts as a violation.
   for (int rounds = 0; deliver_one(); ++rounds) {
     if (rounds > 200'000) {
       violations_.push_back("messages without end");
@@ -285,7 +285,7 @@ uint64_t Cluster::leader() {
 }
 
 void Cluster::elect(uint64_t id) {
-  // Everybody is silent long enough to listen to another, then this one speaks first.
+  // Try a leadership transfer first. Otherwise let all election timers expire and tick only the chosen server.
   for (int attempt = 0; attempt < 50 && leader() != id; ++attempt) {
     if (const uint64_t old = leader(); old != 0) {
       advance(defaults_.heartbeat_interval);
@@ -309,7 +309,7 @@ uint64_t Cluster::settle(Duration limit) {
     const uint64_t id = leader();
     if (id == 0) continue;
     const Status status = raft(id).status();
-    // Has committed in its term: it leads in deed.
+    // The leader is established once it has committed an entry of its term.
     if (status.commit == status.last.index && status.last.term == status.term) return id;
   }
   return 0;

@@ -1,5 +1,5 @@
-// Several cores in one thread, with every message and every write in the test's hands. Each step is judged by the
-// invariants; what was committed anywhere is compared everywhere.
+// A single-threaded test cluster of Raft instances, in which the test controls every message and write. It checks the
+// invariants after each step, and that all servers commit the same entries.
 #pragma once
 
 #include <deque>
@@ -21,35 +21,35 @@ class Cluster {
     NodeId id;
     Options options;
     Durable durable;
-    std::unique_ptr<Raft> raft;  // null: down
+    std::unique_ptr<Raft> raft;  // null while the server is down
     std::deque<OwnedWrite> writes;
     std::vector<std::pair<WriteSequence, OwnedMessage>> held;  // messages that wait for a write
-    bool disk_stopped = false;                                 // writes pile up until complete_writes
+    bool disk_stopped = false;                                 // while true, writes are queued but not completed
     LogIndex applied;
     std::vector<ReadResult> reads;
     Boot boot{1};
-    // A snapshot being received: bytes so far.
+    // The bytes received so far of each incoming snapshot.
     std::map<LogIndex, uint64_t> partial;
   };
-  // Says what happened, a line each, if set.
+  // Receives one line of text per event.
   using Trace = std::function<void(const std::string&)>;
 
-  // Servers 1..count, all voters.
+  // Starts `count` voters with the ids 1 to `count`.
   explicit Cluster(uint64_t count, const Options& defaults = {});
 
   // ---- Time ----
   [[nodiscard]] Instant now() const { return now_; }
-  // Lets time pass, running deadlines in order and delivering as deliver_all does.
+  // Advances the clock, firing timers in order and delivering all messages.
   void advance(Duration duration);
-  // Lets time pass for one server only, as if the others stood still: until its next deadline.
+  // Advances the clock to one server's next deadline and ticks only that server.
   void fire_deadline(uint64_t id);
 
   // ---- Servers ----
   Server& server(uint64_t id);
   Raft& raft(uint64_t id) { return *server(id).raft; }
-  // A server that is no member yet, with an empty disk.
+  // Starts a server with an empty disk that is not yet a member.
   void add_server(uint64_t id);
-  void crash(uint64_t id);  // what is not durable is lost
+  void crash(uint64_t id);  // loses the writes that are not yet durable
   void restart(uint64_t id, const std::vector<LogIndex>& holes = {}, bool keep_terms = false);
   void restart_with(uint64_t id, Recovered&& recovered);
   void stop_disk(uint64_t id) { server(id).disk_stopped = true; }
@@ -58,38 +58,38 @@ class Cluster {
   [[nodiscard]] bool up(uint64_t id) { return server(id).raft != nullptr; }
 
   // ---- Inputs ----
-  // The output stays until the next input to the same cluster.
+  // The returned output is valid until the next step of any server.
   const Output& step(uint64_t id, const Input& input);
   const Output& propose(uint64_t id, std::string_view command);
   const Output& read(uint64_t id, uint64_t context);
-  void snapshot(uint64_t id, uint64_t keep = 0);  // of all applied, keeping `keep` entries before it
+  void snapshot(uint64_t id, uint64_t keep = 0);  // retains the last `keep` applied entries in the log
 
   // ---- Network ----
   [[nodiscard]] const std::deque<OwnedMessage>& flights() const { return flights_; }
-  // Links that lose everything; directed.
+  // Drops all further messages in one direction.
   void cut(uint64_t from, uint64_t to) { cut_[{from, to}] = true; }
   void isolate(uint64_t id);
   void heal_all() { cut_.clear(); }
-  // True for messages that are lost on the way; called as each is sent.
+  // Drops each new message for which `lose` returns true.
   void set_filter(std::function<bool(const Message&)> lose) { lose_ = std::move(lose); }
-  // Delivers the oldest message under way that `wanted` accepts; false if there is none.
+  // Delivers the oldest in-flight message that `wanted` accepts. Returns false if there is none.
   bool deliver_one(const std::function<bool(const Message&)>& wanted = nullptr);
   void drop(const std::function<bool(const Message&)>& unwanted);
   void inject(OwnedMessage message) { flights_.push_back(std::move(message)); }
-  // Messages and writes until nothing is under way.
+  // Delivers messages and completes writes until none are left.
   void deliver_all();
 
-  // ---- Questions ----
-  // The leader of the highest term among those up, or zero.
+  // ---- Leaders and results ----
+  // Returns the running leader with the highest term, or zero.
   uint64_t leader();
-  // Makes server `id` leader: by its own election, then all settled.
+  // Makes server `id` the leader and delivers all messages.
   void elect(uint64_t id);
-  // Time passes until there is a leader that all reachable know; its id.
+  // Advances time until a leader has committed its whole log. Returns its id, or zero on timeout.
   uint64_t settle(Duration limit = std::chrono::seconds(20));
-  [[nodiscard]] std::vector<std::string> committed(uint64_t id);  // commands, in order
+  [[nodiscard]] std::vector<std::string> committed(uint64_t id);  // the committed commands, in order
   [[nodiscard]] const std::vector<std::string>& violations() const { return violations_; }
   void set_trace(Trace trace) { trace_ = std::move(trace); }
-  // Every message ever refused, by reason.
+  // Returns the number of rejected inputs per reason.
   [[nodiscard]] const std::map<Refusal, int>& refusals() const { return refusals_; }
 
  private:

@@ -1,5 +1,4 @@
-// What one server has on its disk, as a value: for tests of the core alone. Applies writes the way step.h says a log
-// must.
+// An in-memory model of one server's disk for Raft tests. It applies writes as step.h specifies.
 #pragma once
 
 #include <map>
@@ -10,7 +9,7 @@
 
 namespace conclave::raft {
 
-// A write with the memory it points into, for as long as the disk takes.
+// A copy of a Write that owns its entries, so that it outlives the step.
 struct OwnedWrite {
   explicit OwnedWrite(const Write& write);
   WriteSequence sequence;
@@ -31,10 +30,11 @@ struct Durable {
   LogIndex commit;
   std::vector<Floor> floors;
 
-  // A new cluster's first state: these voters, this server one of them or none.
+  // Returns the initial state of a server in a new cluster.
   static Durable bootstrap(GroupId group, NodeId self, const Membership& membership);
   void apply(const OwnedWrite& write);
-  // What a log would report. `holes` lose their content; `keep_terms` says whether their terms are still known.
+  // Returns the state that recovery would find if the entries in `holes` were damaged. With `keep_terms`, their terms
+  // are still readable.
   [[nodiscard]] Recovered recover(const std::vector<LogIndex>& holes = {}, bool keep_terms = false) const;
 };
 

@@ -1,4 +1,4 @@
-// StateLoad: a snapshot file being read into a new keyspace, in pieces.
+// Loads a snapshot file into a new keyspace incrementally.
 #pragma once
 
 #include <memory>
@@ -15,10 +15,10 @@ namespace conclave::node {
 class StateLoad {
  public:
   [[nodiscard]] static Result<StateLoad> begin(env::Disk& disk, GroupId group, const SnapshotMark& mark);
-  // A piece; true once the keyspace holds all of it.
+  // Loads the next piece. Returns true when the whole snapshot is loaded.
   [[nodiscard]] Result<bool> step();
   [[nodiscard]] const SnapshotMark& mark() const { return mark_; }
-  // Once step() said true.
+  // Must be called only after step() has returned true.
   [[nodiscard]] std::unique_ptr<keyspace::Keyspace> take() { return std::move(keyspace_); }
 
  private:

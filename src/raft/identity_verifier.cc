@@ -1,4 +1,4 @@
-#include "raft/identity.h"
+#include "raft/identity_verifier.h"
 
 #include "base/mark.h"
 #include "raft/election.h"

@@ -1,4 +1,4 @@
-#include "node/state_load.h"
+#include "node/state_loader.h"
 
 #include <string>
 

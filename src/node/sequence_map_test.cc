@@ -1,4 +1,4 @@
-#include "node/numbered.h"
+#include "node/sequence_map.h"
 
 #include <map>
 
@@ -23,13 +23,13 @@ TEST(Numbered, IsAsAMap) {
         numbered.add(last, last * 3);
         map.emplace(last, last * 3);
         break;
-      case 2:  // the oldest
+      case 2:  // erase the oldest value
         if (map.empty()) break;
         EXPECT_EQ(numbered.next(0), map.begin()->first);
         numbered.erase(map.begin()->first);
         map.erase(map.begin());
         break;
-      case 3:  // any
+      case 3:  // erase a random value
         numbered.erase(number);
         map.erase(number);
         break;
