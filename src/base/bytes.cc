@@ -15,7 +15,7 @@ SharedBytes SharedBytes::concat(ByteView first, ByteView second) {
   ASSERT_CMP(size, <=, static_cast<size_t>(std::numeric_limits<uint32_t>::max()));
   void* memory = std::malloc(sizeof(Buffer) + size);
   ASSERT(memory != nullptr);
-  auto* buffer = new (memory) Buffer{.owners = 1, .size = static_cast<uint32_t>(size)};
+  auto* buffer = new (memory) Buffer{.ref_count = 1, .size = static_cast<uint32_t>(size)};
   char* data = reinterpret_cast<char*>(buffer + 1);
   if (!first.empty()) std::memcpy(data, first.data(), first.size());
   if (!second.empty()) std::memcpy(data + first.size(), second.data(), second.size());
@@ -39,17 +39,17 @@ void ByteWriter::varint(uint64_t value) {
 uint64_t ByteReader::varint() {
   uint64_t value = 0;
   for (unsigned shift = 0; shift < 64; shift += 7) {
-    if (rest_.empty()) return fault<uint64_t>();
+    if (rest_.empty()) return set_error<uint64_t>();
     const auto byte = static_cast<uint8_t>(rest_.front());
     rest_.remove_prefix(1);
-    if (shift == 63 && byte > 1) return fault<uint64_t>();  // overflows 64 bits
+    if (shift == 63 && byte > 1) return set_error<uint64_t>();  // overflows 64 bits
     value |= static_cast<uint64_t>(byte & 0x7f) << shift;
     if ((byte & 0x80) == 0) {
-      if (byte == 0 && shift != 0) return fault<uint64_t>();  // not the shortest encoding
+      if (byte == 0 && shift != 0) return set_error<uint64_t>();  // not the shortest encoding
       return value;
     }
   }
-  return fault<uint64_t>();
+  return set_error<uint64_t>();
 }
 
 bool is_utf8(ByteView bytes) {

@@ -55,16 +55,16 @@ class SharedBytes {
 
  private:
   struct Buffer {
-    std::atomic<uint32_t> owners;
+    std::atomic<uint32_t> ref_count;
     uint32_t size;
     // The `size` bytes of data follow this struct in memory.
   };
   [[nodiscard]] const char* data() const { return reinterpret_cast<const char*>(buffer_ + 1); }
   void retain() const {
-    if (buffer_ != nullptr) buffer_->owners.fetch_add(1, std::memory_order_relaxed);
+    if (buffer_ != nullptr) buffer_->ref_count.fetch_add(1, std::memory_order_relaxed);
   }
   void release() {
-    if (buffer_ != nullptr && buffer_->owners.fetch_sub(1, std::memory_order_acq_rel) == 1) free_buffer(buffer_);
+    if (buffer_ != nullptr && buffer_->ref_count.fetch_sub(1, std::memory_order_acq_rel) == 1) free_buffer(buffer_);
     buffer_ = nullptr;
   }
   static void free_buffer(Buffer* buffer);
@@ -116,7 +116,7 @@ class ByteReader {
   explicit ByteReader(ByteView bytes) : rest_(bytes) {}
   template <std::unsigned_integral T>
   T fixed() {
-    if (rest_.size() < sizeof(T)) return fault<T>();
+    if (rest_.size() < sizeof(T)) return set_error<T>();
     T value = load_le<T>(rest_.data());  // NOLINT(bugprone-suspicious-stringview-data-usage): the size is checked above
     rest_.remove_prefix(sizeof(T));
     return value;
@@ -125,7 +125,7 @@ class ByteReader {
   uint64_t varint();
   ByteView sized() { return raw(varint()); }
   ByteView raw(uint64_t size) {
-    if (!ok_ || size > rest_.size()) return fault<ByteView>();
+    if (!ok_ || size > rest_.size()) return set_error<ByteView>();
     ByteView bytes = rest_.substr(0, size);
     rest_.remove_prefix(size);
     return bytes;
@@ -135,11 +135,11 @@ class ByteReader {
   [[nodiscard]] bool finished() const { return ok_ && rest_.empty(); }
   [[nodiscard]] ByteView rest() const { return rest_; }
   // Marks the input as malformed. Decoders call this when a field has an invalid value.
-  void reject() { (void)fault<uint64_t>(); }
+  void reject() { (void)set_error<uint64_t>(); }
 
  private:
   template <class T>
-  T fault() {
+  T set_error() {
     ok_ = false;
     rest_ = {};
     return T{};

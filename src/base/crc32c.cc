@@ -61,14 +61,14 @@ __attribute__((target("sse4.2"))) void crc32c_four_sse42(const char* const (&buf
 
 using Implementation = uint32_t (*)(ByteView, uint32_t);
 
-Implementation choose() {
+Implementation choose_implementation() {
 #if defined(__x86_64__)
   if (__builtin_cpu_supports("sse4.2")) return crc32c_sse42;
 #endif
   return crc32c_portable;
 }
 
-const Implementation kImplementation = choose();
+const Implementation kImplementation = choose_implementation();
 
 }  // namespace
 

@@ -9,7 +9,7 @@
 namespace conclave {
 namespace {
 
-void branch(bool taken) {
+void marked_branch(bool taken) {
   if (taken) REACHED(test_taken);
   if (!taken) REACHED(test_not_taken);
 }
@@ -24,8 +24,8 @@ uint64_t hits(const char* name) {
 
 TEST(Mark, CountsAndKnowsWhatWasNeverReached) {
   EXPECT_EQ(hits("test_taken"), 0U);
-  branch(true);
-  branch(true);
+  marked_branch(true);
+  marked_branch(true);
   EXPECT_EQ(hits("test_taken"), 2U);
   EXPECT_EQ(hits("test_not_taken"), 0U);
 }

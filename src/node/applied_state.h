@@ -19,7 +19,7 @@ class AppliedState {
   // Returns true if this server was a member during this boot and has applied its own removal.
   [[nodiscard]] bool is_removed() const { return is_removed_; }
   // Returns true if this server is the leader and has applied the first entry of its term.
-  [[nodiscard]] bool is_ready_to_lead() const { return driver_.leads() && applied_term_ == raft_.term(); }
+  [[nodiscard]] bool is_ready_to_lead() const { return driver_.is_leader() && applied_term_ == raft_.term(); }
 
   void set_applied(LogIndex index) { applied_ = index; }
   void set_applied_term(Term term) { applied_term_ = term; }

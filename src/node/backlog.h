@@ -13,23 +13,23 @@ namespace conclave::node {
 class Backlog {
  public:
   // Records proposals up to index `last`. A new term discards the backlog of earlier terms.
-  void note_proposed(Instant now, Term term, LogIndex last, size_t bytes);
-  void note_applied(Term term, LogIndex index, size_t bytes);
+  void record_proposed(Instant now, Term term, LogIndex last, size_t bytes);
+  void record_applied(Term term, LogIndex index, size_t bytes);
 
   [[nodiscard]] size_t bytes(Term term) const { return term == term_ ? bytes_ : 0; }
-  // Returns the age of the oldest proposal, overestimated by at most kGrain, or zero if there is none.
+  // Returns the age of the oldest proposal, overestimated by at most kAgeResolution, or zero if there is none.
   [[nodiscard]] Duration age(Instant now, Term term) const;
 
-  static constexpr Duration kGrain = std::chrono::milliseconds(10);
+  static constexpr Duration kAgeResolution = std::chrono::milliseconds(10);
 
  private:
-  struct Proposed {
+  struct TimeBucket {
     Instant at;  // time of the first proposal in this bucket
     LogIndex last;
   };
   Term term_;
   size_t bytes_ = 0;
-  std::deque<Proposed> proposed_;  // oldest first, at least kGrain apart
+  std::deque<TimeBucket> buckets_;  // oldest first, at least kAgeResolution apart
 };
 
 }  // namespace conclave::node

@@ -14,7 +14,7 @@ ClusterSettings::ClusterSettings(const ReplicaContext& context, RaftDriver& driv
     : driver_(driver), state_(state), options_(context.options), world_(context.world), raft_(driver.raft()) {}
 
 Instant ClusterSettings::next_deadline() const {
-  if (!driver_.leads() || state_.applied_term() != raft_.term() || feature_level_ >= options_.feature_level_max)
+  if (!driver_.is_leader() || state_.applied_term() != raft_.term() || feature_level_ >= options_.feature_level_max)
     return kNever;
   if (is_feature_level_held(state_.keyspace())) return kNever;
   if (query_term_ != raft_.term() || queried_at_ == Instant::min()) return Instant::min();
@@ -33,7 +33,7 @@ void ClusterSettings::reload(Instant now) {
 
 void ClusterSettings::raise_feature_level(Instant now) {
   const Term term = raft_.term();
-  if (!driver_.leads() || state_.applied_term() != term || feature_level_ >= options_.feature_level_max) return;
+  if (!driver_.is_leader() || state_.applied_term() != term || feature_level_ >= options_.feature_level_max) return;
   if (is_feature_level_held(state_.keyspace())) return;
   if (query_term_ != term) {
     query_term_ = term;
@@ -44,18 +44,18 @@ void ClusterSettings::raise_feature_level(Instant now) {
   queried_at_ = now;
   const Membership& membership = raft_.membership();
   uint64_t level = options_.feature_level_max;
-  bool all_told = true;
+  bool all_replied = true;
   for (const Member& member : membership.members()) {
     if (member.id == options_.raft.self) continue;
-    const auto told = peer_levels_.find(member.id);
-    if (told != peer_levels_.end()) {
-      level = std::min(level, told->second);
+    const auto reported = peer_levels_.find(member.id);
+    if (reported != peer_levels_.end()) {
+      level = std::min(level, reported->second);
       continue;
     }
-    all_told = false;
+    all_replied = false;
     world_.send(member.id, env::Lane::kForward, encode(FeatureQuery{.group = options_.raft.group, .term = term}));
   }
-  if (!all_told) return;
+  if (!all_replied) return;
   // Query again next time, because a member can be upgraded or downgraded at any moment.
   peer_levels_.clear();
   if (level <= feature_level_) return;
@@ -81,14 +81,14 @@ void ClusterSettings::on(Instant, NodeId from, const FeatureQuery& frame) {
 }
 
 void ClusterSettings::on(Instant, NodeId from, const Features& frame) {
-  if (!driver_.leads() || frame.term != raft_.term() || query_term_ != frame.term) return;
+  if (!driver_.is_leader() || frame.term != raft_.term() || query_term_ != frame.term) return;
   if (!raft_.membership().contains(from)) return;
   peer_levels_[from] = frame.level;
   // Once all members have replied, evaluate the replies in this turn.
-  const bool all_told = std::ranges::all_of(raft_.membership().members(), [this](const Member& member) {
+  const bool all_replied = std::ranges::all_of(raft_.membership().members(), [this](const Member& member) {
     return member.id == options_.raft.self || peer_levels_.contains(member.id);
   });
-  if (all_told) queried_at_ = Instant::min();
+  if (all_replied) queried_at_ = Instant::min();
 }
 
 }  // namespace conclave::node

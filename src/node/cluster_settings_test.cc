@@ -18,8 +18,8 @@ TEST(ReplicaTest, TheFeatureLevelIsRaisedOnceAllMembersKnowIt) {
       text += group.up(id) ? fmt::format("{}", group.replica(id).feature_level()) : "-";
     return text;
   };
-  const auto upgrade = [&](uint64_t id, uint64_t build) {
-    group.member(id).build = build;
+  const auto upgrade = [&](uint64_t id, uint64_t feature_level_max) {
+    group.member(id).feature_level_max = feature_level_max;
     group.crash(id);
     group.restart(id);
     group.elect();
@@ -32,7 +32,7 @@ TEST(ReplicaTest, TheFeatureLevelIsRaisedOnceAllMembersKnowIt) {
   upgrade(3, 2);
   EXPECT_EQ(levels(), "222") << "as far as all know";
   upgrade(1, 3);
-  group.member(3).build = 3;
+  group.member(3).feature_level_max = 3;
   group.crash(3);
   group.elect();
   group.advance(seconds(10));
@@ -40,11 +40,11 @@ TEST(ReplicaTest, TheFeatureLevelIsRaisedOnceAllMembersKnowIt) {
   group.restart(3);
   group.advance(seconds(3));
   EXPECT_EQ(levels(), "333");
-  for (uint64_t id = 1; id <= 3; ++id) EXPECT_EQ(group.member(id).outdated_by, 0U);
+  for (uint64_t id = 1; id <= 3; ++id) EXPECT_EQ(group.member(id).unsupported_level, 0U);
   // After a downgrade, the server reports that it is outdated.
   upgrade(2, 2);
-  EXPECT_EQ(group.member(2).outdated_by, 3U);
-  EXPECT_EQ(group.member(1).outdated_by, 0U);
+  EXPECT_EQ(group.member(2).unsupported_level, 3U);
+  EXPECT_EQ(group.member(1).unsupported_level, 0U);
 }
 
 TEST(ReplicaTest, AHeldFeatureLevelRisesOnceItIsLetGo) {
@@ -53,7 +53,7 @@ TEST(ReplicaTest, AHeldFeatureLevelRisesOnceItIsLetGo) {
   group.put_record(group.leader(), kFeatureLevelHeldRecord, kSettingOn);
   group.advance(seconds(1));
   for (uint64_t id = 1; id <= 3; ++id) {
-    group.member(id).build = 2;
+    group.member(id).feature_level_max = 2;
     group.crash(id);
     group.restart(id);
     group.elect();
@@ -62,15 +62,15 @@ TEST(ReplicaTest, AHeldFeatureLevelRisesOnceItIsLetGo) {
   const uint64_t leader = group.elect();
   EXPECT_EQ(group.replica(leader).feature_level(), 1U);
   // A downgrade works while the level is held.
-  group.member(1).build = 1;
+  group.member(1).feature_level_max = 1;
   group.crash(1);
   group.restart(1);
   group.advance(seconds(3));
-  EXPECT_EQ(group.member(1).outdated_by, 0U);
+  EXPECT_EQ(group.member(1).unsupported_level, 0U);
   group.put_record(group.elect(), kFeatureLevelHeldRecord, kSettingOff);
   group.advance(seconds(3));
   EXPECT_EQ(group.replica(2).feature_level(), 1U) << "one does not know it";
-  group.member(1).build = 2;
+  group.member(1).feature_level_max = 2;
   group.crash(1);
   group.restart(1);
   group.elect();
@@ -82,9 +82,9 @@ TEST(ReplicaTest, ALearnerCountsForTheFeatureLevelToo) {
   Group group(3);
   for (uint64_t id = 1; id <= 3; ++id) {
     group.crash(id);
-    group.member(id).build = 2;
+    group.member(id).feature_level_max = 2;
   }
-  group.add_empty(4);
+  group.add_empty_server(4);
   for (uint64_t id = 1; id <= 3; ++id) group.restart(id);
   const uint64_t leader = group.elect();
   EXPECT_EQ(group.replica(leader).feature_level(), 2U);
@@ -92,24 +92,24 @@ TEST(ReplicaTest, ALearnerCountsForTheFeatureLevelToo) {
   const Ticket added = group.administer(leader, MemberChangeKind::kAddLearner, 4);
   group.advance(seconds(3));
   EXPECT_EQ(group.kind(added), "done");
-  EXPECT_EQ(group.member(4).outdated_by, 2U);
+  EXPECT_EQ(group.member(4).unsupported_level, 2U);
   // The outdated learner keeps the level from rising until it is removed or upgraded.
   for (uint64_t id = 1; id <= 3; ++id) {
-    group.member(id).build = 3;
+    group.member(id).feature_level_max = 3;
     group.crash(id);
     group.restart(id);
   }
   group.elect();
   group.advance(seconds(3));
   EXPECT_EQ(group.replica(leader).feature_level(), 2U);
-  group.member(4).build = 3;
+  group.member(4).feature_level_max = 3;
   group.crash(4);
   group.restart(4);
   group.advance(seconds(3));
   EXPECT_EQ(group.replica(leader).feature_level(), 3U);
 }
 
-TEST(ReplicaTest, ASettingStandsInTheLogAndOutlivesAStart) {
+TEST(ReplicaTest, ASettingIsReplicatedAndSurvivesARestart) {
   Group group(3);
   const uint64_t leader = group.elect();
   const uint64_t follower = leader == 1 ? 2 : 1;

@@ -12,38 +12,39 @@ constexpr size_t kPeersKept = 64;
 
 }  // namespace
 
-DigestComparison::Said& DigestComparison::at(LogIndex index) {
-  Said& said = kept_[index];
+DigestComparison::DigestsAtIndex& DigestComparison::at(LogIndex index) {
+  DigestsAtIndex& digests = digests_by_index_[index];
   // Evict the lowest index, unless it was just added.
-  if (kept_.size() > kIndexesKept && kept_.begin()->first != index) kept_.erase(kept_.begin());
-  return said;
+  if (digests_by_index_.size() > kIndexesKept && digests_by_index_.begin()->first != index)
+    digests_by_index_.erase(digests_by_index_.begin());
+  return digests;
 }
 
-DigestComparison::Verdict DigestComparison::note_own(LogIndex index, uint64_t digest, const Membership& membership) {
-  Said& said = at(index);
-  said.own = digest;
-  return judge(said, membership);
+DigestComparison::Verdict DigestComparison::record_own(LogIndex index, uint64_t digest, const Membership& membership) {
+  DigestsAtIndex& digests = at(index);
+  digests.own = digest;
+  return compare(digests, membership);
 }
 
-DigestComparison::Verdict DigestComparison::note_peer(NodeId peer, LogIndex index, uint64_t digest,
-                                                      const Membership& membership) {
-  if (kept_.size() >= kIndexesKept && index < kept_.begin()->first) return Verdict::kNone;
-  Said& said = at(index);
-  if (said.peers.size() < kPeersKept || said.peers.contains(peer)) said.peers[peer] = digest;
-  return judge(said, membership);
+DigestComparison::Verdict DigestComparison::record_peer(NodeId peer, LogIndex index, uint64_t digest,
+                                                        const Membership& membership) {
+  if (digests_by_index_.size() >= kIndexesKept && index < digests_by_index_.begin()->first) return Verdict::kNone;
+  DigestsAtIndex& digests = at(index);
+  if (digests.peers.size() < kPeersKept || digests.peers.contains(peer)) digests.peers[peer] = digest;
+  return compare(digests, membership);
 }
 
-DigestComparison::Verdict DigestComparison::judge(const Said& said, const Membership& membership) {
-  if (!said.own) return Verdict::kNone;
+DigestComparison::Verdict DigestComparison::compare(const DigestsAtIndex& digests, const Membership& membership) {
+  if (!digests.own) return Verdict::kNone;
   std::map<uint64_t, size_t> others;
-  for (const auto& [peer, digest] : said.peers) {
+  for (const auto& [peer, digest] : digests.peers) {
     const Member* member = membership.find(peer);
-    if (member != nullptr && member->role == MemberRole::kVoter && digest != *said.own) ++others[digest];
+    if (member != nullptr && member->role == MemberRole::kVoter && digest != *digests.own) ++others[digest];
   }
   const auto voters = static_cast<size_t>(std::ranges::count(membership.members(), MemberRole::kVoter, &Member::role));
   if (others.empty()) return Verdict::kNone;
   const bool odd = std::ranges::any_of(others, [&](const auto& other) { return other.second > voters / 2; });
-  return odd ? Verdict::kOdd : Verdict::kDiffer;
+  return odd ? Verdict::kSelfDiverged : Verdict::kMismatch;
 }
 
 }  // namespace conclave::node

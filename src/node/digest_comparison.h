@@ -15,26 +15,26 @@ namespace conclave::node {
 class DigestComparison {
  public:
   enum class Verdict : uint8_t {
-    kNone,    // no mismatch is known
-    kDiffer,  // digests differ, but no majority contradicts this server
-    kOdd,     // a majority of the voters agree on a digest that differs from this server's
+    kNone,          // no mismatch is known
+    kMismatch,      // digests differ, but no majority contradicts this server
+    kSelfDiverged,  // a majority of the voters agree on a digest that differs from this server's
   };
 
   // Records this server's digest. Only the digests of voters in `membership` count toward a majority.
-  [[nodiscard]] Verdict note_own(LogIndex index, uint64_t digest, const Membership& membership);
+  [[nodiscard]] Verdict record_own(LogIndex index, uint64_t digest, const Membership& membership);
   // Records a peer's digest, replacing any earlier digest from that peer for the same index.
-  [[nodiscard]] Verdict note_peer(NodeId peer, LogIndex index, uint64_t digest, const Membership& membership);
-  void clear() { kept_.clear(); }
+  [[nodiscard]] Verdict record_peer(NodeId peer, LogIndex index, uint64_t digest, const Membership& membership);
+  void clear() { digests_by_index_.clear(); }
 
  private:
-  struct Said {
+  struct DigestsAtIndex {
     std::optional<uint64_t> own;
     std::map<NodeId, uint64_t> peers;
   };
-  Said& at(LogIndex index);
-  [[nodiscard]] static Verdict judge(const Said& said, const Membership& membership);
+  DigestsAtIndex& at(LogIndex index);
+  [[nodiscard]] static Verdict compare(const DigestsAtIndex& digests, const Membership& membership);
 
-  std::map<LogIndex, Said> kept_;
+  std::map<LogIndex, DigestsAtIndex> digests_by_index_;
 };
 
 }  // namespace conclave::node

@@ -14,18 +14,18 @@ void DigestExchange::broadcast_digest() {
   const StateDigest state{
       .group = options_.raft.group, .index = state_.applied(), .digest = state_.keyspace().digest()};
   driver_.broadcast(env::Lane::kForward, encode(state));
-  handle_verdict(comparison_.note_own(state.index, state.digest, raft_.membership()), state.index);
+  handle_verdict(comparison_.record_own(state.index, state.digest, raft_.membership()), state.index);
 }
 
 void DigestExchange::on(Instant, NodeId from, const StateDigest& frame) {
   if (!raft_.membership().contains(from)) return;
-  handle_verdict(comparison_.note_peer(from, frame.index, frame.digest, raft_.membership()), frame.index);
+  handle_verdict(comparison_.record_peer(from, frame.index, frame.digest, raft_.membership()), frame.index);
 }
 
 void DigestExchange::handle_verdict(DigestComparison::Verdict verdict, LogIndex index) {
   if (verdict == DigestComparison::Verdict::kNone) return;
-  ++context_.counters.digests_different;
-  if (verdict == DigestComparison::Verdict::kOdd) world_.on_diverged(index);
+  ++context_.counters.digest_mismatches;
+  if (verdict == DigestComparison::Verdict::kSelfDiverged) world_.on_diverged(index);
 }
 
 }  // namespace conclave::node

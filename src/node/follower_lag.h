@@ -9,23 +9,23 @@
 
 namespace conclave::node {
 
-inline constexpr Duration kLagAfter = std::chrono::seconds(1);
-inline constexpr Duration kAppliedToldEvery = std::chrono::milliseconds(500);
+inline constexpr Duration kLagThreshold = std::chrono::seconds(1);
+inline constexpr Duration kAppliedAnnounceInterval = std::chrono::milliseconds(500);
 
 class FollowerLag {
  public:
   // Records an applied index that the leader of `term` has just announced.
-  void note(Instant now, Term term, LogIndex leader_applied);
+  void record_announcement(Instant now, Term term, LogIndex leader_applied);
   // Returns false if the leader of `term` has announced nothing.
   [[nodiscard]] bool is_lagging(Instant now, Term term, LogIndex applied) const;
 
  private:
-  struct Told {
+  struct Announcement {
     Instant at;
     LogIndex index;
   };
   Term term_;
-  std::deque<Told> told_;  // oldest first; at most one is older than kLagAfter
+  std::deque<Announcement> announcements_;  // oldest first; at most one is older than kLagThreshold
 };
 
 }  // namespace conclave::node

@@ -14,7 +14,7 @@ ForwardReceiver::ForwardReceiver(ReplicaContext& context, RaftDriver& driver)
 void ForwardReceiver::on(Instant now, NodeId from, const Forward& frame) {
   const raft::Status status = raft_.status();
   // Ignore frames for another term or leader. The sender learns the outcome from the log.
-  if (!driver_.leads() || frame.term != status.term) return;
+  if (!driver_.is_leader() || frame.term != status.term) return;
   if (term_ != status.term) {
     sources_.clear();
     term_ = status.term;

@@ -78,7 +78,7 @@ struct FrameEncoder {
     writer.varint(frame.index.value());
   }
   void operator()(const Standing& frame) const {
-    head(FrameKind::kStanding, frame.group);
+    head(FrameKind::kLeaderEligibility, frame.group);
     writer.fixed<uint8_t>(frame.disk_full ? 1 : 0);
     writer.fixed<uint8_t>(frame.ending ? 1 : 0);
   }
@@ -100,7 +100,7 @@ uint64_t read_count(ByteReader& reader, uint64_t max, uint64_t each) {
   return count;
 }
 
-bool is_sound(const MemberChange& change) {
+bool is_valid(const MemberChange& change) {
   const bool replaces = change.kind == MemberChangeKind::kReplace;
   return change.kind >= MemberChangeKind::kAddLearner && change.kind <= MemberChangeKind::kReplace &&
          change.id.is_set() && change.replaced.is_set() == replaces && change.replaced != change.id;
@@ -216,7 +216,7 @@ Result<Frame> decode_frame(ByteView bytes) {
       request.change.kind = static_cast<MemberChangeKind>(reader.fixed<uint8_t>());
       request.change.id = NodeId(reader.fixed<uint64_t>());
       request.change.replaced = NodeId(reader.fixed<uint64_t>());
-      if (request.id == 0 || !is_sound(request.change)) reader.reject();
+      if (request.id == 0 || !is_valid(request.change)) reader.reject();
       frame = request;
       break;
     }
@@ -243,17 +243,17 @@ Result<Frame> decode_frame(ByteView bytes) {
       break;
     }
     case FrameKind::kAppliedUpTo: {
-      AppliedUpTo told{.group = group};
-      told.term = Term(reader.varint());
-      told.index = LogIndex(reader.varint());
-      frame = told;
+      AppliedUpTo reported{.group = group};
+      reported.term = Term(reader.varint());
+      reported.index = LogIndex(reader.varint());
+      frame = reported;
       break;
     }
-    case FrameKind::kStanding: {
-      Standing standing{.group = group};
-      standing.disk_full = read_flag(reader);
-      standing.ending = read_flag(reader);
-      frame = standing;
+    case FrameKind::kLeaderEligibility: {
+      Standing eligibility{.group = group};
+      eligibility.disk_full = read_flag(reader);
+      eligibility.ending = read_flag(reader);
+      frame = eligibility;
       break;
     }
     default:

@@ -28,7 +28,7 @@ enum class FrameKind : uint8_t {
   kFeatureQuery = 9,
   kFeatures = 10,
   kAppliedUpTo = 11,
-  kStanding = 12,
+  kLeaderEligibility = 12,
 };
 
 // Commands forwarded to the leader of `term`. The sender numbers them from 1 in each term, and the leader accepts each
@@ -149,7 +149,7 @@ struct Standing {
   GroupId group;
   bool disk_full = false;
   bool ending = false;
-  [[nodiscard]] bool is_willing() const { return !disk_full && !ending; }
+  [[nodiscard]] bool is_willing_to_lead() const { return !disk_full && !ending; }
 };
 
 using Frame = std::variant<Forward, ForwardReply, KeepAlive, KeepAliveReply, StateDigest, ChangeRequest, ChangeReply,

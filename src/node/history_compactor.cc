@@ -10,7 +10,7 @@ namespace conclave::node {
 namespace {
 
 // History takes minutes to reach its budget, so checking once a second is enough.
-constexpr Duration kHistoryCheck = std::chrono::seconds(1);
+constexpr Duration kHistoryCheckInterval = std::chrono::seconds(1);
 
 }  // namespace
 
@@ -23,12 +23,12 @@ HistoryCompactor::HistoryCompactor(ReplicaContext& context, RaftDriver& driver, 
       budget_(options_.history) {}
 
 Instant HistoryCompactor::next_deadline() const {
-  return driver_.leads() ? last_check_at_ + kHistoryCheck : kNever;
+  return driver_.is_leader() ? last_check_at_ + kHistoryCheckInterval : kNever;
 }
 
 void HistoryCompactor::compact_if_due(Instant now) {
   const Term term = raft_.term();
-  if (!driver_.leads() || now < last_check_at_ + kHistoryCheck) return;
+  if (!driver_.is_leader() || now < last_check_at_ + kHistoryCheckInterval) return;
   last_check_at_ = now;
   if (state_.applied_term() != term || state_.keyspace().is_busy()) return;
   const std::optional<Revision> revision = budget_.due(now, state_.keyspace());

@@ -14,7 +14,7 @@ wal::SnapshotName name_of(GroupId group, const SnapshotMark& mark) {
 }
 
 // The limit on snapshot files that are open for sending. It covers the two retained snapshots with room to spare.
-constexpr size_t kSendingMax = 4;
+constexpr size_t kOpenSendersMax = 4;
 
 }  // namespace
 
@@ -40,9 +40,9 @@ Status Housekeeping::work(std::vector<StorageResult>& results) {
 // Deletes the older snapshot, which is only a fallback in case the newest is corrupt. That risk is smaller than the
 // risk that a server can never catch up, or never trim its log, for lack of space.
 Status Housekeeping::make_room(GroupId group) {
-  gauge_.set_snapshot_waits(true);
-  const auto marked = marked_.find(group);
-  if (marked == marked_.end()) return {};
+  gauge_.set_snapshot_out_of_space(true);
+  const auto marked = logged_snapshot_index_.find(group);
+  if (marked == logged_snapshot_index_.end()) return {};
   const auto pruned = wal::prune_snapshots(disk_, group, marked->second, 1);
   return pruned || pruned.error().code == ErrorCode::kNotFound ? Status() : std::unexpected(pruned.error());
 }
@@ -79,13 +79,13 @@ Status Housekeeping::run(const SnapshotContentJob& job, std::vector<StorageResul
     if (appended.error().code == ErrorCode::kNoSpace) return no_space_for_snapshot(job.group, results);
     return appended;
   }
-  results.emplace_back(SnapshotContentTaken{.group = job.group, .bytes = job.content.size()});
+  results.emplace_back(SnapshotContentWritten{.group = job.group, .bytes = job.content.size()});
   if (!job.last) return {};
   if (const auto name = writer.finish(); !name) {
     if (name.error().code == ErrorCode::kNoSpace) return no_space_for_snapshot(job.group, results);
     return std::unexpected(name.error());
   }
-  gauge_.set_snapshot_waits(false);
+  gauge_.set_snapshot_out_of_space(false);
   const SnapshotMark mark = found->second.mark;
   writing_.erase(found);
   ASSIGN_OR_RETURN(const wal::SnapshotName oldest, wal::prune_snapshots(disk_, job.group, mark.last.index));
@@ -103,12 +103,12 @@ Status Housekeeping::run(const SnapshotAbandonJob& job, std::vector<StorageResul
 
 // ---- Transfers ----
 
-Result<Housekeeping::Sending*> Housekeeping::sending(GroupId group, const SnapshotMark& mark) {
+Result<Housekeeping::OutgoingSnapshot*> Housekeeping::open_for_sending(GroupId group, const SnapshotMark& mark) {
   const auto found = std::ranges::find_if(
-      sending_, [&](const Sending& each) { return each.group == group && each.mark.last == mark.last; });
+      sending_, [&](const OutgoingSnapshot& each) { return each.group == group && each.mark.last == mark.last; });
   if (found != sending_.end()) return &*found;
   ASSIGN_OR_RETURN(auto sender, wal::SnapshotSender::open(disk_, name_of(group, mark)));
-  if (sending_.size() >= kSendingMax) sending_.pop_front();
+  if (sending_.size() >= kOpenSendersMax) sending_.pop_front();
   sending_.push_back({.group = group, .mark = mark, .sender = std::move(sender)});
   return &sending_.back();
 }
@@ -116,7 +116,7 @@ Result<Housekeeping::Sending*> Housekeeping::sending(GroupId group, const Snapsh
 bool Housekeeping::read_chunk(const ChunkReadJob& job, std::vector<StorageResult>& results) {
   ChunkRead result{.group = job.group, .mark = job.mark, .message = job.message};
   const auto read = [&]() -> Result<bool> {
-    ASSIGN_OR_RETURN(const Sending* sending, this->sending(job.group, job.mark));
+    ASSIGN_OR_RETURN(const OutgoingSnapshot* sending, this->open_for_sending(job.group, job.mark));
     wal::SnapshotSender& sender = *sending->sender;
     ASSIGN_OR_RETURN(const bool known, sender.find(job.offset));
     if (!known) return false;
@@ -129,36 +129,37 @@ bool Housekeeping::read_chunk(const ChunkReadJob& job, std::vector<StorageResult
   if (done && !*done) return false;
   if (!done) {
     REACHED(storage_own_snapshot_damaged);
-    std::erase_if(sending_,
-                  [&](const Sending& each) { return each.group == job.group && each.mark.last == job.mark.last; });
+    std::erase_if(sending_, [&](const OutgoingSnapshot& each) {
+      return each.group == job.group && each.mark.last == job.mark.last;
+    });
   }
   results.emplace_back(std::move(result));
   return true;
 }
 
 Status Housekeeping::run(const ChunkReadJob& job, std::vector<StorageResult>& results) {
-  if (!read_chunk(job, results)) tasks_.emplace_back(Seek{.job = job});
+  if (!read_chunk(job, results)) tasks_.emplace_back(ReadChunkTask{.job = job});
   return {};
 }
 
-Result<bool> Housekeeping::step(Seek& task, std::vector<StorageResult>& results) {
+Result<bool> Housekeeping::step(ReadChunkTask& task, std::vector<StorageResult>& results) {
   return read_chunk(task.job, results);
 }
 
 // Returns true if a task is still processing an earlier chunk of this snapshot. That task will reply to the sender.
-bool Housekeeping::is_under_way(GroupId group, const SnapshotMark& mark) const {
+bool Housekeeping::is_in_flight(GroupId group, const SnapshotMark& mark) const {
   return std::ranges::any_of(tasks_, [&](const Task& task) {
-    if (const auto* resume = std::get_if<Resume>(&task)) {
+    if (const auto* resume = std::get_if<ResumeTransferTask>(&task)) {
       return resume->job.group == group && resume->job.mark.last == mark.last;
     }
-    const auto* check = std::get_if<Check>(&task);
+    const auto* check = std::get_if<VerifySnapshotTask>(&task);
     return check != nullptr && check->group == group && check->mark.last == mark.last;
   });
 }
 
 Status Housekeeping::run(const ChunkStoreJob& job, std::vector<StorageResult>& results) {
-  if (is_under_way(job.group, job.mark)) return {};
-  Receiving& receiving = receiving_[job.group];
+  if (is_in_flight(job.group, job.mark)) return {};
+  IncomingSnapshot& receiving = receiving_[job.group];
   if (receiving.receiver == nullptr || receiving.mark.last != job.mark.last) {
     if (receiving.receiver != nullptr) RETURN_IF_ERROR(receiving.receiver->abandon());
     receiving.receiver.reset();
@@ -167,14 +168,14 @@ Status Housekeeping::run(const ChunkStoreJob& job, std::vector<StorageResult>& r
     if (!receiver) return std::unexpected(receiver.error());
     receiving = {.mark = job.mark, .receiver = std::move(*receiver)};
   }
-  Resume resume{.job = job};
+  ResumeTransferTask resume{.job = job};
   ASSIGN_OR_RETURN(const bool over, step(resume, results));
   if (!over) tasks_.emplace_back(std::move(resume));
   return {};
 }
 
-Result<bool> Housekeeping::step(Resume& task, std::vector<StorageResult>& results) {
-  const Receiving& receiving = receiving_[task.job.group];
+Result<bool> Housekeeping::step(ResumeTransferTask& task, std::vector<StorageResult>& results) {
+  const IncomingSnapshot& receiving = receiving_[task.job.group];
   // A transfer of another snapshot has replaced this one.
   if (receiving.receiver == nullptr || receiving.mark.last != task.job.mark.last) return true;
   const Result<bool> ready = receiving.receiver->resume();
@@ -188,7 +189,7 @@ Result<bool> Housekeeping::step(Resume& task, std::vector<StorageResult>& result
 }
 
 Status Housekeeping::store_chunk(const ChunkStoreJob& job, std::vector<StorageResult>& results) {
-  Receiving& receiving = receiving_[job.group];
+  IncomingSnapshot& receiving = receiving_[job.group];
   wal::SnapshotReceiver& receiver = *receiving.receiver;
   if (job.offset == receiver.offset()) {
     if (const Status appended = receiver.append(job.offset, job.bytes); !appended) {
@@ -204,13 +205,14 @@ Status Housekeeping::store_chunk(const ChunkStoreJob& job, std::vector<StorageRe
         ChunkStored{.group = job.group, .from = job.from, .mark = job.mark, .offset = receiver.offset()});
     return {};
   }
-  Check check{.group = job.group, .from = job.from, .mark = job.mark, .receiver = std::move(receiving.receiver)};
+  VerifySnapshotTask check{
+      .group = job.group, .from = job.from, .mark = job.mark, .receiver = std::move(receiving.receiver)};
   ASSIGN_OR_RETURN(const bool over, step(check, results));
   if (!over) tasks_.emplace_back(std::move(check));
   return {};
 }
 
-Result<bool> Housekeeping::step(Check& task, std::vector<StorageResult>& results) {
+Result<bool> Housekeeping::step(VerifySnapshotTask& task, std::vector<StorageResult>& results) {
   ChunkStored stored{
       .group = task.group, .from = task.from, .mark = task.mark, .offset = task.receiver->offset(), .complete = true};
   const auto go_on = [&]() -> Result<bool> {
@@ -222,7 +224,7 @@ Result<bool> Housekeeping::step(Check& task, std::vector<StorageResult>& results
   };
   const Result<bool> over = go_on();
   if (over && !*over) return false;
-  if (over) gauge_.set_snapshot_waits(false);
+  if (over) gauge_.set_snapshot_out_of_space(false);
   if (!over) {
     const ErrorCode code = over.error().code;
     if (code == ErrorCode::kNoSpace) {  // the sender retries
@@ -246,15 +248,15 @@ Result<bool> Housekeeping::step(Check& task, std::vector<StorageResult>& results
 
 Status Housekeeping::run(const LoadJob& job, std::vector<StorageResult>&) {
   std::erase_if(tasks_, [&](const Task& task) {
-    const auto* load = std::get_if<Load>(&task);
+    const auto* load = std::get_if<LoadTask>(&task);
     return load != nullptr && load->group == job.group;
   });
-  ASSIGN_OR_RETURN(StateLoad state, StateLoad::begin(disk_, job.group, job.mark));
-  tasks_.emplace_back(Load{.group = job.group, .state = std::move(state)});
+  ASSIGN_OR_RETURN(StateLoader state, StateLoader::begin(disk_, job.group, job.mark));
+  tasks_.emplace_back(LoadTask{.group = job.group, .state = std::move(state)});
   return {};
 }
 
-Result<bool> Housekeeping::step(Load& task, std::vector<StorageResult>& results) {
+Result<bool> Housekeeping::step(LoadTask& task, std::vector<StorageResult>& results) {
   ASSIGN_OR_RETURN(const bool loaded, task.state.step());
   if (!loaded) return false;
   const SnapshotMark mark = task.state.mark();
@@ -268,21 +270,21 @@ Result<bool> Housekeeping::step(Load& task, std::vector<StorageResult>& results)
 
 // ---- Log segments ----
 
-Status Housekeeping::run(const SegmentMakeJob& job, std::vector<StorageResult>&) {
-  tasks_.emplace_back(Make{.slot = job.slot});
+Status Housekeeping::run(const CreateSegmentJob& job, std::vector<StorageResult>&) {
+  tasks_.emplace_back(CreateSegmentTask{.slot = job.slot});
   return {};
 }
 
-Result<bool> Housekeeping::step(Make& task, std::vector<StorageResult>&) {
+Result<bool> Housekeeping::step(CreateSegmentTask& task, std::vector<StorageResult>&) {
   const Result<bool> made = maker_.step(task.slot);
   if (!made && made.error().code != ErrorCode::kNoSpace) return made;
   if (made && !*made) return false;
-  orders_.emplace_back(SegmentMadeJob{.slot = task.slot, .is_made = made.has_value()});
+  outgoing_jobs_.emplace_back(SegmentCreatedJob{.slot = task.slot, .is_created = made.has_value()});
   return true;
 }
 
-Status Housekeeping::run(const SnapshotMarkedJob& job, std::vector<StorageResult>&) {
-  marked_[job.group] = job.last;
+Status Housekeeping::run(const SnapshotLoggedJob& job, std::vector<StorageResult>&) {
+  logged_snapshot_index_[job.group] = job.last;
   return {};
 }
 

@@ -33,48 +33,48 @@ class Housekeeping {
   [[nodiscard]] Status work(std::vector<StorageResult>& results);
   [[nodiscard]] bool has_work() const { return !jobs_.empty() || !tasks_.empty(); }
   // Removes and returns the jobs that must be passed to the Journal.
-  [[nodiscard]] std::vector<StorageJob> take_orders() { return std::exchange(orders_, {}); }
+  [[nodiscard]] std::vector<StorageJob> take_orders() { return std::exchange(outgoing_jobs_, {}); }
 
  private:
-  struct Writing {
+  struct SnapshotInProgress {
     SnapshotMark mark;
     std::unique_ptr<wal::SnapshotWriter> writer;
   };
-  struct Sending {
+  struct OutgoingSnapshot {
     GroupId group;
     SnapshotMark mark;
     std::unique_ptr<wal::SnapshotSender> sender;
   };
-  struct Receiving {
+  struct IncomingSnapshot {
     SnapshotMark mark;
     std::unique_ptr<wal::SnapshotReceiver> receiver;
   };
 
   // Loads a snapshot into a keyspace. A new load replaces a running load of the same group.
-  struct Load {
+  struct LoadTask {
     GroupId group;
-    StateLoad state;
+    StateLoader state;
   };
   // Locates a chunk in a snapshot file and then reads it.
-  struct Seek {
+  struct ReadChunkTask {
     ChunkReadJob job;
   };
   // Scans the partial file of an interrupted transfer and then stores a chunk. There is at most one per snapshot.
-  struct Resume {
+  struct ResumeTransferTask {
     ChunkStoreJob job;
   };
   // Verifies a completely received snapshot file. There is at most one per snapshot.
-  struct Check {
+  struct VerifySnapshotTask {
     GroupId group;
     NodeId from;
     SnapshotMark mark;
     std::unique_ptr<wal::SnapshotReceiver> receiver;
   };
   // Creates a spare log segment.
-  struct Make {
+  struct CreateSegmentTask {
     uint32_t slot = 0;
   };
-  using Task = std::variant<Load, Seek, Resume, Check, Make>;
+  using Task = std::variant<LoadTask, ReadChunkTask, ResumeTransferTask, VerifySnapshotTask, CreateSegmentTask>;
 
   Status run(const SnapshotBeginJob& job, std::vector<StorageResult>& results);
   Status run(const SnapshotContentJob& job, std::vector<StorageResult>& results);
@@ -82,20 +82,20 @@ class Housekeeping {
   Status run(const ChunkReadJob& job, std::vector<StorageResult>& results);
   Status run(const ChunkStoreJob& job, std::vector<StorageResult>& results);
   Status run(const LoadJob& job, std::vector<StorageResult>& results);
-  Status run(const SegmentMakeJob& job, std::vector<StorageResult>& results);
-  Status run(const SnapshotMarkedJob& job, std::vector<StorageResult>& results);
+  Status run(const CreateSegmentJob& job, std::vector<StorageResult>& results);
+  Status run(const SnapshotLoggedJob& job, std::vector<StorageResult>& results);
   // These jobs belong to the Journal and never arrive here.
   Status run(const PersistJob&, std::vector<StorageResult>&) { return {}; }
   Status run(const UseReserveJob&, std::vector<StorageResult>&) { return {}; }
-  Status run(const SegmentMadeJob&, std::vector<StorageResult>&) { return {}; }
+  Status run(const SegmentCreatedJob&, std::vector<StorageResult>&) { return {}; }
   // Each overload runs one step of a task and returns true if the task is finished.
-  [[nodiscard]] Result<bool> step(Load& task, std::vector<StorageResult>& results);
-  [[nodiscard]] Result<bool> step(Seek& task, std::vector<StorageResult>& results);
-  [[nodiscard]] Result<bool> step(Resume& task, std::vector<StorageResult>& results);
-  [[nodiscard]] Result<bool> step(Check& task, std::vector<StorageResult>& results);
-  [[nodiscard]] Result<bool> step(Make& task, std::vector<StorageResult>& results);
-  [[nodiscard]] bool is_under_way(GroupId group, const SnapshotMark& mark) const;
-  [[nodiscard]] Result<Sending*> sending(GroupId group, const SnapshotMark& mark);
+  [[nodiscard]] Result<bool> step(LoadTask& task, std::vector<StorageResult>& results);
+  [[nodiscard]] Result<bool> step(ReadChunkTask& task, std::vector<StorageResult>& results);
+  [[nodiscard]] Result<bool> step(ResumeTransferTask& task, std::vector<StorageResult>& results);
+  [[nodiscard]] Result<bool> step(VerifySnapshotTask& task, std::vector<StorageResult>& results);
+  [[nodiscard]] Result<bool> step(CreateSegmentTask& task, std::vector<StorageResult>& results);
+  [[nodiscard]] bool is_in_flight(GroupId group, const SnapshotMark& mark) const;
+  [[nodiscard]] Result<OutgoingSnapshot*> open_for_sending(GroupId group, const SnapshotMark& mark);
   // Returns true once the chunk has been read or the read has failed.
   [[nodiscard]] bool read_chunk(const ChunkReadJob& job, std::vector<StorageResult>& results);
   Status store_chunk(const ChunkStoreJob& job, std::vector<StorageResult>& results);
@@ -107,14 +107,14 @@ class Housekeeping {
   StorageOptions options_;
   wal::SpaceGauge& gauge_;
   wal::SegmentMaker maker_;
-  std::vector<StorageJob> orders_;
+  std::vector<StorageJob> outgoing_jobs_;
   std::deque<StorageJob> jobs_;
   std::deque<Task> tasks_;
   bool task_is_next_ = false;
-  std::map<GroupId, LogIndex> marked_;  // the newest snapshot recorded in each group's log
-  std::map<GroupId, Writing> writing_;
-  std::deque<Sending> sending_;  // at most kSendingMax, the newest last
-  std::map<GroupId, Receiving> receiving_;
+  std::map<GroupId, LogIndex> logged_snapshot_index_;  // the newest snapshot recorded in each group's log
+  std::map<GroupId, SnapshotInProgress> writing_;
+  std::deque<OutgoingSnapshot> sending_;  // at most kOpenSendersMax, the newest last
+  std::map<GroupId, IncomingSnapshot> receiving_;
 };
 
 }  // namespace conclave::node

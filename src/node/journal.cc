@@ -21,26 +21,26 @@ void Journal::add(StorageJob job) {
     queue_.push(persist->batch, {.group = persist->group, .sequence = persist->sequence});
   } else if (const auto* reserve = std::get_if<UseReserveJob>(&job)) {
     queue_.use_reserve(reserve->group);
-  } else if (const auto* made = std::get_if<SegmentMadeJob>(&job)) {
-    log_->take_spare(made->slot, made->is_made);
-    if (made->is_made) order_spare();
+  } else if (const auto* made = std::get_if<SegmentCreatedJob>(&job)) {
+    log_->finish_spare_request(made->slot, made->is_created);
+    if (made->is_created) order_spare();
   }
 }
 
 Status Journal::work(std::vector<StorageResult>& results) {
   Status written;
   if (!queue_.empty()) {
-    tickets_.clear();
-    written = queue_.flush(*log_, tickets_, clock_, &gauge_);
+    completed_batches_.clear();
+    written = queue_.flush(*log_, completed_batches_, clock_, &gauge_);
     // Report only the last of a group's consecutive writes, which implies the earlier ones.
-    for (size_t i = 0; i < tickets_.size(); ++i) {
-      if (i + 1 < tickets_.size() && tickets_[i + 1].group == tickets_[i].group) continue;
-      results.emplace_back(Persisted{.group = tickets_[i].group, .sequence = tickets_[i].sequence});
-      tell_mark(tickets_[i].group);
+    for (size_t i = 0; i < completed_batches_.size(); ++i) {
+      if (i + 1 < completed_batches_.size() && completed_batches_[i + 1].group == completed_batches_[i].group) continue;
+      results.emplace_back(Persisted{.group = completed_batches_[i].group, .sequence = completed_batches_[i].sequence});
+      report_snapshot_mark(completed_batches_[i].group);
     }
     if (!written && written.error().code != ErrorCode::kNoSpace) return written;
   }
-  tell_space(results);
+  report_space(results);
   return written;
 }
 
@@ -52,33 +52,33 @@ Status Journal::upkeep(bool quiet, std::vector<StorageResult>& results) {
   if (const Status reclaimed = log_->reclaim(); !reclaimed && reclaimed.error().code != ErrorCode::kNoSpace) {
     return reclaimed;
   }
-  order_if_wanted();
+  request_spare_if_needed();
   space_retry_ = log_->full() ? std::clamp(2 * space_retry_, kSpaceRetryMin, kSpaceRetryMax) : Duration();
-  tell_space(results);
+  report_space(results);
   return {};
 }
 
 void Journal::order_spare() {
   // While the disk is full, only upkeep() retries.
-  if (!log_->full()) order_if_wanted();
+  if (!log_->full()) request_spare_if_needed();
 }
 
-void Journal::order_if_wanted() {
-  if (const auto slot = log_->order_spare()) orders_.emplace_back(SegmentMakeJob{.slot = *slot});
+void Journal::request_spare_if_needed() {
+  if (const auto slot = log_->order_spare()) outgoing_jobs_.emplace_back(CreateSegmentJob{.slot = *slot});
 }
 
-void Journal::tell_mark(GroupId group) {
+void Journal::report_snapshot_mark(GroupId group) {
   const wal::GroupState* const state = log_->state(group);
   if (state == nullptr) return;  // the group has written only empty batches
   const LogIndex last = state->mark.index;
-  if (std::exchange(told_marks_[group], last) != last)
-    orders_.emplace_back(SnapshotMarkedJob{.group = group, .last = last});
+  if (std::exchange(reported_marks_[group], last) != last)
+    outgoing_jobs_.emplace_back(SnapshotLoggedJob{.group = group, .last = last});
 }
 
-void Journal::tell_space(std::vector<StorageResult>& results) {
+void Journal::report_space(std::vector<StorageResult>& results) {
   const wal::Space space = log_->space();
   space_gauge_.set(space.live_bytes, space.spare_bytes, space.full);
-  if (space.full == std::exchange(told_full_, space.full)) return;
+  if (space.full == std::exchange(reported_full_, space.full)) return;
   REACHED(storage_space_changed);
   results.emplace_back(SpaceChanged{.full = space.full});
 }

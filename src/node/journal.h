@@ -25,7 +25,7 @@ class Journal {
   void add(StorageJob job);
   // Writes all queued batches and appends the results. After kNoSpace some batches stay queued; call again later.
   [[nodiscard]] Status work(std::vector<StorageResult>& results);
-  [[nodiscard]] bool has_work() const { return !queue_.empty() || log_->full() != told_full_; }
+  [[nodiscard]] bool has_work() const { return !queue_.empty() || log_->full() != reported_full_; }
   // Requests a spare segment if one is needed. Call it after work(), because upkeep() may never run under load.
   void order_spare();
   // Does idle-time work: manages spare segments, and writes an idle mark if the log has been `quiet` for 20 ms.
@@ -37,9 +37,9 @@ class Journal {
     return log_->full() ? std::optional(space_retry_) : std::nullopt;
   }
   // Appends a SpaceChanged result if the disk became full or has space again. work() and upkeep() call this.
-  void tell_space(std::vector<StorageResult>& results);
+  void report_space(std::vector<StorageResult>& results);
   // Removes and returns the jobs that must be passed to Housekeeping.
-  [[nodiscard]] std::vector<StorageJob> take_orders() { return std::exchange(orders_, {}); }
+  [[nodiscard]] std::vector<StorageJob> take_orders() { return std::exchange(outgoing_jobs_, {}); }
 
   [[nodiscard]] const wal::GroupState* state(GroupId group) const { return log_->state(group); }
   [[nodiscard]] wal::Space space() const { return log_->space(); }
@@ -47,18 +47,18 @@ class Journal {
   [[nodiscard]] const wal::WriteGauge& gauge() const { return gauge_; }
 
  private:
-  void order_if_wanted();
-  void tell_mark(GroupId group);
+  void request_spare_if_needed();
+  void report_snapshot_mark(GroupId group);
 
   std::unique_ptr<wal::Log> log_;
   env::Clock& clock_;
   wal::SpaceGauge& space_gauge_;
   wal::WriteGauge gauge_;
   wal::Queue queue_;
-  std::vector<wal::Ticket> tickets_;
-  std::vector<StorageJob> orders_;
-  std::map<GroupId, LogIndex> told_marks_;
-  bool told_full_ = false;
+  std::vector<wal::BatchId> completed_batches_;
+  std::vector<StorageJob> outgoing_jobs_;
+  std::map<GroupId, LogIndex> reported_marks_;
+  bool reported_full_ = false;
   Duration space_retry_{};  // set by upkeep()
 };
 

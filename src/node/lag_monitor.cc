@@ -7,15 +7,15 @@ LagMonitor::LagMonitor(const ReplicaContext& context, RaftDriver& driver, const 
 
 bool LagMonitor::is_lagging(Instant now) const {
   const raft::Status status = raft_.status();
-  return !driver_.leads() && status.leader.is_set() && lag_.is_lagging(now, status.term, state_.applied());
+  return !driver_.is_leader() && status.leader.is_set() && lag_.is_lagging(now, status.term, state_.applied());
 }
 
 Instant LagMonitor::next_deadline() const {
-  return state_.is_ready_to_lead() ? announced_at_ + kAppliedToldEvery : kNever;
+  return state_.is_ready_to_lead() ? announced_at_ + kAppliedAnnounceInterval : kNever;
 }
 
 void LagMonitor::announce_if_due(Instant now) {
-  if (!state_.is_ready_to_lead() || now < announced_at_ + kAppliedToldEvery) return;
+  if (!state_.is_ready_to_lead() || now < announced_at_ + kAppliedAnnounceInterval) return;
   announced_at_ = now;
   driver_.broadcast(env::Lane::kConsensus,
                     encode(AppliedUpTo{.group = options_.raft.group, .term = raft_.term(), .index = state_.applied()}));
@@ -23,7 +23,7 @@ void LagMonitor::announce_if_due(Instant now) {
 
 void LagMonitor::on(Instant now, NodeId from, const AppliedUpTo& frame) {
   if (frame.term != raft_.term() || from != raft_.leader()) return;
-  lag_.note(now, frame.term, frame.index);
+  lag_.record_announcement(now, frame.term, frame.index);
 }
 
 }  // namespace conclave::node

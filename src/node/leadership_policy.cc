@@ -10,14 +10,14 @@ namespace conclave::node {
 namespace {
 
 // The announcement is repeated because frames can be lost even while a link is up.
-constexpr Duration kStandingToldEvery = std::chrono::seconds(2);
+constexpr Duration kAnnounceInterval = std::chrono::seconds(2);
 // How often an unwilling leader checks for a successor. Right after an election, no peer has responded yet.
-constexpr Duration kSuccessorCheck = std::chrono::milliseconds(20);
+constexpr Duration kSuccessorCheckInterval = std::chrono::milliseconds(20);
 // The delay between transfer attempts, in election timeouts. It is short if a peer is known to be willing. Otherwise
 // the peers' disks may be full too, so the delay is longer and doubles with each attempt.
-constexpr int kHandOverAgain = 2;
-constexpr int kHandOverAfter = 10;
-constexpr int kHandOverDoublings = 7;
+constexpr int kTransferRetryTimeouts = 2;
+constexpr int kTransferBackoffTimeouts = 10;
+constexpr int kBackoffDoublingsMax = 7;
 
 }  // namespace
 
@@ -30,24 +30,25 @@ LeadershipPolicy::LeadershipPolicy(ReplicaContext& context, RaftDriver& driver)
       eligibility_{.group = options_.raft.group} {}
 
 Instant LeadershipPolicy::next_deadline() const {
-  return std::min(next_announcement(), !eligibility_.is_willing() && driver_.leads() ? transfer_at_ : kNever);
+  return std::min(next_announcement(),
+                  !eligibility_.is_willing_to_lead() && driver_.is_leader() ? transfer_at_ : kNever);
 }
 
 void LeadershipPolicy::retire(Instant now) {
   if (eligibility_.ending) return;
-  Standing standing = eligibility_;
-  standing.ending = true;
-  set_eligibility(now, standing);
+  Standing eligibility = eligibility_;
+  eligibility.ending = true;
+  set_eligibility(now, eligibility);
   transfer_at_ = now;
 }
 
 void LeadershipPolicy::on(Instant now, const SpaceChanged& result) {
   driver_.set_disk_full(result.full);
-  Standing standing = eligibility_;
-  standing.disk_full = result.full;
-  set_eligibility(now, standing);
+  Standing eligibility = eligibility_;
+  eligibility.disk_full = result.full;
+  set_eligibility(now, eligibility);
   if (!result.full) transfer_attempts_ = 0;
-  if (!result.full || !driver_.leads()) return;
+  if (!result.full || !driver_.is_leader()) return;
   REACHED(leader_disk_full);
   world_.store(UseReserveJob{.group = options_.raft.group});
   schedule_transfer(now);
@@ -56,9 +57,9 @@ void LeadershipPolicy::on(Instant now, const SpaceChanged& result) {
 }
 
 void LeadershipPolicy::on(Instant now, NodeId from, const Standing& frame) {
-  peer_willing_to_lead_[from] = frame.is_willing();
-  driver_.step(now, raft::Willing{.server = from, .willing = frame.is_willing()});
-  if (frame.is_willing() && !eligibility_.is_willing() && transfer_attempts_ == 0) transfer_at_ = now;
+  peer_willing_to_lead_[from] = frame.is_willing_to_lead();
+  driver_.step(now, raft::WillingToLead{.server = from, .willing_to_lead = frame.is_willing_to_lead()});
+  if (frame.is_willing_to_lead() && !eligibility_.is_willing_to_lead() && transfer_attempts_ == 0) transfer_at_ = now;
 }
 
 void LeadershipPolicy::on_link_up(NodeId peer) {
@@ -67,11 +68,11 @@ void LeadershipPolicy::on_link_up(NodeId peer) {
 
 void LeadershipPolicy::on_link_broken(Instant now, NodeId peer) {
   // The peer announces its eligibility again when it reconnects.
-  if (peer_willing_to_lead_.erase(peer) > 0) driver_.step(now, raft::Willing{.server = peer});
+  if (peer_willing_to_lead_.erase(peer) > 0) driver_.step(now, raft::WillingToLead{.server = peer});
 }
 
 void LeadershipPolicy::on_role_changed(Instant now) {
-  if (!driver_.leads() || eligibility_.is_willing()) return;
+  if (!driver_.is_leader() || eligibility_.is_willing_to_lead()) return;
   if (driver_.disk_full()) world_.store(UseReserveJob{.group = options_.raft.group});
   schedule_transfer(now);
   if (has_willing_peer()) transfer_at_ = now;
@@ -85,9 +86,9 @@ void LeadershipPolicy::announce_if_due(Instant now) {
 }
 
 void LeadershipPolicy::transfer_if_due(Instant now) {
-  if (eligibility_.is_willing() || !driver_.leads() || now < transfer_at_) return;
+  if (eligibility_.is_willing_to_lead() || !driver_.is_leader() || now < transfer_at_) return;
   if (!raft_.can_transfer()) {
-    transfer_at_ = now + kSuccessorCheck;
+    transfer_at_ = now + kSuccessorCheckInterval;
     return;
   }
   REACHED(leader_unwilling_again);
@@ -104,16 +105,17 @@ void LeadershipPolicy::transfer_if_due(Instant now) {
   }
 }
 
-void LeadershipPolicy::set_eligibility(Instant now, const Standing& standing) {
-  eligibility_ = standing;
+void LeadershipPolicy::set_eligibility(Instant now, const Standing& eligibility) {
+  eligibility_ = eligibility;
   announced_at_ = Instant::min();  // announce in this turn
   context_.needs_flush = true;
-  driver_.step(now, raft::Willing{.server = options_.raft.self, .willing = eligibility_.is_willing()});
+  driver_.step(now,
+               raft::WillingToLead{.server = options_.raft.self, .willing_to_lead = eligibility_.is_willing_to_lead()});
 }
 
 Instant LeadershipPolicy::next_announcement() const {
   if (announced_at_ == Instant::min()) return announced_at_;
-  return raft_.membership().members().size() > 1 ? announced_at_ + kStandingToldEvery : kNever;
+  return raft_.membership().members().size() > 1 ? announced_at_ + kAnnounceInterval : kNever;
 }
 
 bool LeadershipPolicy::has_willing_peer() const {
@@ -121,8 +123,9 @@ bool LeadershipPolicy::has_willing_peer() const {
 }
 
 void LeadershipPolicy::schedule_transfer(Instant now) {
-  const int timeouts =
-      has_willing_peer() ? kHandOverAgain : kHandOverAfter * (1 << std::min(transfer_attempts_, kHandOverDoublings));
+  const int timeouts = has_willing_peer()
+                           ? kTransferRetryTimeouts
+                           : kTransferBackoffTimeouts * (1 << std::min(transfer_attempts_, kBackoffDoublingsMax));
   transfer_at_ = now + timeouts * options_.raft.election_timeout;
   ++transfer_attempts_;
 }

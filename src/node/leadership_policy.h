@@ -31,7 +31,7 @@ class LeadershipPolicy {
   void transfer_if_due(Instant now);
 
  private:
-  void set_eligibility(Instant now, const Standing& standing);
+  void set_eligibility(Instant now, const Standing& eligibility);
   [[nodiscard]] Instant next_announcement() const;
   [[nodiscard]] bool has_willing_peer() const;
   void schedule_transfer(Instant now);

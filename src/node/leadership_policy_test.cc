@@ -11,9 +11,9 @@ using std::chrono::milliseconds;
 using std::chrono::seconds;
 using testing::Group;
 
-class StandingTest : public ::testing::Test {
+class LeadershipPolicyTest : public ::testing::Test {
  protected:
-  StandingTest() : leader_(group_.elect()) {}
+  LeadershipPolicyTest() : leader_(group_.elect()) {}
   void fill_disk(uint64_t id) {
     group_.replica(id).on_storage(group_.now, SpaceChanged{.full = true});
     group_.advance(milliseconds(50));
@@ -23,7 +23,7 @@ class StandingTest : public ::testing::Test {
   uint64_t leader_;
 };
 
-TEST_F(StandingTest, AServerWithoutSpaceIsNoTargetOfATransfer) {
+TEST_F(LeadershipPolicyTest, AServerWithoutSpaceIsNoTargetOfATransfer) {
   const uint64_t full = next(leader_);
   fill_disk(full);
   EXPECT_EQ(group_.replica(leader_).transfer(group_.now, NodeId(full)), raft::Refusal::kBadTransferee);
@@ -37,7 +37,7 @@ TEST_F(StandingTest, AServerWithoutSpaceIsNoTargetOfATransfer) {
   }
 }
 
-TEST_F(StandingTest, AServerWithoutSpaceLetsOthersStandForElection) {
+TEST_F(LeadershipPolicyTest, AServerWithoutSpaceLetsOthersStandForElection) {
   const uint64_t full = next(leader_);
   fill_disk(full);
   for (int i = 0; i < 20; ++i) {
@@ -54,7 +54,7 @@ TEST_F(StandingTest, AServerWithoutSpaceLetsOthersStandForElection) {
   }
 }
 
-TEST_F(StandingTest, WhereNobodyElseCanAServerWithoutSpaceLeads) {
+TEST_F(LeadershipPolicyTest, WhereNobodyElseCanAServerWithoutSpaceLeads) {
   const uint64_t full = next(leader_);
   const uint64_t other = next(full);
   fill_disk(full);
@@ -75,7 +75,7 @@ TEST_F(StandingTest, WhereNobodyElseCanAServerWithoutSpaceLeads) {
   EXPECT_EQ(group_.kind(put), "applied");
 }
 
-TEST_F(StandingTest, ALeaderWithoutSpaceIsRidOfItsTermWithinASecond) {
+TEST_F(LeadershipPolicyTest, ALeaderWithoutSpaceTransfersWithinASecond) {
   const uint64_t other = next(leader_);
   fill_disk(other);
   fill_disk(leader_);
@@ -86,7 +86,7 @@ TEST_F(StandingTest, ALeaderWithoutSpaceIsRidOfItsTermWithinASecond) {
   EXPECT_EQ(group_.kind(put), "applied");
 }
 
-TEST_F(StandingTest, ThreeThatEndTogetherHandOverOnceOrTwiceAndAnswerWhatTheyWereAsked) {
+TEST_F(LeadershipPolicyTest, ASimultaneousShutdownTransfersAtMostTwiceAndAnswersRequests) {
   const Term term = group_.replica(leader_).raft().status().term;
   std::vector<Ticket> puts;
   for (uint64_t id = 1; id <= 3; ++id) {
@@ -101,7 +101,7 @@ TEST_F(StandingTest, ThreeThatEndTogetherHandOverOnceOrTwiceAndAnswerWhatTheyWer
   }
 }
 
-TEST_F(StandingTest, ALeaderThatEndsHandsOver) {
+TEST_F(LeadershipPolicyTest, ALeaderTransfersBeforeShutdown) {
   ASSERT_TRUE(group_.replica(leader_).can_hand_over());
   group_.replica(leader_).retire(group_.now);
   group_.advance(milliseconds(50));
@@ -109,13 +109,13 @@ TEST_F(StandingTest, ALeaderThatEndsHandsOver) {
   EXPECT_NE(group_.leader(), leader_);
 }
 
-TEST_F(StandingTest, ARemovedServerRefusesAtOnceWhatItCannotDo) {
+TEST_F(LeadershipPolicyTest, ARemovedServerRefusesAtOnceWhatItCannotDo) {
   const uint64_t removed = next(leader_);
   const Ticket removal = group_.administer(leader_, MemberChangeKind::kRemove, removed);
   // The removed server keeps forwarding writes to a leader that no longer accepts them.
-  std::vector<Ticket> under_way;
+  std::vector<Ticket> in_flight;
   for (int i = 0; i < 200 && !group_.replica(removed).is_removed(); ++i) {
-    if (i % 20 == 0) under_way.push_back(group_.put(removed, "key"));
+    if (i % 20 == 0) in_flight.push_back(group_.put(removed, "key"));
     group_.advance(milliseconds(1));
   }
   ASSERT_EQ(group_.kind(removal), "done");
@@ -127,7 +127,7 @@ TEST_F(StandingTest, ARemovedServerRefusesAtOnceWhatItCannotDo) {
   EXPECT_EQ(group_.kind(read), "refused");
   EXPECT_EQ(group_.kind(kept), "refused");
   group_.advance(milliseconds(10));
-  for (const Ticket ticket : under_way) EXPECT_NE(group_.kind(ticket), "none");
+  for (const Ticket ticket : in_flight) EXPECT_NE(group_.kind(ticket), "none");
 }
 
 }  // namespace

@@ -5,16 +5,16 @@
 namespace conclave::node {
 namespace {
 
-constexpr std::string_view kRecords = "lease-remaining/";
+constexpr std::string_view kCheckpointKeyPrefix = "lease-remaining/";
 constexpr uint8_t kVersion = 1;
 
 }  // namespace
 
-std::string remaining_record_key(LeaseId lease) {
-  return fmt::format("{}{:016x}", kRecords, static_cast<uint64_t>(lease.value()));
+std::string checkpoint_key(LeaseId lease) {
+  return fmt::format("{}{:016x}", kCheckpointKeyPrefix, static_cast<uint64_t>(lease.value()));
 }
 
-std::string encode_remaining(int64_t remaining_ms) {
+std::string encode_lease_checkpoint(int64_t remaining_ms) {
   std::string out;
   ByteWriter writer(out);
   writer.fixed(kVersion);
@@ -31,13 +31,13 @@ std::optional<int64_t> decode_remaining(ByteView value) {
 }
 
 std::optional<LeaseId> lease_of_remaining(ByteView key) {
-  if (!key.starts_with(kRecords) || key.size() != kRecords.size() + 16) return std::nullopt;
-  const std::optional<uint64_t> number = parse_hex(key.substr(kRecords.size()));
+  if (!key.starts_with(kCheckpointKeyPrefix) || key.size() != kCheckpointKeyPrefix.size() + 16) return std::nullopt;
+  const std::optional<uint64_t> number = parse_hex(key.substr(kCheckpointKeyPrefix.size()));
   return number ? std::optional(LeaseId(static_cast<int64_t>(*number))) : std::nullopt;
 }
 
 void LeaseCheckpoints::start(LeaseId lease, int64_t ttl_ms, Instant now) {
-  if (ttl_ms <= kCheckpointTtlMsAbove) return;
+  if (ttl_ms <= kCheckpointTtlThresholdMs) return;
   State& state = leases_[lease];
   due_.erase({state.due_at, lease});
   state = {.ttl_ms = ttl_ms, .due_at = now + std::chrono::milliseconds(ttl_ms / kCheckpointsPerTtl)};
@@ -45,7 +45,7 @@ void LeaseCheckpoints::start(LeaseId lease, int64_t ttl_ms, Instant now) {
 }
 
 void LeaseCheckpoints::end(LeaseId lease) {
-  under_way_.erase(lease);
+  in_flight_.erase(lease);
   const auto found = leases_.find(lease);
   if (found == leases_.end()) return;
   due_.erase({found->second.due_at, lease});
@@ -55,7 +55,7 @@ void LeaseCheckpoints::end(LeaseId lease) {
 void LeaseCheckpoints::stop() {
   leases_.clear();
   due_.clear();
-  under_way_.clear();
+  in_flight_.clear();
 }
 
 std::vector<LeaseId> LeaseCheckpoints::take_due(Instant now, size_t count) {
@@ -68,9 +68,9 @@ std::vector<LeaseId> LeaseCheckpoints::take_due(Instant now, size_t count) {
   return out;
 }
 
-void LeaseCheckpoints::note_applied(LeaseId lease) {
-  const auto found = under_way_.find(lease);
-  if (found != under_way_.end() && --found->second == 0) under_way_.erase(found);
+void LeaseCheckpoints::record_applied(LeaseId lease) {
+  const auto found = in_flight_.find(lease);
+  if (found != in_flight_.end() && --found->second == 0) in_flight_.erase(found);
 }
 
 }  // namespace conclave::node

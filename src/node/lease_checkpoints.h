@@ -20,11 +20,11 @@
 namespace conclave::node {
 
 // Only leases with a longer TTL get checkpoints. A leader change can extend a shorter lease by up to its TTL.
-inline constexpr int64_t kCheckpointTtlMsAbove = 600'000;
+inline constexpr int64_t kCheckpointTtlThresholdMs = 600'000;
 inline constexpr int64_t kCheckpointsPerTtl = 20;
 
-[[nodiscard]] std::string remaining_record_key(LeaseId lease);
-[[nodiscard]] std::string encode_remaining(int64_t remaining_ms);
+[[nodiscard]] std::string checkpoint_key(LeaseId lease);
+[[nodiscard]] std::string encode_lease_checkpoint(int64_t remaining_ms);
 // Returns nullopt if the value is malformed.
 [[nodiscard]] std::optional<int64_t> decode_remaining(ByteView value);
 // Returns the lease that a checkpoint's key refers to, or nullopt for any other key.
@@ -43,9 +43,9 @@ class LeaseCheckpoints {
   [[nodiscard]] Instant next_deadline() const { return due_.empty() ? kNever : due_.begin()->first; }
 
   // These functions count the in-flight commands that write or erase a lease's checkpoint.
-  void note_proposed(LeaseId lease) { ++under_way_[lease]; }
-  void note_applied(LeaseId lease);
-  [[nodiscard]] bool is_under_way(LeaseId lease) const { return under_way_.contains(lease); }
+  void record_proposed(LeaseId lease) { ++in_flight_[lease]; }
+  void record_applied(LeaseId lease);
+  [[nodiscard]] bool is_in_flight(LeaseId lease) const { return in_flight_.contains(lease); }
 
  private:
   struct State {
@@ -54,7 +54,7 @@ class LeaseCheckpoints {
   };
   std::map<LeaseId, State> leases_;
   std::set<std::pair<Instant, LeaseId>> due_;
-  std::map<LeaseId, uint32_t> under_way_;
+  std::map<LeaseId, uint32_t> in_flight_;
 };
 
 }  // namespace conclave::node

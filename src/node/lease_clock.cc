@@ -9,104 +9,105 @@ namespace conclave::node {
 namespace {
 
 constexpr uint64_t kBurstDivisor = 10;
-constexpr uint64_t kThousand = 1000;
+constexpr uint64_t kMilliTokensPerToken = 1000;
 
 }  // namespace
 
 // ---- Rate limits ----
 
-void LeaseClock::Allowance::refill(Instant now) {
+void LeaseClock::TokenBucket::refill(Instant now) {
   // Tokens are counted in thousandths to limit rounding errors over short intervals.
   const auto passed_us =
       static_cast<uint64_t>(std::chrono::duration_cast<std::chrono::microseconds>(now - refilled_at).count());
-  const uint64_t gained = per_second * std::min<uint64_t>(passed_us, 1'000'000) / kThousand;
+  const uint64_t gained = per_second * std::min<uint64_t>(passed_us, 1'000'000) / kMilliTokensPerToken;
   if (gained == 0) return;
   refilled_at = now;
-  thousandths = std::min(thousandths + gained, std::max<uint64_t>(per_second / kBurstDivisor, 1) * kThousand);
+  milli_tokens =
+      std::min(milli_tokens + gained, std::max<uint64_t>(per_second / kBurstDivisor, 1) * kMilliTokensPerToken);
 }
 
-bool LeaseClock::Allowance::has_one() const {
-  return thousandths >= kThousand;
+bool LeaseClock::TokenBucket::has_token() const {
+  return milli_tokens >= kMilliTokensPerToken;
 }
 
-void LeaseClock::Allowance::take_one() {
-  thousandths -= kThousand;
+void LeaseClock::TokenBucket::take_token() {
+  milli_tokens -= kMilliTokensPerToken;
 }
 
-void LeaseClock::Allowance::give_one() {
-  thousandths += kThousand;
+void LeaseClock::TokenBucket::refund_token() {
+  milli_tokens += kMilliTokensPerToken;
 }
 
 // Returns the time at which a lease that is due at `at` may expire. At rates above 1,000 per second, a new token is
 // available within a millisecond.
-Instant LeaseClock::Allowance::next(Instant at) const {
-  return has_one() ? at : std::max(at, refilled_at + std::chrono::milliseconds(1));
+Instant LeaseClock::TokenBucket::next(Instant at) const {
+  return has_token() ? at : std::max(at, refilled_at + std::chrono::milliseconds(1));
 }
 
 // ---- The heap ----
 
-bool LeaseClock::is_before(const Due& a, const Due& b) {
+bool LeaseClock::is_before(const HeapEntry& a, const HeapEntry& b) {
   return a.at != b.at ? a.at < b.at : a.state->id < b.state->id;
 }
 
-void LeaseClock::put(size_t place, Due due) {
-  heap_[place] = due;
-  due.state->place = static_cast<uint32_t>(place);
+void LeaseClock::put(size_t heap_index, HeapEntry due) {
+  heap_[heap_index] = due;
+  due.state->heap_index = static_cast<uint32_t>(heap_index);
 }
 
-void LeaseClock::sift_up(size_t place, Due due) {
-  while (place > 0 && is_before(due, heap_[(place - 1) / 2])) {
-    put(place, heap_[(place - 1) / 2]);
-    place = (place - 1) / 2;
+void LeaseClock::sift_up(size_t heap_index, HeapEntry due) {
+  while (heap_index > 0 && is_before(due, heap_[(heap_index - 1) / 2])) {
+    put(heap_index, heap_[(heap_index - 1) / 2]);
+    heap_index = (heap_index - 1) / 2;
   }
-  put(place, due);
+  put(heap_index, due);
 }
 
-void LeaseClock::sift_down(size_t place, Due due) {
+void LeaseClock::sift_down(size_t heap_index, HeapEntry due) {
   while (true) {
-    size_t child = 2 * place + 1;
+    size_t child = 2 * heap_index + 1;
     if (child >= heap_.size()) break;
     if (child + 1 < heap_.size() && is_before(heap_[child + 1], heap_[child])) ++child;
     if (!is_before(heap_[child], due)) break;
-    put(place, heap_[child]);
-    place = child;
+    put(heap_index, heap_[child]);
+    heap_index = child;
   }
-  put(place, due);
+  put(heap_index, due);
 }
 
 void LeaseClock::push(State& state) {
-  const Due due{.at = state.deadline, .state = &state};
+  const HeapEntry due{.at = state.deadline, .state = &state};
   heap_.push_back(due);
   sift_up(heap_.size() - 1, due);
 }
 
 void LeaseClock::remove(State& state) {
-  const size_t place = std::exchange(state.place, kNoPlace);
-  if (place == kNoPlace) return;
-  const Due last = heap_.back();
+  const size_t heap_index = std::exchange(state.heap_index, kNotInHeap);
+  if (heap_index == kNotInHeap) return;
+  const HeapEntry last = heap_.back();
   heap_.pop_back();
-  if (place == heap_.size()) return;
-  if (place > 0 && is_before(last, heap_[(place - 1) / 2])) {
-    sift_up(place, last);
+  if (heap_index == heap_.size()) return;
+  if (heap_index > 0 && is_before(last, heap_[(heap_index - 1) / 2])) {
+    sift_up(heap_index, last);
   } else {
-    sift_down(place, last);
+    sift_down(heap_index, last);
   }
 }
 
 // ---- Leases ----
 
-Instant LeaseClock::stretched(int64_t ttl_ms, Instant from) {
+Instant LeaseClock::deadline_with_drift_margin(int64_t ttl_ms, Instant from) {
   // Add TTL * 1.021, clamped to avoid overflow: etcd allows TTLs of 285,000 years, but an Instant spans only 292.
   const int64_t limit_ms = to_milliseconds(kNever - from) / 2;
   const int64_t bounded = std::min(ttl_ms, limit_ms);
   return from + std::chrono::milliseconds(bounded) + std::chrono::microseconds(bounded * 21);
 }
 
-void LeaseClock::lead(Instant now) {
+void LeaseClock::start_leading(Instant now) {
   stop();
   leading_ = true;
-  all_ = {.per_second = options_.ends_per_second, .refilled_at = now};
-  inherited_ = {.per_second = options_.inherited_ends_per_second, .refilled_at = now};
+  expiry_tokens_ = {.per_second = options_.ends_per_second, .refilled_at = now};
+  inherited_expiry_tokens_ = {.per_second = options_.inherited_ends_per_second, .refilled_at = now};
 }
 
 void LeaseClock::stop() {
@@ -119,7 +120,9 @@ void LeaseClock::start(LeaseId id, int64_t remaining_ms, Instant now, bool inher
   if (!leading_) return;
   State& state = leases_[id];
   remove(state);
-  state = {.id = id, .deadline = stretched(std::max<int64_t>(remaining_ms, 0), now), .inherited = inherited};
+  state = {.id = id,
+           .deadline = deadline_with_drift_margin(std::max<int64_t>(remaining_ms, 0), now),
+           .inherited = inherited};
   push(state);
 }
 
@@ -134,57 +137,57 @@ bool LeaseClock::renew(LeaseId id, int64_t ttl_ms, Instant now) {
   const auto found = leases_.find(id);
   if (!leading_ || found == leases_.end()) return false;
   State& state = found->second;
-  if (state.place == kNoPlace) {
+  if (state.heap_index == kNotInHeap) {
     REACHED(keep_alive_after_expiry_proposed);
     return false;
   }
   // A renewal must never shorten a lease.
-  state.deadline = std::max(state.deadline, stretched(ttl_ms, now));
+  state.deadline = std::max(state.deadline, deadline_with_drift_margin(ttl_ms, now));
   state.inherited = false;
   return true;
 }
 
 void LeaseClock::take_due(Instant now, size_t count_max, std::vector<LeaseId>& due) {
   if (!leading_) return;
-  all_.refill(now);
-  inherited_.refill(now);
+  expiry_tokens_.refill(now);
+  inherited_expiry_tokens_.refill(now);
   while (!heap_.empty() && heap_.front().at <= now && due.size() < count_max) {
     State& state = *heap_.front().state;
     if (state.deadline > heap_.front().at) {
       sift_down(0, {.at = state.deadline, .state = &state});
       continue;
     }
-    if (!all_.has_one() || (state.inherited && !inherited_.has_one())) {
+    if (!expiry_tokens_.has_token() || (state.inherited && !inherited_expiry_tokens_.has_token())) {
       REACHED(lease_ends_held_back_by_rate);
       return;
     }
-    all_.take_one();
-    if (state.inherited) inherited_.take_one();
+    expiry_tokens_.take_token();
+    if (state.inherited) inherited_expiry_tokens_.take_token();
     remove(state);
     due.push_back(state.id);
   }
 }
 
-void LeaseClock::give_back(const std::vector<LeaseId>& leases) {
+void LeaseClock::requeue(const std::vector<LeaseId>& leases) {
   for (const LeaseId id : leases) {
     const auto found = leases_.find(id);
-    if (found == leases_.end() || found->second.place != kNoPlace) continue;
+    if (found == leases_.end() || found->second.heap_index != kNotInHeap) continue;
     push(found->second);
-    all_.give_one();
-    if (found->second.inherited) inherited_.give_one();
+    expiry_tokens_.refund_token();
+    if (found->second.inherited) inherited_expiry_tokens_.refund_token();
   }
 }
 
 Instant LeaseClock::next_deadline() const {
   if (!leading_ || heap_.empty()) return kNever;
-  const Due& first = heap_.front();
-  const Instant at = all_.next(first.at);
-  return first.state->inherited ? std::max(at, inherited_.next(first.at)) : at;
+  const HeapEntry& first = heap_.front();
+  const Instant at = expiry_tokens_.next(first.at);
+  return first.state->inherited ? std::max(at, inherited_expiry_tokens_.next(first.at)) : at;
 }
 
 std::optional<int64_t> LeaseClock::remaining_ms(LeaseId id, Instant now) const {
   const auto found = leases_.find(id);
-  if (found == leases_.end() || found->second.place == kNoPlace) return std::nullopt;
+  if (found == leases_.end() || found->second.heap_index == kNotInHeap) return std::nullopt;
   // Remove the 2.1 % drift margin, so that the result counts down from the granted TTL to zero.
   return std::max<int64_t>(0, to_milliseconds(found->second.deadline - now) * 1000 / 1021);
 }

@@ -28,7 +28,7 @@ class LeaseClock {
   explicit LeaseClock(const Options& options) : options_(options) {}
 
   // Called once this leader has applied the first entry of its term. The caller then inherits every existing lease.
-  void lead(Instant now);
+  void start_leading(Instant now);
   // Forgets all deadlines. Called when this server loses leadership.
   void stop();
   [[nodiscard]] bool is_leading() const { return leading_; }
@@ -46,13 +46,13 @@ class LeaseClock {
   // Appends up to `count_max` due leases, subject to the rate limits, and marks their expiry as proposed.
   void take_due(Instant now, size_t count_max, std::vector<LeaseId>& due);
   // Undoes take_due() for leases whose expiry failed. They become due again and their rate tokens are refunded.
-  void give_back(const std::vector<LeaseId>& leases);
+  void requeue(const std::vector<LeaseId>& leases);
 
   // Returns the earliest time at which take_due() may return a lease.
   [[nodiscard]] Instant next_deadline() const;
   [[nodiscard]] size_t size() const { return leases_.size(); }
   // Returns the number of leases whose expiry has not been proposed.
-  [[nodiscard]] size_t waiting() const { return heap_.size(); }
+  [[nodiscard]] size_t scheduled_count() const { return heap_.size(); }
   // Returns the remaining time, which is never negative, or nullopt if the lease is unknown or is being expired.
   [[nodiscard]] std::optional<int64_t> remaining_ms(LeaseId id, Instant now) const;
 
@@ -60,43 +60,43 @@ class LeaseClock {
   struct State {
     LeaseId id;
     Instant deadline;
-    uint32_t place = kNoPlace;  // index in heap_; kNoPlace once the expiry is proposed
-    bool inherited = false;     // inherited from an earlier leader and not renewed since
+    uint32_t heap_index = kNotInHeap;  // index in heap_; kNotInHeap once the expiry is proposed
+    bool inherited = false;            // inherited from an earlier leader and not renewed since
   };
-  struct Due {
+  struct HeapEntry {
     Instant at;  // may be earlier than the real deadline, because renewals update the heap lazily
     State* state;
   };
   // A token bucket for expiries. Its burst is a tenth of a second's worth, so that expiries are batched.
-  struct Allowance {
+  struct TokenBucket {
     uint64_t per_second = 0;
-    uint64_t thousandths = 0;  // available tokens, in thousandths
+    uint64_t milli_tokens = 0;  // available tokens, in thousandths
     Instant refilled_at{};
     void refill(Instant now);
-    [[nodiscard]] bool has_one() const;
-    void take_one();
-    void give_one();
+    [[nodiscard]] bool has_token() const;
+    void take_token();
+    void refund_token();
     [[nodiscard]] Instant next(Instant at) const;
   };
-  static constexpr uint32_t kNoPlace = UINT32_MAX;
+  static constexpr uint32_t kNotInHeap = UINT32_MAX;
 
-  [[nodiscard]] static Instant stretched(int64_t ttl_ms, Instant from);
-  [[nodiscard]] static bool is_before(const Due& a, const Due& b);
+  [[nodiscard]] static Instant deadline_with_drift_margin(int64_t ttl_ms, Instant from);
+  [[nodiscard]] static bool is_before(const HeapEntry& a, const HeapEntry& b);
   void start(LeaseId id, int64_t remaining_ms, Instant now, bool inherited);
   void push(State& state);
   void remove(State& state);
-  void put(size_t place, Due due);
-  void sift_up(size_t place, Due due);
-  void sift_down(size_t place, Due due);
+  void put(size_t heap_index, HeapEntry due);
+  void sift_up(size_t heap_index, HeapEntry due);
+  void sift_down(size_t heap_index, HeapEntry due);
 
   Options options_;
   bool leading_ = false;
   // The map is never iterated. Its elements have stable addresses, so the heap can point to them.
   std::unordered_map<LeaseId, State> leases_;
   // A min-heap with one element per lease that is not being expired. Ties are broken by id for determinism.
-  std::vector<Due> heap_;
-  Allowance all_;
-  Allowance inherited_;
+  std::vector<HeapEntry> heap_;
+  TokenBucket expiry_tokens_;
+  TokenBucket inherited_expiry_tokens_;
 };
 
 }  // namespace conclave::node

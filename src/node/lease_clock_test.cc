@@ -17,7 +17,7 @@ class LeaseClockTest : public ::testing::Test {
     return leases;
   }
   // Expires all leases as fast as the rate limit allows and returns the elapsed time.
-  Duration end_all(size_t leases) {
+  Duration expire_all(size_t leases) {
     const Instant begin = now;
     size_t ended = 0;
     while (ended < leases) {
@@ -32,7 +32,7 @@ class LeaseClockTest : public ::testing::Test {
 };
 
 TEST_F(LeaseClockTest, ALeaseLastsItsTtlAndTwoPercentMore) {
-  clock.lead(now);
+  clock.start_leading(now);
   clock.start(LeaseId(1), 10'000, now);
   const Instant begin = now;
   now = begin + milliseconds(10'209);
@@ -42,8 +42,8 @@ TEST_F(LeaseClockTest, ALeaseLastsItsTtlAndTwoPercentMore) {
   EXPECT_TRUE(due().empty()) << "proposed once";
 }
 
-TEST_F(LeaseClockTest, WhatIsLeftCountsDownFromTheFirstSecondToTheEnd) {
-  clock.lead(now);
+TEST_F(LeaseClockTest, RemainingTimeCountsDownFromTheTtlToZero) {
+  clock.start_leading(now);
   clock.start(LeaseId(1), 3'600'000, now);
   EXPECT_EQ(clock.remaining_ms(LeaseId(1), now), 3'600'000);
   EXPECT_EQ(clock.remaining_ms(LeaseId(1), now + seconds(11)), 3'589'226);
@@ -51,7 +51,7 @@ TEST_F(LeaseClockTest, WhatIsLeftCountsDownFromTheFirstSecondToTheEnd) {
 }
 
 TEST_F(LeaseClockTest, AKeepAliveMovesTheDeadlineAndNeverBack) {
-  clock.lead(now);
+  clock.start_leading(now);
   clock.start(LeaseId(1), 10'000, now);
   now += seconds(9);
   EXPECT_TRUE(clock.renew(LeaseId(1), 10'000, now));
@@ -63,28 +63,28 @@ TEST_F(LeaseClockTest, AKeepAliveMovesTheDeadlineAndNeverBack) {
 }
 
 TEST_F(LeaseClockTest, NoKeepAliveIsAcknowledgedOnceTheEndIsProposed) {
-  clock.lead(now);
+  clock.start_leading(now);
   clock.start(LeaseId(1), 2'000, now);
   now += seconds(3);
   const std::vector<LeaseId> proposed = due();
   ASSERT_EQ(proposed.size(), 1U);
   EXPECT_FALSE(clock.renew(LeaseId(1), 2'000, now));
   EXPECT_FALSE(clock.remaining_ms(LeaseId(1), now));
-  clock.give_back(proposed);
+  clock.requeue(proposed);
   EXPECT_TRUE(clock.renew(LeaseId(1), 2'000, now));
   EXPECT_TRUE(due().empty());
 }
 
 // Without the refund, leases would expire late after a failed leadership transfer.
-TEST_F(LeaseClockTest, WhatIsGivenBackUsedNothingOfTheRate) {
+TEST_F(LeaseClockTest, RequeueRefundsTheRateLimit) {
   clock = LeaseClock({.ends_per_second = 10, .inherited_ends_per_second = 1});
-  clock.lead(now);
+  clock.start_leading(now);
   clock.inherit(LeaseId(1), 1'000, now);
   now += seconds(2);
   for (int i = 0; i < 5; ++i) {
     const std::vector<LeaseId> proposed = due();
     ASSERT_EQ(proposed, std::vector<LeaseId>{LeaseId(1)}) << i;
-    clock.give_back(proposed);
+    clock.requeue(proposed);
   }
   EXPECT_EQ(due().size(), 1U);
   clock.start(LeaseId(2), 0, now);
@@ -96,7 +96,7 @@ TEST_F(LeaseClockTest, OnlyALeaderEndsLeases) {
   now += seconds(60);
   EXPECT_TRUE(due().empty());
   EXPECT_FALSE(clock.renew(LeaseId(1), 1, now));
-  clock.lead(now);
+  clock.start_leading(now);
   clock.start(LeaseId(1), 1'000, now);
   clock.stop();
   now += seconds(60);
@@ -105,47 +105,47 @@ TEST_F(LeaseClockTest, OnlyALeaderEndsLeases) {
 }
 
 TEST_F(LeaseClockTest, ManyEndAtABoundedRate) {
-  clock.lead(now);
+  clock.start_leading(now);
   constexpr size_t kLeases = 250'000;
   for (size_t i = 1; i <= kLeases; ++i) clock.start(LeaseId(static_cast<int64_t>(i)), 1'000, now);
   now += seconds(2);
   // The limit is 100,000 expiries per second, with a burst of 10,000.
-  const Duration took = end_all(kLeases);
+  const Duration took = expire_all(kLeases);
   EXPECT_GE(took, milliseconds(2'300));
   EXPECT_LE(took, milliseconds(2'600));
 }
 
-TEST_F(LeaseClockTest, WhatANewLeaderInheritedEndsSlowerHoweverLongItsTime) {
-  clock.lead(now);
+TEST_F(LeaseClockTest, InheritedLeasesExpireAtTheLowerRate) {
+  clock.start_leading(now);
   constexpr size_t kLeases = 50'000;
   for (size_t i = 1; i <= kLeases; ++i) clock.inherit(LeaseId(static_cast<int64_t>(i)), 3'600'000, now);
   now += seconds(3'700);
   // Inherited leases are limited to 20,000 expiries per second.
-  const Duration took = end_all(kLeases);
+  const Duration took = expire_all(kLeases);
   EXPECT_GE(took, milliseconds(2'300));
   EXPECT_LE(took, milliseconds(2'600));
 }
 
 TEST_F(LeaseClockTest, OnceRenewedALeaseIsNotInheritedAnyMore) {
-  clock.lead(now);
+  clock.start_leading(now);
   constexpr size_t kLeases = 50'000;
   for (size_t i = 1; i <= kLeases; ++i) {
     clock.inherit(LeaseId(static_cast<int64_t>(i)), 10'000, now);
     EXPECT_TRUE(clock.renew(LeaseId(static_cast<int64_t>(i)), 10'000, now));
   }
   now += seconds(20);
-  EXPECT_LE(end_all(kLeases), milliseconds(600));
+  EXPECT_LE(expire_all(kLeases), milliseconds(600));
 }
 
 // Granting and revoking long leases in a loop must not leak memory on the leader.
-TEST_F(LeaseClockTest, WhatEndedLeavesNothingBehindAndTheOrderStands) {
-  clock.lead(now);
+TEST_F(LeaseClockTest, RevokedLeasesAreFreedAndTheRestExpireInOrder) {
+  clock.start_leading(now);
   constexpr int64_t kLeases = 1'000;
   // Scramble the deadlines so that their order differs from the order of the ids.
   for (int64_t i = 0; i < kLeases; ++i) clock.start(LeaseId(i), 1'000 + (i * 389) % kLeases, now);
   for (int64_t i = 0; i < kLeases; i += 2) clock.end(LeaseId(i));
   EXPECT_EQ(clock.size(), static_cast<size_t>(kLeases / 2));
-  EXPECT_EQ(clock.waiting(), clock.size());
+  EXPECT_EQ(clock.scheduled_count(), clock.size());
   int64_t last = 0;
   size_t ended = 0;
   while (clock.next_deadline() != kNever) {
@@ -164,7 +164,7 @@ TEST_F(LeaseClockTest, WhatEndedLeavesNothingBehindAndTheOrderStands) {
 }
 
 TEST_F(LeaseClockTest, TheLongestTtlDoesNotOverflow) {
-  clock.lead(now);
+  clock.start_leading(now);
   clock.start(LeaseId(1), 9'000'000'000'000, now);
   EXPECT_TRUE(clock.renew(LeaseId(1), 9'000'000'000'000, now));
   now += std::chrono::hours(24 * 365 * 10);

@@ -13,12 +13,12 @@ namespace conclave::node {
 namespace {
 
 // The delay before retrying an expiry that Raft rejected, for example during a leadership transfer.
-constexpr Duration kExpiryRetry = std::chrono::milliseconds(10);
+constexpr Duration kExpiryRetryDelay = std::chrono::milliseconds(10);
 // Expiring a session that holds locks with a lock delay takes tens of microseconds, so only this many expire per
 // turn.
 // The rest follow after the retry delay.
-constexpr size_t kLingeringEndsPerTurn = 64;
-constexpr Duration kLingeringRetry = std::chrono::milliseconds(1);
+constexpr size_t kLockDelayExpiriesPerTurn = 64;
+constexpr Duration kLockDelayExpiryRetryDelay = std::chrono::milliseconds(1);
 // The limit on lease checkpoints proposed per turn.
 constexpr size_t kCheckpointsPerTurn = 64;
 // A new leader loads this many leases per turn.
@@ -35,13 +35,13 @@ LeaseManager::LeaseManager(ReplicaContext& context, RaftDriver& driver, AppliedS
       clock_(options_.leases) {}
 
 Instant LeaseManager::next_deadline() const {
-  if (!keeps_leases()) return kNever;
+  if (!is_active()) return kNever;
   const Instant due = expiry_armed_ ? Instant::min() : clock_.next_deadline();
   return std::min(std::max(due, expiry_not_before_), checkpoints_.next_deadline());
 }
 
 void LeaseManager::start_leading(Instant now) {
-  clock_.lead(now);
+  clock_.start_leading(now);
   load_cursor_ = LeaseId(INT64_MIN);
 }
 
@@ -51,8 +51,8 @@ void LeaseManager::load_next_batch(Instant now) {
   const std::vector<keyspace::LeaseInfo> leases = state_.keyspace().leases(*load_cursor_, kLeasesPerStep);
   for (const keyspace::LeaseInfo& lease : leases) {
     int64_t remaining_ms = lease.ttl_ms;
-    if (lease.ttl_ms > kCheckpointTtlMsAbove) {
-      const keyspace::Record* record = state_.keyspace().record(remaining_record_key(lease.id));
+    if (lease.ttl_ms > kCheckpointTtlThresholdMs) {
+      const keyspace::Record* record = state_.keyspace().record(checkpoint_key(lease.id));
       const auto kept = record == nullptr ? std::nullopt : decode_remaining(record->value);
       if (kept) remaining_ms = std::min(remaining_ms, *kept);
     }
@@ -80,7 +80,7 @@ void LeaseManager::on_applied(Instant now, const keyspace::Effects& effects) {
     checkpoints_.end(id);
   }
   for (const keyspace::RecordChange& change : effects.records) {
-    if (const auto lease = lease_of_remaining(change.key)) checkpoints_.note_applied(*lease);
+    if (const auto lease = lease_of_remaining(change.key)) checkpoints_.record_applied(*lease);
   }
   for (const LeaseId id : effects.leases_started) {
     const auto lease = state_.keyspace().lease(id);
@@ -91,7 +91,7 @@ void LeaseManager::on_applied(Instant now, const keyspace::Effects& effects) {
   const keyspace::Reply& reply = state_.keyspace().reply();
   if (reply.error == keyspace::ErrorId::kGuardFailed && reply.header.lease.is_set()) {
     REACHED(lingering_end_again);
-    clock_.give_back({reply.header.lease});
+    clock_.requeue({reply.header.lease});
   }
 }
 
@@ -100,14 +100,14 @@ int64_t LeaseManager::renew_or_query(Instant now, LeaseId lease, bool renews) {
   if (!info) return 0;
   if (renews) {
     if (!clock_.renew(lease, info->ttl_ms, now)) return 0;
-    if (info->ttl_ms <= kCheckpointTtlMsAbove) return info->ttl_ms;
+    if (info->ttl_ms <= kCheckpointTtlThresholdMs) return info->ttl_ms;
     checkpoints_.start(lease, info->ttl_ms, now);
-    const bool stands = state_.keyspace().record(remaining_record_key(lease)) != nullptr;
-    if (!stands && !checkpoints_.is_under_way(lease)) return info->ttl_ms;
+    const bool has_checkpoint = state_.keyspace().record(checkpoint_key(lease)) != nullptr;
+    if (!has_checkpoint && !checkpoints_.is_in_flight(lease)) return info->ttl_ms;
     REACHED(long_lease_renewed);
     // Erase the checkpoint even if it is not applied yet, because an in-flight proposal may write it.
     (void)propose_checkpoint(now, lease, std::nullopt);
-    return kNotYet;
+    return kRenewalPending;
   }
   const auto left = clock_.remaining_ms(lease, now);
   // An overdue lease still exists until it is expired, and the drift margin can push the time above the TTL.
@@ -115,7 +115,7 @@ int64_t LeaseManager::renew_or_query(Instant now, LeaseId lease, bool renews) {
 }
 
 void LeaseManager::expire_due(Instant now) {
-  if (!keeps_leases() || std::max(clock_.next_deadline(), expiry_not_before_) > now) return;
+  if (!is_active() || std::max(clock_.next_deadline(), expiry_not_before_) > now) return;
   if (!expiry_armed_) {
     // Process one more turn of input first, which may contain a keep-alive (docs/internals/safety.md, rule 2).
     expiry_armed_ = true;
@@ -131,12 +131,12 @@ void LeaseManager::expire_due(Instant now) {
   if (propose_expiry(now, {.kind = keyspace::CommandKind::kLeaseExpire, .term = raft_.term()}, body)) {
     context_.counters.leases_expired += due_leases_.size();
   } else {
-    clock_.give_back(due_leases_);
+    clock_.requeue(due_leases_);
   }
 }
 
 void LeaseManager::checkpoint_due(Instant now) {
-  if (!keeps_leases() || checkpoints_.next_deadline() > now) return;
+  if (!is_active() || checkpoints_.next_deadline() > now) return;
   for (const LeaseId lease : checkpoints_.take_due(now, kCheckpointsPerTurn)) {
     // A lease without remaining time is about to expire and needs no checkpoint.
     const auto remaining_ms = clock_.remaining_ms(lease, now);
@@ -148,7 +148,7 @@ bool LeaseManager::propose_expiry(Instant now, const keyspace::CommandHeader& he
   const SharedBytes command = keyspace::encode_command(header, body);
   if (!driver_.propose_command(now, command)) {
     REACHED(lease_ends_not_taken);
-    expiry_not_before_ = now + kExpiryRetry;
+    expiry_not_before_ = now + kExpiryRetryDelay;
     return false;
   }
   return true;
@@ -161,7 +161,7 @@ void LeaseManager::expire_sessions_with_lock_delay(Instant now, std::vector<Leas
   std::erase_if(due, [&](LeaseId lease) {
     if (!layers::may_linger(view, lease)) return false;
     // Keys cannot be inspected while a large command is being applied.
-    if (state_.keyspace().is_busy() || ended == kLingeringEndsPerTurn) {
+    if (state_.keyspace().is_busy() || ended == kLockDelayExpiriesPerTurn) {
       later.push_back(lease);
       return true;
     }
@@ -178,23 +178,23 @@ void LeaseManager::expire_sessions_with_lock_delay(Instant now, std::vector<Leas
     return true;
   });
   if (later.empty()) return;
-  clock_.give_back(later);
-  expiry_not_before_ = std::max(expiry_not_before_, now + kLingeringRetry);
+  clock_.requeue(later);
+  expiry_not_before_ = std::max(expiry_not_before_, now + kLockDelayExpiryRetryDelay);
 }
 
 bool LeaseManager::propose_checkpoint(Instant now, LeaseId lease, std::optional<int64_t> remaining_ms) {
   layers::CommandBuilder command;
-  const std::string key = remaining_record_key(lease);
+  const std::string key = checkpoint_key(lease);
   command.if_lease(lease);
   if (remaining_ms) {
-    command.put_record(key, encode_remaining(*remaining_ms), lease);
+    command.put_record(key, encode_lease_checkpoint(*remaining_ms), lease);
   } else {
     command.erase_record(key);
   }
-  const SharedBytes bytes =
-      keyspace::encode_command({.kind = keyspace::CommandKind::kInternal, .term = raft_.term()}, command.build());
+  const SharedBytes bytes = keyspace::encode_command({.kind = keyspace::CommandKind::kInternal, .term = raft_.term()},
+                                                     command.feature_level_max());
   if (!driver_.propose_command(now, bytes)) return false;
-  checkpoints_.note_proposed(lease);
+  checkpoints_.record_proposed(lease);
   return true;
 }
 

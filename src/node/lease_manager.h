@@ -15,7 +15,7 @@
 namespace conclave::node {
 
 // Means that a lease was renewed, but the renewal must not be acknowledged yet (lease_checkpoints.h).
-inline constexpr int64_t kNotYet = -1;
+inline constexpr int64_t kRenewalPending = -1;
 
 class LeaseManager {
  public:
@@ -25,7 +25,7 @@ class LeaseManager {
   // Returns true while a new leader is still loading the existing leases.
   [[nodiscard]] bool is_loading() const { return load_cursor_.has_value(); }
   // Returns true if this server is the leader and has loaded all leases, so that it may renew and expire them.
-  [[nodiscard]] bool keeps_leases() const { return clock_.is_leading() && !is_loading(); }
+  [[nodiscard]] bool is_active() const { return clock_.is_leading() && !is_loading(); }
   [[nodiscard]] Instant next_deadline() const;
 
   void start_leading(Instant now);

@@ -126,7 +126,7 @@ TEST(ReplicaTest, ALongLeaseKeepsWhatIsLeftOfItOverANewLeader) {
   group.advance(seconds(1));
   EXPECT_EQ(group.kind(alive), "alive");
   EXPECT_EQ(group.answers[alive].number, ttl_ms);
-  EXPECT_EQ(group.member(second).keyspace().record(remaining_record_key(LeaseId(5))), nullptr);
+  EXPECT_EQ(group.member(second).keyspace().record(checkpoint_key(LeaseId(5))), nullptr);
   const uint64_t third = fail_over();
   EXPECT_GT(left_at(third, 5), ttl_ms - 10'000);
 }
@@ -139,23 +139,23 @@ TEST(ReplicaTest, ARenewalIsNotAcknowledgedWhileWhatWasLeftIsBeingWritten) {
   group.advance(seconds(49));
   for (uint64_t id = 1; id <= 3; ++id) group.member(id).disk_stopped = true;
   group.advance(seconds(2));  // the checkpoint is proposed but not durable
-  ASSERT_EQ(group.member(leader).keyspace().record(remaining_record_key(LeaseId(5))), nullptr);
+  ASSERT_EQ(group.member(leader).keyspace().record(checkpoint_key(LeaseId(5))), nullptr);
   const Ticket alive = group.keep_alive(leader, 5);
   group.advance(seconds(1));
   EXPECT_EQ(group.kind(alive), "none");
   for (uint64_t id = 1; id <= 3; ++id) group.member(id).disk_stopped = false;
   group.advance(seconds(1));
   EXPECT_EQ(group.kind(alive), "alive");
-  EXPECT_EQ(group.member(leader).keyspace().record(remaining_record_key(LeaseId(5))), nullptr);
+  EXPECT_EQ(group.member(leader).keyspace().record(checkpoint_key(LeaseId(5))), nullptr);
 }
 
-TEST(LeaseCheckpoints, RecordsComeBackAndOthersAreNone) {
-  const std::string key = remaining_record_key(LeaseId(-2));
+TEST(LeaseCheckpoints, RecordsRoundTripAndOthersAreRejected) {
+  const std::string key = checkpoint_key(LeaseId(-2));
   EXPECT_EQ(lease_of_remaining(key), LeaseId(-2));
-  EXPECT_EQ(decode_remaining(encode_remaining(77)), 77);
+  EXPECT_EQ(decode_remaining(encode_lease_checkpoint(77)), 77);
   EXPECT_FALSE(decode_remaining(""));
   EXPECT_FALSE(decode_remaining("\x02\x01"));
-  EXPECT_FALSE(decode_remaining(encode_remaining(77) + "x"));
+  EXPECT_FALSE(decode_remaining(encode_lease_checkpoint(77) + "x"));
   EXPECT_FALSE(lease_of_remaining("lease-remaining/12"));
   EXPECT_FALSE(lease_of_remaining("lease-remaining/000000000000000g"));
   EXPECT_FALSE(lease_of_remaining("setting/clock-lease-reads"));
@@ -167,7 +167,7 @@ TEST(ReplicaTest, ALeaderThatHandsOverTriesToEndLeasesNowAndThen) {
   group.grant(leader, 5, 2'000);
   group.advance(milliseconds(1'900));
   // Drop TimeoutNow so that the transfer hangs. Raft then rejects expiries, and the leader must not spin on them.
-  group.lose = [](uint64_t, uint64_t, const std::string& frame) { return is_timeout_now(frame); };
+  group.should_drop = [](uint64_t, uint64_t, const std::string& frame) { return is_timeout_now(frame); };
   EXPECT_EQ(group.replica(leader).transfer(group.now, NodeId()), raft::Refusal::kNone);
   int turns = 0;
   while (group.replica(leader).raft().status().transferring && turns < 10'000) {
@@ -183,12 +183,14 @@ TEST(ReplicaTest, ALeaderThatHandsOverTriesToEndLeasesNowAndThen) {
   EXPECT_FALSE(group.member(leader).keyspace().lease(LeaseId(5)).has_value()) << "at once when it goes on";
 }
 
-TEST(ReplicaTest, AKeepAliveIsNotAcknowledgedByALeaderThatIsNone) {
+TEST(ReplicaTest, ADeposedLeaderAcknowledgesNoKeepAlive) {
   Group group(3);
   const uint64_t leader = group.elect();
   group.grant(leader, 5, 60'000);
   group.settle();
-  group.lose = [leader](uint64_t from, uint64_t to, const std::string&) { return from == leader || to == leader; };
+  group.should_drop = [leader](uint64_t from, uint64_t to, const std::string&) {
+    return from == leader || to == leader;
+  };
   const Ticket alive = group.keep_alive(leader, 5);
   group.advance(milliseconds(800));
   EXPECT_EQ(group.kind(alive), "none") << "no round confirms it";
@@ -203,21 +205,21 @@ TEST(ReplicaTest, AKeepAliveWhoseAnswersAreLostIsNotAskedForEver) {
   const uint64_t follower = leader == 1 ? 2 : 1;
   group.grant(leader, 5, 2'000);
   group.settle();
-  int asked = 0;
-  group.lose = [&](uint64_t from, uint64_t, const std::string& frame) {
-    if (is_kind(frame, FrameKind::kKeepAlive) && from == follower) ++asked;
+  int request = 0;
+  group.should_drop = [&](uint64_t from, uint64_t, const std::string& frame) {
+    if (is_kind(frame, FrameKind::kKeepAlive) && from == follower) ++request;
     return is_kind(frame, FrameKind::kKeepAliveReply);
   };
   const Ticket alive = group.keep_alive(follower, 5);
   group.advance(milliseconds(6'500));
   EXPECT_EQ(group.kind(alive), "none");
-  EXPECT_GT(asked, 5);
+  EXPECT_GT(request, 5);
   EXPECT_TRUE(group.member(leader).keyspace().lease(LeaseId(5)).has_value()) << "kept alive by each of them";
   group.advance(milliseconds(1'000));
   EXPECT_EQ(group.kind(alive), "refused");
-  const int asked_in_all = asked;
+  const int asked_in_all = request;
   group.advance(seconds(3));
-  EXPECT_EQ(asked, asked_in_all);
+  EXPECT_EQ(request, asked_in_all);
   EXPECT_FALSE(group.member(leader).keyspace().lease(LeaseId(5)).has_value());
 }
 

@@ -53,7 +53,7 @@ void MemberChangeQueue::flush(Instant now) {
       } else {
         lost.push_back(change);
       }
-    } else if (waits && driver_.leads()) {
+    } else if (waits && driver_.is_leader()) {
       refusal = propose_change(now, change);
     } else if (waits && change.ticket == 0) {
       // This server lost leadership before proposing the forwarded change. The sender retries with the next leader.
@@ -78,7 +78,7 @@ void MemberChangeQueue::flush(Instant now) {
 void MemberChangeQueue::on(Instant now, NodeId from, const ChangeRequest& frame) {
   const Term term = raft_.term();
   // Do not send a refusal, because this server may have accepted the change while it led that term.
-  if (!driver_.leads() || frame.term != term) return;
+  if (!driver_.is_leader() || frame.term != term) return;
   if (!raft_.membership().contains(from)) {
     ++context_.counters.frames_refused;
     return;
@@ -134,14 +134,14 @@ void MemberChangeQueue::on_applied(const Entry& entry) {
   std::vector<PendingChange> done;
   for (auto at = changes_.begin(); at != changes_.end();) {
     PendingChange& change = *at;
-    if (change.state == PendingChange::State::kCarried && ends_change) {
+    if (change.state == PendingChange::State::kJointApplied && ends_change) {
       done.push_back(change);
       at = changes_.erase(at);
       continue;
     }
     if (change.state == PendingChange::State::kProposed && change.index == entry.index) {
       if (change.term == entry.term) {
-        change.state = PendingChange::State::kCarried;
+        change.state = PendingChange::State::kJointApplied;
       } else {
         // Another leader overwrote the entry, so the change was not made and can be retried.
         REACHED(change_passed_by);
@@ -158,7 +158,7 @@ void MemberChangeQueue::abandon_in_flight() {
   std::vector<PendingChange> lost;
   std::erase_if(changes_, [&](const PendingChange& change) {
     const bool followed =
-        change.state == PendingChange::State::kProposed || change.state == PendingChange::State::kCarried;
+        change.state == PendingChange::State::kProposed || change.state == PendingChange::State::kJointApplied;
     if (followed) lost.push_back(change);
     return followed;
   });
@@ -168,7 +168,7 @@ void MemberChangeQueue::abandon_in_flight() {
 void MemberChangeQueue::send_change(Instant now, PendingChange& change) {
   const raft::Status status = raft_.status();
   change.retry_at = now + options_.forward_retry;
-  if (!status.leader.is_set() || driver_.leads() || status.term != change.term) return;
+  if (!status.leader.is_set() || driver_.is_leader() || status.term != change.term) return;
   world_.send(status.leader, env::Lane::kForward,
               encode(ChangeRequest{.group = options_.raft.group,
                                    .term = change.term,
@@ -248,7 +248,8 @@ bool MemberChangeQueue::has_active_quorum(Instant now, const Membership& target)
     if (member.role != MemberRole::kVoter) continue;
     ++voters;
     active += member.id == options_.raft.self || std::ranges::any_of(raft_.peers(), [&](const raft::Peer& peer) {
-                return peer.id == member.id && peer.heard && peer.heard_at + raft_.options().election_timeout > now;
+                return peer.id == member.id && peer.has_responded &&
+                       peer.last_response_at + raft_.options().election_timeout > now;
               });
   }
   return active > voters / 2;

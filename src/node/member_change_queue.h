@@ -34,10 +34,10 @@ class MemberChangeQueue {
   // administration.cc
   struct PendingChange {
     enum class State : uint8_t {
-      kWaiting,    // waiting for a leader or for the previous change
-      kForwarded,  // sent to the leader of `term` under `id`
-      kProposed,   // appended to the log at `index` in `term`
-      kCarried,    // the joint configuration is applied; the next configuration completes the change
+      kWaiting,       // waiting for a leader or for the previous change
+      kForwarded,     // sent to the leader of `term` under `id`
+      kProposed,      // appended to the log at `index` in `term`
+      kJointApplied,  // the joint configuration is applied; the next configuration completes the change
     };
     MemberChange change;
     Instant deadline;

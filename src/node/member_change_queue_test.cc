@@ -16,7 +16,7 @@ TEST(ReplicaTest, AnyServerIsAskedToChangeTheMembership) {
   Group group(3);
   const uint64_t leader = group.elect();
   const uint64_t follower = leader == 1 ? 2 : 1;
-  group.add_empty(4);
+  group.add_empty_server(4);
   const Ticket added = group.administer(follower, MemberChangeKind::kAddPromotable, 4);
   group.advance(seconds(3));
   EXPECT_EQ(group.kind(added), "done");
@@ -29,7 +29,7 @@ TEST(ReplicaTest, AnyServerIsAskedToChangeTheMembership) {
   EXPECT_EQ(group.membership(leader), "1 2 3");
   EXPECT_EQ(group.membership(4), "1 2 3");
 
-  group.add_empty(5);
+  group.add_empty_server(5);
   const Ticket learner = group.administer(leader, MemberChangeKind::kAddLearner, 5);
   group.advance(seconds(2));
   EXPECT_EQ(group.kind(learner), "done");
@@ -59,7 +59,7 @@ TEST(ReplicaTest, ADeadServerIsReplacedInOneChange) {
   const uint64_t dead = leader == 3 ? 2 : 3;
   const uint64_t other = 6 - leader - dead;
   group.crash(dead);
-  group.add_empty(4);
+  group.add_empty_server(4);
   const Ticket replaced = group.administer(other, MemberChangeKind::kReplace, 4, dead);
   group.advance(seconds(4));
   EXPECT_EQ(group.kind(replaced), "done");
@@ -69,7 +69,7 @@ TEST(ReplicaTest, ADeadServerIsReplacedInOneChange) {
   EXPECT_EQ(membership.find(NodeId(4))->role, MemberRole::kVoter);
 }
 
-TEST(ReplicaTest, ChangesThatCannotBeAreRefused) {
+TEST(ReplicaTest, InvalidChangesAreRefused) {
   Group group(3);
   const uint64_t leader = group.elect();
   for (uint64_t at = 1; at <= 3; ++at) {
@@ -132,7 +132,7 @@ TEST(ReplicaTest, ALostChangeIsSentAgainAndMadeOnce) {
   const uint64_t follower = leader == 1 ? 2 : 1;
   int requests = 0;
   int replies = 0;
-  group.lose = [&](uint64_t, uint64_t, const std::string& frame) {
+  group.should_drop = [&](uint64_t, uint64_t, const std::string& frame) {
     return (is_kind(frame, FrameKind::kChange) && ++requests == 1) ||
            (is_kind(frame, FrameKind::kChangeReply) && ++replies == 1);
   };
@@ -147,7 +147,9 @@ TEST(ReplicaTest, WhatBecameOfAChangeMayBeUnknown) {
   Group group(3);
   const uint64_t leader = group.elect();
   const uint64_t follower = leader == 1 ? 2 : 1;
-  group.lose = [&](uint64_t, uint64_t, const std::string& frame) { return is_kind(frame, FrameKind::kChangeReply); };
+  group.should_drop = [&](uint64_t, uint64_t, const std::string& frame) {
+    return is_kind(frame, FrameKind::kChangeReply);
+  };
   const Ticket added = group.administer(follower, MemberChangeKind::kAddLearner, 7);
   group.advance(seconds(6));
   EXPECT_EQ(group.kind(added), "none");
@@ -155,7 +157,7 @@ TEST(ReplicaTest, WhatBecameOfAChangeMayBeUnknown) {
   EXPECT_EQ(group.kind(added), "unknown");
   EXPECT_TRUE(group.replica(leader).raft().membership().contains(NodeId(7)));
   // Without a leader the change is never sent, so it is refused rather than unknown.
-  group.lose = nullptr;
+  group.should_drop = nullptr;
   group.crash(leader);
   group.crash(6 - leader - follower);
   group.advance(seconds(3));
@@ -165,14 +167,14 @@ TEST(ReplicaTest, WhatBecameOfAChangeMayBeUnknown) {
 }
 
 // If a deposed leader's change is overwritten, that server retries it with the next leader.
-TEST(ReplicaTest, AChangeThatALaterTermPassedByIsAskedForAgain) {
+TEST(ReplicaTest, AnOverwrittenChangeIsRetried) {
   Group group(3);
   const uint64_t leader = group.elect();
-  group.lose = [&](uint64_t from, uint64_t to, const std::string&) { return from == leader || to == leader; };
+  group.should_drop = [&](uint64_t from, uint64_t to, const std::string&) { return from == leader || to == leader; };
   const Ticket added = group.administer(leader, MemberChangeKind::kAddLearner, 7);
   group.advance(seconds(3));
   EXPECT_EQ(group.kind(added), "none");
-  group.lose = nullptr;
+  group.should_drop = nullptr;
   group.advance(seconds(3));
   EXPECT_EQ(group.kind(added), "done");
   EXPECT_NE(group.leader(), leader);

@@ -16,8 +16,8 @@ namespace {
 // The commit index is persisted so that a restarted server knows which entries it may have served. It is added to
 // other
 // writes at the first interval, and written by itself after the second.
-constexpr Duration kCommitMark = std::chrono::milliseconds(50);
-constexpr Duration kCommitMarkAlone = std::chrono::milliseconds(100);
+constexpr Duration kCommitPiggybackInterval = std::chrono::milliseconds(50);
+constexpr Duration kCommitWriteDelayMax = std::chrono::milliseconds(100);
 
 }  // namespace
 
@@ -30,7 +30,8 @@ RaftDriver::RaftDriver(ReplicaContext& context, Recovered&& recovered, Listener&
       commit_written_(raft_.commit()) {}
 
 Instant RaftDriver::next_deadline() const {
-  const Instant commit_due = commit_unwritten_since_ != kNever ? commit_unwritten_since_ + kCommitMarkAlone : kNever;
+  const Instant commit_due =
+      commit_unwritten_since_ != kNever ? commit_unwritten_since_ + kCommitWriteDelayMax : kNever;
   return std::min(raft_.next_deadline(), commit_due);
 }
 
@@ -51,7 +52,7 @@ void RaftDriver::on_message(Instant now, NodeId from, ByteView frame) {
 
 void RaftDriver::on(Instant now, const Persisted& result) {
   while (!deferred_messages_.empty() && deferred_messages_.front().after <= result.sequence) {
-    Held& held = deferred_messages_.front();
+    DeferredMessage& held = deferred_messages_.front();
     world_.send(held.to, held.lane, std::move(held.frame));
     deferred_messages_.pop_front();
   }
@@ -67,7 +68,7 @@ void RaftDriver::persist_commit_index(Instant now) {
   const LogIndex commit = raft_.commit();
   if (commit <= commit_written_) return;
   if (commit_unwritten_since_ == kNever) commit_unwritten_since_ = now;
-  if (now < commit_unwritten_since_ + kCommitMarkAlone) return;
+  if (now < commit_unwritten_since_ + kCommitWriteDelayMax) return;
   REACHED(commit_marked_alone);
   world_.store(
       PersistJob{.group = options_.raft.group, .sequence = last_write_, .batch = make_batch({.commit = commit}, now)});
@@ -83,9 +84,10 @@ std::optional<RequestRefusal> RaftDriver::check_admission(Instant now, WriteLane
   const bool release = lane == WriteLane::kRelease;
   if (disk_full_ && !release) return RequestRefusal::kNoSpace;
   const Term term = raft_.term();
-  const size_t undone = backlog_.bytes(term);
+  const size_t backlog_bytes = backlog_.bytes(term);
   const size_t limit = options_.raft.uncommitted_bytes_max;
-  if (undone > 0 && undone + bytes > (release ? limit : limit / 4 * 3)) return RequestRefusal::kOverloaded;
+  if (backlog_bytes > 0 && backlog_bytes + bytes > (release ? limit : limit / 4 * 3))
+    return RequestRefusal::kOverloaded;
   if (backlog_.age(now, term) > (release ? options_.request_timeout : options_.request_timeout / 2)) {
     REACHED(backlog_too_old);
     return RequestRefusal::kOverloaded;
@@ -98,7 +100,7 @@ raft::Refusal RaftDriver::propose_commands(Instant now, std::span<const SharedBy
   if (output_.proposal->refusal != raft::Refusal::kNone) return output_.proposal->refusal;
   size_t bytes = 0;
   for (const SharedBytes& command : commands) bytes += command.size();
-  backlog_.note_proposed(now, raft_.term(), raft_.log().last_index(), bytes);
+  backlog_.record_proposed(now, raft_.term(), raft_.log().last_index(), bytes);
   return raft::Refusal::kNone;
 }
 
@@ -152,7 +154,7 @@ wal::Batch RaftDriver::make_batch(const raft::Write& write, Instant now) {
   if (write.vote) batch.vote(group, *write.vote);
   // A configuration is always written with the commit index, so that a restart applies the members' addresses.
   const bool mark_now = write.snapshot || has_configuration;
-  if (write.commit > commit_written_ && (now >= commit_written_at_ + kCommitMark || mark_now)) {
+  if (write.commit > commit_written_ && (now >= commit_written_at_ + kCommitPiggybackInterval || mark_now)) {
     std::vector<Floor> floors = raft_.floors();
     if (floors.size() > wal::kFloorsMax) floors.resize(wal::kFloorsMax);
     batch.commit(group, write.commit, floors);
@@ -162,7 +164,7 @@ wal::Batch RaftDriver::make_batch(const raft::Write& write, Instant now) {
   }
   // Writes without entries may use the reserved disk space. So may a leader with a full disk, because it accepts only
   // commands that free space.
-  if ((write.entries.empty() && write.fills.empty()) || (disk_full_ && leads())) {
+  if ((write.entries.empty() && write.fills.empty()) || (disk_full_ && is_leader())) {
     batch.set_urgency(wal::Urgency::kUrgent);
   }
   return batch;

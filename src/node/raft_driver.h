@@ -33,7 +33,7 @@ class RaftDriver {
   [[nodiscard]] const raft::Raft& raft() const { return raft_; }
   // Returns the output of the latest step.
   [[nodiscard]] const raft::Output& output() const { return output_; }
-  [[nodiscard]] bool leads() const { return raft_.role() == raft::Role::kLeader; }
+  [[nodiscard]] bool is_leader() const { return raft_.role() == raft::Role::kLeader; }
   [[nodiscard]] bool disk_full() const { return disk_full_; }
   [[nodiscard]] Instant next_deadline() const;
 
@@ -55,11 +55,11 @@ class RaftDriver {
   [[nodiscard]] bool propose_command(Instant now, const SharedBytes& command) {
     return propose_commands(now, {&command, 1}) == raft::Refusal::kNone;
   }
-  void record_applied(const Entry& entry) { backlog_.note_applied(entry.term, entry.index, entry.payload.size()); }
+  void record_applied(const Entry& entry) { backlog_.record_applied(entry.term, entry.index, entry.payload.size()); }
 
  private:
   // A message that must not be sent until a write is durable.
-  struct Held {
+  struct DeferredMessage {
     WriteSequence after;
     NodeId to;
     env::Lane lane;
@@ -76,7 +76,7 @@ class RaftDriver {
   Listener& listener_;
   raft::Raft raft_;
   raft::Output output_;
-  std::deque<Held> deferred_messages_;
+  std::deque<DeferredMessage> deferred_messages_;
   WriteSequence last_write_;
   Backlog backlog_;
   bool disk_full_ = false;  // the disk has no space for another log segment

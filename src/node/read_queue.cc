@@ -11,9 +11,9 @@ namespace conclave::node {
 namespace {
 
 // How long after startup local reads wait for a leader before they use the state on disk.
-constexpr Duration kCatchUpMax = std::chrono::seconds(2);
+constexpr Duration kCatchUpTimeout = std::chrono::seconds(2);
 // The delay before retrying reads and keep-alives that failed for lack of a leader.
-constexpr Duration kRoundRetry = std::chrono::milliseconds(50);
+constexpr Duration kRoundRetryDelay = std::chrono::milliseconds(50);
 
 }  // namespace
 
@@ -30,7 +30,7 @@ ReadQueue::ReadQueue(ReplicaContext& context, RaftDriver& driver, const AppliedS
       recovered_commit_(raft_.commit()) {}
 
 void ReadQueue::start(Instant now) {
-  catch_up_deadline_ = now + kCatchUpMax;
+  catch_up_deadline_ = now + kCatchUpTimeout;
 }
 
 void ReadQueue::read(Instant now, Ticket ticket) {
@@ -41,7 +41,7 @@ void ReadQueue::read(Instant now, Ticket ticket) {
 void ReadQueue::read_here(Instant now, Ticket ticket) {
   if (!admit_read(ticket)) return;
   // A linearizable read is sufficient, because everything served before the restart was committed.
-  new_reads_.push_back({.ticket = ticket, .deadline = std::max(now, catch_up_deadline_), .is_here = true});
+  new_reads_.push_back({.ticket = ticket, .deadline = std::max(now, catch_up_deadline_), .is_local = true});
 }
 
 void ReadQueue::read_at_least(Instant now, Ticket ticket, Revision revision) {
@@ -65,29 +65,29 @@ void ReadQueue::add_lease_request(Instant now, Ticket ticket, std::vector<LeaseI
 }
 
 void ReadQueue::on(Instant now, NodeId from, const KeepAlive& frame) {
-  KeepAlives asked{
+  LeaseRequest request{
       .from = from, .boot = frame.boot, .id = frame.id, .renews = frame.renews, .leases = frame.leases, .ttl_ms = {}};
-  const bool is_for_here = driver_.leads() && frame.term == raft_.term() && leases_.keeps_leases();
-  if (is_for_here && raft_.membership().contains(from) && process_leases(now, asked)) {
-    new_keep_alives_.push_back(std::move(asked));
+  const bool is_for_here = driver_.is_leader() && frame.term == raft_.term() && leases_.is_active();
+  if (is_for_here && raft_.membership().contains(from) && process_leases(now, request)) {
+    new_keep_alives_.push_back(std::move(request));
   } else {
-    retry_later(now, std::move(asked));
+    retry_later(now, std::move(request));
   }
 }
 
 void ReadQueue::on(Instant now, NodeId, const KeepAliveReply& frame) {
   const auto found = forwarded_keep_alives_.find(frame.id);
   if (frame.boot != options_.raft.boot || found == forwarded_keep_alives_.end()) return;
-  std::vector<KeepAlives> waiting = std::move(found->second.keep_alives);
+  std::vector<LeaseRequest> waiting = std::move(found->second.keep_alives);
   forwarded_keep_alives_.erase(found);
   if (!frame.ok || frame.ttl_ms.size() != lease_count(waiting)) {
-    for (KeepAlives& asked : waiting) retry_later(now, std::move(asked));
+    for (LeaseRequest& request : waiting) retry_later(now, std::move(request));
     return;
   }
   std::span<const int64_t> ttl_ms(frame.ttl_ms);
-  for (const KeepAlives& asked : waiting) {
-    respond(asked, ttl_ms.first(asked.leases.size()));
-    ttl_ms = ttl_ms.subspan(asked.leases.size());
+  for (const LeaseRequest& request : waiting) {
+    respond(request, ttl_ms.first(request.leases.size()));
+    ttl_ms = ttl_ms.subspan(request.leases.size());
   }
 }
 
@@ -97,18 +97,18 @@ void ReadQueue::on_read_result(Instant now, const raft::ReadResult& result) {
   Round& round = node.mapped();
   if (result.refusal != raft::Refusal::kNone) {
     // The leader changed or did not respond. Retry in a new round.
-    for (KeepAlives& asked : round.keep_alives) retry_later(now, std::move(asked));
+    for (LeaseRequest& request : round.keep_alives) retry_later(now, std::move(request));
     failed_reads_.insert(failed_reads_.end(), round.reads.begin(), round.reads.end());
-    schedule_retry(now + kRoundRetry);
+    schedule_retry(now + kRoundRetryDelay);
     return;
   }
   for (const WaitingRead& waiting : round.reads) confirmed_reads_.emplace(result.index, waiting);
   UnknownLeases unknown{.term = raft_.term(), .keep_alives = {}};
-  for (KeepAlives& asked : round.keep_alives) {
-    if (std::ranges::find(asked.ttl_ms, 0) != asked.ttl_ms.end()) {
-      unknown.keep_alives.push_back(std::move(asked));
+  for (LeaseRequest& request : round.keep_alives) {
+    if (std::ranges::find(request.ttl_ms, 0) != request.ttl_ms.end()) {
+      unknown.keep_alives.push_back(std::move(request));
     } else {
-      respond(asked, asked.ttl_ms);
+      respond(request, request.ttl_ms);
     }
   }
   if (!unknown.keep_alives.empty()) unknown_leases_.emplace(result.index, std::move(unknown));
@@ -122,27 +122,27 @@ void ReadQueue::on_role_changed(Instant now) {
 void ReadQueue::flush(Instant now) {
   requeue_failed(now);
   if (new_reads_.empty() && new_keep_alives_.empty()) return;
-  const bool leading = driver_.leads();
+  const bool leading = driver_.is_leader();
   const bool reachable = leading || raft_.leader().is_set();
   Round round;
-  if (leases_.keeps_leases()) {
-    for (KeepAlives& asked : std::exchange(new_keep_alives_, {})) {
+  if (leases_.is_active()) {
+    for (LeaseRequest& request : std::exchange(new_keep_alives_, {})) {
       // Keep-alives from peers were processed on arrival.
-      if (asked.from.is_set() || process_leases(now, asked)) {
-        round.keep_alives.push_back(std::move(asked));
+      if (request.from.is_set() || process_leases(now, request)) {
+        round.keep_alives.push_back(std::move(request));
       } else {
-        retry_later(now, std::move(asked));
+        retry_later(now, std::move(request));
       }
     }
   } else if (reachable && !leading) {
     forward_keep_alives(now);
   }
   // Keep-alives remain here if there is no leader, or if this leader is not yet ready to renew leases.
-  for (KeepAlives& asked : std::exchange(new_keep_alives_, {})) retry_later(now, std::move(asked));
+  for (LeaseRequest& request : std::exchange(new_keep_alives_, {})) retry_later(now, std::move(request));
   if (reachable) round.reads = std::exchange(new_reads_, {});
   if (!new_reads_.empty()) {
     failed_reads_.insert(failed_reads_.end(), new_reads_.begin(), new_reads_.end());
-    schedule_retry(now + kRoundRetry);
+    schedule_retry(now + kRoundRetryDelay);
     new_reads_.clear();
   }
   if (settings_.clock_lease_reads() && !round.reads.empty()) {
@@ -155,24 +155,24 @@ void ReadQueue::flush(Instant now) {
   if (round.reads.empty() && round.keep_alives.empty()) return;
   const uint64_t context = ++last_round_;
   rounds_.emplace(context, std::move(round));
-  driver_.step(now, raft::Read{.context = context, .by_round = true});
+  driver_.step(now, raft::Read{.context = context, .require_heartbeat_round = true});
 }
 
 void ReadQueue::recheck_unknown_leases(Instant now) {
   while (!unknown_leases_.empty() && unknown_leases_.begin()->first <= state_.applied()) {
     UnknownLeases unknown = std::move(unknown_leases_.begin()->second);
     unknown_leases_.erase(unknown_leases_.begin());
-    const bool may_tell = leases_.keeps_leases() && raft_.term() == unknown.term;
-    for (KeepAlives& asked : unknown.keep_alives) {
-      for (size_t i = 0; may_tell && i < asked.leases.size(); ++i) {
-        if (asked.ttl_ms[i] != 0) continue;
-        asked.ttl_ms[i] = leases_.renew_or_query(now, asked.leases[i], asked.renews);
-        if (asked.ttl_ms[i] > 0) REACHED(keep_alive_overtook_its_grant);
+    const bool may_respond = leases_.is_active() && raft_.term() == unknown.term;
+    for (LeaseRequest& request : unknown.keep_alives) {
+      for (size_t i = 0; may_respond && i < request.leases.size(); ++i) {
+        if (request.ttl_ms[i] != 0) continue;
+        request.ttl_ms[i] = leases_.renew_or_query(now, request.leases[i], request.renews);
+        if (request.ttl_ms[i] > 0) REACHED(keep_alive_overtook_its_grant);
       }
-      if (may_tell && std::ranges::find(asked.ttl_ms, kNotYet) == asked.ttl_ms.end()) {
-        respond(asked, asked.ttl_ms);
+      if (may_respond && std::ranges::find(request.ttl_ms, kRenewalPending) == request.ttl_ms.end()) {
+        respond(request, request.ttl_ms);
       } else {
-        retry_later(now, std::move(asked));
+        retry_later(now, std::move(request));
       }
     }
   }
@@ -194,13 +194,13 @@ void ReadQueue::expire(Instant now) {
       ++at;
       continue;
     }
-    std::vector<KeepAlives>& waiting = at->second.keep_alives;
+    std::vector<LeaseRequest>& waiting = at->second.keep_alives;
     std::ranges::move(waiting, std::back_inserter(new_keep_alives_));
     at = forwarded_keep_alives_.erase(at);
   }
   // Dequeue first, because the callbacks may submit new requests.
   std::vector<WaitingRead> late_reads;
-  std::vector<KeepAlives> late_keep_alives;
+  std::vector<LeaseRequest> late_keep_alives;
   const auto take_late = [now](auto& all, auto& late, auto&& waiting_of) {
     std::erase_if(all, [&](const auto& element) {
       if (waiting_of(element).deadline > now) return false;
@@ -218,7 +218,7 @@ void ReadQueue::expire(Instant now) {
   for (auto& [index, unknown] : unknown_leases_) take_late(unknown.keep_alives, late_keep_alives, std::identity{});
   keep_alives_pending_ -= lease_count(late_keep_alives);
   time_out_reads(now, late_reads);
-  for (const KeepAlives& late : late_keep_alives) {
+  for (const LeaseRequest& late : late_keep_alives) {
     context_.clients->on_keep_alive_refused(late.ticket, RequestRefusal::kTimedOut);
   }
 }
@@ -238,8 +238,8 @@ bool ReadQueue::admit_read(Ticket ticket) {
   return true;
 }
 
-template <class Place>
-void ReadQueue::serve_up_to(std::multimap<Place, WaitingRead>& waiting, Place reached, uint32_t& count) {
+template <class Key>
+void ReadQueue::serve_up_to(std::multimap<Key, WaitingRead>& waiting, Key reached, uint32_t& count) {
   while (!waiting.empty() && waiting.begin()->first <= reached) {
     if (count++ >= options_.reads_per_turn) {
       context_.needs_flush = true;  // serve the remaining reads in the next turn
@@ -254,7 +254,7 @@ void ReadQueue::serve_up_to(std::multimap<Place, WaitingRead>& waiting, Place re
 
 void ReadQueue::time_out_reads(Instant now, const std::vector<WaitingRead>& late) {
   for (const WaitingRead& read : late) {
-    if (read.is_here && !state_.is_removed()) {
+    if (read.is_local && !state_.is_removed()) {
       // There is no leader, or this server is far behind. Fall back to the commit index found on disk.
       REACHED(read_here_without_leader);
       confirmed_reads_.emplace(recovered_commit_,
@@ -276,7 +276,7 @@ void ReadQueue::requeue_failed(Instant now) {
 
 void ReadQueue::forward_keep_alives(Instant now) {
   const raft::Status status = raft_.status();
-  std::vector<KeepAlives> all = std::exchange(new_keep_alives_, {});
+  std::vector<LeaseRequest> all = std::exchange(new_keep_alives_, {});
   for (auto at = all.begin(); at != all.end();) {
     KeepAlive frame{.group = options_.raft.group,
                     .term = status.term,
@@ -299,40 +299,41 @@ void ReadQueue::forward_keep_alives(Instant now) {
   }
 }
 
-bool ReadQueue::process_leases(Instant now, KeepAlives& asked) {
-  asked.ttl_ms.clear();
-  asked.ttl_ms.reserve(asked.leases.size());
-  for (const LeaseId lease : asked.leases) asked.ttl_ms.push_back(leases_.renew_or_query(now, lease, asked.renews));
-  return std::ranges::find(asked.ttl_ms, kNotYet) == asked.ttl_ms.end();
+bool ReadQueue::process_leases(Instant now, LeaseRequest& request) {
+  request.ttl_ms.clear();
+  request.ttl_ms.reserve(request.leases.size());
+  for (const LeaseId lease : request.leases)
+    request.ttl_ms.push_back(leases_.renew_or_query(now, lease, request.renews));
+  return std::ranges::find(request.ttl_ms, kRenewalPending) == request.ttl_ms.end();
 }
 
-void ReadQueue::respond(const KeepAlives& asked, std::span<const int64_t> ttl_ms) {
-  if (asked.from.is_set()) {
-    world_.send(asked.from, env::Lane::kForward,
+void ReadQueue::respond(const LeaseRequest& request, std::span<const int64_t> ttl_ms) {
+  if (request.from.is_set()) {
+    world_.send(request.from, env::Lane::kForward,
                 encode(KeepAliveReply{.group = options_.raft.group,
-                                      .boot = asked.boot,
-                                      .id = asked.id,
+                                      .boot = request.boot,
+                                      .id = request.id,
                                       .ok = true,
                                       .ttl_ms = {ttl_ms.begin(), ttl_ms.end()}}));
     return;
   }
-  keep_alives_pending_ -= asked.leases.size();
-  context_.clients->on_kept_alive(asked.ticket, ttl_ms);
+  keep_alives_pending_ -= request.leases.size();
+  context_.clients->on_kept_alive(request.ticket, ttl_ms);
 }
 
-void ReadQueue::retry_later(Instant now, KeepAlives asked) {
-  if (asked.from.is_set()) {
-    world_.send(asked.from, env::Lane::kForward,
-                encode(KeepAliveReply{.group = options_.raft.group, .boot = asked.boot, .id = asked.id}));
+void ReadQueue::retry_later(Instant now, LeaseRequest request) {
+  if (request.from.is_set()) {
+    world_.send(request.from, env::Lane::kForward,
+                encode(KeepAliveReply{.group = options_.raft.group, .boot = request.boot, .id = request.id}));
     return;
   }
-  failed_keep_alives_.push_back(std::move(asked));
-  schedule_retry(now + kRoundRetry);
+  failed_keep_alives_.push_back(std::move(request));
+  schedule_retry(now + kRoundRetryDelay);
 }
 
-size_t ReadQueue::lease_count(const std::vector<KeepAlives>& asked) {
+size_t ReadQueue::lease_count(const std::vector<LeaseRequest>& request) {
   size_t count = 0;
-  for (const KeepAlives& each : asked) count += each.leases.size();
+  for (const LeaseRequest& each : request) count += each.leases.size();
   return count;
 }
 

@@ -54,10 +54,10 @@ class ReadQueue {
   struct WaitingRead {
     Ticket ticket = 0;
     Instant deadline;
-    bool is_here = false;  // from read_local(): falls back to the local state at the deadline
+    bool is_local = false;  // from read_local(): falls back to the local state at the deadline
   };
   // A batch of leases to renew or query, which gets one response.
-  struct KeepAlives {
+  struct LeaseRequest {
     // A local request has a ticket and a deadline. A request from a peer has `from`, `boot` and `id`.
     Ticket ticket = 0;
     Instant deadline = kNever;
@@ -72,33 +72,33 @@ class ReadQueue {
   // The requests that one read-index round confirms.
   struct Round {
     std::vector<WaitingRead> reads;
-    std::vector<KeepAlives> keep_alives;
+    std::vector<LeaseRequest> keep_alives;
   };
   // Keep-alives for leases that were not found, perhaps because this server had not yet applied the grant. They are
   // checked again, in the same term, once the round's read index is applied.
   struct UnknownLeases {
     Term term;
-    std::vector<KeepAlives> keep_alives;
+    std::vector<LeaseRequest> keep_alives;
   };
   struct ForwardedKeepAlives {
-    std::vector<KeepAlives> keep_alives;
+    std::vector<LeaseRequest> keep_alives;
     Term term;
     Instant deadline;
   };
 
   bool admit_read(Ticket ticket);
-  template <class Place>
-  void serve_up_to(std::multimap<Place, WaitingRead>& waiting, Place reached, uint32_t& count);
+  template <class Key>
+  void serve_up_to(std::multimap<Key, WaitingRead>& waiting, Key reached, uint32_t& count);
   void time_out_reads(Instant now, const std::vector<WaitingRead>& late);
   void requeue_failed(Instant now);
   // Forwards the new keep-alives to the leader in as few frames as possible.
   void forward_keep_alives(Instant now);
   // Renews or queries each lease and stores the results. Returns false if a renewal cannot be acknowledged yet.
-  bool process_leases(Instant now, KeepAlives& asked);
-  void respond(const KeepAlives& asked, std::span<const int64_t> ttl_ms);
+  bool process_leases(Instant now, LeaseRequest& request);
+  void respond(const LeaseRequest& request, std::span<const int64_t> ttl_ms);
   // Queues a local request for a retry. A peer's request is rejected, and the peer retries it.
-  void retry_later(Instant now, KeepAlives asked);
-  static size_t lease_count(const std::vector<KeepAlives>& asked);
+  void retry_later(Instant now, LeaseRequest request);
+  static size_t lease_count(const std::vector<LeaseRequest>& request);
 
   ReplicaContext& context_;
   RaftDriver& driver_;
@@ -116,10 +116,10 @@ class ReadQueue {
   size_t reads_pending_ = 0;
   size_t keep_alives_pending_ = 0;
   std::vector<WaitingRead> new_reads_;
-  std::vector<KeepAlives> new_keep_alives_;
+  std::vector<LeaseRequest> new_keep_alives_;
   // Requests that failed for lack of a leader. They are kept apart so that they do not delay new requests.
   std::vector<WaitingRead> failed_reads_;
-  std::vector<KeepAlives> failed_keep_alives_;
+  std::vector<LeaseRequest> failed_keep_alives_;
   Instant retry_at_ = kNever;
 
   std::map<uint64_t, Round> rounds_;  // keyed by raft::Read::context

@@ -34,7 +34,7 @@ class ReadsAfterAStart : public ::testing::Test {
   int64_t answered_ = 0;
 };
 
-TEST_F(ReadsAfterAStart, TheyWaitForWhatTheLeaderHas) {
+TEST_F(ReadsAfterAStart, WaitForTheLeadersCommitIndex) {
   group_.crash(follower_);
   group_.restart(follower_);
   EXPECT_FALSE(group_.replica(follower_).has_caught_up());
@@ -46,7 +46,7 @@ TEST_F(ReadsAfterAStart, TheyWaitForWhatTheLeaderHas) {
   EXPECT_TRUE(group_.replica(follower_).has_caught_up());
 }
 
-TEST_F(ReadsAfterAStart, WithoutALeaderTheyAreOfTheLastCommitMarkAfterTwoSeconds) {
+TEST_F(ReadsAfterAStart, FallBackToThePersistedCommitIndexWithoutALeader) {
   // With no other writes, the commit index is persisted by itself after 100 ms.
   group_.advance(milliseconds(100));
   crash_all();
@@ -59,7 +59,7 @@ TEST_F(ReadsAfterAStart, WithoutALeaderTheyAreOfTheLastCommitMarkAfterTwoSeconds
   EXPECT_EQ(group_.answers[read].number, answered_);
 }
 
-TEST_F(ReadsAfterAStart, WhatIsCommittedIsMarkedOnceAndNotForEver) {
+TEST_F(ReadsAfterAStart, TheCommitIndexIsPersistedOnlyOnce) {
   group_.advance(milliseconds(300));
   const raft::Durable& durable = group_.member(follower_).durable;
   EXPECT_EQ(durable.commit, group_.replica(follower_).raft().status().commit);

@@ -11,7 +11,7 @@ namespace conclave::node {
 namespace {
 
 // How often pending requests are checked for timeouts.
-constexpr Duration kRequestCheck = std::chrono::milliseconds(100);
+constexpr Duration kTimeoutCheckInterval = std::chrono::milliseconds(100);
 
 }  // namespace
 
@@ -87,7 +87,7 @@ void Replica::on_link_broken(Instant now, NodeId peer) {
 
 void Replica::on_storage(Instant now, StorageResult result) {
   std::visit(Overloaded{
-                 [&](const SnapshotContentTaken& body) { snapshotter_.on(now, body); },
+                 [&](const SnapshotContentWritten& body) { snapshotter_.on(now, body); },
                  [&](const SnapshotStored& body) { snapshotter_.on(now, body); },
                  [&](const SnapshotNotStored& body) { snapshotter_.on(now, body); },
                  [&](ChunkRead& body) { snapshotter_.on(now, body); },
@@ -139,7 +139,7 @@ Instant Replica::next_deadline() const {
                                leases_.next_deadline(), member_changes_.next_deadline(), settings_.next_deadline(),
                                leadership_.next_deadline(), compactor_.next_deadline(), lag_monitor_.next_deadline()});
   if (write_queue_.size() > 0 || !reads_.empty()) {
-    deadline = std::min(deadline, requests_checked_at_ + kRequestCheck);
+    deadline = std::min(deadline, requests_checked_at_ + kTimeoutCheckInterval);
   }
   return deadline;
 }
@@ -149,7 +149,7 @@ bool Replica::has_work() const {
 }
 
 void Replica::on_role_changed(Instant now) {
-  if (!driver_.leads()) leases_.stop_leading();
+  if (!driver_.is_leader()) leases_.stop_leading();
   leadership_.on_role_changed(now);
   reads_.on_role_changed(now);
   context_.clients->on_role_changed(driver_.raft().status());
@@ -163,7 +163,7 @@ void Replica::expire_requests(Instant now) {
     reads_.expire(kNever);
     return;
   }
-  if (now < requests_checked_at_ + kRequestCheck) return;
+  if (now < requests_checked_at_ + kTimeoutCheckInterval) return;
   requests_checked_at_ = now;
   write_queue_.expire(now);
   reads_.expire(now);

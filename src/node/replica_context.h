@@ -131,7 +131,7 @@ struct ReplicaCounters {
   uint64_t snapshots_installed = 0;
   uint64_t leases_expired = 0;
   uint64_t compactions_proposed = 0;
-  uint64_t digests_different = 0;  // mismatches with any peer; see DigestComparison
+  uint64_t digest_mismatches = 0;  // mismatches with any peer; see DigestComparison
 };
 
 // The connection to the host, which all components of a replica share.

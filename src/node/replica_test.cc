@@ -58,33 +58,35 @@ TEST(ReplicaTest, ALeaderWhoseDiskIsFullHandsOver) {
   EXPECT_EQ(group.kind(put), "applied");
 }
 
-bool is_standing(const std::string& frame) {
-  return is_kind(frame, FrameKind::kStanding);
+bool is_eligibility_frame(const std::string& frame) {
+  return is_kind(frame, FrameKind::kLeaderEligibility);
 }
 
 // Simulates older builds, which do not announce their eligibility to lead.
-void make_silent(Group& group) {
-  while (group.mail() > 0) group.drop(0);
-  group.lose = [](uint64_t, uint64_t, const std::string& frame) { return is_standing(frame); };
+void drop_eligibility_frames(Group& group) {
+  while (group.queued_messages() > 0) group.drop(0);
+  group.should_drop = [](uint64_t, uint64_t, const std::string& frame) { return is_eligibility_frame(frame); };
 }
 
 // With older builds, the leader must keep trying, because a transfer's target may be down or also full.
 TEST(ReplicaTest, ALeaderWhoseDiskIsFullHandsOverUntilSomebodyHasSpace) {
   Group group(3);
-  make_silent(group);
+  drop_eligibility_frames(group);
   const uint64_t full = group.elect();
   const uint64_t spacious = full == 3 ? 2 : 3;
   for (uint64_t id = 1; id <= 3; ++id) {
     if (id != full && id != spacious) group.replica(id).on_storage(group.now, SpaceChanged{.full = true});
   }
-  group.lose = [](uint64_t, uint64_t, const std::string& frame) { return is_standing(frame) || is_timeout_now(frame); };
+  group.should_drop = [](uint64_t, uint64_t, const std::string& frame) {
+    return is_eligibility_frame(frame) || is_timeout_now(frame);
+  };
   group.replica(full).on_storage(group.now, SpaceChanged{.full = true});
   group.advance(seconds(3));
   ASSERT_EQ(group.leader(), full);
   const Ticket refused = group.put(full, "a");
   group.advance(milliseconds(100));
   EXPECT_EQ(group.kind(refused), "refused");
-  make_silent(group);
+  drop_eligibility_frames(group);
   for (int i = 0; i < 10 && group.leader() != spacious; ++i) group.advance(seconds(5));
   ASSERT_EQ(group.leader(), spacious);
   const Ticket put = group.put(full, "a");
@@ -97,7 +99,7 @@ TEST(ReplicaTest, ALeaderWhoseDiskIsFullHandsOverUntilSomebodyHasSpace) {
 // Each new leader restarts the lease timers. Transfers must back off so that leases can expire and free space.
 TEST(ReplicaTest, WhereAllDisksAreFullTheLeaderChangesEverMoreRarely) {
   Group group(3);
-  make_silent(group);
+  drop_eligibility_frames(group);
   const uint64_t first = group.elect();
   const Ticket granted = group.grant(first, 7, 60'000);
   group.advance(milliseconds(100));
@@ -155,21 +157,21 @@ TEST(ReplicaTest, StatesAreComparedAndTheOddOneStops) {
   const LogIndex compared(group.replica(leader).applied().value() / 4 * 4);
   for (uint64_t id = 1; id <= 3; ++id) {
     EXPECT_GE(group.replica(id).applied(), LogIndex(20));
-    EXPECT_EQ(group.replica(id).counters().digests_different, 0U);
+    EXPECT_EQ(group.replica(id).counters().digest_mismatches, 0U);
   }
-  const auto says_otherwise = [&](uint64_t who) {
+  const auto send_wrong_digest = [&](uint64_t who) {
     group.replica(1).on_frame(group.now, NodeId(who),
                               encode(StateDigest{.group = kGroup, .index = compared, .digest = 12345}));
   };
-  says_otherwise(2);
-  says_otherwise(9);  // server 9 is not a member
-  EXPECT_EQ(group.replica(1).counters().digests_different, 1U);
+  send_wrong_digest(2);
+  send_wrong_digest(9);  // server 9 is not a member
+  EXPECT_EQ(group.replica(1).counters().digest_mismatches, 1U);
   EXPECT_EQ(group.member(1).diverged_at, LogIndex()) << "one other is no majority";
-  says_otherwise(3);
+  send_wrong_digest(3);
   EXPECT_EQ(group.member(1).diverged_at, compared);
 }
 
-TEST(FrameTest, ComeBackAsTheyWereAndBrokenOnesAreRefused) {
+TEST(FrameTest, RoundTripsAndRejectsMalformedFrames) {
   Random random(5);
   const std::vector<std::string> texts{"one", "", std::string(300, 'x')};
   const std::vector<Frame> frames{
@@ -226,7 +228,7 @@ TEST(ReplicaChaos, EveryAnswerIsTrue) {
       const uint64_t id = random.between(1, size);
       const uint64_t act = random.below(100);
       if (act < 55) {
-        if (group.mail() > 0) group.deliver(random.chance(3, 4) ? 0 : random.below(group.mail()));
+        if (group.queued_messages() > 0) group.deliver(random.chance(3, 4) ? 0 : random.below(group.queued_messages()));
       } else if (act < 70) {
         if (group.up(id)) {
           const std::string key = "k" + std::to_string(puts.size());
@@ -240,9 +242,9 @@ TEST(ReplicaChaos, EveryAnswerIsTrue) {
           group.finish_writes(group.member(each));
         }
       } else if (act < 88) {
-        if (group.mail() > 0) group.repeat(random.below(group.mail()));
+        if (group.queued_messages() > 0) group.duplicate(random.below(group.queued_messages()));
       } else if (act < 95) {
-        if (group.mail() > 0) group.drop(random.below(group.mail()));
+        if (group.queued_messages() > 0) group.drop(random.below(group.queued_messages()));
       } else if (act < 97) {
         group.member(id).disk_stopped = random.coin();
       } else if (group.up(id)) {
@@ -289,8 +291,8 @@ bool carries_entries(const std::string& frame) {
   if (!message) return false;
   const raft::Body& body = message->message().body;
   if (const auto* append = std::get_if<raft::AppendRequest>(&body)) return append->entries.size() > 0;
-  const auto* pulled = std::get_if<raft::PullReply>(&body);
-  return pulled != nullptr && pulled->entries.size() > 0;
+  const auto* fetched = std::get_if<raft::PullReply>(&body);
+  return fetched != nullptr && fetched->entries.size() > 0;
 }
 
 // The follower receives heartbeats, but every message with entries is dropped.
@@ -301,7 +303,9 @@ TEST(ReplicaLag, AFollowerKnowsThatItIsBehindForMoreThanASecond) {
   const uint64_t other = slow % 3 + 1;
   group.advance(seconds(3));
   for (uint64_t id = 1; id <= 3; ++id) EXPECT_FALSE(group.replica(id).is_lagging(group.now));
-  group.lose = [&](uint64_t, uint64_t to, const std::string& frame) { return to == slow && carries_entries(frame); };
+  group.should_drop = [&](uint64_t, uint64_t to, const std::string& frame) {
+    return to == slow && carries_entries(frame);
+  };
   group.put(leader, "a");
   group.advance(milliseconds(900));
   EXPECT_FALSE(group.replica(slow).is_lagging(group.now)) << "not for a second yet";
@@ -309,7 +313,7 @@ TEST(ReplicaLag, AFollowerKnowsThatItIsBehindForMoreThanASecond) {
   EXPECT_TRUE(group.replica(slow).is_lagging(group.now));
   EXPECT_FALSE(group.replica(other).is_lagging(group.now));
   EXPECT_FALSE(group.replica(leader).is_lagging(group.now));
-  group.lose = nullptr;
+  group.should_drop = nullptr;
   group.advance(seconds(1));
   EXPECT_EQ(group.count(slow, "a"), 1);
   EXPECT_FALSE(group.replica(slow).is_lagging(group.now));
@@ -320,22 +324,24 @@ TEST(ReplicaLag, WithoutALeaderNobodyLags) {
   Group group(3);
   const uint64_t leader = group.elect();
   const uint64_t slow = leader % 3 + 1;
-  group.lose = [&](uint64_t, uint64_t to, const std::string& frame) { return to == slow && carries_entries(frame); };
+  group.should_drop = [&](uint64_t, uint64_t to, const std::string& frame) {
+    return to == slow && carries_entries(frame);
+  };
   group.put(leader, "a");
   group.advance(milliseconds(1600));
   EXPECT_TRUE(group.replica(slow).is_lagging(group.now));
   // An announcement from a non-leader or from another term is ignored.
   const uint64_t other = slow % 3 + 1;
   const Term term = group.replica(leader).raft().status().term;
-  const auto tell_other = [&](uint64_t from, Term of) {
+  const auto announce_to_other = [&](uint64_t from, Term of) {
     const AppliedUpTo far{.group = kGroup, .term = of, .index = LogIndex(1'000'000)};
     group.replica(other).on_frame(group.now, NodeId(from), encode(far));
     return group.replica(other).is_lagging(group.now + seconds(1));
   };
-  EXPECT_FALSE(tell_other(slow, term));
-  EXPECT_FALSE(tell_other(leader, term.next()));
-  EXPECT_TRUE(tell_other(leader, term));
-  group.lose = [](uint64_t, uint64_t, const std::string&) { return true; };
+  EXPECT_FALSE(announce_to_other(slow, term));
+  EXPECT_FALSE(announce_to_other(leader, term.next()));
+  EXPECT_TRUE(announce_to_other(leader, term));
+  group.should_drop = [](uint64_t, uint64_t, const std::string&) { return true; };
   group.advance(seconds(3));
   ASSERT_FALSE(group.replica(slow).raft().status().leader.is_set());
   EXPECT_FALSE(group.replica(slow).is_lagging(group.now));

@@ -13,7 +13,7 @@
 namespace conclave::node {
 
 template <class Value>
-class Numbered {
+class SequenceMap {
  public:
   static constexpr uint64_t kNone = UINT64_MAX;
 
@@ -21,15 +21,15 @@ class Numbered {
   [[nodiscard]] bool empty() const { return count_ == 0; }
   // `number` must follow the previously added number, unless the map is empty.
   void add(uint64_t number, Value value) {
-    if (places_.empty()) first_ = number;
-    ASSERT_CMP(number, ==, first_ + places_.size());
-    places_.push_back(std::move(value));
+    if (slots_.empty()) first_ = number;
+    ASSERT_CMP(number, ==, first_ + slots_.size());
+    slots_.push_back(std::move(value));
     ++count_;
   }
   // The pointer is valid until the next add().
   [[nodiscard]] Value* find(uint64_t number) {
-    if (number < first_ || number - first_ >= places_.size()) return nullptr;
-    std::optional<Value>& place = places_[number - first_];
+    if (number < first_ || number - first_ >= slots_.size()) return nullptr;
+    std::optional<Value>& place = slots_[number - first_];
     return place ? &*place : nullptr;
   }
   [[nodiscard]] Value& at(uint64_t number) {
@@ -39,29 +39,29 @@ class Numbered {
   }
   // Returns the lowest number >= `from` that has a value, or kNone.
   [[nodiscard]] uint64_t next(uint64_t from) const {
-    for (size_t i = from > first_ ? from - first_ : 0; i < places_.size(); ++i) {
-      if (places_[i]) return first_ + i;
+    for (size_t i = from > first_ ? from - first_ : 0; i < slots_.size(); ++i) {
+      if (slots_[i]) return first_ + i;
     }
     return kNone;
   }
   // Does nothing if the number has no value.
   void erase(uint64_t number) {
     if (find(number) == nullptr) return;
-    places_[number - first_].reset();
+    slots_[number - first_].reset();
     --count_;
-    while (!places_.empty() && !places_.front()) {
-      places_.pop_front();
+    while (!slots_.empty() && !slots_.front()) {
+      slots_.pop_front();
       ++first_;
     }
   }
   void clear() {
-    places_.clear();
+    slots_.clear();
     count_ = 0;
   }
 
  private:
-  Ring<std::optional<Value>> places_;  // the first slot is never empty
-  uint64_t first_ = 0;                 // the sequence number of the first slot
+  Ring<std::optional<Value>> slots_;  // the first slot is never empty
+  uint64_t first_ = 0;                // the sequence number of the first slot
   size_t count_ = 0;
 };
 

@@ -9,9 +9,9 @@
 namespace conclave::node {
 namespace {
 
-TEST(Numbered, IsAsAMap) {
+TEST(SequenceMap, BehavesLikeAMap) {
   Random random(7);
-  Numbered<uint64_t> numbered;
+  SequenceMap<uint64_t> numbered;
   std::map<uint64_t, uint64_t> map;
   uint64_t last = 100;
   for (int step = 0; step < 20'000; ++step) {
@@ -35,7 +35,7 @@ TEST(Numbered, IsAsAMap) {
         break;
       default: {
         const auto found = map.lower_bound(number);
-        EXPECT_EQ(numbered.next(number), found == map.end() ? Numbered<uint64_t>::kNone : found->first);
+        EXPECT_EQ(numbered.next(number), found == map.end() ? SequenceMap<uint64_t>::kNone : found->first);
         const uint64_t* const value = numbered.find(number);
         ASSERT_EQ(value != nullptr, map.contains(number));
         if (value != nullptr) {
@@ -48,7 +48,7 @@ TEST(Numbered, IsAsAMap) {
       numbered.clear();
       map.clear();
       EXPECT_TRUE(numbered.empty());
-      EXPECT_EQ(numbered.next(0), Numbered<uint64_t>::kNone);
+      EXPECT_EQ(numbered.next(0), SequenceMap<uint64_t>::kNone);
     }
   }
 }

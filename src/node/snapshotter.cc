@@ -12,7 +12,7 @@ namespace conclave::node {
 namespace {
 
 // The delay before another snapshot is taken after one failed.
-constexpr Duration kSnapshotRetry = std::chrono::seconds(5);
+constexpr Duration kSnapshotRetryDelay = std::chrono::seconds(5);
 // The limit on concurrent chunk reads. It allows one per peer, plus some retries.
 constexpr size_t kChunksPendingMax = 16;
 
@@ -35,7 +35,8 @@ void Snapshotter::start_if_due(Instant now) {
   const SnapshotMark mark{.last = {.term = state_.applied_term(), .index = state_.applied()}, .membership = membership};
   applied_bytes_ = 0;
   retake_snapshot_ = false;
-  writing_.emplace(Taking{.mark = mark, .reader = std::make_unique<keyspace::SnapshotReader>(state_.keyspace())});
+  writing_.emplace(
+      LocalSnapshot{.mark = mark, .reader = std::make_unique<keyspace::SnapshotReader>(state_.keyspace())});
   world_.store(SnapshotBeginJob{.group = options_.raft.group, .mark = mark});
 }
 
@@ -48,7 +49,7 @@ void Snapshotter::write_next_slice() {
   world_.store(std::move(job));
 }
 
-void Snapshotter::on(Instant, const SnapshotContentTaken& result) {
+void Snapshotter::on(Instant, const SnapshotContentWritten& result) {
   if (writing_) writing_->pending -= std::min(writing_->pending, result.bytes);
 }
 
@@ -62,7 +63,7 @@ void Snapshotter::on(Instant now, const SnapshotStored& result) {
 
 void Snapshotter::on(Instant now, const SnapshotNotStored&) {
   writing_.reset();
-  snapshot_not_before_ = now + kSnapshotRetry;
+  snapshot_not_before_ = now + kSnapshotRetryDelay;
   // Make the snapshot due as soon as the retry delay ends.
   applied_bytes_ = threshold_bytes();
 }
@@ -78,7 +79,7 @@ void Snapshotter::send_chunk(const raft::Message& message) {
 void Snapshotter::on(Instant now, ChunkRead& result) {
   const auto node = pending_chunks_.extract(result.message);
   if (!result.found) {
-    if (result.mark.last == raft_.snapshot().last && now >= last_retake_at_ + kSnapshotRetry) {
+    if (result.mark.last == raft_.snapshot().last && now >= last_retake_at_ + kSnapshotRetryDelay) {
       // The newest snapshot file is damaged or missing, so take a new snapshot.
       REACHED(snapshot_taken_again);
       retake_snapshot_ = true;

@@ -28,7 +28,7 @@ class Snapshotter {
   void start_if_due(Instant now);
   // Passes the next slice of the snapshot to the disk, unless the disk is behind.
   void write_next_slice();
-  void on(Instant now, const SnapshotContentTaken& result);
+  void on(Instant now, const SnapshotContentWritten& result);
   void on(Instant now, const SnapshotStored& result);
   void on(Instant now, const SnapshotNotStored&);
 
@@ -45,13 +45,13 @@ class Snapshotter {
 
  private:
   // A snapshot of the local state that is being written.
-  struct Taking {
+  struct LocalSnapshot {
     SnapshotMark mark;
     std::unique_ptr<keyspace::SnapshotReader> reader;  // null once everything has been read
     size_t pending = 0;                                // bytes queued for the disk
   };
   // A snapshot from a peer, which is loaded once write `after` is durable.
-  struct Install {
+  struct PendingInstall {
     SnapshotMark mark;
     WriteSequence after;
     bool loading = false;
@@ -70,13 +70,13 @@ class Snapshotter {
   ReplicaWorld& world_;
   const raft::Raft& raft_;
 
-  std::optional<Taking> writing_;
+  std::optional<LocalSnapshot> writing_;
   uint64_t applied_bytes_ = 0;  // since the last snapshot was started
   Instant snapshot_not_before_{};
   bool retake_snapshot_ = false;  // the newest snapshot file is unreadable
   Instant last_retake_at_{};
 
-  std::optional<Install> install_;
+  std::optional<PendingInstall> install_;
   std::map<uint64_t, raft::Message> pending_chunks_;  // messages whose bytes are being read from disk
   uint64_t last_chunk_id_ = 0;
 };

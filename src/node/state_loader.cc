@@ -4,13 +4,13 @@
 
 namespace conclave::node {
 
-Result<StateLoad> StateLoad::begin(env::Disk& disk, GroupId group, const SnapshotMark& mark) {
-  StateLoad load(mark);
+Result<StateLoader> StateLoader::begin(env::Disk& disk, GroupId group, const SnapshotMark& mark) {
+  StateLoader load(mark);
   ASSIGN_OR_RETURN(load.reader_, wal::SnapshotReader::open(disk, {.group = group, .last = mark.last}));
   return load;
 }
 
-Result<bool> StateLoad::step() {
+Result<bool> StateLoader::step() {
   std::string content;
   for (size_t fed = 0; fed < wal::kSnapshotStepBytes; fed += content.size()) {
     ASSIGN_OR_RETURN(const bool more, reader_->next(content));
@@ -20,7 +20,7 @@ Result<bool> StateLoad::step() {
     }
     RETURN_IF_ERROR(loader_->finish());
     if (keyspace_->applied() != mark_.last.index) {
-      return fail(ErrorCode::kMalformed, "the snapshot of {} holds the state of {}", mark_.last.index,
+      return fail(ErrorCode::kMalformed, "the snapshot for index {} contains the state at index {}", mark_.last.index,
                   keyspace_->applied());
     }
     return true;

@@ -12,9 +12,9 @@
 
 namespace conclave::node {
 
-class StateLoad {
+class StateLoader {
  public:
-  [[nodiscard]] static Result<StateLoad> begin(env::Disk& disk, GroupId group, const SnapshotMark& mark);
+  [[nodiscard]] static Result<StateLoader> begin(env::Disk& disk, GroupId group, const SnapshotMark& mark);
   // Loads the next piece. Returns true when the whole snapshot is loaded.
   [[nodiscard]] Result<bool> step();
   [[nodiscard]] const SnapshotMark& mark() const { return mark_; }
@@ -22,7 +22,7 @@ class StateLoad {
   [[nodiscard]] std::unique_ptr<keyspace::Keyspace> take() { return std::move(keyspace_); }
 
  private:
-  explicit StateLoad(const SnapshotMark& mark) : mark_(mark) {}
+  explicit StateLoader(const SnapshotMark& mark) : mark_(mark) {}
 
   SnapshotMark mark_;
   std::unique_ptr<wal::SnapshotReader> reader_;

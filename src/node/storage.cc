@@ -14,7 +14,7 @@ namespace conclave::node {
 namespace {
 
 // Returns the intact snapshots that belong to this cluster.
-std::vector<wal::GoodSnapshot> good_of(const wal::SnapshotSurvey& survey, ClusterId cluster) {
+std::vector<wal::GoodSnapshot> intact_snapshots(const wal::SnapshotSurvey& survey, ClusterId cluster) {
   std::vector<wal::GoodSnapshot> good;
   for (const wal::SnapshotHeader& header : survey.good) {
     if (header.cluster == cluster) good.push_back({.group = header.group, .last = header.mark.last});
@@ -23,7 +23,7 @@ std::vector<wal::GoodSnapshot> good_of(const wal::SnapshotSurvey& survey, Cluste
 }
 
 Result<std::unique_ptr<keyspace::Keyspace>> load(env::Disk& disk, GroupId group, const SnapshotMark& mark) {
-  ASSIGN_OR_RETURN(StateLoad load, StateLoad::begin(disk, group, mark));
+  ASSIGN_OR_RETURN(StateLoader load, StateLoader::begin(disk, group, mark));
   for (bool loaded = false; !loaded;) {
     ASSIGN_OR_RETURN(loaded, load.step());
   }
@@ -37,7 +37,7 @@ Result<FoundReplica> restore(env::Disk& disk, ClusterId cluster, Recovered&& rec
   const GroupId group = recovered.group;
   const LogIndex first = recovered.entries.empty() ? recovered.last.index.next() : recovered.entries.front().index;
   const auto fits = [&](const wal::SnapshotHeader& header) {
-    return header.cluster == cluster && header.group == group && log.has_passed(header.mark.last) &&
+    return header.cluster == cluster && header.group == group && log.includes_position(header.mark.last) &&
            header.mark.last.index.next() >= first;
   };
   FoundReplica found;
@@ -101,8 +101,8 @@ Result<Storage::Opened> Storage::try_open(env::Disk& disk, env::Clock& clock, co
                               .segment_bytes = options.segment_bytes,
                               .write_path = options.write_path,
                               .clock = &clock,
-                              .snapshots = good_of(survey, options.owner.cluster),
-                              .follows_a_lost_one = discarded};
+                              .snapshots = intact_snapshots(survey, options.owner.cluster),
+                              .replaces_lost_log = discarded};
   ASSIGN_OR_RETURN(wal::Log::Opened log, wal::Log::open(disk, log_options));
   Opened opened;
   opened.storage.reset(new Storage(disk, clock, options, std::move(log.log)));
@@ -113,7 +113,7 @@ Result<Storage::Opened> Storage::try_open(env::Disk& disk, env::Clock& clock, co
     ASSERT(state != nullptr);
     ASSIGN_OR_RETURN(FoundReplica found, restore(disk, options.owner.cluster, std::move(recovered), *state, survey));
     opened.replicas.emplace(group, std::move(found));
-    opened.storage->housekeeping_.add(SnapshotMarkedJob{.group = group, .last = state->mark.index});
+    opened.storage->housekeeping_.add(SnapshotLoggedJob{.group = group, .last = state->mark.index});
   }
   return opened;
 }
@@ -121,7 +121,7 @@ Result<Storage::Opened> Storage::try_open(env::Disk& disk, env::Clock& clock, co
 Result<Storage::Seen> Storage::look(env::Disk& disk, ClusterId cluster) {
   ASSIGN_OR_RETURN(const wal::SnapshotSurvey survey, wal::survey_snapshots(disk));
   Seen seen;
-  ASSIGN_OR_RETURN(seen.log, wal::read_log(disk, good_of(survey, cluster)));
+  ASSIGN_OR_RETURN(seen.log, wal::read_log(disk, intact_snapshots(survey, cluster)));
   for (Recovered& recovered : std::exchange(seen.log.groups, {})) {
     const GroupId group = recovered.group;
     const auto inspected = std::ranges::find(seen.log.inspection.groups, group,
@@ -168,7 +168,7 @@ void Storage::add(StorageJob job) {
   }
 }
 
-void Storage::pass_orders() {
+void Storage::exchange_jobs() {
   for (StorageJob& job : housekeeping_.take_orders()) journal_.add(std::move(job));
   for (StorageJob& job : journal_.take_orders()) housekeeping_.add(std::move(job));
 }
@@ -176,19 +176,19 @@ void Storage::pass_orders() {
 Status Storage::work(std::vector<StorageResult>& results) {
   const Status written = journal_.work(results);
   if (!written && written.error().code != ErrorCode::kNoSpace) return written;
-  pass_orders();
+  exchange_jobs();
   RETURN_IF_ERROR(housekeeping_.work(results));
-  pass_orders();
-  journal_.tell_space(results);
+  exchange_jobs();
+  journal_.report_space(results);
   return written;
 }
 
 Result<bool> Storage::idle(bool quiet, std::vector<StorageResult>& results) {
   RETURN_IF_ERROR(journal_.upkeep(quiet, results));
-  pass_orders();
+  exchange_jobs();
   RETURN_IF_ERROR(housekeeping_.work(results));
-  pass_orders();
-  journal_.tell_space(results);
+  exchange_jobs();
+  journal_.report_space(results);
   return has_work();
 }
 

@@ -84,7 +84,7 @@ class Storage {
 
   // `discarded` is true if the directory's previous log has just been deleted.
   static Result<Opened> try_open(env::Disk& disk, env::Clock& clock, const StorageOptions& options, bool discarded);
-  void pass_orders();
+  void exchange_jobs();
 
   wal::SpaceGauge space_gauge_;
   Housekeeping housekeeping_;

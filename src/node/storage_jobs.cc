@@ -8,7 +8,7 @@ GroupId group_of(const StorageResult& result) {
 
 bool is_for_journal(const StorageJob& job) {
   return std::holds_alternative<PersistJob>(job) || std::holds_alternative<UseReserveJob>(job) ||
-         std::holds_alternative<SegmentMadeJob>(job);
+         std::holds_alternative<SegmentCreatedJob>(job);
 }
 
 }  // namespace conclave::node

@@ -63,23 +63,23 @@ struct UseReserveJob {
 };
 
 // Creates a spare log segment. Journal and Housekeeping exchange this job and the next two between themselves.
-struct SegmentMakeJob {
+struct CreateSegmentJob {
   uint32_t slot = 0;
 };
 // Reports that the segment was created, or that the disk had no space for it.
-struct SegmentMadeJob {
+struct SegmentCreatedJob {
   uint32_t slot = 0;
-  bool is_made = false;
+  bool is_created = false;
 };
 // Reports that the log has recorded this snapshot, so a restart no longer needs older snapshots.
-struct SnapshotMarkedJob {
+struct SnapshotLoggedJob {
   GroupId group;
   LogIndex last;
 };
 
 using StorageJob =
     std::variant<PersistJob, SnapshotBeginJob, SnapshotContentJob, SnapshotAbandonJob, ChunkReadJob, ChunkStoreJob,
-                 LoadJob, UseReserveJob, SegmentMakeJob, SegmentMadeJob, SnapshotMarkedJob>;
+                 LoadJob, UseReserveJob, CreateSegmentJob, SegmentCreatedJob, SnapshotLoggedJob>;
 // Returns true if Journal runs the job, and false if Housekeeping does.
 [[nodiscard]] bool is_for_journal(const StorageJob& job);
 
@@ -89,7 +89,7 @@ struct Persisted {
   GroupId group;
   WriteSequence sequence;  // all writes up to and including this one are durable
 };
-struct SnapshotContentTaken {
+struct SnapshotContentWritten {
   GroupId group;
   size_t bytes = 0;
 };
@@ -127,7 +127,7 @@ struct SpaceChanged {
   GroupId group;  // zero means all groups
   bool full = false;
 };
-using StorageResult = std::variant<Persisted, SnapshotContentTaken, SnapshotStored, SnapshotNotStored, ChunkRead,
+using StorageResult = std::variant<Persisted, SnapshotContentWritten, SnapshotStored, SnapshotNotStored, ChunkRead,
                                    ChunkStored, StateLoaded, SpaceChanged>;
 
 [[nodiscard]] GroupId group_of(const StorageResult& result);

@@ -254,7 +254,7 @@ TEST(Storage, AHoleBelowASnapshotThatTheLogDoesNotReachStaysAHole) {
 }
 
 // Checks that snapshot work never delays log writes and reads only a little per call.
-class Pieces : public ::testing::Test {
+class IncrementalSnapshotTest : public ::testing::Test {
  protected:
   static constexpr uint64_t kValues = 6000;
   static constexpr uint64_t kReadMax = uint64_t{3} << 19;  // one step plus a partly read block
@@ -280,7 +280,7 @@ class Pieces : public ::testing::Test {
   }
 };
 
-TEST_F(Pieces, LoadingAStateDelaysNoWrite) {
+TEST_F(IncrementalSnapshotTest, LoadingAStateDelaysNoWrite) {
   Server server(1);
   server.bootstrap();
   const SnapshotMark mark = server.take_snapshot(1, kValues + 1, kValues);
@@ -297,7 +297,7 @@ TEST_F(Pieces, LoadingAStateDelaysNoWrite) {
   EXPECT_FALSE(server.storage->has_work());
 }
 
-TEST_F(Pieces, ALaterStateTakesThePlaceOfOneBeingLoaded) {
+TEST_F(IncrementalSnapshotTest, ALaterStateTakesThePlaceOfOneBeingLoaded) {
   Server server(1);
   server.bootstrap();
   const SnapshotMark earlier = server.take_snapshot(1, kValues + 1, kValues);
@@ -309,7 +309,7 @@ TEST_F(Pieces, ALaterStateTakesThePlaceOfOneBeingLoaded) {
   EXPECT_EQ(std::get<StateLoaded>(results[0]).mark, later);
 }
 
-TEST_F(Pieces, CheckingAndResumingATransferDelayNoWrite) {
+TEST_F(IncrementalSnapshotTest, CheckingAndResumingATransferDelayNoWrite) {
   Server leader(1);
   leader.bootstrap();
   const SnapshotMark mark = leader.take_snapshot(5, kValues + 1, kValues);
@@ -352,7 +352,7 @@ TEST_F(Pieces, CheckingAndResumingATransferDelayNoWrite) {
   EXPECT_EQ(files, 1U);
 }
 
-TEST_F(Pieces, PeersThatPullTheSameFileDoNotPayForEachOther) {
+TEST_F(IncrementalSnapshotTest, PeersThatPullTheSameFileDoNotPayForEachOther) {
   Server leader(1);
   leader.bootstrap();
   const SnapshotMark mark = leader.take_snapshot(5, kValues + 1, kValues);
@@ -403,7 +403,7 @@ TEST(Storage, ATransferThatFindsNoSpaceTakesThatOfTheOlderSnapshot) {
   EXPECT_EQ(follower.found->recovered.snapshot.last.index, LogIndex(9));
 }
 
-TEST(Storage, AFullDiskIsToldAndItsReserveTakesWhatMayUseIt) {
+TEST(Storage, AFullDiskIsReportedAndUrgentWritesUseTheReserve) {
   Server server(1);
   server.bootstrap();
   std::vector<StorageResult> results;
@@ -428,7 +428,7 @@ TEST(Storage, AFullDiskIsToldAndItsReserveTakesWhatMayUseIt) {
   std::optional<bool> full;
   for (int i = 0; i < 1000 && !(full && server.storage->has_work()); ++i) {
     results = push();
-    if (const auto told = full_in(results)) full = told;
+    if (const auto reported = full_in(results)) full = reported;
   }
   EXPECT_EQ(full, true);
   EXPECT_TRUE(server.storage->space_gauge().full());

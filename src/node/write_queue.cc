@@ -11,14 +11,14 @@ namespace conclave::node {
 namespace {
 
 // The target size of a frame of forwarded commands. Larger frames do not improve throughput.
-constexpr size_t kForwardBytes = size_t{1} << 20;
+constexpr size_t kForwardFrameBytes = size_t{1} << 20;
 
-size_t place_of(WriteLane lane) {
+size_t lane_index(WriteLane lane) {
   return static_cast<size_t>(lane);
 }
 
 // Returns the queue limit for a lane. See ReplicaOptions::writes_pending_max.
-size_t limit_of(size_t limit, WriteLane lane) {
+size_t lane_limit(size_t limit, WriteLane lane) {
   return lane == WriteLane::kRelease ? limit + limit / 4 : limit;
 }
 
@@ -47,8 +47,8 @@ void WriteQueue::write(Instant now, Ticket ticket, keyspace::CommandHeader heade
     return;
   }
   const WriteLane lane = lane_of(header.kind, body);
-  if (writes_.size() >= limit_of(options_.writes_pending_max, lane) ||
-      pending_bytes_ + command.size() > limit_of(options_.write_bytes_pending_max, lane)) {
+  if (writes_.size() >= lane_limit(options_.writes_pending_max, lane) ||
+      pending_bytes_ + command.size() > lane_limit(options_.write_bytes_pending_max, lane)) {
     REACHED(write_queue_full);
     context_.clients->on_write_refused(ticket, RequestRefusal::kOverloaded);
     return;
@@ -58,7 +58,7 @@ void WriteQueue::write(Instant now, Ticket ticket, keyspace::CommandHeader heade
   writes_.add(
       last_request_,
       {.ticket = ticket, .command = std::move(command), .deadline = now + options_.request_timeout, .lane = lane});
-  unsent_[place_of(lane)].push_back(last_request_);
+  unsent_[lane_index(lane)].push_back(last_request_);
   context_.needs_flush = true;
 }
 
@@ -66,7 +66,7 @@ void WriteQueue::flush(Instant now) {
   const raft::Status status = raft_.status();
   if (forward_retry_at_ <= now) {
     forward_retry_at_ = kNever;
-    if (!forwarded_.empty() && !driver_.leads() && forward_term_ == status.term) {
+    if (!forwarded_.empty() && !driver_.is_leader() && forward_term_ == status.term) {
       const uint64_t oldest = forwarded_.next(0);
       if (status.leader.is_set() && oldest < sequence_at_timer_start_) {
         REACHED(forward_sent_again);
@@ -79,8 +79,8 @@ void WriteQueue::flush(Instant now) {
     }
   }
   for (const WriteLane lane : {WriteLane::kRelease, WriteLane::kWrite}) {
-    if (unsent_[place_of(lane)].empty()) continue;
-    if (driver_.leads()) {
+    if (unsent_[lane_index(lane)].empty()) continue;
+    if (driver_.is_leader()) {
       propose(now, lane);
     } else if (raft_.leader().is_set()) {
       forward(now, lane);
@@ -90,7 +90,7 @@ void WriteQueue::flush(Instant now) {
 
 void WriteQueue::on(Instant now, NodeId, const ForwardReply& frame) {
   if (frame.boot != options_.raft.boot || frame.term != forward_term_) return;
-  constexpr uint64_t kNone = Numbered<uint64_t>::kNone;
+  constexpr uint64_t kNone = SequenceMap<uint64_t>::kNone;
   for (uint64_t at = forwarded_.next(frame.refused_first);
        at != kNone && at - frame.refused_first < frame.refused_count; at = forwarded_.next(at + 1)) {
     const uint64_t request = forwarded_.at(at);
@@ -107,7 +107,7 @@ void WriteQueue::on(Instant now, NodeId, const ForwardReply& frame) {
   // The write that the leader expects was lost, so resend it unless a recent resend covers it. The leader also replies
   // to every duplicate frame, so resending on each reply would multiply the traffic.
   if (frame.next > sequence_at_last_resend_ && forwarded_.find(frame.next) != nullptr && raft_.leader().is_set() &&
-      !driver_.leads() && raft_.term() == forward_term_) {
+      !driver_.is_leader() && raft_.term() == forward_term_) {
     resend(now, frame.next);
   }
 }
@@ -123,7 +123,7 @@ void WriteQueue::on_applied(const keyspace::Reply& reply) {
 
 void WriteQueue::requeue_before_term(Term term) {
   std::array<std::vector<uint64_t>, kWriteLanes> again;
-  for (uint64_t at = writes_.next(0); at != Numbered<PendingWrite>::kNone; at = writes_.next(at + 1)) {
+  for (uint64_t at = writes_.next(0); at != SequenceMap<PendingWrite>::kNone; at = writes_.next(at + 1)) {
     PendingWrite& write = writes_.at(at);
     if (write.term.value() == 0 || write.term >= term) continue;
     if (write.number != 0 && forward_term_ == write.term) forwarded_.erase(write.number);
@@ -135,7 +135,7 @@ void WriteQueue::requeue_before_term(Term term) {
     REACHED(proposal_passed_by);
     write.term = Term();
     write.number = 0;
-    again[place_of(write.lane)].push_back(at);
+    again[lane_index(write.lane)].push_back(at);
   }
   for (size_t lane = 0; lane < kWriteLanes; ++lane) {
     if (again[lane].empty()) continue;
@@ -147,13 +147,13 @@ void WriteQueue::requeue_before_term(Term term) {
 
 void WriteQueue::expire(Instant now) {
   // All requests have the same timeout, so they are ordered by deadline.
-  for (uint64_t at = writes_.next(0); at != Numbered<PendingWrite>::kNone; at = writes_.next(at + 1)) {
+  for (uint64_t at = writes_.next(0); at != SequenceMap<PendingWrite>::kNone; at = writes_.next(at + 1)) {
     PendingWrite& write = writes_.at(at);
     if (write.deadline > now) break;
     if (write.ticket == 0) continue;
     const Ticket ticket = std::exchange(write.ticket, 0);
     if (write.term.value() == 0) {
-      std::deque<uint64_t>& waiting = unsent_[place_of(write.lane)];
+      std::deque<uint64_t>& waiting = unsent_[lane_index(write.lane)];
       const auto place = std::ranges::lower_bound(waiting, at);
       ASSERT(place != waiting.end() && *place == at);
       waiting.erase(place);
@@ -169,7 +169,7 @@ void WriteQueue::expire(Instant now) {
 
 std::vector<Ticket> WriteQueue::abandon_in_flight() {
   std::vector<Ticket> unknown;
-  for (uint64_t at = writes_.next(0); at != Numbered<PendingWrite>::kNone; at = writes_.next(at + 1)) {
+  for (uint64_t at = writes_.next(0); at != SequenceMap<PendingWrite>::kNone; at = writes_.next(at + 1)) {
     PendingWrite& write = writes_.at(at);
     if (write.term.value() == 0 || write.ticket == 0) continue;
     unknown.push_back(std::exchange(write.ticket, 0));
@@ -178,7 +178,7 @@ std::vector<Ticket> WriteQueue::abandon_in_flight() {
 }
 
 void WriteQueue::propose(Instant now, WriteLane lane) {
-  const std::deque<uint64_t>& waiting = unsent_[place_of(lane)];
+  const std::deque<uint64_t>& waiting = unsent_[lane_index(lane)];
   size_t left = std::min<size_t>(waiting.size(), options_.entries_per_turn);
   while (left > 0) {
     const std::optional<size_t> taken = propose_batch(now, lane, left);
@@ -191,7 +191,7 @@ void WriteQueue::propose(Instant now, WriteLane lane) {
 }
 
 std::optional<size_t> WriteQueue::propose_batch(Instant now, WriteLane lane, size_t count) {
-  std::deque<uint64_t>& waiting = unsent_[place_of(lane)];
+  std::deque<uint64_t>& waiting = unsent_[lane_index(lane)];
   std::vector<SharedBytes> commands;
   size_t bytes = 0;
   std::optional<RequestRefusal> refusal;
@@ -206,7 +206,7 @@ std::optional<size_t> WriteQueue::propose_batch(Instant now, WriteLane lane, siz
   if (!commands.empty()) {
     const raft::Refusal result = driver_.propose_commands(now, commands);
     if (result == raft::Refusal::kOverloaded) {
-      refuse_waiting(lane, count, RequestRefusal::kOverloaded);
+      refuse_unsent(lane, count, RequestRefusal::kOverloaded);
       return count;
     }
     if (result != raft::Refusal::kNone) return std::nullopt;
@@ -215,13 +215,13 @@ std::optional<size_t> WriteQueue::propose_batch(Instant now, WriteLane lane, siz
     waiting.erase(waiting.begin(), waiting.begin() + static_cast<ptrdiff_t>(commands.size()));
   }
   if (!refusal) return commands.size();
-  refuse_waiting(lane, count - commands.size(), *refusal);
+  refuse_unsent(lane, count - commands.size(), *refusal);
   return count;
 }
 
-void WriteQueue::refuse_waiting(WriteLane lane, size_t count, RequestRefusal refusal) {
+void WriteQueue::refuse_unsent(WriteLane lane, size_t count, RequestRefusal refusal) {
   // Dequeue first, because the callbacks may submit new writes.
-  std::deque<uint64_t>& waiting = unsent_[place_of(lane)];
+  std::deque<uint64_t>& waiting = unsent_[lane_index(lane)];
   const auto end = waiting.begin() + static_cast<ptrdiff_t>(count);
   const std::vector<uint64_t> refused(waiting.begin(), end);
   waiting.erase(waiting.begin(), end);
@@ -241,7 +241,7 @@ void WriteQueue::forward(Instant now, WriteLane lane) {
     forwarded_.clear();
   }
   const uint64_t first = next_sequence_;
-  std::deque<uint64_t>& waiting = unsent_[place_of(lane)];
+  std::deque<uint64_t>& waiting = unsent_[lane_index(lane)];
   for (const uint64_t request : waiting) {
     PendingWrite& write = writes_.at(request);
     write.term = term;
@@ -268,11 +268,11 @@ void WriteQueue::send_forwarded(Instant now, uint64_t from) {
     commands.clear();
     bytes = 0;
   };
-  for (uint64_t at = forwarded_.next(from); at != Numbered<uint64_t>::kNone; at = forwarded_.next(at + 1)) {
+  for (uint64_t at = forwarded_.next(from); at != SequenceMap<uint64_t>::kNone; at = forwarded_.next(at + 1)) {
     const PendingWrite& write = writes_.at(forwarded_.at(at));
     const ByteView command = write.command.view();
     const bool follows = !commands.empty() && at == first + commands.size() && write.lane == lane;
-    if (!follows || commands.size() >= kForwardCommandsMax || bytes + command.size() > kForwardBytes) {
+    if (!follows || commands.size() >= kForwardCommandsMax || bytes + command.size() > kForwardFrameBytes) {
       send();
       first = at;
       lane = write.lane;

@@ -10,9 +10,9 @@
 #include <vector>
 
 #include "node/applied_state.h"
-#include "node/sequence_map.h"
 #include "node/raft_driver.h"
 #include "node/replica_context.h"
+#include "node/sequence_map.h"
 
 namespace conclave::node {
 
@@ -53,7 +53,7 @@ class WriteQueue {
   // currently
   // accepts no proposals.
   std::optional<size_t> propose_batch(Instant now, WriteLane lane, size_t count);
-  void refuse_waiting(WriteLane lane, size_t count, RequestRefusal refusal);
+  void refuse_unsent(WriteLane lane, size_t count, RequestRefusal refusal);
   void forward(Instant now, WriteLane lane);
   void resend(Instant now, uint64_t from);
   // Sends all pending forwarded writes from sequence number `from` on. Each frame holds writes of one lane, because the
@@ -70,7 +70,7 @@ class WriteQueue {
   ReplicaWorld& world_;
   const raft::Raft& raft_;
 
-  Numbered<PendingWrite> writes_;  // by request number, which is the order of arrival
+  SequenceMap<PendingWrite> writes_;  // by request number, which is the order of arrival
   uint64_t last_request_ = 0;
   size_t pending_bytes_ = 0;
   std::array<std::deque<uint64_t>, kWriteLanes> unsent_;  // sorted request numbers, per lane
@@ -78,7 +78,7 @@ class WriteQueue {
   // Forwarded writes have sequence numbers, which restart in each term.
   Term forward_term_;
   uint64_t next_sequence_ = 1;
-  Numbered<uint64_t> forwarded_;  // maps sequence numbers to request numbers
+  SequenceMap<uint64_t> forwarded_;  // maps sequence numbers to request numbers
   uint64_t sequence_at_last_resend_ = 0;
   Instant forward_retry_at_ = kNever;
   uint64_t sequence_at_timer_start_ = 0;

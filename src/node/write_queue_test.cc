@@ -35,7 +35,7 @@ TEST(ReplicaTest, ALeaderThatHasTooMuchUnderWayStillTakesReleases) {
   Group group(3, options);
   const uint64_t leader = group.elect();
   const uint64_t follower = leader == 1 ? 2 : 1;
-  group.lose = [leader](uint64_t from, uint64_t, const std::string& frame) {
+  group.should_drop = [leader](uint64_t from, uint64_t, const std::string& frame) {
     return from != leader && frame.front() == static_cast<char>(FrameKind::kConsensus);
   };
   size_t taken = 0;
@@ -55,7 +55,7 @@ TEST(ReplicaTest, ALeaderThatHasTooMuchUnderWayStillTakesReleases) {
   EXPECT_EQ(group.kind(forwarded), "refused");
   EXPECT_EQ(group.kind(release), "none");
   EXPECT_EQ(group.kind(forwarded_release), "none");
-  group.lose = nullptr;
+  group.should_drop = nullptr;
   group.advance(seconds(1));
   EXPECT_EQ(group.kind(release), "applied");
   EXPECT_EQ(group.kind(forwarded_release), "applied");
@@ -72,7 +72,7 @@ TEST(ReplicaTest, ALeaderWhoseOldestWaitsForLongTakesNoMore) {
     group.settle();
     return group.kind(ticket);
   };
-  group.lose = [leader](uint64_t from, uint64_t, const std::string& frame) {
+  group.should_drop = [leader](uint64_t from, uint64_t, const std::string& frame) {
     return from != leader && frame.front() == static_cast<char>(FrameKind::kConsensus);
   };
   group.put(leader, "key");
@@ -88,7 +88,7 @@ TEST(ReplicaTest, ALeaderWhoseOldestWaitsForLongTakesNoMore) {
   group.advance(milliseconds(2));
   EXPECT_EQ(kind_of(group.erase(leader, "key")), "refused");
   EXPECT_EQ(kind_of(group.erase(follower, "key")), "refused");
-  group.lose = nullptr;
+  group.should_drop = nullptr;
   group.advance(milliseconds(150));
   EXPECT_EQ(group.kind(release), "applied");
   const Ticket last = group.put(leader, "key");
@@ -140,10 +140,10 @@ TEST(ReplicaTest, AWriteOutlivesItsLeader) {
   const uint64_t old = group.elect();
   const uint64_t follower = old == 1 ? 2 : 1;
   // Drop the forwarded write, so that the old leader never sees it.
-  group.lose = [](uint64_t, uint64_t, const std::string& frame) { return is_forward(frame); };
+  group.should_drop = [](uint64_t, uint64_t, const std::string& frame) { return is_forward(frame); };
   const Ticket put = group.put(follower, "a");
   group.settle();
-  group.lose = nullptr;
+  group.should_drop = nullptr;
   group.crash(old);
   for (uint64_t id = 1; id <= 3; ++id) {
     if (group.up(id)) group.replica(id).on_link_broken(group.now, NodeId(old));
@@ -158,7 +158,7 @@ TEST(ReplicaTest, ALostForwardIsSentAgainUnderItsNumber) {
   const uint64_t leader = group.elect();
   const uint64_t follower = leader == 1 ? 2 : 1;
   bool lost = false;
-  group.lose = [&](uint64_t, uint64_t, const std::string& frame) {
+  group.should_drop = [&](uint64_t, uint64_t, const std::string& frame) {
     if (lost || !is_forward(frame)) return false;
     return lost = true;
   };
@@ -182,7 +182,7 @@ TEST(ReplicaTest, ALostForwardIsSentAgainAfterTheLeaderWasLostSightOf) {
   const uint64_t leader = group.elect();
   const uint64_t follower = leader == 1 ? 2 : 1;
   const Term term = group.replica(follower).raft().status().term;
-  group.lose = [&](uint64_t from, uint64_t to, const std::string& frame) {
+  group.should_drop = [&](uint64_t from, uint64_t to, const std::string& frame) {
     return to == follower || (from == follower && is_forward(frame));
   };
   const Ticket put = group.put(follower, "a");
@@ -190,7 +190,7 @@ TEST(ReplicaTest, ALostForwardIsSentAgainAfterTheLeaderWasLostSightOf) {
     group.advance(milliseconds(50));
   ASSERT_FALSE(group.replica(follower).raft().status().leader.is_set());
   group.advance(milliseconds(600));
-  group.lose = nullptr;
+  group.should_drop = nullptr;
   group.advance(milliseconds(1'500));
   ASSERT_EQ(group.replica(follower).raft().status().term, term);
   EXPECT_EQ(group.kind(put), "applied");
@@ -202,14 +202,14 @@ TEST(ReplicaTest, WhatIsOnItsWayToTheLeaderIsSentOnce) {
   const uint64_t leader = group.elect();
   const uint64_t follower = leader == 1 ? 2 : 1;
   size_t sent = 0;
-  group.lose = [&](uint64_t, uint64_t, const std::string& frame) {
+  group.should_drop = [&](uint64_t, uint64_t, const std::string& frame) {
     if (is_forward(frame)) sent += std::get<Forward>(decode_frame(frame).value()).commands.size();
     return false;
   };
   // Each message takes one round to arrive, so a write is always in flight.
   std::vector<Ticket> puts;
   for (int round = 0; round < 300; ++round) {
-    const size_t arriving = group.mail();
+    const size_t arriving = group.queued_messages();
     puts.push_back(group.put(follower, "key" + std::to_string(round)));
     for (uint64_t id = 1; id <= 3; ++id) {
       group.turn(group.member(id));
@@ -218,7 +218,7 @@ TEST(ReplicaTest, WhatIsOnItsWayToTheLeaderIsSentOnce) {
     for (size_t i = 0; i < arriving; ++i) group.deliver(0);
     group.now += milliseconds(10);
   }
-  group.lose = nullptr;
+  group.should_drop = nullptr;
   group.advance(milliseconds(100));
   for (const Ticket put : puts) EXPECT_EQ(group.kind(put), "applied");
   EXPECT_EQ(sent, puts.size());

@@ -22,7 +22,7 @@ class Chaos {
 
   // Returns the first violation, or an empty string.
   std::string run(int steps) {
-    for (int i = 0; i < steps && cluster_.violations().empty(); ++i) act();
+    for (int i = 0; i < steps && cluster_.violations().empty(); ++i) random_action();
     if (!cluster_.violations().empty()) return cluster_.violations().front();
     heal();
     if (!cluster_.violations().empty()) return cluster_.violations().front();
@@ -39,14 +39,14 @@ class Chaos {
     return options;
   }
 
-  uint64_t pick() { return random_.between(1, size_); }
+  uint64_t random_server() { return random_.between(1, size_); }
 
-  void act() {
-    const uint64_t id = pick();
+  void random_action() {
+    const uint64_t id = random_server();
     const uint64_t kind = random_.below(100);
     if (kind < 45) {
       // Deliver a random in-flight message.
-      const size_t skip = random_.below(cluster_.flights().size() + 1);
+      const size_t skip = random_.below(cluster_.in_flight().size() + 1);
       size_t seen = 0;
       cluster_.deliver_one([&](const Message&) { return seen++ == skip; });
     } else if (kind < 55) {
@@ -59,25 +59,25 @@ class Chaos {
     } else if (kind < 76) {
       cluster_.drop([&](const Message&) { return random_.chance(1, 3); });
     } else if (kind < 79) {
-      if (!cluster_.flights().empty()) {
-        const size_t which = random_.below(cluster_.flights().size());
-        cluster_.inject(OwnedMessage::copy_of(cluster_.flights()[which].message()));
+      if (!cluster_.in_flight().empty()) {
+        const size_t which = random_.below(cluster_.in_flight().size());
+        cluster_.inject(OwnedMessage::copy_of(cluster_.in_flight()[which].message()));
       }
     } else if (kind < 82) {
       if (random_.coin()) cluster_.stop_disk(id);
-      if (random_.coin()) cluster_.start_disk(pick());
+      if (random_.coin()) cluster_.start_disk(random_server());
     } else if (kind < 86) {
       crash_or_restart(id);
     } else if (kind < 89) {
-      const uint64_t other = pick();
+      const uint64_t other = random_server();
       if (random_.chance(1, 3)) cluster_.cut(id, other);
       if (random_.coin()) cluster_.heal_all();
     } else if (kind < 91) {
-      if (cluster_.up(id)) cluster_.step(id, LinkBroken{.peer = NodeId(pick())});
+      if (cluster_.up(id)) cluster_.step(id, LinkBroken{.peer = NodeId(random_server())});
     } else if (kind < 93) {
-      if (cluster_.up(id)) cluster_.step(id, LinkUp{.peer = NodeId(pick())});
+      if (cluster_.up(id)) cluster_.step(id, LinkUp{.peer = NodeId(random_server())});
     } else if (kind < 95) {
-      if (cluster_.up(id)) cluster_.step(id, Transfer{.to = NodeId(random_.coin() ? pick() : 0)});
+      if (cluster_.up(id)) cluster_.step(id, Transfer{.to = NodeId(random_.coin() ? random_server() : 0)});
     } else if (kind < 97) {
       if (cluster_.up(id) && cluster_.server(id).applied.value() > 0) cluster_.snapshot(id, random_.below(4));
     } else if (membership_ && cluster_.up(id)) {

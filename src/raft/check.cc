@@ -18,15 +18,15 @@ bool in_bounds(const Floor& floor) {
          floor.last.term <= floor.term;
 }
 
-Refusal number(bool good) {
+Refusal require_valid_numbers(bool good) {
   return good ? Refusal::kNone : Refusal::kBadNumber;
 }
-Refusal expected(bool good) {
+Refusal require_expected(bool good) {
   return good ? Refusal::kNone : Refusal::kUnexpected;
 }
 
 // Replies and TimeoutNow are valid for only one boot of the receiver. Requests are valid for any boot.
-struct IsForOneBoot {
+struct RequiresMatchingBoot {
   bool operator()(const Hello& hello) const { return hello.answer; }
   bool operator()(const SnapshotChunk& chunk) const { return chunk.pull != 0; }
   bool operator()(const VoteReply&) const { return true; }
@@ -48,7 +48,7 @@ class MessageChecker {
  public:
   MessageChecker(const Raft& raft, const Header& header) : raft_(raft), header_(header) {}
 
-  [[nodiscard]] Refusal header_refusal(const Body& body) const {
+  [[nodiscard]] Refusal check_header(const Body& body) const {
     if (header_.group != raft_.options().group) return Refusal::kWrongGroup;
     if (header_.to != raft_.options().self) return Refusal::kWrongReceiver;
     if (header_.from == raft_.options().self) return Refusal::kFromSelf;
@@ -59,40 +59,41 @@ class MessageChecker {
     }
     const Peer* peer = raft_.peers_.find_peer(header_.from);
     if (peer != nullptr && header_.boot < peer->boot) return Refusal::kStaleBoot;
-    if (header_.to_boot.value() != 0 && header_.to_boot != raft_.options().boot && std::visit(IsForOneBoot{}, body)) {
+    if (header_.to_boot.value() != 0 && header_.to_boot != raft_.options().boot &&
+        std::visit(RequiresMatchingBoot{}, body)) {
       return Refusal::kStaleBoot;
     }
     return Refusal::kNone;
   }
 
   Refusal operator()(const Hello& hello) const {
-    if (!place_ok(hello.last) || !in_bounds(hello.floor)) return Refusal::kBadNumber;
-    return expected(!hello.answer || sender() != nullptr);
+    if (!is_valid_position(hello.last) || !in_bounds(hello.floor)) return Refusal::kBadNumber;
+    return require_expected(!hello.answer || sender() != nullptr);
   }
   Refusal operator()(const VoteRequest& request) const {
     // A candidate has already entered the campaign's term. A pre-candidate is still in the previous term.
     const Term campaign = request.pre ? header_.term.next() : header_.term;
-    return number(place_ok(request.last) && request.campaign_term == campaign &&
-                  (request.pre || request.last.term < request.campaign_term));
+    return require_valid_numbers(is_valid_position(request.last) && request.campaign_term == campaign &&
+                                 (request.pre || request.last.term < request.campaign_term));
   }
   Refusal operator()(const VoteReply& reply) const {
-    return number(place_ok(reply.last) && in_bounds(reply.campaign_term));
+    return require_valid_numbers(is_valid_position(reply.last) && in_bounds(reply.campaign_term));
   }
   Refusal operator()(const AppendRequest& request) const {
-    if (const Refusal refusal = leader_refusal(); refusal != Refusal::kNone) return refusal;
-    if (!place_ok(request.prev) || !in_bounds(request.commit, request.round) || request.promise < Duration::zero() ||
-        request.floors.size > kMembersMax) {
+    if (const Refusal refusal = check_leader(); refusal != Refusal::kNone) return refusal;
+    if (!is_valid_position(request.prev) || !in_bounds(request.commit, request.round) ||
+        request.promise < Duration::zero() || request.floors.size > kMembersMax) {
       return Refusal::kBadNumber;
     }
     for (const Floor& floor : request.floors.view()) {
       if (!in_bounds(floor)) return Refusal::kBadNumber;
     }
-    if (const Refusal refusal = entries_refusal(request.prev, request.entries); refusal != Refusal::kNone)
-      return refusal;
-    return contradiction(request);
+    if (const Refusal refusal = check_entries(request.prev, request.entries); refusal != Refusal::kNone) return refusal;
+    return check_consistency(request);
   }
   Refusal operator()(const AppendReply& reply) const {
-    if (!in_bounds(reply.round, reply.match, reply.rejected) || !place_ok(reply.hint)) return Refusal::kBadNumber;
+    if (!in_bounds(reply.round, reply.match, reply.rejected) || !is_valid_position(reply.hint))
+      return Refusal::kBadNumber;
     if (raft_.role() != Role::kLeader || header_.term != raft_.vote().term) return Refusal::kNone;
     if (sender() == nullptr) return Refusal::kUnknownSender;
     // Reject acknowledgements of entries or rounds that this leader never sent.
@@ -102,69 +103,70 @@ class MessageChecker {
   }
   Refusal operator()(const SnapshotChunk& chunk) const {
     if (chunk.pull == 0) {
-      if (const Refusal refusal = leader_refusal(); refusal != Refusal::kNone) return refusal;
-    } else if (!pulls(chunk.pull) || chunk.mark.last.index <= raft_.commit()) {
+      if (const Refusal refusal = check_leader(); refusal != Refusal::kNone) return refusal;
+    } else if (!matches_fetch(chunk.pull) || chunk.mark.last.index <= raft_.commit()) {
       return Refusal::kUnexpected;
     }
     if (!chunk.mark.membership.invalid_reason().empty()) return Refusal::kBadMembershipEntry;
-    const bool good = place_ok(chunk.mark.last) && in_bounds(chunk.commit) && chunk.mark.last.index.value() > 0 &&
-                      chunk.mark.last.term.value() > 0 && chunk.mark.last.index <= chunk.commit &&
-                      chunk.offset <= chunk.total && chunk.bytes.size() <= chunk.total - chunk.offset;
+    const bool good = is_valid_position(chunk.mark.last) && in_bounds(chunk.commit) &&
+                      chunk.mark.last.index.value() > 0 && chunk.mark.last.term.value() > 0 &&
+                      chunk.mark.last.index <= chunk.commit && chunk.offset <= chunk.total &&
+                      chunk.bytes.size() <= chunk.total - chunk.offset;
     if (!good) return Refusal::kBadNumber;
     return conflicts(chunk.mark.last) ? Refusal::kConflictsWithCommitted : Refusal::kNone;
   }
   Refusal operator()(const SnapshotReply& reply) const {
-    if (!place_ok(reply.last)) return Refusal::kBadNumber;
+    if (!is_valid_position(reply.last)) return Refusal::kBadNumber;
     if (reply.pull != 0 || header_.term > raft_.vote().term) return Refusal::kNone;
     const Peer* peer = sender();
-    return expected(raft_.role() == Role::kLeader && header_.term == raft_.vote().term && peer != nullptr &&
-                    peer->flow == Peer::Flow::kSnapshot && reply.last == peer->snapshot.last);
+    return require_expected(raft_.role() == Role::kLeader && header_.term == raft_.vote().term && peer != nullptr &&
+                            peer->mode == Peer::ReplicationMode::kSnapshot && reply.last == peer->snapshot.last);
   }
-  Refusal operator()(const ReadRequest& request) const { return number(in_bounds(request.id)); }
+  Refusal operator()(const ReadRequest& request) const { return require_valid_numbers(in_bounds(request.id)); }
   Refusal operator()(const ReadReply& reply) const {
     if (!in_bounds(reply.id, reply.index)) return Refusal::kBadNumber;
-    return expected(std::ranges::any_of(raft_.read_index_.forwarded_reads(),
-                                        [&](const auto& read) { return read.id == reply.id; }));
+    return require_expected(std::ranges::any_of(raft_.read_index_.forwarded_reads(),
+                                                [&](const auto& read) { return read.id == reply.id; }));
   }
   Refusal operator()(const TimeoutNow&) const {
-    return header_.term < raft_.vote().term ? Refusal::kUnexpected : leader_refusal();
+    return header_.term < raft_.vote().term ? Refusal::kUnexpected : check_leader();
   }
   Refusal operator()(const PullRequest& request) const {
-    return number(place_ok(request.prev) && place_ok(request.proof));
+    return require_valid_numbers(is_valid_position(request.prev) && is_valid_position(request.proof));
   }
   Refusal operator()(const PullReply& reply) const {
-    if (!place_ok(reply.prev) || !place_ok(reply.last)) return Refusal::kBadNumber;
-    if (const Refusal refusal = entries_refusal(reply.prev, reply.entries); refusal != Refusal::kNone) return refusal;
-    const Pull& pull = raft_.fetcher_.pull();
-    if (!pulls(reply.id) || (reply.ok && reply.prev != pull.prev)) return Refusal::kUnexpected;
-    const bool repair = pull.kind == Pull::Kind::kRepair;
+    if (!is_valid_position(reply.prev) || !is_valid_position(reply.last)) return Refusal::kBadNumber;
+    if (const Refusal refusal = check_entries(reply.prev, reply.entries); refusal != Refusal::kNone) return refusal;
+    const LogFetch& fetch = raft_.fetcher_.fetch();
+    if (!matches_fetch(reply.id) || (reply.ok && reply.prev != fetch.prev)) return Refusal::kUnexpected;
+    const bool repair = fetch.kind == LogFetch::Kind::kRepair;
     for (size_t i = 0; repair && i < reply.entries.size(); ++i) {
       // Entries that repair a hole cannot exceed the index or the term of the position after the hole.
       const Entry& entry = reply.entries[i];
-      if (entry.index > pull.proof.index || entry.term > pull.proof.term) return Refusal::kBadEntries;
+      if (entry.index > fetch.proof.index || entry.term > fetch.proof.term) return Refusal::kBadEntries;
     }
-    return conflicts(reply.entries, repair ? pull.proof.index : raft_.commit()) ? Refusal::kConflictsWithCommitted
-                                                                                : Refusal::kNone;
+    return conflicts(reply.entries, repair ? fetch.proof.index : raft_.commit()) ? Refusal::kConflictsWithCommitted
+                                                                                 : Refusal::kNone;
   }
 
  private:
   [[nodiscard]] const Peer* sender() const { return raft_.peers_.find_peer(header_.from); }
-  [[nodiscard]] bool place_ok(Position place) const {
-    return in_bounds(place.term, place.index) && place.term <= header_.term;
+  [[nodiscard]] bool is_valid_position(Position position) const {
+    return in_bounds(position.term, position.index) && position.term <= header_.term;
   }
-  [[nodiscard]] bool pulls(uint64_t id) const {
-    const Pull& pull = raft_.fetcher_.pull();
-    return (pull.kind == Pull::Kind::kRepair || pull.kind == Pull::Kind::kCatchUp) && pull.peer == header_.from &&
-           pull.id == id;
+  [[nodiscard]] bool matches_fetch(uint64_t id) const {
+    const LogFetch& fetch = raft_.fetcher_.fetch();
+    return (fetch.kind == LogFetch::Kind::kRepair || fetch.kind == LogFetch::Kind::kCatchUp) &&
+           fetch.peer == header_.from && fetch.id == id;
   }
   // Validates the sender of a message that only leaders send. A term has at most one leader, and term zero has none.
-  [[nodiscard]] Refusal leader_refusal() const {
+  [[nodiscard]] Refusal check_leader() const {
     if (header_.term.value() == 0) return Refusal::kBadNumber;
     const bool second = header_.term == raft_.vote().term &&
                         (raft_.role() == Role::kLeader || (raft_.leader().is_set() && raft_.leader() != header_.from));
     return second ? Refusal::kSecondLeader : Refusal::kNone;
   }
-  [[nodiscard]] Refusal entries_refusal(Position prev, const EntrySlices& entries) const {
+  [[nodiscard]] Refusal check_entries(Position prev, const EntrySlices& entries) const {
     if (entries.size() > kEntriesPerMessageMax) return Refusal::kBadEntries;
     Position before = prev;
     for (size_t i = 0; i < entries.size(); ++i) {
@@ -212,7 +214,7 @@ class MessageChecker {
     const Term here = log.term_at(snapshot.index);
     return here.value() != 0 && here != snapshot.term;
   }
-  [[nodiscard]] Refusal contradiction(const AppendRequest& request) const {
+  [[nodiscard]] Refusal check_consistency(const AppendRequest& request) const {
     if (header_.term < raft_.vote().term) return Refusal::kNone;  // the handler replies with the newer term
     const Log& log = raft_.log();
     const LogIndex known = std::max(raft_.commit(), log.start().index);
@@ -232,7 +234,7 @@ class MessageChecker {
 
 Refusal Raft::check(const Message& message) const {
   const MessageChecker checker(*this, message.header);
-  const Refusal refusal = checker.header_refusal(message.body);
+  const Refusal refusal = checker.check_header(message.body);
   return refusal != Refusal::kNone ? refusal : std::visit(checker, message.body);
 }
 

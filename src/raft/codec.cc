@@ -29,14 +29,14 @@ class Encoder {
     writer_.varint(value.value());
   }
   template <class Tag, class Rep>
-  void put(Identity<Tag, Rep> value) {
+  void put(IdentityVerifier<Tag, Rep> value) {
     writer_.varint(value.value());
   }
   void put(bool value) { writer_.fixed<uint8_t>(value ? 1 : 0); }
   void put(uint64_t value) { writer_.varint(value); }
-  void put(Position place) {
-    put(place.term);
-    put(place.index);
+  void put(Position position) {
+    put(position.term);
+    put(position.index);
   }
   void put(const Floor& floor) {
     put(floor.node);
@@ -138,8 +138,8 @@ class Decoder {
     value = Ordinal<Tag, Rep>(reader_.varint());
   }
   template <class Tag, class Rep>
-  void get(Identity<Tag, Rep>& value) {
-    value = Identity<Tag, Rep>(reader_.varint());
+  void get(IdentityVerifier<Tag, Rep>& value) {
+    value = IdentityVerifier<Tag, Rep>(reader_.varint());
   }
   void get(bool& value) {
     const auto byte = reader_.fixed<uint8_t>();
@@ -147,9 +147,9 @@ class Decoder {
     value = byte == 1;
   }
   void get(uint64_t& value) { value = reader_.varint(); }
-  void get(Position& place) {
-    get(place.term);
-    get(place.index);
+  void get(Position& position) {
+    get(position.term);
+    get(position.index);
   }
   void get(Floor& floor) {
     get(floor.node);
@@ -321,7 +321,7 @@ Result<OwnedMessage> OwnedMessage::decode(ByteView bytes) {
   owned.entries_ = std::move(decoder.entries);
   owned.bytes_ = std::move(decoder.bytes);
   if (auto* append = std::get_if<AppendRequest>(&owned.message_.body)) append->entries = EntrySlices(owned.entries_);
-  if (auto* pulled = std::get_if<PullReply>(&owned.message_.body)) pulled->entries = EntrySlices(owned.entries_);
+  if (auto* fetched = std::get_if<PullReply>(&owned.message_.body)) fetched->entries = EntrySlices(owned.entries_);
   if (auto* chunk = std::get_if<SnapshotChunk>(&owned.message_.body)) {
     // Force a heap allocation. With the small-string optimization, moving the message would invalidate the view.
     owned.bytes_.reserve(64);
@@ -334,12 +334,12 @@ OwnedMessage OwnedMessage::copy_of(const Message& message) {
   OwnedMessage owned;
   owned.message_ = message;
   if (auto* append = std::get_if<AppendRequest>(&owned.message_.body)) {
-    owned.own_entries(append->entries);
+    owned.adopt_entries(append->entries);
     append->entries = EntrySlices(owned.entries_);
   }
-  if (auto* pulled = std::get_if<PullReply>(&owned.message_.body)) {
-    owned.own_entries(pulled->entries);
-    pulled->entries = EntrySlices(owned.entries_);
+  if (auto* fetched = std::get_if<PullReply>(&owned.message_.body)) {
+    owned.adopt_entries(fetched->entries);
+    fetched->entries = EntrySlices(owned.entries_);
   }
   if (auto* chunk = std::get_if<SnapshotChunk>(&owned.message_.body)) {
     owned.bytes_.reserve(std::max<size_t>(64, chunk->bytes.size()));
@@ -349,7 +349,7 @@ OwnedMessage OwnedMessage::copy_of(const Message& message) {
   return owned;
 }
 
-void OwnedMessage::own_entries(const EntrySlices& entries) {
+void OwnedMessage::adopt_entries(const EntrySlices& entries) {
   entries_.reserve(entries.size());
   for (size_t i = 0; i < entries.size(); ++i) entries_.push_back(entries[i]);
 }

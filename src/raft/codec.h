@@ -26,7 +26,7 @@ class OwnedMessage {
   [[nodiscard]] const Message& message() const { return message_; }
 
  private:
-  void own_entries(const EntrySlices& entries);
+  void adopt_entries(const EntrySlices& entries);
 
   Message message_;
   std::vector<Entry> entries_;

@@ -4,8 +4,8 @@
 
 namespace conclave::raft {
 
-std::string describe(Position place) {
-  return fmt::format("{}:{}", place.term, place.index);
+std::string describe(Position position) {
+  return fmt::format("{}:{}", position.term, position.index);
 }
 
 std::string describe(const EntrySlices& entries) {

@@ -393,10 +393,10 @@ TEST_F(DissertationTest, S64_AReadNeedsARoundBegunAfterItArrived) {
 
 TEST_F(DissertationTest, S64_ReadsThatArriveDuringARoundShareTheNext) {
   cluster.read(1, 1);
-  const size_t messages = cluster.flights().size();
+  const size_t messages = cluster.in_flight().size();
   cluster.read(1, 2);
   cluster.read(1, 3);
-  EXPECT_EQ(cluster.flights().size(), messages);
+  EXPECT_EQ(cluster.in_flight().size(), messages);
   cluster.deliver_all();
   EXPECT_EQ(cluster.server(1).reads.size(), 3U);
 }
@@ -450,7 +450,7 @@ TEST_F(DissertationTest, S1021_TheLeaderWritesAndSendsInParallel) {
   (void)output;
   // The append is sent without waiting for the leader's own write.
   size_t sent = 0;
-  for (const OwnedMessage& flight : cluster.flights()) {
+  for (const OwnedMessage& flight : cluster.in_flight()) {
     const auto* append = std::get_if<AppendRequest>(&flight.message().body);
     sent += append != nullptr && !append->entries.empty() ? 1 : 0;
   }
@@ -460,7 +460,7 @@ TEST_F(DissertationTest, S1021_TheLeaderWritesAndSendsInParallel) {
 TEST_F(DissertationTest, S1022_AppendsArePipelined) {
   for (int i = 0; i < 5; ++i) cluster.propose(1, std::to_string(i));
   size_t appends = 0;
-  for (const OwnedMessage& flight : cluster.flights()) appends += is_append(flight.message()) ? 1 : 0;
+  for (const OwnedMessage& flight : cluster.in_flight()) appends += is_append(flight.message()) ? 1 : 0;
   EXPECT_EQ(appends, 10U) << "five to each follower, none answered yet";
   cluster.deliver_all();
   EXPECT_EQ(commit(1), LogIndex(6));
@@ -481,7 +481,7 @@ TEST_F(DissertationTest, VotesAreAskedOfAllMembersAtOnce) {
   while (cluster.deliver_one([](const Message& m) { return !is_vote(m); })) {
   }
   size_t votes = 0;
-  for (const OwnedMessage& flight : cluster.flights()) votes += is_vote(flight.message()) ? 1 : 0;
+  for (const OwnedMessage& flight : cluster.in_flight()) votes += is_vote(flight.message()) ? 1 : 0;
   EXPECT_EQ(votes, 2U);
 }
 

@@ -13,7 +13,7 @@
 
 namespace conclave::raft {
 
-Election::Election(StepContext& context, PersistentState& state, PeerSet& peers, const Identity& identity,
+Election::Election(StepContext& context, PersistentState& state, PeerSet& peers, const IdentityVerifier& identity,
                    Replicator& replicator, Follower& follower, ReadIndex& read_index, LeadershipTransfer& transfer,
                    LogFetcher& fetcher)
     : context_(context),
@@ -56,11 +56,11 @@ void Election::tick() {
   }
 }
 
-void Election::on(const Willing& input) {
+void Election::on(const WillingToLead& input) {
   if (input.server == options_.self) {
-    willing_ = input.willing;
+    willing_to_lead_ = input.willing_to_lead;
   } else if (Peer* const peer = peers_.find_peer(input.server)) {
-    peer->willing = input.willing;
+    peer->willing_to_lead = input.willing_to_lead;
   }
 }
 
@@ -72,7 +72,7 @@ void Election::on_link_broken(const LinkBroken& input) {
     REACHED(campaign_on_broken_link);
     // An unwilling server waits long enough for a willing server to finish two rounds of messages.
     const Instant soon = context_.now + context_.random.between(Duration::zero(), options_.link_broken_delay_max) +
-                         reluctance(3 * options_.link_broken_delay_max);
+                         extra_campaign_delay(3 * options_.link_broken_delay_max);
     deadline_ = std::min(deadline_, std::max(soon, promised_until_));
   }
 }
@@ -116,14 +116,14 @@ void Election::handle(const Header& header, const VoteRequest& request) {
     return;
   }
   // In a transfer, the previous leader gave up its lease and requested this election (dissertation 3.10, 6.4.1).
-  const bool by_leave = request.transfer && request.campaign_term == vote_.term.next();
-  if (has_live_leader() && !by_leave && request.campaign_term > vote_.term) {
+  const bool is_transfer = request.transfer && request.campaign_term == vote_.term.next();
+  if (has_live_leader() && !is_transfer && request.campaign_term > vote_.term) {
     // A server in contact with its leader ignores candidates of later terms (dissertation 4.2.3).
     refuse_with(VoteRefusal::kLeaderAlive);
     return;
   }
   if (context_.now < no_vote_until_ ||
-      (context_.now < promised_until_ && !(by_leave && promised_term_ == vote_.term))) {
+      (context_.now < promised_until_ && !(is_transfer && promised_term_ == vote_.term))) {
     // A promise not to vote holds even if the link to the leader is broken.
     REACHED(vote_refused_by_promise);
     refuse_with(VoteRefusal::kPromised);
@@ -169,12 +169,12 @@ void Election::handle(const Header& header, const VoteReply& reply) {
   Peer* peer = peers_.find_peer(header.from);
   if (peer == nullptr) return;
   if (reply.granted) {
-    peer->campaign = Peer::Campaign::kGranted;
+    peer->vote_response = Peer::VoteResponse::kGranted;
   } else if (reply.refusal == VoteRefusal::kLogBehind && log_.last() < reply.last) {
-    peer->campaign = Peer::Campaign::kBehind;
-    fetcher_.consider_source(header.from, reply.last);
+    peer->vote_response = Peer::VoteResponse::kRefusedLogBehind;
+    fetcher_.consider_catch_up_source(header.from, reply.last);
   } else {
-    peer->campaign = Peer::Campaign::kRefused;
+    peer->vote_response = Peer::VoteResponse::kRefused;
   }
   count_votes();
 }
@@ -213,10 +213,10 @@ void Election::start_pre_vote() {
   leader_link_broken_ = false;
   campaign_term_ = vote_.term.next();
   campaign_is_transfer_ = false;
-  for (Peer& peer : peers_) peer.campaign = Peer::Campaign::kSilent;
+  for (Peer& peer : peers_) peer.vote_response = Peer::VoteResponse::kNoResponse;
   read_index_.fail_forwarded_reads();
   reset_deadline();
-  fetcher_.clear_source();
+  fetcher_.clear_catch_up_source();
   for (const Peer& peer : peers_) {
     peers_.send(peer.id, VoteRequest{.pre = true, .campaign_term = campaign_term_, .last = log_.last()});
   }
@@ -226,7 +226,7 @@ void Election::start_pre_vote() {
 void Election::count_votes() {
   const bool pre = role_ == Role::kPreCandidate;
   if (!pre && role_ != Role::kCandidate) return;
-  if (has_campaign_quorum([](const Peer& peer) { return peer.campaign == Peer::Campaign::kGranted; })) {
+  if (has_campaign_quorum([](const Peer& peer) { return peer.vote_response == Peer::VoteResponse::kGranted; })) {
     if (pre) {
       campaign(false);
     } else if (state_.is_vote_durable()) {
@@ -236,7 +236,8 @@ void Election::count_votes() {
     return;
   }
   const bool possible = has_campaign_quorum([](const Peer& peer) {
-    return peer.campaign == Peer::Campaign::kGranted || (peer.campaign == Peer::Campaign::kSilent && !peer.link_broken);
+    return peer.vote_response == Peer::VoteResponse::kGranted ||
+           (peer.vote_response == Peer::VoteResponse::kNoResponse && !peer.link_broken);
   });
   if (pre) {
     if (!is_blocked_by_stale_log()) return;
@@ -272,12 +273,12 @@ void Election::promise_not_to_vote(Duration duration) {
 void Election::reset_deadline() {
   deadline_ = context_.now + options_.election_timeout +
               context_.random.between(Duration::zero(), options_.election_timeout - Duration(1)) +
-              reluctance(options_.election_timeout);
+              extra_campaign_delay(options_.election_timeout);
 }
 
 void Election::retry_soon() {
   deadline_ = context_.now + context_.random.between(Duration::zero(), options_.election_timeout / 4) +
-              reluctance(options_.election_timeout / 4);
+              extra_campaign_delay(options_.election_timeout / 4);
 }
 
 void Election::campaign(bool transfer) {
@@ -287,7 +288,7 @@ void Election::campaign(bool transfer) {
   state_.set_vote(vote_.term.next(), options_.self);
   campaign_term_ = vote_.term;
   follower_.reset();
-  for (Peer& peer : peers_) peer.campaign = Peer::Campaign::kSilent;
+  for (Peer& peer : peers_) peer.vote_response = Peer::VoteResponse::kNoResponse;
   reset_deadline();
   for (const Peer& peer : peers_) {
     peers_.send(peer.id,
@@ -320,13 +321,14 @@ bool Election::has_campaign_quorum(Counts&& counts) const {
   return has_quorum(state_.membership(), [&](NodeId id, Incarnation incarnation) {
     if (id == options_.self) return vote_.incarnation == incarnation;
     const Peer* peer = peers_.find_peer(id);
-    return counts_as(*peer, incarnation) && counts(*peer);
+    return counts_as_voter(*peer, incarnation) && counts(*peer);
   });
 }
 
 bool Election::is_blocked_by_stale_log() const {
-  return fetcher_.pull().peer.is_set() && has_campaign_quorum([](const Peer& peer) {
-           return peer.campaign == Peer::Campaign::kGranted || peer.campaign == Peer::Campaign::kBehind;
+  return fetcher_.fetch().peer.is_set() && has_campaign_quorum([](const Peer& peer) {
+           return peer.vote_response == Peer::VoteResponse::kGranted ||
+                  peer.vote_response == Peer::VoteResponse::kRefusedLogBehind;
          });
 }
 

@@ -9,7 +9,7 @@
 namespace conclave::raft {
 
 class Follower;
-class Identity;
+class IdentityVerifier;
 class LeadershipTransfer;
 class LogFetcher;
 class ReadIndex;
@@ -17,7 +17,7 @@ class Replicator;
 
 class Election {
  public:
-  Election(StepContext& context, PersistentState& state, PeerSet& peers, const Identity& identity,
+  Election(StepContext& context, PersistentState& state, PeerSet& peers, const IdentityVerifier& identity,
            Replicator& replicator, Follower& follower, ReadIndex& read_index, LeadershipTransfer& transfer,
            LogFetcher& fetcher);
 
@@ -30,7 +30,7 @@ class Election {
 
   void start();
   void tick();
-  void on(const Willing& input);
+  void on(const WillingToLead& input);
   void on_link_broken(const LinkBroken& input);
   void on_peer_restarted(const Header& header);
   void on_identity_proven();
@@ -61,12 +61,14 @@ class Election {
   // Returns true if a quorum would have granted the pre-vote had this server's log been up to date.
   [[nodiscard]] bool is_blocked_by_stale_log() const;
   // Returns the extra delay that makes an unwilling server campaign after the others, which wait at most `longest`.
-  [[nodiscard]] Duration reluctance(Duration longest) const { return willing_ ? Duration::zero() : longest; }
+  [[nodiscard]] Duration extra_campaign_delay(Duration longest) const {
+    return willing_to_lead_ ? Duration::zero() : longest;
+  }
 
   StepContext& context_;
   PersistentState& state_;
   PeerSet& peers_;
-  const Identity& identity_;
+  const IdentityVerifier& identity_;
   Replicator& replicator_;
   Follower& follower_;
   ReadIndex& read_index_;
@@ -78,7 +80,7 @@ class Election {
 
   Role role_ = Role::kFollower;
   NodeId leader_;
-  bool willing_ = true;
+  bool willing_to_lead_ = true;
   Instant deadline_ = kNever;
   Instant last_leader_contact_{};
   bool leader_link_broken_ = false;

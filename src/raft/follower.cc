@@ -39,7 +39,7 @@ void Follower::handle(const Header& header, const AppendRequest& request) {
     return;
   }
   election_.on_leader_message(header);
-  peers_.learn_floors(request.floors);
+  peers_.merge_watermarks(request.floors);
 
   AppendReply reply{.round = request.round};
   if (request.promise > Duration::zero() && request.promise <= options_.election_timeout) {
@@ -103,12 +103,12 @@ void Follower::merge(const EntrySlices& entries) {
           const bool same = here.value() != 0;  // equal index and term imply an equal prefix
           const bool last_of_gap = gap->from == gap->to;
           state_.fill_hole(entry);
-          if (same && last_of_gap && entry.index < log_.last_index()) state_.prove_first();
+          if (same && last_of_gap && entry.index < log_.last_index()) state_.close_first_gap();
           if (entry.type == EntryType::kConfiguration) changer_.adopt_configuration(log_.entry(entry.index));
         } else if (gap != nullptr && gap->from == entry.index) {
           // The sender has the same entry after the gap, so the suffix belongs to this log (see log.h).
           REACHED(suffix_behind_hole_proven);
-          state_.prove_first();
+          state_.close_first_gap();
         }
         continue;
       }
@@ -120,7 +120,7 @@ void Follower::merge(const EntrySlices& entries) {
     state_.append(entry);
     if (entry.type == EntryType::kConfiguration) changer_.adopt_configuration(entry);
   }
-  if (!log_.has_gap() && fetcher_.pull().kind == Pull::Kind::kRepair) fetcher_.stop();
+  if (!log_.has_gap() && fetcher_.fetch().kind == LogFetch::Kind::kRepair) fetcher_.stop();
 }
 
 void Follower::install_snapshot(const SnapshotMark& mark) {

@@ -51,7 +51,7 @@ class HostileTest : public testing::Test {
   Cluster cluster{3};
 };
 
-TEST_F(HostileTest, HeadersThatCannotBe) {
+TEST_F(HostileTest, RejectsInvalidHeaders) {
   Message message = from_leader(AppendRequest{.prev = last()});
   message.header.group = GroupId(8);
   expect_refused(message, Refusal::kWrongGroup);
@@ -81,7 +81,7 @@ TEST_F(HostileTest, AMessageForAnotherServer) {
   EXPECT_EQ(fingerprint(cluster, 2), before);
 }
 
-TEST_F(HostileTest, EntriesThatCannotBe) {
+TEST_F(HostileTest, RejectsInvalidEntries) {
   Entry entry{
       .index = last().index.next(), .term = Term(1), .type = EntryType::kCommand, .payload = SharedBytes::copy_of("x")};
   auto with = [&](auto change) {
@@ -97,7 +97,7 @@ TEST_F(HostileTest, EntriesThatCannotBe) {
   expect_refused(with([](Entry& e) { e.type = EntryType::kConfiguration; }), Refusal::kBadMembershipEntry);
 }
 
-TEST_F(HostileTest, WhatContradictsTheCommitted) {
+TEST_F(HostileTest, RejectsConflictsWithCommittedEntries) {
   const std::vector<Entry> other{{.index = LogIndex(2), .term = Term(1), .type = EntryType::kCommand},
                                  {.index = LogIndex(3), .term = Term(2), .type = EntryType::kCommand}};
   Message message =
@@ -136,7 +136,7 @@ TEST_F(HostileTest, AcknowledgementsOfWhatWasNeverSent) {
   expect_refused(to_leader(ReadReply{.id = ReadId(3), .ok = true}), Refusal::kUnexpected);
 }
 
-TEST_F(HostileTest, SnapshotsThatCannotBe) {
+TEST_F(HostileTest, RejectsInvalidSnapshots) {
   SnapshotChunk chunk{
       .mark = {.last = {.term = Term(1), .index = LogIndex(9)}, .membership = cluster.raft(1).membership()},
       .commit = LogIndex(9),
@@ -202,7 +202,7 @@ TEST_F(HostileTest, ASnapshotThatContradictsItsLeadersEntries) {
 }
 
 // A delayed message must not restore an incarnation that its sender has since replaced.
-TEST_F(HostileTest, AnIdentityIsNotTakenBackWithinALife) {
+TEST_F(HostileTest, ADelayedMessageDoesNotRestoreAnOldIncarnation) {
   auto hello = [](uint64_t incarnation) {
     return Message{.header = {.group = GroupId(7),
                               .from = NodeId(3),
@@ -231,7 +231,7 @@ TEST(HostileFuzz, RandomBelievableMessages) {
   Random random(11);
   std::map<Refusal, int> reasons;
   int accepted = 0;
-  int pulls = 0;
+  int matches_fetch = 0;
   for (int round = 0; round < 600; ++round) {
     Cluster cluster(3);
     cluster.elect(1);
@@ -254,15 +254,15 @@ TEST(HostileFuzz, RandomBelievableMessages) {
       cluster.crash(2);
       cluster.restart(2, {LogIndex(2), LogIndex(3)}, random.coin());
       cluster.advance(std::chrono::milliseconds(300));
-      pulls += cluster.raft(2).status().has_gap ? 1 : 0;
+      matches_fetch += cluster.raft(2).status().has_gap ? 1 : 0;
     }
     auto number = [&] { return random.chance(1, 20) ? random.next() : random.below(10); };
-    auto place = [&] { return Position{.term = Term(random.below(3)), .index = LogIndex(number())}; };
+    auto position = [&] { return Position{.term = Term(random.below(3)), .index = LogIndex(number())}; };
     for (int i = 0; i < 200; ++i) {
       const uint64_t to = random.between(1, 3);
       std::vector<Entry> entries;
       Body body;
-      const Position prev = place();
+      const Position prev = position();
       for (uint64_t n = random.below(4); n-- > 0;) {
         std::string payload(random.below(5), 'p');
         EntryType type = EntryType::kCommand;
@@ -280,15 +280,16 @@ TEST(HostileFuzz, RandomBelievableMessages) {
       }
       switch (random.below(12)) {
         case 0:
-          body = Hello{.last = place(), .answer = random.coin(), .floor = {.node = NodeId(to), .term = Term(number())}};
+          body =
+              Hello{.last = position(), .answer = random.coin(), .floor = {.node = NodeId(to), .term = Term(number())}};
           break;
         case 1:
           body = VoteRequest{
-              .pre = random.coin(), .transfer = random.coin(), .campaign_term = Term(number()), .last = place()};
+              .pre = random.coin(), .transfer = random.coin(), .campaign_term = Term(number()), .last = position()};
           break;
         case 2:
           body = VoteReply{
-              .pre = random.coin(), .campaign_term = Term(number()), .granted = random.coin(), .last = place()};
+              .pre = random.coin(), .campaign_term = Term(number()), .granted = random.coin(), .last = position()};
           break;
         case 3:
         case 4:
@@ -301,19 +302,19 @@ TEST(HostileFuzz, RandomBelievableMessages) {
                              .round = ReadId(number()),
                              .match = LogIndex(number()),
                              .rejected = LogIndex(number()),
-                             .hint = place()};
+                             .hint = position()};
           break;
         case 6:
           body = SnapshotChunk{.pull = random.below(2),
-                               .mark = {.last = place(), .membership = cluster.raft(1).membership()},
+                               .mark = {.last = position(), .membership = cluster.raft(1).membership()},
                                .commit = LogIndex(number()),
                                .offset = 0,
                                .total = 1,
                                .bytes = "x"};
           break;
         case 7:
-          body =
-              SnapshotReply{.pull = random.below(3), .last = place(), .offset = number(), .installed = random.coin()};
+          body = SnapshotReply{
+              .pull = random.below(3), .last = position(), .offset = number(), .installed = random.coin()};
           break;
         case 8:
           body = ReadRequest{.id = ReadId(number())};
@@ -322,11 +323,11 @@ TEST(HostileFuzz, RandomBelievableMessages) {
           body = TimeoutNow{};
           break;
         case 10:
-          body = PullRequest{.id = number(), .prev = place(), .proof = place()};
+          body = PullRequest{.id = number(), .prev = position(), .proof = position()};
           break;
         default:
           body = PullReply{
-              .id = number(), .ok = random.coin(), .prev = prev, .last = place(), .entries = EntrySlices(entries)};
+              .id = number(), .ok = random.coin(), .prev = prev, .last = position(), .entries = EntrySlices(entries)};
       }
       const uint64_t claimed = random.chance(1, 10) ? random.below(12) : (to % 3) + 1;
       const Message message{.header = {.group = GroupId(7),
@@ -352,11 +353,11 @@ TEST(HostileFuzz, RandomBelievableMessages) {
     }
   }
   EXPECT_GT(accepted, 10'000);
-  EXPECT_EQ(pulls, 200);
+  EXPECT_EQ(matches_fetch, 200);
   EXPECT_GE(reasons.size(), 8U) << "too few kinds of refusal reached";
 }
 
-TEST(CodecTest, EveryMessageComesBackAsItWas) {
+TEST(CodecTest, EveryMessageRoundTrips) {
   // Encode and decode every message that a busy cluster sends.
   Cluster cluster(3);
   size_t seen = 0;

@@ -6,8 +6,8 @@
 
 namespace conclave::raft {
 
-Identity::Identity(const StepContext& context, PersistentState& state, PeerSet& peers, Election& election,
-                   Replicator& replicator, const Recovered& recovered)
+IdentityVerifier::IdentityVerifier(const StepContext& context, PersistentState& state, PeerSet& peers,
+                                   Election& election, Replicator& replicator, const Recovered& recovered)
     : context_(context),
       state_(state),
       peers_(peers),
@@ -21,13 +21,13 @@ Identity::Identity(const StepContext& context, PersistentState& state, PeerSet& 
       recovered_term_(recovered.vote.term),
       recovered_last_(recovered.last) {}
 
-void Identity::replace_if_uncertain() {
+void IdentityVerifier::replace_if_uncertain() {
   if (certainty_ != Certainty::kCertain || vote_.incarnation.value() == 0) {
     take_new_identity(certainty_ == Certainty::kCertain ? Certainty::kEmpty : certainty_);
   }
 }
 
-void Identity::send_hellos() {
+void IdentityVerifier::send_hellos() {
   hello_deadline_ = kNever;
   for (const Peer& peer : peers_) {
     if (!peer.hello_answered) peers_.send(peer.id, Hello{.last = log_.last()});
@@ -37,12 +37,12 @@ void Identity::send_hellos() {
   }
 }
 
-void Identity::handle(const Header& header, const Hello& hello) {
+void IdentityVerifier::handle(const Header& header, const Hello& hello) {
   Peer* peer = peers_.find_peer(header.from);
   if (!hello.answer) {
     Hello answer{.last = log_.last(), .answer = true};
     // Report the watermark from the sender's earlier boots.
-    if (peer != nullptr) answer.floor = peer->floor.boot < header.boot ? peer->floor : peer->floor_before;
+    if (peer != nullptr) answer.floor = peer->floor.boot < header.boot ? peer->floor : peer->earlier_watermark;
     peers_.send(header.from, answer);
     if (election_.role() == Role::kLeader && peer != nullptr) replicator_.send_appends(*peer);
     return;
@@ -66,7 +66,7 @@ void Identity::handle(const Header& header, const Hello& hello) {
   check_proven();
 }
 
-void Identity::check_proven() {
+void IdentityVerifier::check_proven() {
   if (proven_) return;
   // An identity created in this boot cannot have lost anything.
   proven_ = vote_.incarnation.value() == options_.boot.value() ||
@@ -78,14 +78,14 @@ void Identity::check_proven() {
   election_.on_identity_proven();
 }
 
-void Identity::on_peers_changed() {
+void IdentityVerifier::on_peers_changed() {
   // The replies so far may form a quorum of the new configuration, or there may be new peers to greet.
   if (proven_) return;
   check_proven();
   if (!proven_ && hello_deadline_ == kNever && !peers_.empty()) hello_deadline_ = context_.now;
 }
 
-void Identity::take_new_identity(Certainty certainty) {
+void IdentityVerifier::take_new_identity(Certainty certainty) {
   REACHED(new_identity);
   certainty_ = certainty;
   state_.set_incarnation(Incarnation(options_.boot.value()));

@@ -12,10 +12,10 @@ namespace conclave::raft {
 class Election;
 class Replicator;
 
-class Identity {
+class IdentityVerifier {
  public:
-  Identity(const StepContext& context, PersistentState& state, PeerSet& peers, Election& election,
-           Replicator& replicator, const Recovered& recovered);
+  IdentityVerifier(const StepContext& context, PersistentState& state, PeerSet& peers, Election& election,
+                   Replicator& replicator, const Recovered& recovered);
 
   [[nodiscard]] bool proven() const { return proven_; }
   [[nodiscard]] Certainty certainty() const { return certainty_; }

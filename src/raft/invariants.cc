@@ -140,7 +140,7 @@ std::string Invariants::check_step(const State& before, const Raft& raft, const 
     REQUIRE(header.term <= raft.vote().term, "message of term {}", header.term);
     REQUIRE(outgoing.after <= raft.state_.last_write(), "message waits for write {}", outgoing.after);
     if (header.term == raft.vote().term && !raft.state_.is_vote_durable()) {
-      REQUIRE(outgoing.after >= raft.state_.vote_write(), "a message tells of a vote that is not durable");
+      REQUIRE(outgoing.after >= raft.state_.vote_write(), "a message reveals a vote that is not durable");
     }
     if (const auto* reply = std::get_if<VoteReply>(&outgoing.message.body)) {
       REQUIRE(!reply->granted || reply->pre || raft.vote().candidate == header.to, "granted to {}", header.to);

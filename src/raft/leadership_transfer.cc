@@ -21,9 +21,10 @@ LeadershipTransfer::LeadershipTransfer(const StepContext& context, const Persist
 const Peer* LeadershipTransfer::best_transferee() const {
   const Peer* best = nullptr;
   for (const Peer& peer : peers_) {
-    if (!peer.willing || !peer.proven || !state_.membership().is_voter(peer.id, peer.incarnation) || !peer.heard)
+    if (!peer.willing_to_lead || !peer.proven || !state_.membership().is_voter(peer.id, peer.incarnation) ||
+        !peer.has_responded)
       continue;
-    if (peer.heard_at + options_.election_timeout <= context_.now) continue;
+    if (peer.last_response_at + options_.election_timeout <= context_.now) continue;
     if (best == nullptr || peer.match > best->match) best = &peer;
   }
   return best;
@@ -48,9 +49,9 @@ void LeadershipTransfer::on(const Transfer& input) {
     return;
   }
   const Peer* target = input.to.is_set() ? peers_.find_peer(input.to) : best_transferee();
-  if (target == nullptr || !target->willing ||
+  if (target == nullptr || !target->willing_to_lead ||
       !(target->proven && state_.membership().is_voter(target->id, target->incarnation)) ||
-      target->heard_at + options_.election_timeout <= context_.now || !target->heard) {
+      target->last_response_at + options_.election_timeout <= context_.now || !target->has_responded) {
     context_.output->refused = Refusal::kBadTransferee;
     return;
   }
@@ -59,12 +60,13 @@ void LeadershipTransfer::on(const Transfer& input) {
 
 void LeadershipTransfer::start_if_disk_stalled() {
   if (state_.pending_writes().empty() || target_.is_set() || context_.now < stall_transfer_not_before_) return;
-  const Pending& oldest = state_.pending_writes().front();
-  if (oldest.last < replicator_.term_first_index() || oldest.began + options_.disk_stall_min > context_.now) return;
+  const PendingWrite& oldest = state_.pending_writes().front();
+  if (oldest.last < replicator_.term_first_index() || oldest.started_at + options_.disk_stall_min > context_.now)
+    return;
   const bool others = has_quorum(state_.membership(), [&](NodeId id, Incarnation incarnation) {
     if (id == options_.self) return false;
     const Peer* peer = peers_.find_peer(id);
-    return counts_as(*peer, incarnation) && peer->match >= oldest.last;
+    return counts_as_voter(*peer, incarnation) && peer->match >= oldest.last;
   });
   if (!others) return;
   const Peer* target = best_transferee();

@@ -8,7 +8,7 @@ namespace conclave::raft {
 namespace {
 
 // Freeing this many entries takes about 20 us with a cold cache.
-constexpr size_t kFreedAtOnce = 256;
+constexpr size_t kEntriesFreedPerStep = 256;
 
 }  // namespace
 
@@ -75,8 +75,9 @@ const Entry& Log::entry(LogIndex index) const {
   return entries_[slot(index)];
 }
 
-bool Log::matches(Position place) const {
-  return place.index >= start_.index && place.index <= contiguous_last() && term_at(place.index) == place.term;
+bool Log::matches(Position position) const {
+  return position.index >= start_.index && position.index <= contiguous_last() &&
+         term_at(position.index) == position.term;
 }
 
 Position Log::last_at_or_before(LogIndex at, Term term) const {
@@ -113,7 +114,7 @@ size_t Log::count_within(LogIndex from, size_t entries_max, size_t bytes_max) co
   return count;
 }
 
-Position Log::proof_of_first_gap() const {
+Position Log::known_position_after_gap() const {
   ASSERT(has_gap());
   LogIndex at = gaps_.front().from;
   while (term_at(at).value() == 0) ++at;
@@ -135,7 +136,7 @@ void Log::truncate_from(LogIndex index) {
   if (!gaps_.empty() && gaps_.back().to >= index) gaps_.back().to = index.prev();
 }
 
-void Log::fill_first(Entry entry) {
+void Log::fill_first_gap(Entry entry) {
   ASSERT(has_gap());
   Gap& gap = gaps_.front();
   ASSERT_CMP(gap.from, <=, gap.to);
@@ -147,13 +148,13 @@ void Log::fill_first(Entry entry) {
   if (gap.from > last_index()) gaps_.erase(gaps_.begin());
 }
 
-void Log::prove_first() {
+void Log::close_first_gap() {
   ASSERT(has_gap());
   ASSERT(gaps_.front().from > gaps_.front().to);
   gaps_.erase(gaps_.begin());
 }
 
-void Log::doubt_first() {
+void Log::mark_all_unproven() {
   if (size() == 0 || (has_gap() && gaps_.front().from == first_index())) return;
   gaps_.insert(gaps_.begin(), {.from = first_index(), .to = start_.index});
 }
@@ -180,17 +181,17 @@ void Log::mark_hole(LogIndex from, LogIndex to) {
   gaps_ = std::move(merged);
 }
 
-void Log::start_after(Position place) {
-  if (place.index <= start_.index) return;
-  dropped_ += std::min<size_t>(size(), place.index - start_.index);
-  start_ = place;
-  while (!gaps_.empty() && gaps_.front().to <= place.index && gaps_.front().from <= place.index)
+void Log::start_after(Position position) {
+  if (position.index <= start_.index) return;
+  dropped_ += std::min<size_t>(size(), position.index - start_.index);
+  start_ = position;
+  while (!gaps_.empty() && gaps_.front().to <= position.index && gaps_.front().from <= position.index)
     gaps_.erase(gaps_.begin());
-  if (!gaps_.empty() && gaps_.front().from <= place.index) gaps_.front().from = place.index.next();
+  if (!gaps_.empty() && gaps_.front().from <= position.index) gaps_.front().from = position.index.next();
 }
 
 void Log::free_dropped() {
-  for (size_t count = std::min(dropped_, kFreedAtOnce); count > 0; --count) {
+  for (size_t count = std::min(dropped_, kEntriesFreedPerStep); count > 0; --count) {
     entries_.pop_front();
     --dropped_;
   }

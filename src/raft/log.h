@@ -51,7 +51,7 @@ class Log {
   [[nodiscard]] Position position_at(LogIndex index) const { return {.term = term_at(index), .index = index}; }
   [[nodiscard]] const Entry& entry(LogIndex index) const;
   // Returns true if the log contains this position and has no gap before it.
-  [[nodiscard]] bool matches(Position place) const;
+  [[nodiscard]] bool matches(Position position) const;
   // Returns the last position before any gap with an index <= `at` and a term <= `term`. This lets the search for the
   // point where two logs diverge skip whole terms (dissertation 3.5).
   [[nodiscard]] Position last_at_or_before(LogIndex at, Term term) const;
@@ -61,24 +61,24 @@ class Log {
 
   // Returns the first position in or after the first gap whose term is known. Any log that contains it has the same
   // prefix (Log Matching). It always exists, because the term of the last entry is known.
-  [[nodiscard]] Position proof_of_first_gap() const;
+  [[nodiscard]] Position known_position_after_gap() const;
 
   // The entry must have index last_index() + 1, and its term must not decrease.
   void append(Entry entry);
   // Removes all entries and gaps from `index` on. `index` must be after start().
   void truncate_from(LogIndex index);
   // Restores the first entry of the first gap, which must not be empty.
-  void fill_first(Entry entry);
+  void fill_first_gap(Entry entry);
   // Removes the first gap, which must be empty, once the entries after it are proven to belong to this log.
-  void prove_first();
+  void close_first_gap();
   // Inserts an empty gap before the first entry, which marks all entries as unproven.
-  void doubt_first();
+  void mark_all_unproven();
   // Turns the entries in [from, to] into holes but keeps their terms. The range is clipped to the log.
   void mark_hole(LogIndex from, LogIndex to);
 
-  // Drops the entries up to and including `place`. If `place` is past the end, the log becomes empty and starts there.
-  // Freeing that many entries can take tens of milliseconds, so free_dropped() does it incrementally.
-  void start_after(Position place);
+  // Drops the entries up to and including `position`. If `position` is past the end, the log becomes empty and starts
+  // there. Freeing that many entries can take tens of milliseconds, so free_dropped() does it incrementally.
+  void start_after(Position position);
   // Frees some of the dropped entries. Called once per step.
   void free_dropped();
 

@@ -23,8 +23,8 @@ LogFetcher::LogFetcher(const StepContext& context, const PersistentState& state,
       vote_(state.vote()) {}
 
 void LogFetcher::tick() {
-  if (pull_.retry_at <= context_.now) {
-    if (pull_.kind == Pull::Kind::kRepair) {
+  if (fetch_.retry_at <= context_.now) {
+    if (fetch_.kind == LogFetch::Kind::kRepair) {
       start_repair();
     } else {
       // The peer did not respond in time.
@@ -36,7 +36,7 @@ void LogFetcher::tick() {
 }
 
 void LogFetcher::on_write_done() {
-  if (pull_.kind == Pull::Kind::kAwaitDurable && state_.durable_index() >= log_.last_index()) {
+  if (fetch_.kind == LogFetch::Kind::kAwaitDurable && state_.durable_index() >= log_.last_index()) {
     stop();
     if (election_.role() == Role::kFollower && !election_.has_live_leader() && election_.can_campaign())
       election_.start_pre_vote();
@@ -74,13 +74,13 @@ void LogFetcher::handle(const Header& header, const PullRequest& request) {
 }
 
 void LogFetcher::handle(const Header& header, const PullReply& reply) {
-  if (pull_.kind == Pull::Kind::kRepair) {
+  if (fetch_.kind == LogFetch::Kind::kRepair) {
     if (!reply.ok || reply.entries.empty()) {
       // Try the next peer. After all peers have failed, wait for the retry timer.
-      const uint32_t asked = pull_.attempts + 1;
+      const uint32_t asked = fetch_.attempts + 1;
       if (asked < peers_.size()) {
         start_repair();
-        pull_.attempts = asked;
+        fetch_.attempts = asked;
       }
       return;
     }
@@ -103,13 +103,13 @@ void LogFetcher::handle(const Header& header, const PullReply& reply) {
   if (!reply.ok) {
     const Position prev = log_.last_at_or_before(reply.prev.index, reply.prev.term);
     const bool progress =
-        prev.index < pull_.prev.index && prev.index >= state_.commit() && reply.prev.index >= log_.start().index;
-    if (!progress || ++pull_.attempts > kMembersMax * 16) {
+        prev.index < fetch_.prev.index && prev.index >= state_.commit() && reply.prev.index >= log_.start().index;
+    if (!progress || ++fetch_.attempts > kMembersMax * 16) {
       stop();
       election_.reset_deadline();
       return;
     }
-    pull_.prev = prev;
+    fetch_.prev = prev;
     send_request();
     return;
   }
@@ -126,58 +126,58 @@ void LogFetcher::handle(const Header& header, const PullReply& reply) {
 void LogFetcher::start_repair() {
   stop();
   if (!log_.has_gap() || peers_.empty()) return;
-  pull_.kind = Pull::Kind::kRepair;
-  pull_.prev = log_.position_at(log_.contiguous_last());
-  pull_.proof = log_.proof_of_first_gap();
-  pull_.peer = peers_.all()[next_repair_peer_++ % peers_.size()].id;
+  fetch_.kind = LogFetch::Kind::kRepair;
+  fetch_.prev = log_.position_at(log_.contiguous_last());
+  fetch_.proof = log_.known_position_after_gap();
+  fetch_.peer = peers_.all()[next_repair_peer_++ % peers_.size()].id;
   send_request();
 }
 
 void LogFetcher::postpone_repair() {
-  if (pull_.kind == Pull::Kind::kRepair) {
+  if (fetch_.kind == LogFetch::Kind::kRepair) {
     // The leader's snapshot also covers the hole. Only one snapshot can be received at a time, and two transfers would
     // keep resetting each other. The repair resumes if the leader's chunks stop arriving.
     REACHED(repair_gives_way_to_leader);
-    pull_ = {.kind = Pull::Kind::kRepair, .retry_at = context_.now + options_.election_timeout};
+    fetch_ = {.kind = LogFetch::Kind::kRepair, .retry_at = context_.now + options_.election_timeout};
   }
 }
 
-void LogFetcher::consider_source(NodeId peer, Position last) {
+void LogFetcher::consider_catch_up_source(NodeId peer, Position last) {
   // Fetch from the peer that is furthest ahead, because its log satisfies the other voters too.
-  if (pull_.target < last) {
-    pull_.target = last;
-    pull_.peer = peer;
+  if (fetch_.target < last) {
+    fetch_.target = last;
+    fetch_.peer = peer;
   }
 }
 
-void LogFetcher::clear_source() {
-  pull_.target = {};
-  pull_.peer = NodeId();
+void LogFetcher::clear_catch_up_source() {
+  fetch_.target = {};
+  fetch_.peer = NodeId();
 }
 
 void LogFetcher::start_catch_up() {
   REACHED(catch_up_started);
-  ASSERT(pull_.peer.is_set());
-  ASSERT_CMP(pull_.target.term, <=, vote_.term);
+  ASSERT(fetch_.peer.is_set());
+  ASSERT_CMP(fetch_.target.term, <=, vote_.term);
   election_.abandon_campaign();
-  pull_.kind = Pull::Kind::kCatchUp;
-  pull_.prev = log_.last();
-  pull_.proof = Position();
-  pull_.attempts = 0;
+  fetch_.kind = LogFetch::Kind::kCatchUp;
+  fetch_.prev = log_.last();
+  fetch_.proof = Position();
+  fetch_.attempts = 0;
   send_request();
 }
 
 void LogFetcher::continue_catch_up() {
-  if (log_.last() < pull_.target) {
-    pull_.prev = log_.last();
-    pull_.attempts = 0;
+  if (log_.last() < fetch_.target) {
+    fetch_.prev = log_.last();
+    fetch_.attempts = 0;
     send_request();
     return;
   }
   REACHED(caught_up);
   // The fetched entries must be durable before this server campaigns.
-  pull_.kind = Pull::Kind::kAwaitDurable;
-  pull_.retry_at = kNever;
+  fetch_.kind = LogFetch::Kind::kAwaitDurable;
+  fetch_.retry_at = kNever;
   if (state_.durable_index() >= log_.last_index()) {
     stop();
     if (election_.can_campaign()) election_.start_pre_vote();
@@ -185,17 +185,17 @@ void LogFetcher::continue_catch_up() {
 }
 
 void LogFetcher::extend_deadline() {
-  pull_.retry_at = context_.now + options_.election_timeout;
+  fetch_.retry_at = context_.now + options_.election_timeout;
 }
 
 void LogFetcher::stop() {
-  pull_ = Pull();
+  fetch_ = LogFetch();
 }
 
 void LogFetcher::send_request() {
-  pull_.id = ++last_request_id_;
-  pull_.retry_at = context_.now + 2 * options_.heartbeat_interval;
-  peers_.send(pull_.peer, PullRequest{.id = pull_.id, .prev = pull_.prev, .proof = pull_.proof});
+  fetch_.id = ++last_request_id_;
+  fetch_.retry_at = context_.now + 2 * options_.heartbeat_interval;
+  peers_.send(fetch_.peer, PullRequest{.id = fetch_.id, .prev = fetch_.prev, .proof = fetch_.proof});
 }
 
 }  // namespace conclave::raft

@@ -16,7 +16,7 @@ class Follower;
 class SnapshotTransfer;
 
 // The state of the fetch in progress.
-struct Pull {
+struct LogFetch {
   enum class Kind : uint8_t { kNone, kRepair, kCatchUp, kAwaitDurable };
   Kind kind = Kind::kNone;
   uint64_t id = 0;
@@ -33,9 +33,9 @@ class LogFetcher {
   LogFetcher(const StepContext& context, const PersistentState& state, PeerSet& peers, Election& election,
              Follower& follower, SnapshotTransfer& snapshots);
 
-  [[nodiscard]] const Pull& pull() const { return pull_; }
+  [[nodiscard]] const LogFetch& fetch() const { return fetch_; }
   [[nodiscard]] bool is_catching_up() const {
-    return pull_.kind == Pull::Kind::kCatchUp || pull_.kind == Pull::Kind::kAwaitDurable;
+    return fetch_.kind == LogFetch::Kind::kCatchUp || fetch_.kind == LogFetch::Kind::kAwaitDurable;
   }
 
   void tick();
@@ -49,8 +49,8 @@ class LogFetcher {
   void postpone_repair();
 
   // Records that a peer rejected a vote because its log, which ends at `last`, is ahead.
-  void consider_source(NodeId peer, Position last);
-  void clear_source();
+  void consider_catch_up_source(NodeId peer, Position last);
+  void clear_catch_up_source();
   // Fetches the log of a peer that is ahead, after a pre-vote failed only because this log is behind.
   //
   // Overwriting local entries with the peer's is safe. The term of the peer's last entry is not above this server's
@@ -78,7 +78,7 @@ class LogFetcher {
   const Log& log_;
   const Vote& vote_;
 
-  Pull pull_;
+  LogFetch fetch_;
   uint64_t last_request_id_ = 0;
   size_t next_repair_peer_ = 0;
 };

@@ -12,7 +12,7 @@
 namespace conclave::raft {
 
 MembershipChanger::MembershipChanger(const StepContext& context, PersistentState& state, PeerSet& peers,
-                                     Identity& identity, Election& election, Replicator& replicator,
+                                     IdentityVerifier& identity, Election& election, Replicator& replicator,
                                      ReadIndex& read_index, const LeadershipTransfer& transfer)
     : context_(context),
       state_(state),
@@ -127,10 +127,10 @@ void MembershipChanger::on_configuration_committed() {
     if (newest.membership.contains(peer.id)) continue;
     removed_peer = true;
     // Notify the peer of its removal. If this message is lost, the peer campaigns harmlessly (dissertation 4.2.3).
-    if (peer.flow == Peer::Flow::kReplicate) {
+    if (peer.mode == Peer::ReplicationMode::kReplicate) {
       replicator_.send_appends(peer);
       // send_appends() may have switched the peer to receiving a snapshot.
-      if (peer.flow == Peer::Flow::kReplicate) replicator_.send_append(peer, 0);
+      if (peer.mode == Peer::ReplicationMode::kReplicate) replicator_.send_append(peer, 0);
     }
   }
   if (removed_peer) sync_peers();
@@ -139,7 +139,8 @@ void MembershipChanger::on_configuration_committed() {
     REACHED(leader_removed_itself);
     for (Peer& peer : peers_) {
       replicator_.send_appends(peer);
-      if (peer.flow == Peer::Flow::kReplicate && peer.commit_sent < state_.commit()) replicator_.send_append(peer, 0);
+      if (peer.mode == Peer::ReplicationMode::kReplicate && peer.commit_sent < state_.commit())
+        replicator_.send_append(peer, 0);
     }
     read_index_.forfeit_lease();
     if (const Peer* next = transfer_.best_transferee()) peers_.send(next->id, TimeoutNow{});
@@ -159,8 +160,8 @@ bool MembershipChanger::may_change_membership() const {
 }
 
 bool MembershipChanger::is_caught_up(const Peer& peer) const {
-  return peer.flow == Peer::Flow::kReplicate && peer.heard &&
-         peer.heard_at + options_.election_timeout > context_.now && peer.match >= state_.commit().prev() &&
+  return peer.mode == Peer::ReplicationMode::kReplicate && peer.has_responded &&
+         peer.last_response_at + options_.election_timeout > context_.now && peer.match >= state_.commit().prev() &&
          log_.last_index() - peer.match <= options_.entries_per_message_max;
 }
 

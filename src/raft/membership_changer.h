@@ -10,14 +10,14 @@
 namespace conclave::raft {
 
 class Election;
-class Identity;
+class IdentityVerifier;
 class LeadershipTransfer;
 class ReadIndex;
 class Replicator;
 
 class MembershipChanger {
  public:
-  MembershipChanger(const StepContext& context, PersistentState& state, PeerSet& peers, Identity& identity,
+  MembershipChanger(const StepContext& context, PersistentState& state, PeerSet& peers, IdentityVerifier& identity,
                     Election& election, Replicator& replicator, ReadIndex& read_index,
                     const LeadershipTransfer& transfer);
 
@@ -37,7 +37,7 @@ class MembershipChanger {
   const StepContext& context_;
   PersistentState& state_;
   PeerSet& peers_;
-  Identity& identity_;
+  IdentityVerifier& identity_;
   Election& election_;
   Replicator& replicator_;
   ReadIndex& read_index_;

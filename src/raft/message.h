@@ -61,11 +61,11 @@ class EntrySlices {
 };
 
 // A fixed-capacity list with at most one durable watermark per member.
-struct Floors {
+struct WatermarkList {
   std::array<Floor, kMembersMax> items;
   uint32_t size = 0;
   [[nodiscard]] std::span<const Floor> view() const { return {items.data(), size}; }
-  friend bool operator==(const Floors& a, const Floors& b) {
+  friend bool operator==(const WatermarkList& a, const WatermarkList& b) {
     if (a.size != b.size) return false;
     for (uint32_t i = 0; i < a.size; ++i) {
       if (!(a.items[i] == b.items[i])) return false;
@@ -121,7 +121,7 @@ struct AppendRequest {
   // If nonzero, the follower should promise not to vote for this long, which gives the leader a clock lease.
   Duration promise{};
   EntrySlices entries;
-  Floors floors;
+  WatermarkList floors;
   friend bool operator==(const AppendRequest&, const AppendRequest&) = default;
 };
 

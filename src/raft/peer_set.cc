@@ -9,23 +9,23 @@
 
 namespace conclave::raft {
 
-void note_floor(Peer& peer, const Floor& floor) {
-  auto raise = [](Floor& known, const Floor& heard) {
+void merge_watermark(Peer& peer, const Floor& floor) {
+  auto raise = [](Floor& known, const Floor& reported) {
     const auto rank = [](const Floor& f) { return std::tuple(f.incarnation, f.term, f.last); };
-    if (known.term.value() == 0 || rank(known) < rank(heard)) known = heard;
+    if (known.term.value() == 0 || rank(known) < rank(reported)) known = reported;
   };
   if (floor.term.value() == 0) return;
   if (floor.boot > peer.floor.boot) {
-    if (peer.floor.term.value() > 0) raise(peer.floor_before, peer.floor);
+    if (peer.floor.term.value() > 0) raise(peer.earlier_watermark, peer.floor);
     peer.floor = floor;
   } else if (floor.boot == peer.floor.boot) {
     raise(peer.floor, floor);
   } else {
-    raise(peer.floor_before, floor);
+    raise(peer.earlier_watermark, floor);
   }
 }
 
-PeerSet::PeerSet(const StepContext& context, const PersistentState& state, Identity& identity)
+PeerSet::PeerSet(const StepContext& context, const PersistentState& state, IdentityVerifier& identity)
     : context_(context),
       state_(state),
       identity_(identity),
@@ -48,7 +48,7 @@ void PeerSet::sync_with_membership() {
     peer.id = member.id;
     peer.floor.node = member.id;
     peer.next = log_.last_index().next();
-    peer.heard_at = context_.now;
+    peer.last_response_at = context_.now;
     peers_.push_back(std::move(peer));
   }
   std::ranges::sort(peers_, {}, &Peer::id);
@@ -67,12 +67,12 @@ bool PeerSet::record_sender(const Header& header) {
     peer->proven = false;
     peer->hello_answered = false;
     peer->match = LogIndex();
-    peer->flow = Peer::Flow::kProbe;
+    peer->mode = Peer::ReplicationMode::kProbe;
     peer->probe_sent = false;
     peer->next = log_.last_index().next();
     peer->inflight.clear();
     peer->promised = false;
-    peer->snapshot_waiting = false;
+    peer->chunk_in_flight = false;
     peer->round = ReadId();
   }
   // Within one boot an incarnation only increases and stays proven. A delayed message must not undo either.
@@ -83,8 +83,8 @@ bool PeerSet::record_sender(const Header& header) {
   if (header.incarnation == peer->incarnation) peer->proven = peer->proven || header.proven;
   // The sender has persisted the term in the header, even if it has changed its identity since.
   const Incarnation identity = std::max(header.incarnation, peer->floor.incarnation);
-  note_floor(*peer,
-             {.node = header.from, .boot = header.boot, .incarnation = identity, .term = header.term, .last = {}});
+  merge_watermark(*peer,
+                  {.node = header.from, .boot = header.boot, .incarnation = identity, .term = header.term, .last = {}});
   return is_new_boot;
 }
 
@@ -108,13 +108,13 @@ std::vector<Floor> PeerSet::floors() const {
   std::vector<Floor> floors;
   for (const Peer& peer : peers_) {
     if (peer.floor.term.value() > 0) floors.push_back(peer.floor);
-    if (peer.floor_before.term.value() > 0) floors.push_back(peer.floor_before);
+    if (peer.earlier_watermark.term.value() > 0) floors.push_back(peer.earlier_watermark);
   }
   return floors;
 }
 
-Floors PeerSet::make_floors() const {
-  Floors floors;
+WatermarkList PeerSet::watermarks_to_send() const {
+  WatermarkList floors;
   for (const Peer& peer : peers_) {
     if (peer.floor.term.value() > 0 && floors.size < kMembersMax) floors.items[floors.size++] = peer.floor;
   }
@@ -129,9 +129,9 @@ Floors PeerSet::make_floors() const {
   return floors;
 }
 
-void PeerSet::learn_floors(const Floors& floors) {
+void PeerSet::merge_watermarks(const WatermarkList& floors) {
   for (const Floor& floor : floors.view()) {
-    if (Peer* peer = find_peer(floor.node)) note_floor(*peer, floor);
+    if (Peer* peer = find_peer(floor.node)) merge_watermark(*peer, floor);
   }
 }
 

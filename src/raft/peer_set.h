@@ -11,7 +11,7 @@
 
 namespace conclave::raft {
 
-class Identity;
+class IdentityVerifier;
 
 // This server's view of another member.
 struct Peer {
@@ -26,42 +26,42 @@ struct Peer {
   // The peer's durable watermarks from its newest boot and from earlier boots. They are separate because a restarted
   // server must be compared with the state that it had before the restart.
   Floor floor;
-  Floor floor_before;
-  enum class Campaign : uint8_t { kSilent, kGranted, kRefused, kBehind };
-  Campaign campaign = Campaign::kSilent;
-  bool willing = true;
+  Floor earlier_watermark;
+  enum class VoteResponse : uint8_t { kNoResponse, kGranted, kRefused, kRefusedLogBehind };
+  VoteResponse vote_response = VoteResponse::kNoResponse;
+  bool willing_to_lead = true;
 
   // The remaining fields are used only while this server is the leader.
-  enum class Flow : uint8_t {
+  enum class ReplicationMode : uint8_t {
     kProbe,      // searching for the last matching entry, one message at a time
     kReplicate,  // sending entries without waiting for acknowledgements
     kSnapshot,   // the peer needs entries that have been compacted
   };
-  Flow flow = Flow::kProbe;
+  ReplicationMode mode = ReplicationMode::kProbe;
   bool probe_sent = false;
   LogIndex match;           // the last entry that the peer has stored durably and that matches this log
   LogIndex next;            // the next entry to send
   Ring<LogIndex> inflight;  // the last index of each unacknowledged append message
   // The limit on in-flight messages, which shrinks after message loss. Zero means Options::inflight_messages_max.
   size_t window = 0;
-  size_t acknowledged = 0;  // messages acknowledged since the window last grew
-  Instant heard_at{};       // time of the last response in this term
-  bool heard = false;       // whether the peer has responded in this term
-  ReadId round;             // the newest heartbeat round that the peer acknowledged
-  Instant promised_from{};  // start of the newest round in which the peer promised not to vote
+  size_t acks_in_window = 0;   // messages acknowledged since the window last grew
+  Instant last_response_at{};  // time of the last response in this term
+  bool has_responded = false;  // whether the peer has responded in this term
+  ReadId round;                // the newest heartbeat round that the peer acknowledged
+  Instant promised_from{};     // start of the newest round in which the peer promised not to vote
   bool promised = false;
   LogIndex commit_sent;
   uint64_t snapshot_offset = 0;  // bytes of `snapshot` that the peer has stored
   SnapshotMark snapshot;
   Instant snapshot_sent_at{};
-  bool snapshot_waiting = false;
+  bool chunk_in_flight = false;
 };
 
 // Merges a watermark into the peer's, keeping the highest of its newest boot and the highest of earlier boots.
-void note_floor(Peer& peer, const Floor& floor);
+void merge_watermark(Peer& peer, const Floor& floor);
 
 // Returns true if the peer counts toward a quorum as the voter with the given incarnation.
-[[nodiscard]] inline bool counts_as(const Peer& peer, Incarnation incarnation) {
+[[nodiscard]] inline bool counts_as_voter(const Peer& peer, Incarnation incarnation) {
   return peer.proven && peer.incarnation == incarnation;
 }
 
@@ -88,7 +88,7 @@ bool has_quorum(const Membership& membership, Counts&& counts) {
 
 class PeerSet {
  public:
-  PeerSet(const StepContext& context, const PersistentState& state, Identity& identity);
+  PeerSet(const StepContext& context, const PersistentState& state, IdentityVerifier& identity);
 
   [[nodiscard]] const std::vector<Peer>& all() const { return peers_; }
   auto begin() { return peers_.begin(); }
@@ -114,13 +114,13 @@ class PeerSet {
   // Returns the watermarks of all peers, for persisting.
   [[nodiscard]] std::vector<Floor> floors() const;
   // Returns the newest watermark of every member, including this server, for sending to followers.
-  [[nodiscard]] Floors make_floors() const;
-  void learn_floors(const Floors& floors);
+  [[nodiscard]] WatermarkList watermarks_to_send() const;
+  void merge_watermarks(const WatermarkList& floors);
 
  private:
   const StepContext& context_;
   const PersistentState& state_;
-  Identity& identity_;
+  IdentityVerifier& identity_;
   const Options& options_;
   const Log& log_;
   const Vote& vote_;

@@ -36,14 +36,14 @@ void PersistentState::finish_step() {
       out.fills = log_.slices(first_filled_, static_cast<size_t>(last_filled_ - first_filled_) + 1);
     }
     out.commit = commit_;
-    pending_writes_.push_back({.sequence = out.sequence, .last = log_.last_index(), .began = context_.now});
+    pending_writes_.push_back({.sequence = out.sequence, .last = log_.last_index(), .started_at = context_.now});
   }
   for (Outgoing& outgoing : context_.output->messages) {
     if (auto* append = std::get_if<AppendRequest>(&outgoing.message.body)) {
       // Replicator::send_append() chose the number of entries.
       append->entries = log_.slices(append->prev.index.next(), append->entries.size());
-    } else if (auto* pulled = std::get_if<PullReply>(&outgoing.message.body)) {
-      pulled->entries = log_.slices(pulled->prev.index.next(), pulled->entries.size());
+    } else if (auto* fetched = std::get_if<PullReply>(&outgoing.message.body)) {
+      fetched->entries = log_.slices(fetched->prev.index.next(), fetched->entries.size());
     }
   }
 }
@@ -122,7 +122,7 @@ void PersistentState::add_configuration(const Entry& entry) {
 
 void PersistentState::fill_hole(const Entry& entry) {
   forget_durable_from(entry.index);
-  log_.fill_first(entry);
+  log_.fill_first_gap(entry);
   ensure_write();
   if (first_filled_.value() == 0) first_filled_ = entry.index;
   last_filled_ = entry.index;
@@ -164,7 +164,7 @@ bool PersistentState::install_snapshot(const SnapshotMark& mark) {
     log_.start_after(mark.last);
     if (here.value() == 0) {
       REACHED(snapshot_ends_in_hole);
-      log_.doubt_first();
+      log_.mark_all_unproven();
     }
     while (configurations_.size() > 1 && configurations_[1].index <= index)
       configurations_.erase(configurations_.begin());

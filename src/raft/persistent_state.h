@@ -16,10 +16,10 @@ struct Configuration {
   Membership membership;
 };
 
-struct Pending {
+struct PendingWrite {
   WriteSequence sequence;
   LogIndex last;  // the log is durable up to this index once the write completes
-  Instant began;
+  Instant started_at;
 };
 
 class PersistentState {
@@ -45,7 +45,7 @@ class PersistentState {
   [[nodiscard]] LogIndex durable_index() const { return durable_index_; }
   [[nodiscard]] WriteSequence last_write() const { return last_write_; }
   [[nodiscard]] WriteSequence vote_write() const { return vote_write_; }
-  [[nodiscard]] const Ring<Pending>& pending_writes() const { return pending_writes_; }
+  [[nodiscard]] const Ring<PendingWrite>& pending_writes() const { return pending_writes_; }
   [[nodiscard]] bool is_vote_durable() const { return completed_write_ >= vote_write_; }
   // Returns the write after which the whole log is durable, or zero if it already is.
   [[nodiscard]] WriteSequence pending_log_write() const;
@@ -60,7 +60,7 @@ class PersistentState {
   void add_configuration(const Entry& entry);
   void mark_hole(LogIndex from, LogIndex to) { log_.mark_hole(from, to); }
   void fill_hole(const Entry& entry);
-  void prove_first() { log_.prove_first(); }
+  void close_first_gap() { log_.close_first_gap(); }
 
   void on(const Compact& input);
   // Restarts the log at a snapshot from a peer. Returns true if the entries after the snapshot were kept.
@@ -87,7 +87,7 @@ class PersistentState {
   WriteSequence last_write_;
   WriteSequence completed_write_;
   WriteSequence vote_write_;  // the newest write that contains the vote
-  Ring<Pending> pending_writes_;
+  Ring<PendingWrite> pending_writes_;
   LogIndex durable_index_;  // the log is on disk up to this index, except for gaps
 
   // The entries that the current step appended and repaired. Zero means none.

@@ -37,7 +37,7 @@ Raft::Raft(const Options& options, Recovered&& recovered)
   }
   peers_.sync_with_membership();
   for (const Floor& floor : floors) {
-    if (Peer* peer = peers_.find_peer(floor.node)) note_floor(*peer, floor);
+    if (Peer* peer = peers_.find_peer(floor.node)) merge_watermark(*peer, floor);
   }
 }
 
@@ -60,9 +60,9 @@ void Raft::step(Instant now, const Input& input, Output& output) {
 }
 
 Instant Raft::next_deadline() const {
-  Instant deadline = std::min({election_.deadline(), identity_.hello_deadline(), fetcher_.pull().retry_at});
+  Instant deadline = std::min({election_.deadline(), identity_.hello_deadline(), fetcher_.fetch().retry_at});
   if (election_.role() == Role::kLeader) {
-    deadline = std::min({replicator_.heartbeat_deadline(), transfer_.deadline(), fetcher_.pull().retry_at});
+    deadline = std::min({replicator_.heartbeat_deadline(), transfer_.deadline(), fetcher_.fetch().retry_at});
   }
   return std::min(deadline, read_index_.next_deadline());
 }
@@ -95,7 +95,7 @@ void Raft::dispatch(const Input& input) {
                  [this](const Read& in) { read_index_.on(in); },
                  [this](const ClockLease& in) { read_index_.on(in); },
                  [this](const Transfer& in) { transfer_.on(in); },
-                 [this](const Willing& in) { election_.on(in); },
+                 [this](const WillingToLead& in) { election_.on(in); },
                  [this](const Compact& in) { state_.on(in); },
                  [this](const SnapshotUnreadable& in) { snapshots_.on(in); },
                  [this](const ChunkStored& in) { snapshots_.on(in); },
@@ -169,7 +169,7 @@ void Raft::on(const LinkUp& input) {
   peer->link_broken = false;
   if (election_.role() == Role::kLeader) {
     peer->probe_sent = false;
-    peer->snapshot_waiting = false;
+    peer->chunk_in_flight = false;
     replicator_.send_appends(*peer);
   } else if (!identity_.proven() && !peer->hello_answered) {
     peers_.send(input.peer, Hello{.last = state_.log().last()});

@@ -96,7 +96,7 @@ class Raft {
   // The components refer to each other, so their constructors must not call a component that is declared later.
   PersistentState state_;
   PeerSet peers_;
-  Identity identity_;
+  IdentityVerifier identity_;
   Election election_;
   Replicator replicator_;
   Follower follower_;

@@ -10,7 +10,7 @@ namespace {
 
 class RaftTest : public testing::Test {
  protected:
-  static void expect_sound(const Cluster& cluster) {
+  static void expect_no_violations(const Cluster& cluster) {
     for (const std::string& violation : cluster.violations()) ADD_FAILURE() << violation;
   }
 };
@@ -24,7 +24,7 @@ TEST_F(RaftTest, OneServerLeadsItself) {
   cluster.read(1, 5);
   ASSERT_EQ(cluster.server(1).reads.size(), 1U);
   EXPECT_EQ(cluster.server(1).reads[0].index, LogIndex(2));
-  expect_sound(cluster);
+  expect_no_violations(cluster);
 }
 
 TEST_F(RaftTest, ThreeElectAndReplicate) {
@@ -34,14 +34,14 @@ TEST_F(RaftTest, ThreeElectAndReplicate) {
   for (int i = 0; i < 20; ++i) cluster.propose(leader, std::to_string(i));
   cluster.advance(std::chrono::milliseconds(200));
   for (uint64_t id = 1; id <= 3; ++id) EXPECT_EQ(cluster.committed(id).size(), 20U) << id;
-  expect_sound(cluster);
+  expect_no_violations(cluster);
 }
 
 TEST_F(RaftTest, StartedServersElectWithinTheirStartDelay) {
   Cluster cluster(5);
   cluster.advance(std::chrono::milliseconds(150));
   EXPECT_NE(cluster.leader(), 0U);
-  expect_sound(cluster);
+  expect_no_violations(cluster);
 }
 
 }  // namespace

@@ -19,7 +19,8 @@ ReadIndex::ReadIndex(const StepContext& context, const PersistentState& state, P
 
 void ReadIndex::on(const Read& input) {
   if (election_.role() == Role::kLeader) {
-    if (!input.by_round && context_.now < lease_until() && state_.commit() >= replicator_.term_first_index()) {
+    if (!input.require_heartbeat_round && context_.now < lease_until() &&
+        state_.commit() >= replicator_.term_first_index()) {
       REACHED(read_on_clock_lease);
       context_.output->reads.push_back({.context = input.context, .index = state_.commit()});
       return;
@@ -79,7 +80,7 @@ void ReadIndex::finish_reads() {
     const bool confirmed = has_quorum(state_.membership(), [&](NodeId id, Incarnation incarnation) {
       if (id == options_.self) return vote_.incarnation == incarnation;
       const Peer* peer = peers_.find_peer(id);
-      return counts_as(*peer, incarnation) && peer->round >= read.round;
+      return counts_as_voter(*peer, incarnation) && peer->round >= read.round;
     });
     if (!confirmed) return;
     pending_reads_.pop_front();
@@ -131,7 +132,7 @@ Instant ReadIndex::lease_until() const {
     return has_quorum(state_.membership(), [&](NodeId id, Incarnation incarnation) {
       if (id == options_.self) return vote_.incarnation == incarnation;
       const Peer* peer = peers_.find_peer(id);
-      return counts_as(*peer, incarnation) && peer->promised && peer->promised_from >= from;
+      return counts_as_voter(*peer, incarnation) && peer->promised && peer->promised_from >= from;
     });
   };
   Instant from = Instant::min();

@@ -14,7 +14,7 @@ Entry entry(uint64_t index, uint64_t term, std::string_view text = "e") {
 Entry hole(uint64_t index, uint64_t term = 0) {
   return {.index = LogIndex(index), .term = Term(term), .type = EntryType::kHole};
 }
-Position place(uint64_t term, uint64_t index) {
+Position position(uint64_t term, uint64_t index) {
   return {.term = Term(term), .index = LogIndex(index)};
 }
 
@@ -33,7 +33,7 @@ class RecoveryTest : public testing::Test {
     cluster.isolate(2);
     cluster.drop([](const Message&) { return true; });
   }
-  const Output& say(uint64_t from, uint64_t term, const Body& body) {
+  const Output& deliver(uint64_t from, uint64_t term, const Body& body) {
     const OwnedMessage message = OwnedMessage::copy_of({.header = {.group = GroupId(7),
                                                                    .from = NodeId(from),
                                                                    .to = NodeId(2),
@@ -66,66 +66,69 @@ TEST_F(RecoveryTest, TermsOfHolesBetweenEqualTermsAreKnown) {
   EXPECT_EQ(log().term_at(LogIndex(3)), Term(1));
   EXPECT_EQ(log().term_at(LogIndex(5)), Term(0)) << "1, 2 or 3";
   EXPECT_EQ(log().contiguous_last(), LogIndex(1));
-  EXPECT_EQ(log().last(), place(3, 6));
+  EXPECT_EQ(log().last(), position(3, 6));
 }
 
 // Plays the example from the top of log.h.
 TEST_F(RecoveryTest, TheSuffixBehindAFilledHoleIsNotTrustedUntilProven) {
   start({entry(1, 1), hole(2), entry(3, 2)}, 2);
   const std::vector<Entry> fill{entry(2, 1, "of another log")};
-  say(1, 3, AppendRequest{.prev = place(1, 1), .round = ReadId(1), .entries = EntrySlices(fill)});
+  deliver(1, 3, AppendRequest{.prev = position(1, 1), .round = ReadId(1), .entries = EntrySlices(fill)});
   EXPECT_EQ(log().entry(LogIndex(2)).payload.view(), "of another log");
-  EXPECT_EQ(log().last(), place(2, 3)) << "acknowledged once: it still votes by it";
+  EXPECT_EQ(log().last(), position(2, 3)) << "acknowledged once: it still votes by it";
   EXPECT_EQ(log().contiguous_last(), LogIndex(2));
-  const AppendReply* probe = sent<AppendReply>(say(3, 4, AppendRequest{.prev = place(2, 3), .round = ReadId(1)}));
+  const AppendReply* probe =
+      sent<AppendReply>(deliver(3, 4, AppendRequest{.prev = position(2, 3), .round = ReadId(1)}));
   ASSERT_NE(probe, nullptr);
   EXPECT_FALSE(probe->ok);
-  EXPECT_EQ(probe->hint, place(1, 2));
+  EXPECT_EQ(probe->hint, position(1, 2));
 }
 
 TEST_F(RecoveryTest, ALeadersEntryBehindTheHoleProvesTheSuffix) {
   start({entry(1, 1), hole(2), entry(3, 2), entry(4, 2)}, 2);
   const std::vector<Entry> entries{entry(2, 2), entry(3, 2)};
   const AppendReply* reply = sent<AppendReply>(
-      say(1, 3, AppendRequest{.prev = place(1, 1), .round = ReadId(1), .entries = EntrySlices(entries)}));
+      deliver(1, 3, AppendRequest{.prev = position(1, 1), .round = ReadId(1), .entries = EntrySlices(entries)}));
   ASSERT_NE(reply, nullptr);
   EXPECT_TRUE(reply->ok);
   EXPECT_FALSE(log().has_gap());
-  EXPECT_EQ(log().last(), place(2, 4));
+  EXPECT_EQ(log().last(), position(2, 4));
 }
 
 TEST_F(RecoveryTest, ALeadersEntryBehindTheHoleRefutesTheSuffix) {
   start({entry(1, 1), hole(2), entry(3, 2), entry(4, 2)}, 2);
   const std::vector<Entry> entries{entry(2, 1), entry(3, 3)};
-  say(1, 3, AppendRequest{.prev = place(1, 1), .round = ReadId(1), .entries = EntrySlices(entries)});
+  deliver(1, 3, AppendRequest{.prev = position(1, 1), .round = ReadId(1), .entries = EntrySlices(entries)});
   EXPECT_FALSE(log().has_gap());
-  EXPECT_EQ(log().last(), place(3, 3));
+  EXPECT_EQ(log().last(), position(3, 3));
 }
 
 TEST_F(RecoveryTest, AHoleOfAKnownOtherTermIsAConflict) {
   start({entry(1, 1), hole(2, 2), entry(3, 2)}, 2);
   const std::vector<Entry> entries{entry(2, 3)};
-  say(1, 3, AppendRequest{.prev = place(1, 1), .round = ReadId(1), .entries = EntrySlices(entries)});
-  EXPECT_EQ(log().last(), place(3, 2));
+  deliver(1, 3, AppendRequest{.prev = position(1, 1), .round = ReadId(1), .entries = EntrySlices(entries)});
+  EXPECT_EQ(log().last(), position(3, 2));
   EXPECT_FALSE(log().has_gap());
 }
 
 TEST_F(RecoveryTest, NothingAtOrBehindAHoleIsAcknowledged) {
   start({entry(1, 1), hole(2), entry(3, 1)}, 1);
-  const AppendReply* reply = sent<AppendReply>(say(1, 1, AppendRequest{.prev = place(1, 3), .round = ReadId(1)}));
+  const AppendReply* reply =
+      sent<AppendReply>(deliver(1, 1, AppendRequest{.prev = position(1, 3), .round = ReadId(1)}));
   ASSERT_NE(reply, nullptr);
   EXPECT_FALSE(reply->ok);
-  EXPECT_EQ(reply->hint, place(1, 1));
+  EXPECT_EQ(reply->hint, position(1, 1));
 }
 
 TEST_F(RecoveryTest, OnlyALogThatHasTheProofServesARepair) {
   start({entry(1, 1), entry(2, 1), entry(3, 2)}, 2);
-  const PullReply* proven = sent<PullReply>(say(1, 2, PullRequest{.id = 5, .prev = place(1, 1), .proof = place(2, 3)}));
+  const PullReply* proven =
+      sent<PullReply>(deliver(1, 2, PullRequest{.id = 5, .prev = position(1, 1), .proof = position(2, 3)}));
   ASSERT_NE(proven, nullptr);
   EXPECT_TRUE(proven->ok);
   EXPECT_EQ(proven->entries.size(), 2U);
   const PullReply* unproven =
-      sent<PullReply>(say(1, 2, PullRequest{.id = 6, .prev = place(1, 1), .proof = place(1, 3)}));
+      sent<PullReply>(deliver(1, 2, PullRequest{.id = 6, .prev = position(1, 1), .proof = position(1, 3)}));
   ASSERT_NE(unproven, nullptr);
   EXPECT_FALSE(unproven->ok);
   EXPECT_TRUE(unproven->entries.empty());
@@ -139,15 +142,16 @@ TEST_F(RecoveryTest, CatchesUpOnlyFromALogThatEndsLater) {
   // A longer log with a lower last term must never be fetched, whatever the reason for the rejected vote.
   for (const VoteRefusal refusal : {VoteRefusal::kLogBehind, VoteRefusal::kLeaderAlive, VoteRefusal::kMayNotVote}) {
     for (uint64_t from : {1, 3}) {
-      const Output& output =
-          say(from, 3, VoteReply{.pre = true, .campaign_term = campaign, .refusal = refusal, .last = place(2, 9)});
+      const Output& output = deliver(
+          from, 3, VoteReply{.pre = true, .campaign_term = campaign, .refusal = refusal, .last = position(2, 9)});
       EXPECT_EQ(sent<PullRequest>(output), nullptr) << to_string(refusal);
     }
   }
   // A log with a higher last term is fetched.
   for (uint64_t from : {1, 3}) {
-    say(from, 3,
-        VoteReply{.pre = true, .campaign_term = campaign, .refusal = VoteRefusal::kLogBehind, .last = place(3, 5)});
+    deliver(
+        from, 3,
+        VoteReply{.pre = true, .campaign_term = campaign, .refusal = VoteRefusal::kLogBehind, .last = position(3, 5)});
   }
   cluster.drop([](const Message& m) { return !std::holds_alternative<PullRequest>(m.body); });
   EXPECT_EQ(cluster.raft(2).status().role, Role::kFollower) << "catching up";

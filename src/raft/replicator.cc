@@ -31,18 +31,18 @@ Replicator::Replicator(const StepContext& context, PersistentState& state, PeerS
 
 void Replicator::start_term() {
   for (Peer& peer : peers_) {
-    peer.flow = Peer::Flow::kProbe;
+    peer.mode = Peer::ReplicationMode::kProbe;
     peer.probe_sent = false;
     peer.match = LogIndex();
     peer.next = log_.last_index().next();
     peer.inflight.clear();
     peer.window = 0;
-    peer.heard_at = context_.now;
-    peer.heard = false;
+    peer.last_response_at = context_.now;
+    peer.has_responded = false;
     peer.round = ReadId();
     peer.promised = false;
     peer.commit_sent = LogIndex();
-    peer.snapshot_waiting = false;
+    peer.chunk_in_flight = false;
   }
   heartbeat_deadline_ = context_.now + options_.heartbeat_interval;
   round_ = ReadId();
@@ -57,7 +57,7 @@ void Replicator::tick() {
   const bool reached = has_quorum(state_.membership(), [&](NodeId id, Incarnation incarnation) {
     if (id == options_.self) return true;
     const Peer* peer = peers_.find_peer(id);
-    return counts_as(*peer, incarnation) && peer->heard_at + options_.election_timeout > context_.now;
+    return counts_as_voter(*peer, incarnation) && peer->last_response_at + options_.election_timeout > context_.now;
   });
   if (!reached) {
     // A leader that cannot reach a quorum steps down so that clients can find a working leader (dissertation 6.2).
@@ -103,9 +103,9 @@ void Replicator::on(const Propose& input) {
 void Replicator::on_link_broken(const LinkBroken& input) {
   if (Peer* peer = peers_.find_peer(input.peer)) {
     peer->link_broken = true;
-    if (election_.role() == Role::kLeader && peer->flow == Peer::Flow::kReplicate) {
+    if (election_.role() == Role::kLeader && peer->mode == Peer::ReplicationMode::kReplicate) {
       // The in-flight messages are lost, so probe for the position at which to resume.
-      peer->flow = Peer::Flow::kProbe;
+      peer->mode = Peer::ReplicationMode::kProbe;
       peer->probe_sent = false;
       peer->next = peer->match.next();
       peer->inflight.clear();
@@ -120,12 +120,12 @@ void Replicator::handle(const Header& header, const AppendReply& reply) {
   }
   if (header.term < vote_.term || election_.role() != Role::kLeader) return;  // stale reply
   Peer* peer = peers_.find_peer(header.from);
-  peer->heard_at = context_.now;
-  peer->heard = true;
+  peer->last_response_at = context_.now;
+  peer->has_responded = true;
   if (reply.round > peer->round) peer->round = reply.round;
   if (reply.promised && round_ - reply.round < round_start_times_.size()) {
-    const Instant began = round_start_times_[reply.round.value() % round_start_times_.size()];
-    if (!peer->promised || began > peer->promised_from) peer->promised_from = began;
+    const Instant started_at = round_start_times_[reply.round.value() % round_start_times_.size()];
+    if (!peer->promised || started_at > peer->promised_from) peer->promised_from = started_at;
     peer->promised = true;
   }
   if (reply.ok) {
@@ -133,20 +133,20 @@ void Replicator::handle(const Header& header, const AppendReply& reply) {
       peer->match = reply.match;
       // The term of a compacted entry is unknown, so the watermark gets no position in that case.
       const Position last = reply.match >= log_.start().index ? log_.position_at(reply.match) : Position();
-      note_floor(
+      merge_watermark(
           *peer,
           {.node = peer->id, .boot = peer->boot, .incarnation = peer->incarnation, .term = vote_.term, .last = last});
     }
-    if (peer->flow != Peer::Flow::kReplicate &&
-        (peer->flow != Peer::Flow::kSnapshot || peer->match >= log_.start().index)) {
-      peer->flow = Peer::Flow::kReplicate;
+    if (peer->mode != Peer::ReplicationMode::kReplicate &&
+        (peer->mode != Peer::ReplicationMode::kSnapshot || peer->match >= log_.start().index)) {
+      peer->mode = Peer::ReplicationMode::kReplicate;
       peer->inflight.clear();
       peer->next = std::max(peer->next, log_.first_index());
     }
     peer->next = std::max(peer->next, peer->match.next());
     while (!peer->inflight.empty() && peer->inflight.front() <= peer->match) {
       peer->inflight.pop_front();
-      ++peer->acknowledged;
+      ++peer->acks_in_window;
     }
     grow_window(*peer);
     // Committing a configuration can remove the peer or make this server step down.
@@ -155,22 +155,22 @@ void Replicator::handle(const Header& header, const AppendReply& reply) {
     read_index_.finish_reads();
     if (peer = peers_.find_peer(header.from); peer == nullptr) return;
     send_appends(*peer);
-    if (peer->flow == Peer::Flow::kReplicate && peer->commit_sent < state_.commit()) send_append(*peer, 0);
+    if (peer->mode == Peer::ReplicationMode::kReplicate && peer->commit_sent < state_.commit()) send_append(*peer, 0);
     transfer_.finish_if_caught_up();
     changer_.admit_caught_up();
     return;
   }
   read_index_.finish_reads();
-  if (peer->flow == Peer::Flow::kSnapshot) return;
-  if (peer->flow == Peer::Flow::kReplicate) {
+  if (peer->mode == Peer::ReplicationMode::kSnapshot) return;
+  if (peer->mode == Peer::ReplicationMode::kReplicate) {
     // A rejection at or below the acknowledged index is stale.
     if (reply.rejected <= peer->match) return;
     // A message was lost, perhaps because a queue overflowed. Each loss delays the peer by a heartbeat or two, so halve
     // the window. It grows again as messages are acknowledged.
     REACHED(window_narrowed);
-    peer->window = std::max<size_t>(window_of(*peer) / 2, 1);
-    peer->acknowledged = 0;
-    peer->flow = Peer::Flow::kProbe;
+    peer->window = std::max<size_t>(window_size(*peer) / 2, 1);
+    peer->acks_in_window = 0;
+    peer->mode = Peer::ReplicationMode::kProbe;
     peer->inflight.clear();
   } else if (reply.rejected != peer->next.prev()) {
     return;  // a reply to an earlier probe
@@ -203,30 +203,30 @@ void Replicator::send_append(Peer& peer, size_t count) {
       .entries = log_.slices(peer.next, count),
   };
   // Watermarks are piggybacked on heartbeats and on commit index updates.
-  if (peer.commit_sent < state_.commit() || count == 0) request.floors = peers_.make_floors();
+  if (peer.commit_sent < state_.commit() || count == 0) request.floors = peers_.watermarks_to_send();
   peer.commit_sent = state_.commit();
   peers_.send(peer.id, request);
 }
 
 void Replicator::send_appends(Peer& peer) {
-  if (peer.flow != Peer::Flow::kSnapshot && peer.next <= log_.start().index) {
+  if (peer.mode != Peer::ReplicationMode::kSnapshot && peer.next <= log_.start().index) {
     REACHED(peer_needs_snapshot);
-    peer.flow = Peer::Flow::kSnapshot;
+    peer.mode = Peer::ReplicationMode::kSnapshot;
     peer.snapshot = SnapshotMark();
-    peer.snapshot_waiting = false;
+    peer.chunk_in_flight = false;
   }
-  switch (peer.flow) {
-    case Peer::Flow::kSnapshot:
+  switch (peer.mode) {
+    case Peer::ReplicationMode::kSnapshot:
       snapshots_.send_chunk(peer);
       break;
-    case Peer::Flow::kProbe: {
+    case Peer::ReplicationMode::kProbe: {
       if (peer.probe_sent) return;
       peer.probe_sent = true;
       send_append(peer, log_.count_within(peer.next, options_.entries_per_message_max, options_.bytes_per_message_max));
       break;
     }
-    case Peer::Flow::kReplicate:
-      while (peer.next <= log_.last_index() && peer.inflight.size() < window_of(peer)) {
+    case Peer::ReplicationMode::kReplicate:
+      while (peer.next <= log_.last_index() && peer.inflight.size() < window_size(peer)) {
         const size_t count =
             log_.count_within(peer.next, options_.entries_per_message_max, options_.bytes_per_message_max);
         send_append(peer, count);
@@ -246,9 +246,9 @@ void Replicator::broadcast_heartbeat() {
   round_start_times_[round_.value() % round_start_times_.size()] = context_.now;
   for (Peer& peer : peers_) {
     const size_t before = context_.output->messages.size();
-    if (peer.flow == Peer::Flow::kProbe) peer.probe_sent = false;
-    if (peer.flow == Peer::Flow::kSnapshot) {
-      if (peer.snapshot_sent_at + options_.election_timeout <= context_.now) peer.snapshot_waiting = false;
+    if (peer.mode == Peer::ReplicationMode::kProbe) peer.probe_sent = false;
+    if (peer.mode == Peer::ReplicationMode::kSnapshot) {
+      if (peer.snapshot_sent_at + options_.election_timeout <= context_.now) peer.chunk_in_flight = false;
       snapshots_.send_chunk(peer);
       // The peer's next entry is compacted, so the heartbeat refers to the start of the log.
       const LogIndex next = peer.next;
@@ -258,8 +258,10 @@ void Replicator::broadcast_heartbeat() {
       continue;
     }
     send_appends(peer);
-    if (context_.output->messages.size() == before && peer.flow == Peer::Flow::kReplicate) send_append(peer, 0);
-    if (context_.output->messages.size() == before && peer.flow == Peer::Flow::kSnapshot) snapshots_.send_chunk(peer);
+    if (context_.output->messages.size() == before && peer.mode == Peer::ReplicationMode::kReplicate)
+      send_append(peer, 0);
+    if (context_.output->messages.size() == before && peer.mode == Peer::ReplicationMode::kSnapshot)
+      snapshots_.send_chunk(peer);
   }
 }
 
@@ -279,7 +281,7 @@ void Replicator::advance_commit() {
         matches[voters++] = incarnation == vote_.incarnation ? state_.durable_index() : LogIndex();
       } else {
         const Peer* peer = peers_.find_peer(member.id);
-        matches[voters++] = counts_as(*peer, incarnation) ? peer->match : LogIndex();
+        matches[voters++] = counts_as_voter(*peer, incarnation) ? peer->match : LogIndex();
       }
     }
     if (voters == 0) return LogIndex();
@@ -299,19 +301,19 @@ void Replicator::advance_commit() {
   for (Peer& peer : peers_) {
     send_appends(peer);
     // Followers serve clients too, so send them the commit index now instead of with the next entry.
-    if (peer.flow == Peer::Flow::kReplicate && peer.commit_sent < state_.commit()) send_append(peer, 0);
+    if (peer.mode == Peer::ReplicationMode::kReplicate && peer.commit_sent < state_.commit()) send_append(peer, 0);
   }
   read_index_.on_commit();
   transfer_.finish_if_caught_up();
 }
 
-size_t Replicator::window_of(const Peer& peer) const {
+size_t Replicator::window_size(const Peer& peer) const {
   return peer.window == 0 ? options_.inflight_messages_max : peer.window;
 }
 
 void Replicator::grow_window(Peer& peer) const {
-  if (peer.window == 0 || peer.acknowledged < peer.window) return;
-  peer.acknowledged = 0;
+  if (peer.window == 0 || peer.acks_in_window < peer.window) return;
+  peer.acks_in_window = 0;
   if (++peer.window >= options_.inflight_messages_max) peer.window = 0;
 }
 

@@ -47,7 +47,7 @@ class Replicator {
   void advance_commit();
 
  private:
-  [[nodiscard]] size_t window_of(const Peer& peer) const;
+  [[nodiscard]] size_t window_size(const Peer& peer) const;
   // Grows the peer's window by one message for each full window that it acknowledged.
   void grow_window(Peer& peer) const;
 

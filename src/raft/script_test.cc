@@ -54,7 +54,7 @@ class Script {
   }
 
  private:
-  void say(const std::string& text) {
+  void add_trace_line(const std::string& text) {
     if (!quiet_) trace_ += text + "\n";
   }
   static uint64_t number(const std::string& text) { return std::stoull(text); }
@@ -67,7 +67,7 @@ class Script {
       options.inflight_messages_max = number(option(words, "inflight", "32"));
       options.uncommitted_bytes_max = number(option(words, "uncommitted", "100000000"));
       cluster_ = std::make_unique<Cluster>(number(words[1]), options);
-      cluster_->set_trace([this](const std::string& text) { say(text); });
+      cluster_->set_trace([this](const std::string& text) { add_trace_line(text); });
       return;
     }
     ASSERT_NE(cluster_, nullptr) << "the first command is: servers N";
@@ -76,7 +76,7 @@ class Script {
     if (command == "elect") {
       c.elect(id);
     } else if (command == "settle") {
-      say(fmt::format("leader {}", c.settle()));
+      add_trace_line(fmt::format("leader {}", c.settle()));
     } else if (command == "advance") {
       c.advance(duration(words[1]));
     } else if (command == "tick") {
@@ -86,12 +86,12 @@ class Script {
     } else if (command == "drop") {
       c.drop([&](const Message& message) { return matches(message, words); });
     } else if (command == "under-way") {
-      for (const OwnedMessage& flight : c.flights()) say("  " + describe(flight.message()));
+      for (const OwnedMessage& flight : c.in_flight()) add_trace_line("  " + describe(flight.message()));
     } else if (command == "propose") {
       for (size_t i = 2; i < words.size(); ++i) {
         const Output& output = c.propose(id, words[i]);
         if (output.proposal && output.proposal->refusal != Refusal::kNone) {
-          say(fmt::format("  {} refuses {}: {}", id, words[i], to_string(output.proposal->refusal)));
+          add_trace_line(fmt::format("  {} refuses {}: {}", id, words[i], to_string(output.proposal->refusal)));
         }
       }
     } else if (command == "members") {
@@ -111,7 +111,7 @@ class Script {
     } else if (command == "unwilling" || command == "willing") {
       // Notify every running server.
       for (uint64_t each = 1; c.has(each); ++each) {
-        if (c.up(each)) c.step(each, Willing{.server = NodeId(id), .willing = command == "willing"});
+        if (c.up(each)) c.step(each, WillingToLead{.server = NodeId(id), .willing_to_lead = command == "willing"});
       }
     } else if (command == "snapshot") {
       c.snapshot(id, number(option(words, "keep", "0")));
@@ -151,9 +151,9 @@ class Script {
       c.heal_all();
     } else if (command == "status") {
       for (uint64_t each = 1; c.has(each); ++each) {
-        say(c.up(each) ? fmt::format("  {}: {}, members {}", each, describe(c.raft(each).status()),
-                                     c.raft(each).membership().describe())
-                       : fmt::format("  {}: down", each));
+        add_trace_line(c.up(each) ? fmt::format("  {}: {}, members {}", each, describe(c.raft(each).status()),
+                                                c.raft(each).membership().describe())
+                                  : fmt::format("  {}: down", each));
       }
     } else if (command == "assert") {
       check(words);
@@ -194,7 +194,7 @@ class Script {
     }
     const Output& output = cluster_->step(id, ProposeMembership{.target = target});
     if (output.proposal->refusal != Refusal::kNone) {
-      say(fmt::format("  {} refuses the change: {}", id, to_string(output.proposal->refusal)));
+      add_trace_line(fmt::format("  {} refuses the change: {}", id, to_string(output.proposal->refusal)));
     }
     if (!cluster_->server(id).disk_stopped) cluster_->start_disk(id);
   }
@@ -269,7 +269,7 @@ class Script {
 
 class ScriptTest : public testing::TestWithParam<std::string> {};
 
-TEST_P(ScriptTest, TellsTheExpectedTrace) {
+TEST_P(ScriptTest, ProducesTheExpectedTrace) {
   std::ifstream in(GetParam());
   ASSERT_TRUE(in) << GetParam();
   Script script;

@@ -23,14 +23,14 @@ SnapshotTransfer::SnapshotTransfer(const StepContext& context, PersistentState& 
       vote_(state.vote()) {}
 
 void SnapshotTransfer::send_chunk(Peer& peer) {
-  if (peer.snapshot_waiting) return;
+  if (peer.chunk_in_flight) return;
   const bool kept =
       peer.snapshot.last == state_.snapshot().last || peer.snapshot.last == state_.previous_snapshot().last;
   if (peer.snapshot.last.index.value() == 0 || !kept || peer.snapshot.last.index < log_.start().index) {
     peer.snapshot = state_.snapshot();
     peer.snapshot_offset = 0;
   }
-  peer.snapshot_waiting = true;
+  peer.chunk_in_flight = true;
   peer.snapshot_sent_at = context_.now;
   peers_.send(peer.id, SnapshotChunk{.mark = peer.snapshot, .commit = state_.commit(), .offset = peer.snapshot_offset});
 }
@@ -54,13 +54,13 @@ void SnapshotTransfer::handle(const Header& header, const SnapshotReply& reply) 
     election_.become_follower(header.term, NodeId());
     return;
   }
-  peer->heard_at = context_.now;
-  peer->heard = true;
-  peer->snapshot_waiting = false;
+  peer->last_response_at = context_.now;
+  peer->has_responded = true;
+  peer->chunk_in_flight = false;
   if (reply.installed) {
     peer->match = std::max(peer->match, reply.last.index);
     peer->next = peer->match.next();
-    peer->flow = Peer::Flow::kProbe;
+    peer->mode = Peer::ReplicationMode::kProbe;
     peer->probe_sent = false;
     peer->snapshot = SnapshotMark();
     replicator_.advance_commit();
@@ -78,8 +78,8 @@ void SnapshotTransfer::on(const SnapshotUnreadable& input) {
   state_.drop_previous_snapshot();
   if (election_.role() != Role::kLeader) return;
   for (Peer& peer : peers_) {
-    if (peer.flow != Peer::Flow::kSnapshot || peer.snapshot.last != input.mark.last) continue;
-    peer.snapshot_waiting = false;
+    if (peer.mode != Peer::ReplicationMode::kSnapshot || peer.snapshot.last != input.mark.last) continue;
+    peer.chunk_in_flight = false;
     send_chunk(peer);
   }
 }
@@ -111,17 +111,19 @@ void SnapshotTransfer::handle(const Header& header, const SnapshotChunk& chunk) 
 void SnapshotTransfer::on(const ChunkStored& input) {
   if (input.complete) follower_.install_snapshot(input.mark);
   const bool installed = input.mark.last.index <= state_.commit();
-  const bool pulled = fetcher_.pull().peer == input.from && election_.leader() != input.from &&
-                      (fetcher_.pull().kind == Pull::Kind::kRepair || fetcher_.pull().kind == Pull::Kind::kCatchUp);
-  if (!pulled) {
+  const bool fetched =
+      fetcher_.fetch().peer == input.from && election_.leader() != input.from &&
+      (fetcher_.fetch().kind == LogFetch::Kind::kRepair || fetcher_.pull().kind == LogFetch::Kind::kCatchUp);
+  if (!fetched) {
     peers_.send(input.from, SnapshotReply{.last = input.mark.last, .offset = input.offset, .installed = installed},
                 installed ? state_.pending_log_write() : WriteSequence());
     return;
   }
   if (!installed) {
     fetcher_.extend_deadline();
-    peers_.send(input.from, SnapshotReply{.pull = fetcher_.pull().id, .last = input.mark.last, .offset = input.offset});
-  } else if (fetcher_.pull().kind == Pull::Kind::kRepair) {
+    peers_.send(input.from,
+                SnapshotReply{.pull = fetcher_.fetch().id, .last = input.mark.last, .offset = input.offset});
+  } else if (fetcher_.fetch().kind == LogFetch::Kind::kRepair) {
     REACHED(repaired_by_snapshot);
     fetcher_.start_repair();
   } else {

@@ -58,7 +58,7 @@ struct ProposeMembership {
 struct Read {
   uint64_t context = 0;
   // Forces a heartbeat round even if the leader holds a clock lease.
-  bool by_round = false;
+  bool require_heartbeat_round = false;
 };
 
 // Transfers leadership (dissertation 3.10). If `to` is zero, the most up-to-date peer is chosen.
@@ -108,13 +108,13 @@ struct ClockLease {
 
 // Reports whether this server or a peer is willing to lead. A server is unwilling if its disk is full or it is shutting
 // down. It then campaigns later than the others and receives no leadership transfer. The default is willing.
-struct Willing {
+struct WillingToLead {
   NodeId server;
-  bool willing = true;
+  bool willing_to_lead = true;
 };
 
 using Input = std::variant<Start, Tick, Receive, WriteDone, Propose, ProposeMembership, Read, Transfer, LinkBroken,
-                           LinkUp, Compact, SnapshotUnreadable, ChunkStored, HoleFound, ClockLease, Willing>;
+                           LinkUp, Compact, SnapshotUnreadable, ChunkStored, HoleFound, ClockLease, WillingToLead>;
 
 // ---- Outputs ----
 

@@ -23,7 +23,7 @@ void encode_floors(std::span<const Floor> floors, std::string& out) {
 Result<std::vector<Floor>> decode_floors(ByteView bytes) {
   ByteReader reader(bytes);
   const uint64_t count = reader.varint();
-  if (!reader.ok() || count > kFloorsMax) return fail(ErrorCode::kMalformed, "floors: {} of them", count);
+  if (!reader.ok() || count > kFloorsMax) return fail(ErrorCode::kMalformed, "too many watermarks: {}", count);
   std::vector<Floor> floors;
   for (uint64_t i = 0; i < count && reader.ok(); ++i) {
     Floor floor;
@@ -35,7 +35,7 @@ Result<std::vector<Floor>> decode_floors(ByteView bytes) {
     floor.last.index = LogIndex(reader.varint());
     floors.push_back(floor);
   }
-  if (!reader.finished()) return fail(ErrorCode::kMalformed, "floors: cut or bytes left over");
+  if (!reader.finished()) return fail(ErrorCode::kMalformed, "watermarks: truncated or followed by extra bytes");
   return floors;
 }
 
@@ -108,7 +108,7 @@ void Batch::commit(GroupId group, LogIndex index, std::span<const Floor> floors)
   bytes_ += 2 * encoded.size();
 }
 
-void Batch::absorb(Batch& other) {
+void Batch::append_all(Batch& other) {
   if (other.empty()) return;
   if (empty()) {
     urgency_ = other.urgency_;

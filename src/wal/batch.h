@@ -75,7 +75,7 @@ class Batch {
   // Returns the approximate size on disk, without padding.
   [[nodiscard]] size_t bytes() const { return bytes_; }
   // Moves all operations of `other` to the end of this batch. The result is urgent only if both batches were.
-  void absorb(Batch& other);
+  void append_all(Batch& other);
   // Returns a batch with `count` operations starting at `from`.
   [[nodiscard]] Batch part(size_t from, size_t count, size_t bytes) const;
   void clear();

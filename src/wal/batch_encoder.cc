@@ -78,9 +78,9 @@ Result<size_t> BatchEncoder::measure(Head& head, std::span<const GroupState* con
 }
 
 void BatchEncoder::put(ByteView bytes) {
-  size_t within = at_ % kSectorPayloadBytes;
-  char* to = buffer_.data() + at_ / kSectorPayloadBytes * kSectorBytes + kPayloadAt + within;
-  at_ += bytes.size();
+  size_t within = offset_ % kSectorPayloadBytes;
+  char* to = buffer_.data() + offset_ / kSectorPayloadBytes * kSectorBytes + kPayloadAt + within;
+  offset_ += bytes.size();
   while (!bytes.empty()) {
     const size_t part = std::min(bytes.size(), kSectorPayloadBytes - within);
     std::memcpy(to, bytes.data(), part);
@@ -92,24 +92,24 @@ void BatchEncoder::put(ByteView bytes) {
 
 void BatchEncoder::put_zeros(size_t bytes) {
   while (bytes > 0) {
-    const size_t within = at_ % kSectorPayloadBytes;
+    const size_t within = offset_ % kSectorPayloadBytes;
     const size_t part = std::min(bytes, kSectorPayloadBytes - within);
-    std::memset(buffer_.data() + at_ / kSectorPayloadBytes * kSectorBytes + kPayloadAt + within, 0, part);
-    at_ += part;
+    std::memset(buffer_.data() + offset_ / kSectorPayloadBytes * kSectorBytes + kPayloadAt + within, 0, part);
+    offset_ += part;
     bytes -= part;
   }
 }
 
-void BatchEncoder::mark_record() {
-  uint16_t& first = first_records_[at_ / kSectorPayloadBytes];
-  if (first == kNoRecord) first = static_cast<uint16_t>(at_ % kSectorPayloadBytes);
+void BatchEncoder::mark_record_start() {
+  uint16_t& first = first_record_offsets_[offset_ / kSectorPayloadBytes];
+  if (first == kNoRecord) first = static_cast<uint16_t>(offset_ % kSectorPayloadBytes);
 }
 
 ByteView BatchEncoder::encode(const Head& head, std::span<const Operation> operations, uint32_t seed) {
   const size_t bytes = size_t{head.sectors} * kSectorBytes;
   buffer_.reserve(bytes);
-  first_records_.assign(head.sectors, kNoRecord);
-  at_ = 0;
+  first_record_offsets_.assign(head.sectors, kNoRecord);
+  offset_ = 0;
   char trailer[kTrailerBytes];
   store_le(trailer, static_cast<uint32_t>(head_.size()));
   store_le(trailer + 4, kTrailerMagic);
@@ -137,20 +137,21 @@ ByteView BatchEncoder::encode(const Head& head, std::span<const Operation> opera
                                 .kind = operation.kind};
       char raw[kRecordHeaderBytes];
       encode_record_header(header, raw);
-      mark_record();
+      mark_record_start();
       put(ByteView(raw, sizeof(raw)));
       put(payload);
     }
-    ASSERT_CMP(at_, ==, head_.size() + head.body_bytes);
+    ASSERT_CMP(offset_, ==, head_.size() + head.body_bytes);
     const size_t tail = tail_sectors(head_.size()) * kSectorPayloadBytes;
     const size_t end = size_t{head.sectors} * kSectorPayloadBytes;
-    put_zeros(end - tail - at_);
+    put_zeros(end - tail - offset_);
     put(head_);
-    put_zeros(end - kTrailerBytes - at_);
+    put_zeros(end - kTrailerBytes - offset_);
     put(ByteView(trailer, kTrailerBytes));
   }
-  ASSERT_CMP(at_, ==, size_t{head.sectors} * kSectorPayloadBytes);
-  seal_sectors(buffer_.data(), seed, make_stamp(seed, head.number), head.slot, head.start_sector, first_records_);
+  ASSERT_CMP(offset_, ==, size_t{head.sectors} * kSectorPayloadBytes);
+  seal_sectors(buffer_.data(), seed, make_stamp(seed, head.number), head.slot, head.start_sector,
+               first_record_offsets_);
   return {buffer_.data(), bytes};
 }
 

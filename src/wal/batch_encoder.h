@@ -36,12 +36,12 @@ class BatchEncoder {
  private:
   void put(ByteView bytes);
   void put_zeros(size_t bytes);
-  void mark_record();
+  void mark_record_start();
 
   std::string head_;
   env::AlignedBuffer buffer_;
-  std::vector<uint16_t> first_records_;
-  size_t at_ = 0;  // the write offset, counting only the payload bytes of sectors
+  std::vector<uint16_t> first_record_offsets_;
+  size_t offset_ = 0;  // the write offset, counting only the payload bytes of sectors
 };
 
 }  // namespace conclave::wal

@@ -32,7 +32,7 @@ Result<bool> is_blank(env::Disk& disk) {
     if (names.error().code == ErrorCode::kNotFound) return true;
     return std::unexpected(names.error());
   }
-  ASSIGN_OR_RETURN(const ManifestFinding found, read_manifests(disk));
+  ASSIGN_OR_RETURN(const ManifestReadResult found, read_manifests(disk));
   if (!found.valid) return are_segments_blank(disk, *names);
   // A restart reuses an empty segment, so a second segment means that something was written.
   if (found.manifest.segments.size() != 1) return false;

@@ -4,13 +4,13 @@
 
 namespace conclave::wal {
 
-void EntryIndex::append(LogIndex first, uint64_t count, const BatchPlace& place) {
+void EntryIndex::append(LogIndex first, uint64_t count, const BatchLocation& location) {
   truncate(first);
-  if (count > 0) runs_.push_back({.first = first, .count = count, .place = place});
+  if (count > 0) runs_.push_back({.first = first, .count = count, .location = location});
 }
 
-void EntryIndex::fill(LogIndex index, const BatchPlace& place) {
-  fills_[index] = place;
+void EntryIndex::fill(LogIndex index, const BatchLocation& location) {
+  fills_[index] = location;
 }
 
 void EntryIndex::truncate(LogIndex from) {
@@ -35,19 +35,20 @@ void EntryIndex::join(EntryIndex&& behind) {
   behind.clear();
 }
 
-std::optional<BatchPlace> EntryIndex::find(LogIndex index) const {
+std::optional<BatchLocation> EntryIndex::find(LogIndex index) const {
   if (const auto filled = fills_.find(index); filled != fills_.end()) return filled->second;
   const auto after = std::ranges::upper_bound(runs_, index, {}, &Run::first);
   if (after == runs_.begin()) return std::nullopt;
   const Run& run = *std::prev(after);
   if (index - run.first >= run.count) return std::nullopt;
-  return run.place;
+  return run.location;
 }
 
 std::optional<uint64_t> EntryIndex::oldest_sequence() const {
   std::optional<uint64_t> oldest;
-  if (!runs_.empty()) oldest = runs_.front().place.sequence;
-  for (const auto& [index, place] : fills_) oldest = oldest ? std::min(*oldest, place.sequence) : place.sequence;
+  if (!runs_.empty()) oldest = runs_.front().location.sequence;
+  for (const auto& [index, location] : fills_)
+    oldest = oldest ? std::min(*oldest, location.sequence) : location.sequence;
   return oldest;
 }
 

@@ -10,26 +10,26 @@
 
 namespace conclave::wal {
 
-struct BatchPlace {
+struct BatchLocation {
   uint64_t sequence = 0;  // the segment's sequence number
   uint32_t start_sector = 0;
   uint32_t sectors = 0;  // zero if the batch was lost, in this segment or a later one
-  friend bool operator==(const BatchPlace&, const BatchPlace&) = default;
+  friend bool operator==(const BatchLocation&, const BatchLocation&) = default;
 };
 
 class EntryIndex {
  public:
   // Records the location of `count` entries starting at `first`, and forgets any later entries.
-  void append(LogIndex first, uint64_t count, const BatchPlace& place);
+  void append(LogIndex first, uint64_t count, const BatchLocation& location);
   // Records a new location for one entry.
-  void fill(LogIndex index, const BatchPlace& place);
+  void fill(LogIndex index, const BatchLocation& location);
   void truncate(LogIndex from);
   // Forgets the entries up to and including `through`.
   void release(LogIndex through);
   void clear();
   // Appends another index, whose entries must all come after the entries in this one.
   void join(EntryIndex&& behind);
-  [[nodiscard]] std::optional<BatchPlace> find(LogIndex index) const;
+  [[nodiscard]] std::optional<BatchLocation> find(LogIndex index) const;
   // Returns the sequence number of the oldest segment that holds an entry, or nullopt if the index is empty.
   [[nodiscard]] std::optional<uint64_t> oldest_sequence() const;
 
@@ -37,10 +37,10 @@ class EntryIndex {
   struct Run {
     LogIndex first;
     uint64_t count = 0;
-    BatchPlace place;
+    BatchLocation location;
   };
   std::deque<Run> runs_;  // sorted and non-overlapping
-  std::map<LogIndex, BatchPlace> fills_;
+  std::map<LogIndex, BatchLocation> fills_;
 };
 
 }  // namespace conclave::wal

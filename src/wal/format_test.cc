@@ -17,27 +17,27 @@ constexpr uint32_t kSeed = 0x1234;
 TEST(Sector, EachBitCounts) {
   const SegmentUse use{.seed = kSeed, .slot = 4, .first_number = 100, .end_number = 200};
   std::array<char, kSectorBytes> sector{};
-  EXPECT_EQ(examine_sector(sector.data(), use, 9).state, SectorState::kUnwritten);
+  EXPECT_EQ(classify_sector(sector.data(), use, 9).state, SectorState::kUnwritten);
   seal_sector(sector.data(), kSeed, make_stamp(kSeed, 123), 4, 9, kNoRecord);
-  const SectorFinding good = examine_sector(sector.data(), use, 9);
+  const SectorClassification good = classify_sector(sector.data(), use, 9);
   EXPECT_EQ(good.state, SectorState::kGood);
   EXPECT_EQ(good.number, 123U);
-  EXPECT_EQ(examine_sector(sector.data(), use, 8).state, SectorState::kBad) << "another place";
-  EXPECT_EQ(examine_sector(sector.data(), {.seed = kSeed, .slot = 5, .first_number = 100, .end_number = 200}, 9).state,
+  EXPECT_EQ(classify_sector(sector.data(), use, 8).state, SectorState::kBad) << "another place";
+  EXPECT_EQ(classify_sector(sector.data(), {.seed = kSeed, .slot = 5, .first_number = 100, .end_number = 200}, 9).state,
             SectorState::kBad)
       << "another file";
   EXPECT_EQ(
-      examine_sector(sector.data(), {.seed = kSeed + 1, .slot = 4, .first_number = 100, .end_number = 200}, 9).state,
+      classify_sector(sector.data(), {.seed = kSeed + 1, .slot = 4, .first_number = 100, .end_number = 200}, 9).state,
       SectorState::kBad)
       << "another owner";
-  EXPECT_EQ(examine_sector(sector.data(), {.seed = kSeed, .slot = 4, .first_number = 150, .end_number = 250}, 9).state,
+  EXPECT_EQ(classify_sector(sector.data(), {.seed = kSeed, .slot = 4, .first_number = 150, .end_number = 250}, 9).state,
             SectorState::kUnwritten)
       << "an earlier use";
   for (size_t bit = 0; bit < kSectorBytes * 8; ++bit) {
     auto rotten = sector;
     rotten[bit / 8] = static_cast<char>(rotten[bit / 8] ^ static_cast<char>(1U << (bit % 8)));
-    const SectorFinding found = examine_sector(rotten.data(), use, 9);
-    const bool in_stamp = bit / 8 < kSlotAt || bit / 8 >= kStampBackAt;
+    const SectorClassification found = classify_sector(rotten.data(), use, 9);
+    const bool in_stamp = bit / 8 < kSlotAt || bit / 8 >= kBackStampOffset;
     // A flipped bit in one stamp is tolerated because of the other stamp. Any other flip is detected.
     EXPECT_EQ(found.state, in_stamp ? SectorState::kGood : SectorState::kBad) << bit;
     EXPECT_EQ(found.number, 123U) << bit;
@@ -56,13 +56,13 @@ TEST(Sector, ATearIsToldFromDamage) {
     for (size_t cut = 0; cut <= kSectorBytes; ++cut) {
       auto front = before;
       std::copy_n(written.data(), cut, front.data());
-      const SectorState with_front = examine_sector(front.data(), use, 9).state;
+      const SectorState with_front = classify_sector(front.data(), use, 9).state;
       EXPECT_TRUE(with_front == SectorState::kTorn || with_front == SectorState::kUnwritten ||
                   with_front == SectorState::kGood)
           << cut;
       auto back = written;
       std::copy_n(before.data(), cut, back.data());
-      const SectorState with_back = examine_sector(back.data(), use, 9).state;
+      const SectorState with_back = classify_sector(back.data(), use, 9).state;
       EXPECT_TRUE(with_back == SectorState::kTorn || with_back == SectorState::kUnwritten ||
                   with_back == SectorState::kGood)
           << cut;
@@ -70,7 +70,7 @@ TEST(Sector, ATearIsToldFromDamage) {
   }
 }
 
-TEST(Record, ComesBackAsItWas) {
+TEST(Record, RoundTrips) {
   const RecordHeader header{.payload_bytes = 17,
                             .payload_checksum = 99,
                             .group = GroupId(3),
@@ -88,7 +88,7 @@ TEST(Record, ComesBackAsItWas) {
   EXPECT_FALSE(decode_record_header(bytes));
 }
 
-TEST(Head, ComesBackAsItWas) {
+TEST(Head, RoundTrips) {
   GroupState state;
   state.group = GroupId(3);
   state.vote = {.term = Term(9), .candidate = NodeId(2), .incarnation = Incarnation(1), .promises = true};
@@ -129,7 +129,7 @@ TEST(Head, ComesBackAsItWas) {
   }
 }
 
-TEST(Manifest, ComesBackAsItWasAndNoBitMayChange) {
+TEST(Manifest, RoundTripsAndDetectsEveryBitFlip) {
   Manifest manifest{.owner = {.cluster = ClusterId(7), .node = NodeId(3)}, .generation = 12, .segment_bytes = 1 << 20};
   manifest.segments.push_back({.sequence = 3, .slot = 1, .first_number = 10, .sealed = true, .end_sector = 64});
   manifest.segments.push_back({.sequence = 4, .slot = 2, .first_number = 40, .all_uncertain = true});
@@ -167,7 +167,7 @@ TEST(GroupState, TermsFollowTheLog) {
 TEST(GroupState, ALaterIncarnationEndsADoubt) {
   GroupState state;
   state.vote = {.term = Term(5), .incarnation = Incarnation(2)};
-  state.doubt(Certainty::kLastUncertain);
+  state.mark_uncertain(Certainty::kLastUncertain);
   state.apply({.kind = ChangeKind::kVote, .term = Term(6), .incarnation = Incarnation()});
   EXPECT_EQ(state.certainty, Certainty::kLastUncertain);
   state.apply({.kind = ChangeKind::kVote, .term = Term(6), .incarnation = Incarnation(2)});

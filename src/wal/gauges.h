@@ -17,9 +17,9 @@ class WriteGauge {
   static constexpr size_t kBounds = 14;
   static constexpr Duration kFirstBound = std::chrono::milliseconds(1);
 
-  void begin(Instant now) { began_.store(to_nanoseconds(now) + 1, std::memory_order_relaxed); }
+  void begin(Instant now) { started_at_.store(to_nanoseconds(now) + 1, std::memory_order_relaxed); }
   void end(Instant now) {
-    const int64_t began = began_.exchange(0, std::memory_order_relaxed);
+    const int64_t began = started_at_.exchange(0, std::memory_order_relaxed);
     if (began == 0) return;
     const int64_t took = to_nanoseconds(now) + 1 - began;
     last_.store(took, std::memory_order_relaxed);
@@ -30,7 +30,7 @@ class WriteGauge {
   }
   // Returns how long the current write has been running, or zero if there is none.
   [[nodiscard]] Duration running_for(Instant now) const {
-    const int64_t began = began_.load(std::memory_order_relaxed);
+    const int64_t began = started_at_.load(std::memory_order_relaxed);
     return began == 0 ? Duration(0) : Duration(to_nanoseconds(now) + 1 - began);
   }
   // Returns the duration of the last completed write.
@@ -41,7 +41,7 @@ class WriteGauge {
   [[nodiscard]] Duration sum() const { return Duration(sum_.load(std::memory_order_relaxed)); }
 
  private:
-  std::atomic<int64_t> began_{0};
+  std::atomic<int64_t> started_at_{0};
   std::atomic<int64_t> last_{0};
   std::array<std::atomic<uint64_t>, kBounds + 1> counts_{};
   std::atomic<int64_t> sum_{0};
@@ -59,11 +59,11 @@ class SpaceGauge {
   [[nodiscard]] uint64_t spare_bytes() const { return spare_bytes_.load(std::memory_order_relaxed); }
   [[nodiscard]] bool full() const { return full_.load(std::memory_order_relaxed); }
   // Records whether the last attempt to store a snapshot failed because the disk was full.
-  void set_snapshot_waits(bool waits) { snapshot_waits_.store(waits, std::memory_order_relaxed); }
-  [[nodiscard]] bool snapshot_waits() const { return snapshot_waits_.load(std::memory_order_relaxed); }
+  void set_snapshot_out_of_space(bool waits) { snapshot_out_of_space_.store(waits, std::memory_order_relaxed); }
+  [[nodiscard]] bool snapshot_waits() const { return snapshot_out_of_space_.load(std::memory_order_relaxed); }
 
  private:
-  std::atomic<bool> snapshot_waits_{false};
+  std::atomic<bool> snapshot_out_of_space_{false};
   std::atomic<uint64_t> live_bytes_{0};
   std::atomic<uint64_t> spare_bytes_{0};
   std::atomic<bool> full_{false};

@@ -27,12 +27,12 @@ Term GroupState::term_at(LogIndex index) const {
   return after == terms.begin() ? Term() : std::prev(after)->term;
 }
 
-bool GroupState::has_passed(const Position& snapshot) const {
+bool GroupState::includes_position(const Position& snapshot) const {
   if (snapshot.index > last.index) return false;
   return snapshot.index <= std::max(mark.index, commit) || term_at(snapshot.index) == snapshot.term;
 }
 
-void GroupState::doubt(Certainty why) {
+void GroupState::mark_uncertain(Certainty why) {
   // Keep the more severe reason. A lost vote is worse than a lost log position.
   if (certainty == Certainty::kCertain) doubted = vote.incarnation;
   if (certainty == Certainty::kCertain || why > certainty) certainty = why;

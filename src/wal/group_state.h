@@ -60,9 +60,9 @@ struct GroupState {
   // Returns true if a snapshot at this position is a prefix of this log, because the index is committed or has the same
   // term here. A snapshot that was received but not installed before a crash may not be. For example, the log may have
   // uncommitted entries of term 2 up to index 100, which do not follow a snapshot at term 5, index 90.
-  [[nodiscard]] bool has_passed(const Position& snapshot) const;
+  [[nodiscard]] bool includes_position(const Position& snapshot) const;
   // Marks the state as uncertain.
-  void doubt(Certainty why);
+  void mark_uncertain(Certainty why);
   // Drops the rows that cover only released entries.
   void forget_old_terms();
 

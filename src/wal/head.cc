@@ -12,7 +12,7 @@ namespace {
 
 constexpr uint32_t kMagic = 0x68776c43;  // "Clwh" in ASCII
 constexpr uint8_t kFormatVersion = 1;
-constexpr size_t kSectorsAt = 42;  // the offset of Head::sectors in the encoding
+constexpr size_t kSectorCountOffset = 42;  // the offset of Head::sectors in the encoding
 constexpr uint8_t kBaseFlag = 1;
 constexpr uint8_t kFullFlag = 2;
 constexpr uint8_t kIdleFlag = 4;
@@ -210,7 +210,7 @@ void encode_head(const Head& head, std::span<const GroupState* const> directory,
 }
 
 void set_head_sectors(uint32_t sectors, uint32_t seed, std::string& encoded) {
-  store_le(encoded.data() + kSectorsAt, sectors);
+  store_le(encoded.data() + kSectorCountOffset, sectors);
   const size_t covered = encoded.size() - 4;
   store_le(encoded.data() + covered, crc32c(ByteView(encoded).substr(0, covered), seed));
 }
@@ -222,7 +222,7 @@ Result<uint32_t> head_bytes(ByteView begin) {
     return fail(ErrorCode::kMalformed, "head: none here");
   }
   const auto bytes = load_le<uint32_t>(begin.data() + 4);
-  if (bytes < kHeadBytesMin || bytes > kHeadBytesMax) return fail(ErrorCode::kMalformed, "head: of {} bytes", bytes);
+  if (bytes < kHeadBytesMin || bytes > kHeadBytesMax) return fail(ErrorCode::kMalformed, "head: invalid length of {} bytes", bytes);
   return bytes;
 }
 
@@ -270,7 +270,7 @@ Status decode_head(ByteView bytes, uint32_t seed, Head& head) {
     records += std::min<uint64_t>(change.count, head.records);
   }
   if (records != head.records) reader.reject();
-  if (!reader.finished()) return fail(ErrorCode::kMalformed, "head: a field that cannot be");
+  if (!reader.finished()) return fail(ErrorCode::kMalformed, "head: invalid field");
   return {};
 }
 

@@ -6,14 +6,14 @@ namespace conclave::wal {
 namespace {
 
 // Counts batches and gaps and forwards them to a Replay.
-class Counter final : public ScanVisitor {
+class CountingVisitor final : public ScanVisitor {
  public:
-  Counter(Replay& replay, InspectedSegment& segment) : replay_(replay), segment_(segment) {}
+  CountingVisitor(Replay& replay, InspectedSegment& segment) : replay_(replay), segment_(segment) {}
   void on_batch(const Head& head, BatchBody& body, BatchVerdict verdict) override {
     ++segment_.batches;
     segment_.idle_marks += head.idle ? 1 : 0;
     segment_.records += head.records;
-    segment_.damaged_batches += body.whole() && verdict == BatchVerdict::kWhole ? 0 : 1;
+    segment_.damaged_batches += body.whole() && verdict == BatchVerdict::kIntact ? 0 : 1;
     replay_.on_batch(head, body, verdict);
   }
   void on_gap(uint32_t from_sector, uint32_t to_sector) override {
@@ -57,7 +57,7 @@ bool LogInspection::damaged() const {
 namespace {
 
 Result<LogInspection> replay_log(env::Disk& disk, Replay& replay) {
-  ASSIGN_OR_RETURN(ManifestFinding found, read_manifests(disk));
+  ASSIGN_OR_RETURN(ManifestReadResult found, read_manifests(disk));
   if (!found.valid) {
     if (!found.present) return fail(ErrorCode::kNotFound, "no log here: neither copy of the manifest exists");
     return fail(ErrorCode::kUnreadable, "no copy of the manifest can be read");
@@ -74,7 +74,7 @@ Result<LogInspection> replay_log(env::Disk& disk, Replay& replay) {
     const SegmentPlan plan{.use = {.seed = seed,
                                    .slot = listed.slot,
                                    .first_number = listed.first_number,
-                                   .end_number = listed.first_number + found.manifest.numbers_per_segment()},
+                                   .end_number = listed.first_number + found.manifest.batches_per_segment()},
                            .sequence = listed.sequence,
                            .sealed = listed.sealed,
                            .end_sector = listed.end_sector};
@@ -86,7 +86,7 @@ Result<LogInspection> replay_log(env::Disk& disk, Replay& replay) {
       image.attach_missing();
     }
     replay.begin_segment(plan, listed.doubts, listed.all_uncertain);
-    Counter counter(replay, segment);
+    CountingVisitor counter(replay, segment);
     ASSIGN_OR_RETURN(scanned, scan_segment(image, plan, counter));
     if (segment.file_missing && !listed.sealed) scanned.tail = TailVerdict::kUncertainLost;
     segment.end_sector = scanned.end_sector;
@@ -118,7 +118,7 @@ Result<LogContent> read_log(env::Disk& disk, std::span<const GoodSnapshot> snaps
   LogContent content;
   ASSIGN_OR_RETURN(content.inspection, replay_log(disk, replay));
   for (auto& [id, replayed] : replay.groups()) {
-    content.groups.push_back(hand_over(replayed, snapshots));
+    content.groups.push_back(to_recovered(replayed, snapshots));
   }
   return content;
 }

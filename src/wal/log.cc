@@ -21,7 +21,7 @@ Log::Log(env::Disk& disk, LogOptions options)
 
 Log::~Log() = default;
 
-Status Log::fail_for_good(Error error) {
+Status Log::fail_permanently(Error error) {
   if (!failed_) {
     REACHED(wal_failed_for_good);
     failed_ = true;
@@ -34,33 +34,33 @@ Status Log::fail_for_good(Error error) {
 
 void Log::begin_head(bool idle) {
   const ManifestSegment& segment = manifest_.segments.back();
-  head_.base = at_sector_ == 0;
+  head_.base = next_sector_ == 0;
   head_.full = head_.base || groups_.size() <= kDirectoryGroupsMax;
   head_.idle = idle;
-  head_.number = next_number_;
-  head_.previous_number = previous_number_;
+  head_.number = next_batch_number_;
+  head_.previous_number = previous_batch_number_;
   head_.sequence = segment.sequence;
   head_.slot = segment.slot;
-  head_.start_sector = at_sector_;
+  head_.start_sector = next_sector_;
   directory_.clear();
   if (head_.full) {
     for (const auto& [id, group] : groups_) directory_.push_back(&group.state);
   } else {
-    for (const GroupId id : touched_) directory_.push_back(&groups_[id].state);
+    for (const GroupId id : last_batch_groups_) directory_.push_back(&groups_[id].state);
   }
 }
 
-void Log::account(const BatchPlace& place) {
-  touched_.clear();
+void Log::index_batch(const BatchLocation& location) {
+  last_batch_groups_.clear();
   for (const Change& change : head_.changes) {
     Group& group = groups_[change.group];
     group.state.group = change.group;
     switch (change.kind) {
       case ChangeKind::kEntries:
-        group.index.append(change.index, change.count, place);
+        group.index.append(change.index, change.count, location);
         break;
       case ChangeKind::kFill:
-        group.index.fill(change.index, place);
+        group.index.fill(change.index, location);
         break;
       case ChangeKind::kTruncate:
         group.index.truncate(change.index);
@@ -75,63 +75,64 @@ void Log::account(const BatchPlace& place) {
         break;
     }
     group.state.apply(change);
-    if (touched_.empty() || touched_.back() != change.group) touched_.push_back(change.group);
+    if (last_batch_groups_.empty() || last_batch_groups_.back() != change.group)
+      last_batch_groups_.push_back(change.group);
   }
-  std::ranges::sort(touched_);
-  const auto repeated = std::ranges::unique(touched_);
-  touched_.erase(repeated.begin(), repeated.end());
+  std::ranges::sort(last_batch_groups_);
+  const auto repeated = std::ranges::unique(last_batch_groups_);
+  last_batch_groups_.erase(repeated.begin(), repeated.end());
 }
 
 Status Log::write_operations(std::span<const Operation> operations, Urgency urgency, bool idle) {
-  if (failed_) return fail(ErrorCode::kIo, "the log has failed before and takes nothing more: {}", failure_);
+  if (failed_) return fail(ErrorCode::kIo, "the log accepts no writes after an earlier failure: {}", failure_);
   begin_head(idle);
   ASSIGN_OR_RETURN(size_t bytes, encoder_.measure(head_, directory_, operations, seed_));
-  const auto fits = [&] { return uint64_t{at_sector_} * kSectorBytes + bytes <= manifest_.segment_bytes; };
-  if (!fits() && at_sector_ > 0) {
+  const auto fits = [&] { return uint64_t{next_sector_} * kSectorBytes + bytes <= manifest_.segment_bytes; };
+  if (!fits() && next_sector_ > 0) {
     if (bytes > manifest_.segment_bytes) {
-      return fail(ErrorCode::kInvalidArgument, "batch of {} bytes: a segment has {}", bytes, manifest_.segment_bytes);
+      return fail(ErrorCode::kInvalidArgument, "batch of {} bytes exceeds the segment size of {}", bytes, manifest_.segment_bytes);
     }
-    RETURN_IF_ERROR(roll(urgency));
+    RETURN_IF_ERROR(roll_segment(urgency));
     begin_head(idle);
     ASSIGN_OR_RETURN(bytes, encoder_.measure(head_, directory_, operations, seed_));
   }
   if (!fits()) {
-    return fail(ErrorCode::kInvalidArgument, "batch of {} bytes: a segment has {}", bytes, manifest_.segment_bytes);
+    return fail(ErrorCode::kInvalidArgument, "batch of {} bytes exceeds the segment size of {}", bytes, manifest_.segment_bytes);
   }
   const ByteView encoded = encoder_.encode(head_, operations, seed_);
-  if (Status written = file_->write_durable(uint64_t{at_sector_} * kSectorBytes, encoded); !written) {
-    return fail_for_good(std::move(written).error());
+  if (Status written = file_->write_durable(uint64_t{next_sector_} * kSectorBytes, encoded); !written) {
+    return fail_permanently(std::move(written).error());
   }
-  account({.sequence = head_.sequence, .start_sector = at_sector_, .sectors = head_.sectors});
-  at_sector_ += head_.sectors;
-  previous_number_ = next_number_;
-  ++next_number_;
-  attested_ = idle;
+  index_batch({.sequence = head_.sequence, .start_sector = next_sector_, .sectors = head_.sectors});
+  next_sector_ += head_.sectors;
+  previous_batch_number_ = next_batch_number_;
+  ++next_batch_number_;
+  last_batch_confirmed_ = idle;
   return {};
 }
 
-Status Log::settle(Status status) {
+Status Log::fail_if_fatal(Status status) {
   if (status || failed_) return status;
   const ErrorCode code = status.error().code;
   // These two errors leave the log unchanged, so they are not fatal.
   if (code == ErrorCode::kNoSpace || code == ErrorCode::kInvalidArgument) return status;
-  return fail_for_good(std::move(status).error());
+  return fail_permanently(std::move(status).error());
 }
 
 Status Log::write(const Batch& batch) {
   if (batch.empty() && !failed_) return {};
-  return settle(write_operations(batch.operations(), batch.urgency(), false));
+  return fail_if_fatal(write_operations(batch.operations(), batch.urgency(), false));
 }
 
 Status Log::idle_mark() {
-  if (failed_) return fail(ErrorCode::kIo, "the log has failed before and takes nothing more: {}", failure_);
-  return attested_ ? Status() : settle(write_idle_mark());
+  if (failed_) return fail(ErrorCode::kIo, "the log accepts no writes after an earlier failure: {}", failure_);
+  return last_batch_confirmed_ ? Status() : fail_if_fatal(write_idle_mark());
 }
 
 Status Log::write_idle_mark() {
-  if (uint64_t{at_sector_} * kSectorBytes + kBlockBytes > manifest_.segment_bytes) {
+  if (uint64_t{next_sector_} * kSectorBytes + kBlockBytes > manifest_.segment_bytes) {
     // The idle mark does not fit. Sealing the segment also proves that the last write completed.
-    Status rolled = roll(Urgency::kUrgent);
+    Status rolled = roll_segment(Urgency::kUrgent);
     if (!rolled && rolled.error().code == ErrorCode::kNoSpace) return {};
     return rolled;
   }
@@ -147,7 +148,7 @@ Result<std::unique_ptr<env::File>> Log::open_for_writing(uint32_t slot) {
 
 Status Log::commit_manifest(Manifest manifest) {
   ++manifest.generation;
-  if (Status written = write_manifests(disk_, manifest); !written) return fail_for_good(std::move(written).error());
+  if (Status written = write_manifests(disk_, manifest); !written) return fail_permanently(std::move(written).error());
   manifest_ = std::move(manifest);
   return {};
 }
@@ -161,7 +162,7 @@ std::vector<uint32_t> Log::drop_released(Manifest& manifest, bool newest_has_bas
     if (manifest.segments[i - 1].sequence >= needed) break;
     const bool newest = i + 1 == manifest.segments.size();
     const bool has_base = newest ? newest_has_base : manifest.segments[i].end_sector > 0;
-    if (has_base && manifest.segments[i].sequence >= sound_from_) keep_from = i;
+    if (has_base && manifest.segments[i].sequence >= first_trusted_sequence_) keep_from = i;
   }
   std::vector<uint32_t> slots;
   slots.reserve(keep_from);
@@ -170,7 +171,7 @@ std::vector<uint32_t> Log::drop_released(Manifest& manifest, bool newest_has_bas
   return slots;
 }
 
-Status Log::take_back(std::span<const uint32_t> slots) {
+Status Log::recycle_segments(std::span<const uint32_t> slots) {
   for (const uint32_t slot : slots) {
     const std::string path = segment_path(slot);
     auto file = disk_.open(path, {});
@@ -201,22 +202,22 @@ Status Log::take_back(std::span<const uint32_t> slots) {
 
 Status Log::release_now() {
   Manifest manifest = manifest_;
-  const std::vector<uint32_t> slots = drop_released(manifest, at_sector_ > 0);
+  const std::vector<uint32_t> slots = drop_released(manifest, next_sector_ > 0);
   if (slots.empty()) return {};
   REACHED(wal_segments_released);
   RETURN_IF_ERROR(commit_manifest(std::move(manifest)));
-  return take_back(slots);
+  return recycle_segments(slots);
 }
 
 Status Log::begin_segment(uint32_t slot) {
   ASSIGN_OR_RETURN(file_, open_for_writing(slot));
-  at_sector_ = 0;
-  attested_ = true;
+  next_sector_ = 0;
+  last_batch_confirmed_ = true;
   return {};
 }
 
-Status Log::roll(Urgency urgency) {
-  ASSERT_CMP(at_sector_, >, 0U);
+Status Log::roll_segment(Urgency urgency) {
+  ASSERT_CMP(next_sector_, >, 0U);
   if (lacks_spares()) RETURN_IF_ERROR(release_now());
   while (lacks_spares()) {
     Status made = make_spare();
@@ -232,31 +233,31 @@ Status Log::roll(Urgency urgency) {
   const uint32_t slot = spares_.front();
   Manifest manifest = manifest_;
   manifest.segments.back().sealed = true;
-  manifest.segments.back().end_sector = at_sector_;
+  manifest.segments.back().end_sector = next_sector_;
   manifest.segments.push_back(
-      {.sequence = manifest.segments.back().sequence + 1, .slot = slot, .first_number = next_number_});
+      {.sequence = manifest.segments.back().sequence + 1, .slot = slot, .first_number = next_batch_number_});
   const std::vector<uint32_t> slots = drop_released(manifest, false);
   RETURN_IF_ERROR(commit_manifest(std::move(manifest)));
   // Switch segments before anything else can fail. Recovery ignores data after the end of a sealed segment, so a later
   // batch written to the old segment would be acknowledged and then lost.
   spares_.erase(spares_.begin());
-  if (Status begun = begin_segment(slot); !begun) return fail_for_good(std::move(begun).error());
-  return take_back(slots);
+  if (Status begun = begin_segment(slot); !begun) return fail_permanently(std::move(begun).error());
+  return recycle_segments(slots);
 }
 
-Result<bool> Log::make_step() {
+Result<bool> Log::step_spare_creation() {
   if (!maker_) maker_.emplace(disk_, manifest_.segment_bytes);
-  if (!making_) making_ = next_slot_++;
-  const uint32_t slot = *making_;
+  if (!slot_being_created_) slot_being_created_ = next_slot_++;
+  const uint32_t slot = *slot_being_created_;
   const Result<bool> made = maker_->step(slot);
   if (!made) {
-    making_.reset();
-    if (made.error().code != ErrorCode::kNoSpace) return std::unexpected(fail_for_good(made.error()).error());
+    slot_being_created_.reset();
+    if (made.error().code != ErrorCode::kNoSpace) return std::unexpected(fail_permanently(made.error()).error());
     full_ = true;
     return made;
   }
   if (!*made) return false;
-  making_.reset();
+  slot_being_created_.reset();
   spares_.push_back(slot);
   full_ = false;
   return true;
@@ -264,14 +265,14 @@ Result<bool> Log::make_step() {
 
 Status Log::make_spare() {
   for (bool made = false; !made;) {
-    ASSIGN_OR_RETURN(made, make_step());
+    ASSIGN_OR_RETURN(made, step_spare_creation());
   }
   return {};
 }
 
 Status Log::reclaim() {
-  if (failed_) return fail(ErrorCode::kIo, "the log has failed before and takes nothing more: {}", failure_);
-  if (lacks_spares()) RETURN_IF_ERROR(settle(release_now()));
+  if (failed_) return fail(ErrorCode::kIo, "the log accepts no writes after an earlier failure: {}", failure_);
+  if (lacks_spares()) RETURN_IF_ERROR(fail_if_fatal(release_now()));
   if (!lacks_spares()) full_ = false;
   return {};
 }
@@ -279,7 +280,7 @@ Status Log::reclaim() {
 Result<bool> Log::maintain() {
   RETURN_IF_ERROR(reclaim());
   if (!lacks_spares()) return false;
-  if (const Result<bool> stepped = make_step(); !stepped) {
+  if (const Result<bool> stepped = step_spare_creation(); !stepped) {
     if (stepped.error().code == ErrorCode::kNoSpace) return false;
     return stepped;
   }
@@ -287,16 +288,16 @@ Result<bool> Log::maintain() {
 }
 
 std::optional<uint32_t> Log::order_spare() {
-  if (failed_ || ordered_spare_ || !lacks_spares()) return std::nullopt;
-  ordered_spare_ = next_slot_++;
-  return ordered_spare_;
+  if (failed_ || requested_spare_ || !lacks_spares()) return std::nullopt;
+  requested_spare_ = next_slot_++;
+  return requested_spare_;
 }
 
-void Log::take_spare(uint32_t slot, bool is_made) {
-  ASSERT(ordered_spare_ == slot);
-  ordered_spare_.reset();
-  full_ = !is_made && lacks_spares();
-  if (is_made) spares_.push_back(slot);
+void Log::finish_spare_request(uint32_t slot, bool is_created) {
+  ASSERT(requested_spare_ == slot);
+  requested_spare_.reset();
+  full_ = !is_created && lacks_spares();
+  if (is_created) spares_.push_back(slot);
 }
 
 Result<std::vector<Entry>> Log::read(GroupId group, LogIndex from, LogIndex to, uint64_t bytes_max) {
@@ -313,37 +314,37 @@ Result<std::vector<Entry>> Log::read(GroupId group, LogIndex from, LogIndex to, 
   std::string text;
   std::string scratch;
   BatchBody body;
-  std::optional<BatchPlace> loaded;
+  std::optional<BatchLocation> loaded;
   for (LogIndex index = from; index <= std::min(to, known.state.last.index); ++index) {
-    const auto place = known.index.find(index);
+    const auto location = known.index.find(index);
     // An unreadable first entry is an error. An unreadable later entry only ends the result.
     const auto stop = [&](std::string_view why) -> Result<std::vector<Entry>> {
       if (!entries.empty()) return std::move(entries);
       return fail(ErrorCode::kUnreadable, "group {} entry {}: {}", group, index, why);
     };
-    if (!place || place->sectors == 0) return stop("a hole");
-    if (place != loaded) {
-      const auto segment = std::ranges::find(manifest_.segments, place->sequence, &ManifestSegment::sequence);
+    if (!location || location->sectors == 0) return stop("a hole");
+    if (location != loaded) {
+      const auto segment = std::ranges::find(manifest_.segments, location->sequence, &ManifestSegment::sequence);
       ASSERT(segment != manifest_.segments.end());
-      if (!read_file_ || read_sequence_ != place->sequence) {
+      if (!read_file_ || read_sequence_ != location->sequence) {
         ASSIGN_OR_RETURN(read_file_, disk_.open(segment_path(segment->slot), {}));
-        read_sequence_ = place->sequence;
+        read_sequence_ = location->sequence;
       }
-      RETURN_IF_ERROR(image.attach_window(*read_file_, place->start_sector, place->sectors));
+      RETURN_IF_ERROR(image.attach_window(*read_file_, location->start_sector, location->sectors));
       const SegmentPlan plan{.use = {.seed = seed_,
                                      .slot = segment->slot,
                                      .first_number = segment->first_number,
-                                     .end_number = segment->first_number + manifest_.numbers_per_segment()},
+                                     .end_number = segment->first_number + manifest_.batches_per_segment()},
                              .sequence = segment->sequence,
                              .sealed = true,
-                             .end_sector = place->start_sector + place->sectors};
-      const auto head_size = find_batch(image, plan, place->start_sector, head, text);
+                             .end_sector = location->start_sector + location->sectors};
+      const auto head_size = find_batch(image, plan, location->start_sector, head, text);
       if (!head_size) {
         if (head_size.error().code != ErrorCode::kUnreadable) return std::unexpected(head_size.error());
         return stop(head_size.error().message);
       }
       body.attach(image, plan.use, head, *head_size);
-      loaded = place;
+      loaded = location;
     }
     const Term term = known.state.term_at(index);
     const auto& records = body.records();

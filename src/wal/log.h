@@ -46,7 +46,7 @@ struct LogOptions {
   // The intact snapshots on disk. Recovery ignores holes that one of them covers.
   std::vector<GoodSnapshot> snapshots;
   // Set if a new log replaces a lost one. Until the first batch is written, recovery then reports unknown_groups.
-  bool follows_a_lost_one = false;
+  bool replaces_lost_log = false;
 };
 
 struct Recovery {
@@ -97,15 +97,15 @@ class Log {
   // Writes an empty batch, which proves to recovery that the previous write completed. Call it after 20 ms of idleness.
   [[nodiscard]] Status idle_mark();
   // Returns true if nothing on disk proves yet that the last write completed.
-  [[nodiscard]] bool wants_idle_mark() const { return !attested_ && !failed_; }
+  [[nodiscard]] bool wants_idle_mark() const { return !last_batch_confirmed_ && !failed_; }
 
   // Does one small step of creating spare segments, and returns true if more steps are needed. Call it between writes.
   // A full disk is reported by space().full and is not an error.
   [[nodiscard]] Result<bool> maintain();
   // An alternative to maintain() for creating spares on another thread. Returns the slot to create with a SegmentMaker,
-  // if one is needed and none is in progress. Report the result with take_spare().
+  // if one is needed and none is in progress. Report the result with finish_spare_request().
   [[nodiscard]] std::optional<uint32_t> order_spare();
-  void take_spare(uint32_t slot, bool is_made);
+  void finish_spare_request(uint32_t slot, bool is_created);
   // Recycles released segments if there are too few spares. Call it between writes.
   [[nodiscard]] Status reclaim();
 
@@ -137,21 +137,21 @@ class Log {
   Status begin_after_recovery(Replay& replay, const ScanResult& newest);
 
   // Writing, defined in log.cc.
-  Status fail_for_good(Error error);
-  Status settle(Status status);
+  Status fail_permanently(Error error);
+  Status fail_if_fatal(Status status);
   Status write_idle_mark();
   Status write_operations(std::span<const Operation> operations, Urgency urgency, bool idle);
   void begin_head(bool idle);
-  void account(const BatchPlace& place);
+  void index_batch(const BatchLocation& location);
   Result<std::unique_ptr<env::File>> open_for_writing(uint32_t slot);
-  Status roll(Urgency urgency);
+  Status roll_segment(Urgency urgency);
   std::vector<uint32_t> drop_released(Manifest& manifest, bool newest_has_base) const;
   Status release_now();
-  Status take_back(std::span<const uint32_t> slots);
+  Status recycle_segments(std::span<const uint32_t> slots);
   Status commit_manifest(Manifest manifest);
   [[nodiscard]] bool lacks_spares() const { return spares_.size() <= options_.reserve_segments; }
   // Does one step of creating a spare segment. Returns true when the segment is complete.
-  Result<bool> make_step();
+  Result<bool> step_spare_creation();
   Status make_spare();
   Status begin_segment(uint32_t slot);
 
@@ -161,23 +161,24 @@ class Log {
   std::unique_ptr<env::DirectoryLock> lock_;
   Manifest manifest_;
   std::vector<uint32_t> spares_;
-  std::optional<SegmentMaker> maker_;      // created on first use, when the segment size is known
-  std::optional<uint32_t> making_;         // the slot that maker_ is creating
-  std::optional<uint32_t> ordered_spare_;  // the slot that another thread is creating
+  std::optional<SegmentMaker> maker_;           // created on first use, when the segment size is known
+  std::optional<uint32_t> slot_being_created_;  // the slot that maker_ is creating
+  std::optional<uint32_t> requested_spare_;     // the slot that another thread is creating
   uint32_t next_slot_ = 1;
   bool full_ = false;
 
   std::unique_ptr<env::File> file_;  // the newest segment
-  uint32_t at_sector_ = 0;           // the offset of the next batch in that segment
-  uint64_t next_number_ = 1;
-  uint64_t previous_number_ = 0;
-  bool attested_ = true;     // whether the disk shows that the last batch was written completely
-  uint64_t sound_from_ = 0;  // segments from this sequence number on are known to have an intact first batch
+  uint32_t next_sector_ = 0;         // the offset of the next batch in that segment
+  uint64_t next_batch_number_ = 1;
+  uint64_t previous_batch_number_ = 0;
+  bool last_batch_confirmed_ = true;  // whether the disk shows that the last batch was written completely
+  uint64_t first_trusted_sequence_ =
+      0;  // segments from this sequence number on are known to have an intact first batch
   bool failed_ = false;
   std::string failure_;
 
   std::map<GroupId, Group> groups_;
-  std::vector<GroupId> touched_;  // the groups that the previous batch changed
+  std::vector<GroupId> last_batch_groups_;  // the groups that the previous batch changed
   std::vector<const GroupState*> directory_;
   BatchEncoder encoder_;
   Head head_;

@@ -80,7 +80,7 @@ TEST_F(LogTest, WhatWasWrittenIsThereAgain) {
   EXPECT_EQ(recovery.groups[1].entries.size(), 1U);
 }
 
-TEST_F(LogTest, ALaterEntryReplacesWhatStoodThereAndBehind) {
+TEST_F(LogTest, AnAppendReplacesTheConflictingSuffix) {
   {
     auto opened = open().value();
     Batch batch;
@@ -166,12 +166,12 @@ TEST_F(LogTest, SparesMayBeMadeBesideTheLog) {
   SegmentMaker maker(*disk_, log.segment_bytes());
   while (!maker.step(*slot).value()) {
   }
-  log.take_spare(*slot, true);
+  log.finish_spare_request(*slot, true);
   EXPECT_EQ(log.space().spare_segments, before + 1);
   const auto next = log.order_spare();
   ASSERT_TRUE(next);
   EXPECT_NE(next, slot);
-  log.take_spare(*next, false);
+  log.finish_spare_request(*next, false);
   EXPECT_TRUE(log.full());
   // If the requested spare segment is not ready in time, the log creates one itself.
   const auto late = log.order_spare();
@@ -183,11 +183,11 @@ TEST_F(LogTest, SparesMayBeMadeBesideTheLog) {
     ASSERT_TRUE(log.write(batch));
   }
   EXPECT_FALSE(log.full());
-  log.take_spare(*late, true);
+  log.finish_spare_request(*late, true);
   EXPECT_FALSE(log.full());
 }
 
-TEST_F(LogTest, TheProbeChoosesAndTells) {
+TEST_F(LogTest, TheProbeChoosesAndReportsAWritePath) {
   env::PosixClock clock;
   auto opened = open({.write_path = WritePath::kProbe, .clock = &clock});
   ASSERT_TRUE(opened) << opened.error().message;

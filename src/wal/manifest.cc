@@ -63,7 +63,7 @@ void encode_manifest(const Manifest& manifest, std::string& out) {
     writer.fixed(static_cast<uint8_t>((segment.sealed ? 1 : 0) | (segment.all_uncertain ? 2 : 0)));
     writer.varint(segment.end_sector);
     writer.varint(segment.doubts.size());
-    for (const Doubt& doubt : segment.doubts) {
+    for (const UncertainGroup& doubt : segment.doubts) {
       writer.varint(doubt.group.value());
       writer.fixed(static_cast<uint8_t>(doubt.certainty));
       writer.varint(doubt.doubted.value());
@@ -120,7 +120,7 @@ Result<Manifest> decode_manifest(ByteView bytes) {
     segment.slot = static_cast<uint32_t>(slot);
     segment.end_sector = static_cast<uint32_t>(end_sector);
     for (uint64_t k = 0; k < doubts && reader.ok(); ++k) {
-      Doubt doubt;
+      UncertainGroup doubt;
       doubt.group = GroupId(reader.varint());
       const auto certainty = reader.fixed<uint8_t>();
       if (!doubt.group.is_set() || certainty > static_cast<uint8_t>(Certainty::kRolledBack)) reader.reject();
@@ -130,12 +130,12 @@ Result<Manifest> decode_manifest(ByteView bytes) {
     }
     manifest.segments.push_back(std::move(segment));
   }
-  if (!reader.finished()) return fail(ErrorCode::kMalformed, "manifest: a field that cannot be");
+  if (!reader.finished()) return fail(ErrorCode::kMalformed, "manifest: invalid field");
   return manifest;
 }
 
-Result<ManifestFinding> read_manifests(env::Disk& disk) {
-  ManifestFinding finding;
+Result<ManifestReadResult> read_manifests(env::Disk& disk) {
+  ManifestReadResult finding;
   for (const std::string_view path : kPaths) {
     finding.second_damaged = true;  // cleared below if this copy is intact
     auto bytes = read_file(disk, path);
@@ -164,7 +164,7 @@ Result<ManifestFinding> read_manifests(env::Disk& disk) {
     if (!finding.valid || manifest->generation > finding.manifest.generation) {
       if (finding.valid) {
         REACHED(wal_manifest_second_is_newer);
-        finding.damage.push_back(fmt::format("{} is of a later generation than the first copy", path));
+        finding.damage.push_back(fmt::format("{} has a later generation than the first copy", path));
       }
       finding.manifest = std::move(*manifest);
       finding.valid = true;

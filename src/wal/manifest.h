@@ -37,7 +37,7 @@ struct ManifestSegment {
   // The groups whose state was uncertain when this segment was started. The segment's first batch repeats this, but a
   // crash can happen before that batch is written.
   bool all_uncertain = false;
-  std::vector<Doubt> doubts;
+  std::vector<UncertainGroup> doubts;
   friend bool operator==(const ManifestSegment&, const ManifestSegment&) = default;
 };
 
@@ -49,14 +49,14 @@ struct Manifest {
   friend bool operator==(const Manifest&, const Manifest&) = default;
 
   // Returns the maximum number of batches in a segment. Each batch takes at least one block.
-  [[nodiscard]] uint64_t numbers_per_segment() const { return segment_bytes / kBlockBytes; }
+  [[nodiscard]] uint64_t batches_per_segment() const { return segment_bytes / kBlockBytes; }
 };
 
 void encode_manifest(const Manifest& manifest, std::string& out);
 // Fails with kMalformed or kVersion.
 [[nodiscard]] Result<Manifest> decode_manifest(ByteView bytes);
 
-struct ManifestFinding {
+struct ManifestReadResult {
   bool present = false;         // at least one of the two files exists
   bool valid = false;           // at least one file is intact; `manifest` is the newest intact copy
   bool second_damaged = false;  // the second copy is unreadable, so it must be overwritten first
@@ -65,7 +65,7 @@ struct ManifestFinding {
 };
 
 // Reads both files. A missing or unreadable file is reported in the result and is not an error.
-[[nodiscard]] Result<ManifestFinding> read_manifests(env::Disk& disk);
+[[nodiscard]] Result<ManifestReadResult> read_manifests(env::Disk& disk);
 
 enum class ManifestOrder : uint8_t { kFirstCopyFirst, kSecondCopyFirst };
 

@@ -19,30 +19,30 @@ namespace {
 // A summary of a segment file's first block, which shows when the file was last used.
 struct FirstBlock {
   uint64_t highest_number = 0;  // the highest batch number in any intact sector
-  int of_newer_use = 0;         // the number of intact sectors with a batch number of at least `newer`
+  int newer_sector_count = 0;   // the number of intact sectors with a batch number of at least `newer`
 };
 Result<FirstBlock> examine_first_block(env::File& file, uint32_t seed, uint64_t newer) {
   SegmentImage image;
   RETURN_IF_ERROR(image.attach(file, kBlockBytes));
   FirstBlock found;
-  for (uint32_t place = 0; place < image.sectors(); ++place) {
-    const char* sector = image.sector(place);
+  for (uint32_t sector_index = 0; sector_index < image.sectors(); ++sector_index) {
+    const char* sector = image.sector(sector_index);
     uint64_t number = 0;
     // Accept any slot number, because files may have been swapped.
-    if (sector == nullptr || !is_whole_sector(sector, seed, load_le<uint32_t>(sector + kSlotAt), place, number))
+    if (sector == nullptr || !is_intact_sector(sector, seed, load_le<uint32_t>(sector + kSlotAt), sector_index, number))
       continue;
     found.highest_number = std::max(found.highest_number, number);
-    if (number >= newer) ++found.of_newer_use;
+    if (number >= newer) ++found.newer_sector_count;
   }
   RETURN_IF_ERROR(image.status());
   return found;
 }
 
-SegmentPlan plan_of(const Manifest& manifest, const ManifestSegment& segment, uint32_t seed) {
+SegmentPlan scan_plan_for(const Manifest& manifest, const ManifestSegment& segment, uint32_t seed) {
   return {.use = {.seed = seed,
                   .slot = segment.slot,
                   .first_number = segment.first_number,
-                  .end_number = segment.first_number + manifest.numbers_per_segment()},
+                  .end_number = segment.first_number + manifest.batches_per_segment()},
           .sequence = segment.sequence,
           .sealed = segment.sealed,
           .end_sector = segment.end_sector};
@@ -64,7 +64,7 @@ Status scan_all(env::Disk& disk, const Manifest& manifest, uint32_t seed, Replay
                 Recovery& recovery) {
   SegmentImage image;
   for (const ManifestSegment& segment : manifest.segments) {
-    const SegmentPlan plan = plan_of(manifest, segment, seed);
+    const SegmentPlan plan = scan_plan_for(manifest, segment, seed);
     replay.begin_segment(plan, segment.doubts, segment.all_uncertain);
     ++recovery.segments;
     auto file = disk.open(segment_path(segment.slot), {});
@@ -96,7 +96,7 @@ Status scan_all(env::Disk& disk, const Manifest& manifest, uint32_t seed, Replay
 Result<Log::Opened> Log::open(env::Disk& disk, LogOptions options) {
   if (options.segment_bytes < kSegmentBytesMin || options.segment_bytes % kBlockBytes != 0 ||
       options.segment_bytes >= std::numeric_limits<uint32_t>::max()) {
-    return fail(ErrorCode::kInvalidArgument, "segments of {} bytes", options.segment_bytes);
+    return fail(ErrorCode::kInvalidArgument, "invalid segment size of {} bytes", options.segment_bytes);
   }
   if (!options.owner.cluster.is_set() || !options.owner.node.is_set()) {
     return fail(ErrorCode::kInvalidArgument, "a log needs the ids of its cluster and its server");
@@ -127,7 +127,7 @@ Status Log::discard(env::Disk& disk) {
 }
 
 Status Log::recover(Recovery& recovery) {
-  ASSIGN_OR_RETURN(ManifestFinding found, read_manifests(disk_));
+  ASSIGN_OR_RETURN(ManifestReadResult found, read_manifests(disk_));
   for (const std::string& damage : found.damage) {
     if (found.present) recovery.findings.push_back({.what = damage});
   }
@@ -137,7 +137,7 @@ Status Log::recover(Recovery& recovery) {
     return start_empty(recovery);
   }
   if (found.manifest.owner != options_.owner) {
-    return fail(ErrorCode::kForeign, "the log is of cluster {} server {}, not of cluster {} server {}",
+    return fail(ErrorCode::kForeign, "the log belongs to cluster {} server {}, not to cluster {} server {}",
                 found.manifest.owner.cluster, found.manifest.owner.node, options_.owner.cluster, options_.owner.node);
   }
   manifest_ = std::move(found.manifest);
@@ -158,14 +158,16 @@ Status Log::recover(Recovery& recovery) {
   recovery.batches = replay.batches();
   recovery.records = replay.records();
   for (Finding& finding : replay.findings()) recovery.findings.push_back(std::move(finding));
-  next_number_ = std::max(manifest_.segments.back().first_number, highest_number) + manifest_.numbers_per_segment();
+  next_batch_number_ =
+      std::max(manifest_.segments.back().first_number, highest_number) + manifest_.batches_per_segment();
   RETURN_IF_ERROR(choose_write_path(disk_, options_.clock, options_.write_path, recovery.write_path));
   RETURN_IF_ERROR(begin_after_recovery(replay, newest));
   // If there was damage, the base batches may be affected too. Keep the old segments until a new base is written.
-  if (recovery.findings.size() > (recovery.torn_tail ? 1U : 0U)) sound_from_ = manifest_.segments.back().sequence;
+  if (recovery.findings.size() > (recovery.torn_tail ? 1U : 0U))
+    first_trusted_sequence_ = manifest_.segments.back().sequence;
 
   for (auto& [id, replayed] : replay.groups()) {
-    recovery.groups.push_back(hand_over(replayed, options_.snapshots));
+    recovery.groups.push_back(to_recovered(replayed, options_.snapshots));
     for (const auto& [index, hole] : replayed.holes) recovery.holes.push_back(hole);
     groups_.emplace(id, Group{.state = std::move(replayed.state), .index = std::move(replayed.index)});
   }
@@ -186,13 +188,13 @@ Status Log::find_spares(bool& manifest_lost, uint64_t& highest_number) {
     }
     next_slot_ = std::max(next_slot_, *slot + 1);
     const ManifestSegment& newest = manifest_.segments.back();
-    const uint64_t newer = newest.first_number + (*slot == newest.slot ? manifest_.numbers_per_segment() : 0);
+    const uint64_t newer = newest.first_number + (*slot == newest.slot ? manifest_.batches_per_segment() : 0);
     ASSIGN_OR_RETURN(const auto file, disk_.open(path, {}));
     ASSIGN_OR_RETURN(const FirstBlock first, examine_first_block(*file, seed_, newer));
     highest_number = std::max(highest_number, first.highest_number);
     // Batches newer than the manifest mean that it was rolled back or that files were swapped. A single such sector is
     // only a misdirected write. New batch numbers start above these, so the file can still become a spare.
-    if (first.of_newer_use > 1) manifest_lost = true;
+    if (first.newer_sector_count > 1) manifest_lost = true;
     if (std::ranges::find(manifest_.segments, *slot, &ManifestSegment::slot) != manifest_.segments.end()) continue;
     ASSIGN_OR_RETURN(const uint64_t size, file->size());
     if (size == manifest_.segment_bytes) {
@@ -214,7 +216,7 @@ Status Log::start_empty(Recovery& recovery) {
   ASSIGN_OR_RETURN(const auto names, disk_.list(kLogDirectory));
   // Segments without a manifest are blank if the first start was interrupted. Otherwise the manifest has been lost.
   ASSIGN_OR_RETURN(const bool is_new, are_segments_blank(disk_, names));
-  if (!is_new) return fail(ErrorCode::kUnreadable, "segments are there, and no copy of the manifest can be read");
+  if (!is_new) return fail(ErrorCode::kUnreadable, "segments exist, but no copy of the manifest can be read");
   for (const std::string& name : names) RETURN_IF_ERROR(disk_.remove(fmt::format("{}/{}", kLogDirectory, name)));
   manifest_.owner = options_.owner;
   manifest_.segment_bytes = options_.segment_bytes;
@@ -224,7 +226,7 @@ Status Log::start_empty(Recovery& recovery) {
   spares_.clear();
   Manifest manifest = manifest_;
   manifest.segments.push_back(
-      {.sequence = 1, .slot = slot, .first_number = 1, .all_uncertain = options_.follows_a_lost_one});
+      {.sequence = 1, .slot = slot, .first_number = 1, .all_uncertain = options_.replaces_lost_log});
   RETURN_IF_ERROR(commit_manifest(std::move(manifest)));
   return begin_segment(slot);
 }
@@ -248,7 +250,7 @@ Status Log::begin_after_recovery(Replay& replay, const ScanResult& newest) {
   ManifestSegment& begun = manifest.segments.emplace_back();
   begun.sequence = old.sequence + 1;
   begun.slot = spares_.front();
-  begun.first_number = next_number_;
+  begun.first_number = next_batch_number_;
   begun.all_uncertain = replay.unknown_groups();
   for (const auto& [id, replayed] : replay.groups()) {
     if (replayed.state.certainty == Certainty::kCertain) continue;
@@ -257,8 +259,8 @@ Status Log::begin_after_recovery(Replay& replay, const ScanResult& newest) {
   const uint32_t slot = begun.slot;
   spares_.erase(spares_.begin());
   RETURN_IF_ERROR(commit_manifest(std::move(manifest)));
-  previous_number_ = replay.last_number();
-  touched_.assign(replay.last_touched().begin(), replay.last_touched().end());
+  previous_batch_number_ = replay.last_number();
+  last_batch_groups_.assign(replay.last_batch_groups().begin(), replay.last_batch_groups().end());
   // Truncate the unused rest of the old segment, so that frequent restarts do not fill the disk. A segment with an
   // uncertain tail is left intact for inspection.
   const bool settled = newest.tail == TailVerdict::kClean || newest.tail == TailVerdict::kTorn;

@@ -8,9 +8,11 @@
 
 namespace conclave::wal {
 
-void Queue::push(Batch& batch, Ticket ticket) {
-  add(batch,
-      {.ticket = ticket, .operations = batch.operations().size(), .bytes = batch.bytes(), .urgency = batch.urgency()});
+void Queue::push(Batch& batch, BatchId batch_id) {
+  add(batch, {.batch_id = batch_id,
+              .operations = batch.operations().size(),
+              .bytes = batch.bytes(),
+              .urgency = batch.urgency()});
 }
 
 void Queue::add(Batch& batch, const Part& part) {
@@ -20,7 +22,7 @@ void Queue::add(Batch& batch, const Part& part) {
   }
   Write& write = writes_.back();
   write.parts.push_back(part);
-  write.batch.absorb(batch);
+  write.batch.append_all(batch);
   bytes_ += part.bytes;
 }
 
@@ -28,7 +30,7 @@ void Queue::use_reserve(GroupId group) {
   for (Write& write : writes_) {
     bool all = true;
     for (Part& part : write.parts) {
-      if (part.ticket.group == group) part.urgency = Urgency::kUrgent;
+      if (part.batch_id.group == group) part.urgency = Urgency::kUrgent;
       all = all && part.urgency == Urgency::kUrgent;
     }
     if (all) write.batch.set_urgency(Urgency::kUrgent);
@@ -42,7 +44,7 @@ Status Queue::write(const Batch& batch, Log& log, env::Clock& clock, WriteGauge*
   return written;
 }
 
-Status Queue::flush(Log& log, std::vector<Ticket>& done, env::Clock& clock, WriteGauge* gauge) {
+Status Queue::flush(Log& log, std::vector<BatchId>& done, env::Clock& clock, WriteGauge* gauge) {
   while (!writes_.empty()) {
     Status written = write(writes_.front().batch, log, clock, gauge);
     if (!written) {
@@ -55,7 +57,7 @@ Status Queue::flush(Log& log, std::vector<Ticket>& done, env::Clock& clock, Writ
     writes_.pop_front();
     for (const Part& part : spare_.parts) {
       bytes_ -= part.bytes;
-      done.push_back(part.ticket);
+      done.push_back(part.batch_id);
     }
     spare_.parts.clear();
     spare_.batch.clear();
@@ -64,7 +66,7 @@ Status Queue::flush(Log& log, std::vector<Ticket>& done, env::Clock& clock, Writ
 }
 
 // Writes the urgent batches one by one, because a combined write may also contain batches that have to wait.
-Status Queue::flush_urgent(Log& log, std::vector<Ticket>& done, env::Clock& clock, WriteGauge* gauge) {
+Status Queue::flush_urgent(Log& log, std::vector<BatchId>& done, env::Clock& clock, WriteGauge* gauge) {
   std::set<GroupId> blocked;
   bool refused = false;
   bytes_ = 0;
@@ -74,12 +76,12 @@ Status Queue::flush_urgent(Log& log, std::vector<Ticket>& done, env::Clock& cloc
       Batch batch = waiting.batch.part(at, part.operations, part.bytes);
       batch.set_urgency(part.urgency);
       at += part.operations;
-      const GroupId group = part.ticket.group;
+      const GroupId group = part.batch_id.group;
       if (!refused && part.urgency == Urgency::kUrgent && !blocked.contains(group)) {
         Status written = write(batch, log, clock, gauge);
         if (written) {
           REACHED(wal_urgent_out_of_reserve);
-          done.push_back(part.ticket);
+          done.push_back(part.batch_id);
           continue;
         }
         if (written.error().code != ErrorCode::kNoSpace) return written;

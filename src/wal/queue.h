@@ -15,10 +15,10 @@
 namespace conclave::wal {
 
 // Identifies a batch in the queue's completion reports.
-struct Ticket {
+struct BatchId {
   GroupId group;
   WriteSequence sequence;
-  friend bool operator==(const Ticket&, const Ticket&) = default;
+  friend bool operator==(const BatchId&, const BatchId&) = default;
 };
 
 // The queue is used only on the log's thread. It has no size limit of its own; callers watch bytes().
@@ -33,7 +33,7 @@ class Queue {
       : write_bytes_max_(std::min<uint64_t>(kWriteBytesMax, segment_bytes / 2)) {}
 
   // Moves the content out of `batch`. An empty batch completes with the next flush().
-  void push(Batch& batch, Ticket ticket);
+  void push(Batch& batch, BatchId batch_id);
   [[nodiscard]] bool empty() const { return writes_.empty(); }
   [[nodiscard]] size_t bytes() const { return bytes_; }
 
@@ -43,12 +43,12 @@ class Queue {
   // Writes the queued batches and appends their ids to `done`. On kNoSpace, only urgent batches are written, unless an
   // earlier batch of their group is blocked, and the rest stay queued. Other errors are as in Log::write(). `gauge` may
   // be null.
-  [[nodiscard]] Status flush(Log& log, std::vector<Ticket>& done, env::Clock& clock, WriteGauge* gauge);
+  [[nodiscard]] Status flush(Log& log, std::vector<BatchId>& done, env::Clock& clock, WriteGauge* gauge);
 
  private:
   // Describes one of the batches in a combined write.
   struct Part {
-    Ticket ticket;
+    BatchId batch_id;
     size_t operations = 0;
     size_t bytes = 0;
     Urgency urgency = Urgency::kNormal;
@@ -60,7 +60,7 @@ class Queue {
   };
   void add(Batch& batch, const Part& part);
   static Status write(const Batch& batch, Log& log, env::Clock& clock, WriteGauge* gauge);
-  Status flush_urgent(Log& log, std::vector<Ticket>& done, env::Clock& clock, WriteGauge* gauge);
+  Status flush_urgent(Log& log, std::vector<BatchId>& done, env::Clock& clock, WriteGauge* gauge);
 
   size_t write_bytes_max_;
   std::deque<Write> writes_;

@@ -41,7 +41,7 @@ Result<RecordHeader> decode_record_header(ByteView bytes) {
   if (!known_type || !known_kind || load_le<uint16_t>(at + 38) != 0 || header.payload_bytes > kEntryBytesMax ||
       header.index.value() == 0 || header.index.value() > kProtocolNumberMax ||
       header.term.value() > kProtocolNumberMax || !header.group.is_set()) {
-    return fail(ErrorCode::kMalformed, "record: a field that cannot be");
+    return fail(ErrorCode::kMalformed, "record: invalid field");
   }
   header.type = static_cast<EntryType>(type);
   header.kind = static_cast<ChangeKind>(kind);

@@ -11,22 +11,22 @@
 namespace conclave::wal {
 namespace {
 
-// Returns the last index at which both logs have the same term. Clears `known` if the term rows in `told` do not reach
-// back that far.
-LogIndex matching_index(const GroupState& ours, const GroupState& told, bool& known) {
+// Returns the last index at which both logs have the same term. Clears `known` if the term rows in `reported` do not
+// reach back that far.
+LogIndex matching_index(const GroupState& ours, const GroupState& reported, bool& known) {
   known = true;
-  LogIndex at = std::min(ours.last.index, told.last.index);
+  LogIndex at = std::min(ours.last.index, reported.last.index);
   while (at.value() > 0) {
-    const Term theirs = told.term_at(at);
+    const Term theirs = reported.term_at(at);
     if (theirs.value() == 0) {
-      known = !told.terms_cut;
+      known = !reported.terms_cut;
       return at;
     }
     const Term term = ours.term_at(at);
     if (term == theirs) return at;
     // Skip to the start of the higher term, because no index within that term can match.
     LogIndex next = at;
-    for (const GroupState* state : {&ours, &told}) {
+    for (const GroupState* state : {&ours, &reported}) {
       if (state->term_at(at) != std::max(term, theirs)) continue;
       const auto after = std::ranges::upper_bound(state->terms, at, {}, &TermRow::first);
       if (after != state->terms.begin()) next = std::min(next, std::prev(after)->first);
@@ -43,12 +43,12 @@ ReplayedGroup& Replay::group(GroupId id) {
   if (fresh) {
     at->second.state.group = id;
     at->second.start = LogIndex(1);
-    at->second.in_gap = unknown_groups_;
+    at->second.is_followed_by_gap = unknown_groups_;
   }
   return at->second;
 }
 
-void Replay::note(uint32_t from_sector, uint32_t to_sector, std::string what) {
+void Replay::add_finding(uint32_t from_sector, uint32_t to_sector, std::string what) {
   findings_.push_back({.sequence = plan_.sequence,
                        .slot = plan_.use.slot,
                        .from_sector = from_sector,
@@ -56,24 +56,24 @@ void Replay::note(uint32_t from_sector, uint32_t to_sector, std::string what) {
                        .what = std::move(what)});
 }
 
-void Replay::begin_segment(const SegmentPlan& plan, std::span<const Doubt> doubts, bool all_uncertain) {
+void Replay::begin_segment(const SegmentPlan& plan, std::span<const UncertainGroup> doubts, bool all_uncertain) {
   plan_ = plan;
-  for (const Doubt& doubt : doubts) {
+  for (const UncertainGroup& doubt : doubts) {
     GroupState& state = group(doubt.group).state;
-    state.doubt(doubt.certainty);
+    state.mark_uncertain(doubt.certainty);
     state.doubted = doubt.doubted;
   }
   if (!all_uncertain) return;
   unknown_groups_ = true;
-  for (auto& [id, replayed] : groups_) replayed.state.doubt(Certainty::kVoteUncertain);
+  for (auto& [id, replayed] : groups_) replayed.state.mark_uncertain(Certainty::kVoteUncertain);
 }
 
 void Replay::on_gap(uint32_t from_sector, uint32_t to_sector) {
   if (lost_bytes_ == 0 && lost_sequence_ == 0) lost_sequence_ = plan_.sequence;
   lost_bytes_ += uint64_t{to_sector - from_sector} * kSectorBytes;
-  note(from_sector, to_sector, "acknowledged batches that cannot be read");
+  add_finding(from_sector, to_sector, "acknowledged batches that cannot be read");
   unknown_groups_ = true;
-  for (auto& [id, replayed] : groups_) replayed.in_gap = true;
+  for (auto& [id, replayed] : groups_) replayed.is_followed_by_gap = true;
 }
 
 void Replay::drop_from(ReplayedGroup& group, LogIndex from) {
@@ -88,7 +88,7 @@ void Replay::drop_from(ReplayedGroup& group, LogIndex from) {
 }
 
 // Charges the holes against the unreadable bytes. Returns false if those bytes could not have held so many records.
-bool Replay::pay_for_holes(LogIndex from, LogIndex to) {
+bool Replay::charge_holes_to_lost_bytes(LogIndex from, LogIndex to) {
   if (to - from >= lost_bytes_ / kRecordHeaderBytes) return false;
   lost_bytes_ -= (to - from + 1) * kRecordHeaderBytes;
   return true;
@@ -96,17 +96,17 @@ bool Replay::pay_for_holes(LogIndex from, LogIndex to) {
 
 void Replay::add_holes(ReplayedGroup& group, LogIndex from, LogIndex to) {
   if (to < from) return;
-  if (!pay_for_holes(from, to)) {
+  if (!charge_holes_to_lost_bytes(from, to)) {
     if (status_) {
       status_ = fail(ErrorCode::kMalformed, "group {}: entries {} to {} are lost, more than the lost bytes could hold",
                      group.state.group, from, to);
     }
     return;
   }
-  list_holes(group, from, to);
+  append_holes(group, from, to);
 }
 
-void Replay::list_holes(ReplayedGroup& group, LogIndex from, LogIndex to) {
+void Replay::append_holes(ReplayedGroup& group, LogIndex from, LogIndex to) {
   // Pin the segment with the first unreadable bytes until the holes are released or repaired, so that the next recovery
   // finds the same holes.
   group.index.append(from, to - from + 1, {.sequence = lost_sequence_});
@@ -122,21 +122,21 @@ void Replay::put(ReplayedGroup& group, Entry entry, const std::optional<Hole>& h
   if (group.entries.empty()) group.start = index;
   if (index != group.start + group.entries.size()) {
     // The checksums are valid, but the log cannot have written this sequence.
-    if (status_) status_ = fail(ErrorCode::kMalformed, "group {}: entry {} does not follow", group.state.group, index);
+    if (status_) status_ = fail(ErrorCode::kMalformed, "group {}: entry {} is out of sequence", group.state.group, index);
     return;
   }
   group.entries.push_back(std::move(entry));
   if (hole) group.holes[index] = *hole;
 }
 
-void Replay::reconcile(const GroupState& told, bool base) {
-  ReplayedGroup& ours = group(told.group);
+void Replay::reconcile(const GroupState& reported, bool base) {
+  ReplayedGroup& ours = group(reported.group);
   GroupState& state = ours.state;
-  const bool lost_position = state.last != told.last;
+  const bool lost_position = state.last != reported.last;
   if (lost_position) {
     const bool first_sight = state.last.index.value() == 0 && ours.entries.empty();
     bool known = true;
-    LogIndex match = matching_index(state, told, known);
+    LogIndex match = matching_index(state, reported, known);
     // If the terms cannot be compared, keep only committed entries, which never change.
     if (!known) match = std::min(match, state.commit);
     if (!first_sight) {
@@ -149,40 +149,41 @@ void Replay::reconcile(const GroupState& told, bool base) {
     // Adopt the directory's terms so that the holes get terms. Keep the older rows that lie in the matching prefix.
     std::vector<TermRow> rows;
     for (const TermRow& row : state.terms) {
-      if (!told.terms.empty() && row.first < told.terms.front().first && row.first <= match) rows.push_back(row);
+      if (!reported.terms.empty() && row.first < reported.terms.front().first && row.first <= match)
+        rows.push_back(row);
     }
-    rows.insert(rows.end(), told.terms.begin(), told.terms.end());
-    state.terms_cut = told.terms_cut && rows.size() == told.terms.size();
+    rows.insert(rows.end(), reported.terms.begin(), reported.terms.end());
+    state.terms_cut = reported.terms_cut && rows.size() == reported.terms.size();
     state.terms = std::move(rows);
-    state.last = told.last;
-    if (told.released >= match) {
+    state.last = reported.last;
+    if (reported.released >= match) {
       ours.entries.clear();
       ours.holes.clear();
       ours.index.clear();
-      match = told.released;
+      match = reported.released;
       ours.start = match.next();
     }
     if (first_sight && base) {
       // This is the oldest retained segment. Earlier entries were released, or finish() will report them as lost.
-      ours.start = told.last.index.next();
+      ours.start = reported.last.index.next();
     } else {
-      state.mark = told.mark;
-      add_holes(ours, match.next(), told.last.index);
+      state.mark = reported.mark;
+      add_holes(ours, match.next(), reported.last.index);
     }
   }
-  if (state.mark != told.mark && !base) state.membership.clear();
-  state.vote = told.vote;
-  state.mark = told.mark;
-  state.released = told.released;
-  state.commit = told.commit;
-  state.certainty = told.certainty;
-  state.doubted = told.doubted;
+  if (state.mark != reported.mark && !base) state.membership.clear();
+  state.vote = reported.vote;
+  state.mark = reported.mark;
+  state.released = reported.released;
+  state.commit = reported.commit;
+  state.certainty = reported.certainty;
+  state.doubted = reported.doubted;
   if (base) {
-    state.membership = told.membership;
-    state.floors = told.floors;
-    if (state.terms.empty()) state.terms = told.terms;
+    state.membership = reported.membership;
+    state.floors = reported.floors;
+    if (state.terms.empty()) state.terms = reported.terms;
   }
-  ours.in_gap = false;
+  ours.is_followed_by_gap = false;
 }
 
 void Replay::apply(const Change& change) {
@@ -206,12 +207,12 @@ void Replay::apply(const Change& change) {
   ours.state.apply(change);
 }
 
-void Replay::take_records(const Change& change, BatchBody& body, uint32_t& ordinal, const BatchPlace& place) {
+void Replay::replay_records(const Change& change, BatchBody& body, uint32_t& ordinal, const BatchLocation& location) {
   ReplayedGroup& ours = group(change.group);
   const auto& records = body.records();
   const bool filling = change.kind == ChangeKind::kFill;
   if (filling) {
-    if (change.index >= ours.start) ours.index.fill(change.index, place);
+    if (change.index >= ours.start) ours.index.fill(change.index, location);
   } else {
     const LogIndex expected = ours.state.last.index.next();
     drop_from(ours, change.index);
@@ -222,7 +223,7 @@ void Replay::take_records(const Change& change, BatchBody& body, uint32_t& ordin
       add_holes(ours, missing, change.index.prev());
     }
     ours.state.apply(change);
-    ours.index.append(change.index, change.count, place);
+    ours.index.append(change.index, change.count, location);
   }
   for (uint64_t i = 0; i < change.count; ++i, ++ordinal) {
     const LogIndex index = change.index + i;
@@ -245,9 +246,9 @@ void Replay::take_records(const Change& change, BatchBody& body, uint32_t& ordin
     }
     const bool here = index >= ours.start && index - ours.start < ours.entries.size();
     if (!here || hole) continue;
-    Entry& stands = ours.entries[index - ours.start];
-    if (stands.type != EntryType::kHole) continue;
-    stands = std::move(entry);
+    Entry& existing = ours.entries[index - ours.start];
+    if (existing.type != EntryType::kHole) continue;
+    existing = std::move(entry);
     ours.holes.erase(index);
   }
 }
@@ -256,22 +257,23 @@ void Replay::on_batch(const Head& head, BatchBody& body, BatchVerdict verdict) {
   if (!status_) return;
   ++batches_;
   records_ += head.records;
-  last_number_ = head.number;
-  for (const GroupState& told : head.directory) reconcile(told, head.base);
+  last_batch_number_ = head.number;
+  for (const GroupState& reported : head.directory) reconcile(reported, head.base);
   if (head.full || head.base) {
     unknown_groups_ = false;
     // The directory lists every group, so the gap cannot hide any further state.
-    for (auto& [id, replayed] : groups_) replayed.in_gap = false;
+    for (auto& [id, replayed] : groups_) replayed.is_followed_by_gap = false;
   }
-  const BatchPlace place{.sequence = plan_.sequence, .start_sector = head.start_sector, .sectors = head.sectors};
+  const BatchLocation location{.sequence = plan_.sequence, .start_sector = head.start_sector, .sectors = head.sectors};
   uint32_t ordinal = 0;
-  last_touched_.clear();
+  last_batch_groups_.clear();
   for (const Change& change : head.changes) {
-    if (std::ranges::find(last_touched_, change.group) == last_touched_.end()) last_touched_.push_back(change.group);
+    if (std::ranges::find(last_batch_groups_, change.group) == last_batch_groups_.end())
+      last_batch_groups_.push_back(change.group);
     switch (change.kind) {
       case ChangeKind::kEntries:
       case ChangeKind::kFill:
-        take_records(change, body, ordinal, place);
+        replay_records(change, body, ordinal, location);
         break;
       case ChangeKind::kConfiguration: {
         // If the configuration's record was unreadable, restore the entry from this copy in the head.
@@ -292,11 +294,11 @@ void Replay::on_batch(const Head& head, BatchBody& body, BatchVerdict verdict) {
         break;
     }
   }
-  if (verdict == BatchVerdict::kWhole) return;
-  note(head.start_sector, head.start_sector + head.sectors,
-       verdict == BatchVerdict::kDamaged
-           ? fmt::format("batch {}: acknowledged and damaged", head.number)
-           : fmt::format("batch {}: the last one, perhaps acknowledged, damaged", head.number));
+  if (verdict == BatchVerdict::kIntact) return;
+  add_finding(head.start_sector, head.start_sector + head.sectors,
+              verdict == BatchVerdict::kDamaged
+                  ? fmt::format("batch {}: acknowledged and damaged", head.number)
+                  : fmt::format("batch {}: the last one, perhaps acknowledged, damaged", head.number));
   if (verdict != BatchVerdict::kUncertain) return;
   for (const Change& change : head.changes) {
     // Only lost appends cause uncertainty. A lost repair leaves a known hole, and configurations are restored from the
@@ -305,40 +307,42 @@ void Replay::on_batch(const Head& head, BatchBody& body, BatchVerdict verdict) {
     ReplayedGroup& ours = group(change.group);
     const auto lost = ours.holes.lower_bound(change.index);
     if (lost != ours.holes.end() && lost->first < change.index + change.count)
-      ours.state.doubt(Certainty::kLastUncertain);
+      ours.state.mark_uncertain(Certainty::kLastUncertain);
   }
 }
 
 void Replay::finish(const ScanResult& newest, bool manifest_lost) {
   if (!status_) return;
   if (newest.tail == TailVerdict::kTorn) {
-    note(newest.end_sector, newest.end_sector, "a batch whose write did not complete: never acknowledged, left out");
+    add_finding(newest.end_sector, newest.end_sector,
+                "a batch whose write did not complete: never acknowledged, left out");
   }
   if (newest.tail == TailVerdict::kUncertainLost) {
-    note(newest.end_sector, newest.end_sector, "a batch that may have been acknowledged cannot be read");
+    add_finding(newest.end_sector, newest.end_sector, "a batch that may have been acknowledged cannot be read");
   }
-  if (manifest_lost) note(0, 0, "the manifest is older than the segments: later segments may be missing");
+  if (manifest_lost) add_finding(0, 0, "the manifest is older than the segments: later segments may be missing");
   const bool all = newest.tail == TailVerdict::kUncertainLost || manifest_lost;
   if (all) unknown_groups_ = true;
   for (auto& [id, replayed] : groups_) {
-    if (all || replayed.in_gap) replayed.state.doubt(Certainty::kVoteUncertain);
+    if (all || replayed.is_followed_by_gap) replayed.state.mark_uncertain(Certainty::kVoteUncertain);
     // Check for unreleased entries that are missing before the first entry found.
     const LogIndex needed = replayed.state.released.next();
     if (replayed.start > needed && replayed.state.last.index >= needed) {
       REACHED(wal_oldest_entries_lost);
       const LogIndex last_lost = std::min(replayed.start.prev(), replayed.state.last.index);
-      if (!pay_for_holes(needed, last_lost)) {
+      if (!charge_holes_to_lost_bytes(needed, last_lost)) {
         // The entries were probably released, and the release record was then lost with the newest segment. Do not list
         // them as holes: the log starts after them, and a snapshot must cover them.
         REACHED(wal_oldest_entries_without_bytes);
-        note(0, 0, fmt::format("group {}: entries {} to {} are lost, and so is what held them", id, needed, last_lost));
+        add_finding(
+            0, 0, fmt::format("group {}: entries {} to {} are lost along with their segments", id, needed, last_lost));
         continue;
       }
       std::vector<Entry> found;
       found.swap(replayed.entries);
       EntryIndex places;
       std::swap(places, replayed.index);
-      list_holes(replayed, needed, last_lost);
+      append_holes(replayed, needed, last_lost);
       replayed.index.join(std::move(places));
       for (Entry& entry : found) replayed.entries.push_back(std::move(entry));
     } else if (replayed.start < needed) {
@@ -350,11 +354,11 @@ void Replay::finish(const ScanResult& newest, bool manifest_lost) {
   }
 }
 
-Recovered hand_over(ReplayedGroup& group, std::span<const GoodSnapshot> snapshots) {
+Recovered to_recovered(ReplayedGroup& group, std::span<const GoodSnapshot> snapshots) {
   LogIndex snapshot_index;
   for (const GoodSnapshot& snapshot : snapshots) {
     if (snapshot.group != group.state.group || snapshot.last.index <= snapshot_index) continue;
-    if (group.state.has_passed(snapshot.last)) snapshot_index = snapshot.last.index;
+    if (group.state.includes_position(snapshot.last)) snapshot_index = snapshot.last.index;
   }
   // Drop everything up to the last hole that the snapshot covers.
   const auto behind = group.holes.upper_bound(snapshot_index);

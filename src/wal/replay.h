@@ -41,11 +41,11 @@ struct Finding {
 };
 
 // Records in the manifest that a group's state was uncertain when a segment was started.
-struct Doubt {
+struct UncertainGroup {
   GroupId group;
   Certainty certainty = Certainty::kCertain;
   Incarnation doubted;
-  friend bool operator==(const Doubt&, const Doubt&) = default;
+  friend bool operator==(const UncertainGroup&, const UncertainGroup&) = default;
 };
 
 struct ReplayedGroup {
@@ -55,13 +55,13 @@ struct ReplayedGroup {
   std::vector<Entry> entries;
   LogIndex start;
   std::map<LogIndex, Hole> holes;
-  bool in_gap = false;  // unreadable batches follow the group's last known state
+  bool is_followed_by_gap = false;  // unreadable batches follow the group's last known state
 };
 
 class Replay final : public ScanVisitor {
  public:
   // Must be called before each segment is scanned. `doubts` and `all_uncertain` come from the manifest.
-  void begin_segment(const SegmentPlan& plan, std::span<const Doubt> doubts, bool all_uncertain);
+  void begin_segment(const SegmentPlan& plan, std::span<const UncertainGroup> doubts, bool all_uncertain);
   void on_batch(const Head& head, BatchBody& body, BatchVerdict verdict) override;
   void on_gap(uint32_t from_sector, uint32_t to_sector) override;
   // Must be called after the last segment is scanned. `manifest_lost` means that the manifest is older than the
@@ -78,30 +78,30 @@ class Replay final : public ScanVisitor {
   [[nodiscard]] uint64_t batches() const { return batches_; }
   [[nodiscard]] uint64_t records() const { return records_; }
   // Returns the number of the last batch replayed, or zero.
-  [[nodiscard]] uint64_t last_number() const { return last_number_; }
-  [[nodiscard]] std::span<const GroupId> last_touched() const { return last_touched_; }
+  [[nodiscard]] uint64_t last_number() const { return last_batch_number_; }
+  [[nodiscard]] std::span<const GroupId> last_batch_groups() const { return last_batch_groups_; }
 
  private:
   ReplayedGroup& group(GroupId id);
-  void reconcile(const GroupState& told, bool base);
+  void reconcile(const GroupState& reported, bool base);
   void apply(const Change& change);
-  void take_records(const Change& change, BatchBody& body, uint32_t& ordinal, const BatchPlace& place);
+  void replay_records(const Change& change, BatchBody& body, uint32_t& ordinal, const BatchLocation& location);
   void drop_from(ReplayedGroup& group, LogIndex from);
   void put(ReplayedGroup& group, Entry entry, const std::optional<Hole>& hole);
   void add_holes(ReplayedGroup& group, LogIndex from, LogIndex to);
-  void list_holes(ReplayedGroup& group, LogIndex from, LogIndex to);
-  [[nodiscard]] bool pay_for_holes(LogIndex from, LogIndex to);
-  void note(uint32_t from_sector, uint32_t to_sector, std::string what);
+  void append_holes(ReplayedGroup& group, LogIndex from, LogIndex to);
+  [[nodiscard]] bool charge_holes_to_lost_bytes(LogIndex from, LogIndex to);
+  void add_finding(uint32_t from_sector, uint32_t to_sector, std::string what);
 
   std::map<GroupId, ReplayedGroup> groups_;
   SegmentPlan plan_;
   std::vector<Finding> findings_;
   std::string scratch_;
-  std::vector<GroupId> last_touched_;
+  std::vector<GroupId> last_batch_groups_;
   bool unknown_groups_ = false;
   uint64_t batches_ = 0;
   uint64_t records_ = 0;
-  uint64_t last_number_ = 0;
+  uint64_t last_batch_number_ = 0;
   // The unreadable bytes that no hole accounts for yet, and the first segment with unreadable bytes.
   uint64_t lost_bytes_ = 0;
   uint64_t lost_sequence_ = 0;
@@ -116,6 +116,6 @@ struct GoodSnapshot {
 
 // Moves the group's entries into the state that Raft starts from. If a snapshot is a prefix of this log and covers
 // holes, the returned entries begin after those holes.
-[[nodiscard]] Recovered hand_over(ReplayedGroup& group, std::span<const GoodSnapshot> snapshots);
+[[nodiscard]] Recovered to_recovered(ReplayedGroup& group, std::span<const GoodSnapshot> snapshots);
 
 }  // namespace conclave::wal

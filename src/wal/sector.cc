@@ -9,7 +9,7 @@ namespace conclave::wal {
 namespace {
 
 uint32_t sector_checksum(const char* sector, uint32_t seed) {
-  return crc32c(ByteView(sector, kChecksumAt), seed);
+  return crc32c(ByteView(sector, kChecksumOffset), seed);
 }
 
 bool is_zero(const char* sector) {
@@ -33,7 +33,7 @@ uint64_t make_stamp(uint32_t seed, uint64_t number) {
   return number | (static_cast<uint64_t>((check ^ (check >> 16)) & 0xffff) << 48);
 }
 
-uint64_t number_of_stamp(uint32_t seed, uint64_t stamp) {
+uint64_t batch_number_of_stamp(uint32_t seed, uint64_t stamp) {
   const uint64_t number = stamp & kBatchNumberMax;
   return number != 0 && make_stamp(seed, number) == stamp ? number : 0;
 }
@@ -41,73 +41,77 @@ uint64_t number_of_stamp(uint32_t seed, uint64_t stamp) {
 namespace {
 
 // Fills in all of a sector's metadata except the checksum.
-void frame_sector(char* sector, uint64_t stamp, uint32_t slot, uint32_t place, uint16_t first_record) {
-  store_le(sector + kStampFrontAt, stamp);
+void write_sector_metadata(char* sector, uint64_t stamp, uint32_t slot, uint32_t sector_index, uint16_t first_record) {
+  store_le(sector + kFrontStampOffset, stamp);
   store_le(sector + kSlotAt, slot);
-  store_le(sector + kPlaceAt, place);
+  store_le(sector + kPlaceAt, sector_index);
   store_le(sector + kFirstRecordAt, first_record);
   store_le(sector + kFirstRecordAt + 2, uint16_t{0});
-  store_le(sector + kStampBackAt, stamp);
+  store_le(sector + kBackStampOffset, stamp);
 }
 
 void checksum_four(const char* sectors, uint32_t seed, uint32_t (&out)[4]) {
   const char* const buffers[4] = {sectors, sectors + kSectorBytes, sectors + 2 * kSectorBytes,
                                   sectors + 3 * kSectorBytes};
-  crc32c_four(buffers, kChecksumAt, seed, out);
+  crc32c_four(buffers, kChecksumOffset, seed, out);
 }
 
 }  // namespace
 
-void seal_sector(char* sector, uint32_t seed, uint64_t stamp, uint32_t slot, uint32_t place, uint16_t first_record) {
-  frame_sector(sector, stamp, slot, place, first_record);
-  store_le(sector + kChecksumAt, sector_checksum(sector, seed));
+void seal_sector(char* sector, uint32_t seed, uint64_t stamp, uint32_t slot, uint32_t sector_index,
+                 uint16_t first_record) {
+  write_sector_metadata(sector, stamp, slot, sector_index, first_record);
+  store_le(sector + kChecksumOffset, sector_checksum(sector, seed));
 }
 
-void seal_sectors(char* sectors, uint32_t seed, uint64_t stamp, uint32_t slot, uint32_t place,
+void seal_sectors(char* sectors, uint32_t seed, uint64_t stamp, uint32_t slot, uint32_t sector_index,
                   std::span<const uint16_t> first_records) {
   while (first_records.size() >= 4) {
-    for (uint32_t i = 0; i < 4; ++i) frame_sector(sectors + i * kSectorBytes, stamp, slot, place + i, first_records[i]);
+    for (uint32_t i = 0; i < 4; ++i)
+      write_sector_metadata(sectors + i * kSectorBytes, stamp, slot, sector_index + i, first_records[i]);
     uint32_t checksums[4];
     checksum_four(sectors, seed, checksums);
-    for (uint32_t i = 0; i < 4; ++i) store_le(sectors + i * kSectorBytes + kChecksumAt, checksums[i]);
+    for (uint32_t i = 0; i < 4; ++i) store_le(sectors + i * kSectorBytes + kChecksumOffset, checksums[i]);
     first_records = first_records.subspan(4);
     sectors += 4 * kSectorBytes;
-    place += 4;
+    sector_index += 4;
   }
   for (const uint16_t first_record : first_records) {
-    seal_sector(sectors, seed, stamp, slot, place++, first_record);
+    seal_sector(sectors, seed, stamp, slot, sector_index++, first_record);
     sectors += kSectorBytes;
   }
 }
 
-bool are_four_good(const char* sectors, const SegmentUse& use, uint32_t place, uint64_t number) {
+bool are_four_sectors_intact(const char* sectors, const SegmentUse& use, uint32_t sector_index, uint64_t number) {
   const uint64_t stamp = make_stamp(use.seed, number);
   uint32_t checksums[4];
   checksum_four(sectors, use.seed, checksums);
   bool good = true;
   for (uint32_t i = 0; i < 4; ++i) {
     const char* sector = sectors + i * kSectorBytes;
-    good = good && load_le<uint64_t>(sector + kStampFrontAt) == stamp &&
-           load_le<uint32_t>(sector + kSlotAt) == use.slot && load_le<uint32_t>(sector + kPlaceAt) == place + i &&
-           load_le<uint32_t>(sector + kChecksumAt) == checksums[i];
+    good = good && load_le<uint64_t>(sector + kFrontStampOffset) == stamp &&
+           load_le<uint32_t>(sector + kSlotAt) == use.slot &&
+           load_le<uint32_t>(sector + kPlaceAt) == sector_index + i &&
+           load_le<uint32_t>(sector + kChecksumOffset) == checksums[i];
   }
   return good;
 }
 
-bool is_whole_sector(const char* sector, uint32_t seed, uint32_t slot, uint32_t place, uint64_t& number) {
-  if (load_le<uint32_t>(sector + kSlotAt) != slot || load_le<uint32_t>(sector + kPlaceAt) != place) return false;
-  const uint64_t claimed = number_of_stamp(seed, load_le<uint64_t>(sector + kStampFrontAt));
-  if (claimed == 0 || load_le<uint32_t>(sector + kChecksumAt) != sector_checksum(sector, seed)) return false;
+bool is_intact_sector(const char* sector, uint32_t seed, uint32_t slot, uint32_t sector_index, uint64_t& number) {
+  if (load_le<uint32_t>(sector + kSlotAt) != slot || load_le<uint32_t>(sector + kPlaceAt) != sector_index) return false;
+  const uint64_t claimed = batch_number_of_stamp(seed, load_le<uint64_t>(sector + kFrontStampOffset));
+  if (claimed == 0 || load_le<uint32_t>(sector + kChecksumOffset) != sector_checksum(sector, seed)) return false;
   number = claimed;
   return true;
 }
 
-SectorFinding examine_sector(const char* sector, const SegmentUse& use, uint32_t place) {
+SectorClassification classify_sector(const char* sector, const SegmentUse& use, uint32_t sector_index) {
   const auto current = [&](uint64_t number) { return number >= use.first_number && number < use.end_number; };
-  const uint64_t front_stamp = load_le<uint64_t>(sector + kStampFrontAt);
-  const uint64_t front = number_of_stamp(use.seed, front_stamp);
-  const bool intact = front != 0 && load_le<uint32_t>(sector + kChecksumAt) == sector_checksum(sector, use.seed);
-  const bool here = load_le<uint32_t>(sector + kSlotAt) == use.slot && load_le<uint32_t>(sector + kPlaceAt) == place;
+  const uint64_t front_stamp = load_le<uint64_t>(sector + kFrontStampOffset);
+  const uint64_t front = batch_number_of_stamp(use.seed, front_stamp);
+  const bool intact = front != 0 && load_le<uint32_t>(sector + kChecksumOffset) == sector_checksum(sector, use.seed);
+  const bool here =
+      load_le<uint32_t>(sector + kSlotAt) == use.slot && load_le<uint32_t>(sector + kPlaceAt) == sector_index;
   if (intact) {
     // An intact sector with the wrong location is a misdirected write.
     if (!here) return {.state = SectorState::kBad};
@@ -119,13 +123,13 @@ SectorFinding examine_sector(const char* sector, const SegmentUse& use, uint32_t
 
   // The checksum is wrong, so use the stamps to distinguish a torn write from corruption. A flipped bit damages at most
   // one of the two stamps.
-  const uint64_t back_stamp = load_le<uint64_t>(sector + kStampBackAt);
-  const uint64_t back = number_of_stamp(use.seed, back_stamp);
+  const uint64_t back_stamp = load_le<uint64_t>(sector + kBackStampOffset);
+  const uint64_t back = batch_number_of_stamp(use.seed, back_stamp);
   if (here && current(back) && front != back) {
     // Perhaps only the front stamp is damaged. Recompute the checksum with the back stamp in its place.
-    const uint32_t checksum = crc32c(ByteView(sector + kSlotAt, kChecksumAt - kSlotAt),
-                                     crc32c(ByteView(sector + kStampBackAt, sizeof(back_stamp)), use.seed));
-    if (load_le<uint32_t>(sector + kChecksumAt) == checksum) return {.state = SectorState::kGood, .number = back};
+    const uint32_t checksum = crc32c(ByteView(sector + kSlotAt, kChecksumOffset - kSlotAt),
+                                     crc32c(ByteView(sector + kBackStampOffset, sizeof(back_stamp)), use.seed));
+    if (load_le<uint32_t>(sector + kChecksumOffset) == checksum) return {.state = SectorState::kGood, .number = back};
   }
   const auto earlier = [&](uint64_t stamp, uint64_t number) {
     return stamp == 0 || (number != 0 && number < use.first_number);

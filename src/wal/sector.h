@@ -23,14 +23,14 @@ struct Owner {
 inline constexpr size_t kSectorsPerBlock = kBlockBytes / kSectorBytes;
 
 // Byte offsets of the fields in a sector.
-inline constexpr size_t kStampFrontAt = 0;    // 8 bytes: the batch number and its check bits
-inline constexpr size_t kSlotAt = 8;          // 4 bytes: the segment file's number
-inline constexpr size_t kPlaceAt = 12;        // 4 bytes: the sector's index in the file
-inline constexpr size_t kFirstRecordAt = 16;  // 2 bytes: payload offset of the first record, or kNoRecord
+inline constexpr size_t kFrontStampOffset = 0;  // 8 bytes: the batch number and its check bits
+inline constexpr size_t kSlotAt = 8;            // 4 bytes: the segment file's number
+inline constexpr size_t kPlaceAt = 12;          // 4 bytes: the sector's index in the file
+inline constexpr size_t kFirstRecordAt = 16;    // 2 bytes: payload offset of the first record, or kNoRecord
 inline constexpr size_t kPayloadAt = 20;
-inline constexpr size_t kChecksumAt = 500;   // 4 bytes: the checksum of all preceding bytes
-inline constexpr size_t kStampBackAt = 504;  // 8 bytes: a copy of the stamp, read only if the checksum fails
-inline constexpr size_t kSectorPayloadBytes = kChecksumAt - kPayloadAt;
+inline constexpr size_t kChecksumOffset = 500;   // 4 bytes: the checksum of all preceding bytes
+inline constexpr size_t kBackStampOffset = 504;  // 8 bytes: a copy of the stamp, read only if the checksum fails
+inline constexpr size_t kSectorPayloadBytes = kChecksumOffset - kPayloadAt;
 inline constexpr uint16_t kNoRecord = 0xffff;
 
 // Batch numbers are never reused, even after a crash, so they reveal stale sectors in a recycled segment. At 10,000
@@ -40,12 +40,13 @@ inline constexpr uint64_t kBatchNumberMax = (uint64_t{1} << 48) - 1;
 // Returns a stamp, which has the batch number in its low 48 bits and a checksum in its high 16 bits.
 [[nodiscard]] uint64_t make_stamp(uint32_t seed, uint64_t number);
 // Returns the batch number in a stamp, or zero if the stamp's checksum is wrong.
-[[nodiscard]] uint64_t number_of_stamp(uint32_t seed, uint64_t stamp);
+[[nodiscard]] uint64_t batch_number_of_stamp(uint32_t seed, uint64_t stamp);
 
 // Adds the stamps, the location and the checksum to a sector whose payload is already filled in.
-void seal_sector(char* sector, uint32_t seed, uint64_t stamp, uint32_t slot, uint32_t place, uint16_t first_record);
-// Seals consecutive sectors starting at `place`, one per element of `first_records`. Faster than seal_sector().
-void seal_sectors(char* sectors, uint32_t seed, uint64_t stamp, uint32_t slot, uint32_t place,
+void seal_sector(char* sector, uint32_t seed, uint64_t stamp, uint32_t slot, uint32_t sector_index,
+                 uint16_t first_record);
+// Seals consecutive sectors starting at `sector_index`, one per element of `first_records`. Faster than seal_sector().
+void seal_sectors(char* sectors, uint32_t seed, uint64_t stamp, uint32_t slot, uint32_t sector_index,
                   std::span<const uint16_t> first_records);
 
 enum class SectorState : uint8_t {
@@ -63,17 +64,20 @@ struct SegmentUse {
   uint64_t end_number = 0;  // exclusive
 };
 
-struct SectorFinding {
+struct SectorClassification {
   SectorState state = SectorState::kBad;
   // The sector's batch number, or zero if it has no current stamp. It is unverified for a torn or bad sector.
   uint64_t number = 0;
 };
-[[nodiscard]] SectorFinding examine_sector(const char* sector, const SegmentUse& use, uint32_t place);
+[[nodiscard]] SectorClassification classify_sector(const char* sector, const SegmentUse& use, uint32_t sector_index);
 
-// Returns true if the four sectors starting at `place` are intact and belong to batch `number`. This is the fast path.
-[[nodiscard]] bool are_four_good(const char* sectors, const SegmentUse& use, uint32_t place, uint64_t number);
+// Returns true if the four sectors starting at `sector_index` are intact and belong to batch `number`. This is the fast
+// path.
+[[nodiscard]] bool are_four_sectors_intact(const char* sectors, const SegmentUse& use, uint32_t sector_index,
+                                           uint64_t number);
 
 // Returns true, and sets `number`, if the sector's checksum and location are right, even if the sector is stale.
-[[nodiscard]] bool is_whole_sector(const char* sector, uint32_t seed, uint32_t slot, uint32_t place, uint64_t& number);
+[[nodiscard]] bool is_intact_sector(const char* sector, uint32_t seed, uint32_t slot, uint32_t sector_index,
+                                    uint64_t& number);
 
 }  // namespace conclave::wal

@@ -27,16 +27,16 @@ Status SegmentImage::attach_window(env::File& file, uint32_t from_sector, uint32
   ASSIGN_OR_RETURN(const uint64_t size, file.size());
   attach_missing();
   file_ = &file;
-  window_ = from_sector;
+  window_start_ = from_sector;
   loaded_ = from_sector;
   sectors_ = static_cast<uint32_t>(std::min(size / kSectorBytes, uint64_t{from_sector} + sectors));
-  if (sectors_ <= window_) {
-    sectors_ = window_;
+  if (sectors_ <= window_start_) {
+    sectors_ = window_start_;
     return {};
   }
-  buffer_.reserve(size_t{sectors_ - window_} * kSectorBytes);
+  buffer_.reserve(size_t{sectors_ - window_start_} * kSectorBytes);
   bytes_ = buffer_.data();
-  missing_.assign(sectors_ - window_, 0);
+  missing_.assign(sectors_ - window_start_, 0);
   return {};
 }
 
@@ -53,7 +53,7 @@ void SegmentImage::attach_missing() {
   bytes_ = nullptr;
   sectors_ = 0;
   loaded_ = 0;
-  window_ = 0;
+  window_start_ = 0;
   missing_.clear();
   status_ = {};
 }
@@ -62,7 +62,7 @@ void SegmentImage::load(uint32_t up_to) {
   const auto read = [&](uint32_t from, uint32_t count) -> bool {
     const Status got =
         file_->read(uint64_t{from} * kSectorBytes,
-                    {buffer_.data() + size_t{from - window_} * kSectorBytes, size_t{count} * kSectorBytes});
+                    {buffer_.data() + size_t{from - window_start_} * kSectorBytes, size_t{count} * kSectorBytes});
     if (got) return true;
     if (got.error().code != ErrorCode::kUnreadable && got.error().code != ErrorCode::kOutOfRange && status_)
       status_ = got;
@@ -72,17 +72,18 @@ void SegmentImage::load(uint32_t up_to) {
     const uint32_t count = std::min(kReadAheadSectors, sectors_ - loaded_);
     if (!read(loaded_, count)) {
       REACHED(wal_unreadable_sectors);
-      for (uint32_t i = 0; i < count && status_; ++i) missing_[loaded_ - window_ + i] = read(loaded_ + i, 1) ? 0 : 1;
+      for (uint32_t i = 0; i < count && status_; ++i)
+        missing_[loaded_ - window_start_ + i] = read(loaded_ + i, 1) ? 0 : 1;
     }
     loaded_ += count;
   }
 }
 
-const char* SegmentImage::sector(uint32_t place) {
-  if (place < window_ || place >= sectors_) return nullptr;
-  if (place >= loaded_) load(place + 1);
-  if (!status_ || missing_[place - window_] != 0) return nullptr;
-  return bytes_ + size_t{place - window_} * kSectorBytes;
+const char* SegmentImage::sector(uint32_t sector_index) {
+  if (sector_index < window_start_ || sector_index >= sectors_) return nullptr;
+  if (sector_index >= loaded_) load(sector_index + 1);
+  if (!status_ || missing_[sector_index - window_start_] != 0) return nullptr;
+  return bytes_ + size_t{sector_index - window_start_} * kSectorBytes;
 }
 
 }  // namespace conclave::wal

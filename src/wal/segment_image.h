@@ -24,7 +24,7 @@ class SegmentImage {
   // Returns the number of complete sectors in the file.
   [[nodiscard]] uint32_t sectors() const { return sectors_; }
   // Returns null if the sector is unreadable or past the end of the file.
-  [[nodiscard]] const char* sector(uint32_t place);
+  [[nodiscard]] const char* sector(uint32_t sector_index);
   // Returns any error other than an unreadable sector. After such an error, recovery must stop.
   [[nodiscard]] const Status& status() const { return status_; }
 
@@ -37,7 +37,7 @@ class SegmentImage {
   std::vector<uint8_t> missing_;
   uint32_t sectors_ = 0;
   uint32_t loaded_ = 0;
-  uint32_t window_ = 0;  // the first sector in the buffer; earlier sectors appear missing
+  uint32_t window_start_ = 0;  // the first sector in the buffer; earlier sectors appear missing
   Status status_;
 };
 

@@ -32,11 +32,11 @@ Status SegmentMaker::write_zeros() {
   const uint64_t part = std::min<uint64_t>(kZeros.size(), segment_bytes_ - written_);
   RETURN_IF_ERROR(file_->write(written_, ByteView(kZeros.data(), part)));
   written_ += part;
-  RETURN_IF_ERROR(write_back_.note(*file_, written_));
+  RETURN_IF_ERROR(write_back_.on_written(*file_, written_));
   return written_ < segment_bytes_ ? Status() : file_->sync();
 }
 
-Result<bool> SegmentMaker::go_on(uint32_t slot) {
+Result<bool> SegmentMaker::continue_segment(uint32_t slot) {
   if (!file_) RETURN_IF_ERROR(begin(slot));
   RETURN_IF_ERROR(write_zeros());
   if (written_ < segment_bytes_) return false;
@@ -47,7 +47,7 @@ Result<bool> SegmentMaker::go_on(uint32_t slot) {
 }
 
 Result<bool> SegmentMaker::step(uint32_t slot) {
-  Result<bool> done = go_on(slot);
+  Result<bool> done = continue_segment(slot);
   if (done || done.error().code != ErrorCode::kNoSpace) return done;
   REACHED(wal_no_space_for_segment);
   file_.reset();

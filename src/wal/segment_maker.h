@@ -24,7 +24,7 @@ class SegmentMaker {
  private:
   Status begin(uint32_t slot);
   Status write_zeros();
-  Result<bool> go_on(uint32_t slot);
+  Result<bool> continue_segment(uint32_t slot);
 
   env::Disk& disk_;
   uint64_t segment_bytes_;

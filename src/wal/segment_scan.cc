@@ -8,21 +8,21 @@
 namespace conclave::wal {
 namespace {
 
-SectorFinding examine(SegmentImage& image, const SegmentUse& use, uint32_t place) {
-  const char* sector = image.sector(place);
+SectorClassification examine(SegmentImage& image, const SegmentUse& use, uint32_t sector_index) {
+  const char* sector = image.sector(sector_index);
   if (sector == nullptr) return {.state = SectorState::kBad};
-  return examine_sector(sector, use, place);
+  return classify_sector(sector, use, sector_index);
 }
 
 // A cheap filter before the checksum: returns true if either stamp has a batch number in the segment's current range.
-bool claims_current_use(SegmentImage& image, const SegmentUse& use, uint32_t place) {
-  const char* sector = image.sector(place);
+bool has_current_stamp(SegmentImage& image, const SegmentUse& use, uint32_t sector_index) {
+  const char* sector = image.sector(sector_index);
   if (sector == nullptr) return false;
   const auto current = [&](size_t at) {
     const uint64_t number = load_le<uint64_t>(sector + at) & kBatchNumberMax;
     return number >= use.first_number && number < use.end_number;
   };
-  return current(kStampFrontAt) || current(kStampBackAt);
+  return current(kFrontStampOffset) || current(kBackStampOffset);
 }
 
 // Copies the head that starts at sector `from` into `out`. Fails unless all its sectors are intact and in batch
@@ -36,7 +36,7 @@ bool gather_head(SegmentImage& image, const SegmentUse& use, uint32_t from, uint
   if (sectors > image.sectors() || from > image.sectors() - sectors) return false;
   out.clear();
   for (uint32_t i = 0; i < sectors; ++i) {
-    const SectorFinding finding = examine(image, use, from + i);
+    const SectorClassification finding = examine(image, use, from + i);
     if (finding.state != SectorState::kGood || finding.number != number) return false;
     const size_t part = std::min<size_t>(kSectorPayloadBytes, *bytes - out.size());
     out.append(image.sector(from + i) + kPayloadAt, part);
@@ -52,38 +52,39 @@ class Scan {
 
   // Finds the first batch at or after sector `from` that has a readable head and a number above `last`.
   bool find_head(uint32_t from, uint64_t last, Head& head, std::string& text) {
-    for (uint32_t place = from; place < limit_; ++place) {
-      if (!claims_current_use(image_, plan_.use, place)) continue;
-      const SectorFinding finding = examine(image_, plan_.use, place);
+    for (uint32_t sector_index = from; sector_index < limit_; ++sector_index) {
+      if (!has_current_stamp(image_, plan_.use, sector_index)) continue;
+      const SectorClassification finding = examine(image_, plan_.use, sector_index);
       if (finding.state != SectorState::kGood || finding.number <= last) continue;
-      if (place % kSectorsPerBlock == 0 && try_head(place, place, finding.number, head, text)) return true;
-      if (try_tail(from, place, finding.number, head, text)) return true;
+      if (sector_index % kSectorsPerBlock == 0 && try_head(sector_index, sector_index, finding.number, head, text))
+        return true;
+      if (try_tail(from, sector_index, finding.number, head, text)) return true;
     }
     return false;
   }
 
   // Returns true if batch `number` is known to have been durable, because the segment is sealed or a later batch was
   // started.
-  bool attested_by_later(uint32_t from, uint64_t number) {
+  bool is_confirmed_by_later_write(uint32_t from, uint64_t number) {
     if (plan_.sealed) return true;
-    for (uint32_t place = from; place < limit_; ++place) {
-      if (!claims_current_use(image_, plan_.use, place)) continue;
-      const SectorFinding finding = examine(image_, plan_.use, place);
+    for (uint32_t sector_index = from; sector_index < limit_; ++sector_index) {
+      if (!has_current_stamp(image_, plan_.use, sector_index)) continue;
+      const SectorClassification finding = examine(image_, plan_.use, sector_index);
       if (finding.state == SectorState::kGood && finding.number > number) return true;
     }
     return false;
   }
 
   // Classifies the sectors after the last batch that has a readable head.
-  TailVerdict judge_rest(uint32_t from, uint64_t last, bool& attested_gap) {
-    attested_gap = false;
+  TailVerdict classify_tail(uint32_t from, uint64_t last, bool& has_durable_gap) {
+    has_durable_gap = false;
     uint32_t claimed_end = from;
     uint64_t lowest = 0;
     uint64_t highest = 0;
-    for (uint32_t place = from; place < limit_; ++place) {
-      const SectorFinding finding = examine(image_, plan_.use, place);
+    for (uint32_t sector_index = from; sector_index < limit_; ++sector_index) {
+      const SectorClassification finding = examine(image_, plan_.use, sector_index);
       if (finding.number <= last) continue;
-      claimed_end = place + 1;
+      claimed_end = sector_index + 1;
       if (finding.state != SectorState::kGood) continue;
       lowest = lowest == 0 ? finding.number : std::min(lowest, finding.number);
       highest = std::max(highest, finding.number);
@@ -91,7 +92,7 @@ class Scan {
     if (lowest != highest) {
       // There are remains of two batches, so the earlier batch must have been durable.
       REACHED(wal_two_headless_batches);
-      attested_gap = true;
+      has_durable_gap = true;
       return TailVerdict::kUncertainLost;
     }
     if (from >= limit_) return TailVerdict::kClean;
@@ -99,8 +100,8 @@ class Scan {
     // or, if no sector has a new stamp, that no write was started.
     const uint32_t claimed_block = (claimed_end + kSectorsPerBlock - 1) / kSectorsPerBlock * kSectorsPerBlock;
     const uint32_t end = std::min(limit_, std::max<uint32_t>(from + kSectorsPerBlock, claimed_block));
-    for (uint32_t place = from; place < end; ++place) {
-      const SectorState state = examine(image_, plan_.use, place).state;
+    for (uint32_t sector_index = from; sector_index < end; ++sector_index) {
+      const SectorState state = examine(image_, plan_.use, sector_index).state;
       if (state == SectorState::kUnwritten || state == SectorState::kTorn) {
         return claimed_end > from ? TailVerdict::kTorn : TailVerdict::kClean;
       }
@@ -120,19 +121,19 @@ class Scan {
            accept(head, number) && head.start_sector == start;
   }
 
-  bool try_tail(uint32_t from, uint32_t place, uint64_t number, Head& head, std::string& text) {
-    const char* trailer = image_.sector(place) + kChecksumAt - kTrailerBytes;
+  bool try_tail(uint32_t from, uint32_t sector_index, uint64_t number, Head& head, std::string& text) {
+    const char* trailer = image_.sector(sector_index) + kChecksumOffset - kTrailerBytes;
     if (load_le<uint32_t>(trailer + 4) != kTrailerMagic) return false;
     const auto size = load_le<uint32_t>(trailer);
     if (size > kHeadBytesMax) return false;
     const auto sectors = static_cast<uint32_t>(tail_sectors(size));
-    if (sectors > place + 1 || place + 1 - sectors < from) return false;
-    if (!gather_head(image_, plan_.use, place + 1 - sectors, number, text) || text.size() != size ||
+    if (sectors > sector_index + 1 || sector_index + 1 - sectors < from) return false;
+    if (!gather_head(image_, plan_.use, sector_index + 1 - sectors, number, text) || text.size() != size ||
         !decode_head(text, plan_.use.seed, head) || !accept(head, number) || head.start_sector < from) {
       return false;
     }
     const uint32_t end = head.start_sector + head.sectors;
-    return place + 1 == end || (head.idle && place < end);
+    return sector_index + 1 == end || (head.idle && sector_index < end);
   }
 
   SegmentImage& image_;
@@ -147,27 +148,28 @@ void BatchBody::attach(SegmentImage& image, const SegmentUse& use, const Head& h
   use_ = use;
   head_ = &head;
   head_size_ = head_size;
-  whole_ = true;
-  has_stale_ = false;
+  is_intact_ = true;
+  has_stale_sectors_ = false;
   parsed_ = false;
-  good_.assign(head.sectors, 1);
+  sector_intact_.assign(head.sectors, 1);
   for (uint32_t i = 0; i < head.sectors; ++i) {
-    const uint32_t place = head.start_sector + i;
+    const uint32_t sector_index = head.start_sector + i;
     if (i % 4 == 0 && i + 4 <= head.sectors) {
-      const char* first = image.sector(place);
+      const char* first = image.sector(sector_index);
       // Check that all four sectors were readable, because an unreadable sector leaves stale data in the buffer.
-      const bool together = first != nullptr && image.sector(place + 1) != nullptr &&
-                            image.sector(place + 2) != nullptr && image.sector(place + 3) != nullptr;
-      if (together && are_four_good(first, use, place, head.number)) {
+      const bool together = first != nullptr && image.sector(sector_index + 1) != nullptr &&
+                            image.sector(sector_index + 2) != nullptr && image.sector(sector_index + 3) != nullptr;
+      if (together && are_four_sectors_intact(first, use, sector_index, head.number)) {
         i += 3;
         continue;
       }
     }
-    const SectorFinding finding = examine(image, use, place);
+    const SectorClassification finding = examine(image, use, sector_index);
     if (finding.state == SectorState::kGood && finding.number == head.number) continue;
-    good_[i] = 0;
-    whole_ = false;
-    has_stale_ = has_stale_ || finding.state == SectorState::kUnwritten || finding.state == SectorState::kTorn;
+    sector_intact_[i] = 0;
+    is_intact_ = false;
+    has_stale_sectors_ =
+        has_stale_sectors_ || finding.state == SectorState::kUnwritten || finding.state == SectorState::kTorn;
   }
 }
 
@@ -179,9 +181,9 @@ bool BatchBody::gather(uint32_t offset, uint32_t bytes, std::string& scratch, By
   uint32_t sector = offset / static_cast<uint32_t>(kSectorPayloadBytes);
   size_t within = offset % kSectorPayloadBytes;
   const auto last = static_cast<uint32_t>((end - 1) / kSectorPayloadBytes);
-  if (!whole_) {
+  if (!is_intact_) {
     for (uint32_t i = sector; i <= last; ++i) {
-      if (good_[i] == 0) return false;
+      if (sector_intact_[i] == 0) return false;
     }
   }
   if (sector == last) {
@@ -214,11 +216,11 @@ const std::vector<FoundRecord>& BatchBody::records() {
         FoundRecord& record = records_[header->ordinal];
         record.header_good = true;
         record.header = *header;
-        record.payload_at = at + static_cast<uint32_t>(kRecordHeaderBytes);
+        record.payload_offset = at + static_cast<uint32_t>(kRecordHeaderBytes);
         ByteView bytes;
-        record.payload_good = gather(record.payload_at, header->payload_bytes, scratch, bytes) &&
+        record.payload_good = gather(record.payload_offset, header->payload_bytes, scratch, bytes) &&
                               payload_checksum(bytes) == header->payload_checksum;
-        at = record.payload_at + header->payload_bytes;
+        at = record.payload_offset + header->payload_bytes;
         continue;
       }
     }
@@ -226,7 +228,7 @@ const std::vector<FoundRecord>& BatchBody::records() {
     REACHED(wal_record_resynchronised);
     uint32_t sector = at / static_cast<uint32_t>(kSectorPayloadBytes) + 1;
     for (; sector < head_->sectors; ++sector) {
-      if (good_[sector] == 0) continue;
+      if (sector_intact_[sector] == 0) continue;
       const auto first = load_le<uint16_t>(image_->sector(head_->start_sector + sector) + kFirstRecordAt);
       if (first >= kSectorPayloadBytes) continue;
       at = sector * static_cast<uint32_t>(kSectorPayloadBytes) + first;
@@ -243,7 +245,7 @@ bool BatchBody::records_good() {
 
 ByteView BatchBody::payload(const FoundRecord& record, std::string& scratch) {
   ByteView bytes;
-  (void)gather(record.payload_at, record.header.payload_bytes, scratch, bytes);
+  (void)gather(record.payload_offset, record.header.payload_bytes, scratch, bytes);
   return bytes;
 }
 
@@ -265,10 +267,10 @@ Result<ScanResult> scan_segment(SegmentImage& image, const SegmentPlan& plan, Sc
         result.end_sector = limit;
         break;
       }
-      bool attested_gap = false;
-      result.tail = scan.judge_rest(at, result.last_number, attested_gap);
+      bool has_durable_gap = false;
+      result.tail = scan.classify_tail(at, result.last_number, has_durable_gap);
       RETURN_IF_ERROR(image.status());
-      if (attested_gap) visitor.on_gap(at, at);
+      if (has_durable_gap) visitor.on_gap(at, at);
       break;
     }
     if (head.start_sector > at) {
@@ -277,20 +279,20 @@ Result<ScanResult> scan_segment(SegmentImage& image, const SegmentPlan& plan, Sc
       visitor.on_gap(at, head.start_sector);
     }
     body.attach(image, plan.use, head, static_cast<uint32_t>(text.size()));
-    BatchVerdict verdict = BatchVerdict::kWhole;
-    if (!body.whole()) {
-      const bool attested = scan.attested_by_later(head.start_sector + head.sectors, head.number);
-      if (!attested && body.has_stale()) {
+    BatchVerdict verdict = BatchVerdict::kIntact;
+    if (!body.is_intact()) {
+      const bool confirmed = scan.is_confirmed_by_later_write(head.start_sector + head.sectors, head.number);
+      if (!confirmed && body.has_stale_sectors()) {
         REACHED(wal_tail_torn);
         result.tail = TailVerdict::kTorn;
         break;
       }
-      if (!body.records_good()) verdict = attested ? BatchVerdict::kDamaged : BatchVerdict::kUncertain;
+      if (!body.records_good()) verdict = confirmed ? BatchVerdict::kDamaged : BatchVerdict::kUncertain;
     } else if (!body.records_good()) {
       // The sectors are intact but the records are not, so the data was corrupted before it was checksummed.
       REACHED(wal_whole_sectors_bad_records);
-      const bool attested = scan.attested_by_later(head.start_sector + head.sectors, head.number);
-      verdict = attested ? BatchVerdict::kDamaged : BatchVerdict::kUncertain;
+      const bool confirmed = scan.is_confirmed_by_later_write(head.start_sector + head.sectors, head.number);
+      verdict = confirmed ? BatchVerdict::kDamaged : BatchVerdict::kUncertain;
     }
     RETURN_IF_ERROR(image.status());
     result.end_sector = head.start_sector + head.sectors;

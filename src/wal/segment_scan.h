@@ -26,7 +26,7 @@ struct FoundRecord {
   bool header_good = false;
   bool payload_good = false;
   RecordHeader header;
-  uint32_t payload_at = 0;  // offset into the batch's concatenated sector payloads
+  uint32_t payload_offset = 0;  // offset into the batch's concatenated sector payloads
 };
 
 // Gives access to the records of one batch in a SegmentImage.
@@ -39,9 +39,9 @@ class BatchBody {
   // Returns an intact record's payload. It is copied into `scratch` if it spans sectors.
   [[nodiscard]] ByteView payload(const FoundRecord& record, std::string& scratch);
   // Returns true if every sector of the batch is intact.
-  [[nodiscard]] bool whole() const { return whole_; }
+  [[nodiscard]] bool is_intact() const { return is_intact_; }
   // Returns true if any sector of the batch is unwritten or torn.
-  [[nodiscard]] bool has_stale() const { return has_stale_; }
+  [[nodiscard]] bool has_stale_sectors() const { return has_stale_sectors_; }
   // Returns true if every record is readable, even if other parts of the batch are damaged.
   [[nodiscard]] bool records_good();
 
@@ -53,15 +53,15 @@ class BatchBody {
   SegmentUse use_;
   const Head* head_ = nullptr;
   uint32_t head_size_ = 0;
-  std::vector<uint8_t> good_;
-  bool whole_ = true;
-  bool has_stale_ = false;
+  std::vector<uint8_t> sector_intact_;
+  bool is_intact_ = true;
+  bool has_stale_sectors_ = false;
   bool parsed_ = false;
   std::vector<FoundRecord> records_;
 };
 
 enum class BatchVerdict : uint8_t {
-  kWhole,      // every record is readable
+  kIntact,     // every record is readable
   kDamaged,    // the batch was durable, but some records are now unreadable and become holes
   kUncertain,  // the last batch was fully written and may have been acknowledged, but has unreadable records
 };

@@ -64,16 +64,16 @@ Result<std::vector<std::string>> names_in_directory(env::Disk& disk) {
   return names;
 }
 
-Result<std::unique_ptr<env::File>> create_anew(env::Disk& disk, const std::string& path) {
+Result<std::unique_ptr<env::File>> recreate_file(env::Disk& disk, const std::string& path) {
   Status removed = disk.remove(path);
   if (!removed && removed.error().code != ErrorCode::kNotFound) return std::unexpected(std::move(removed).error());
   return disk.open(path, {.mode = env::OpenMode::kCreate});
 }
 
 // Verifies the next blocks and sets `good_to` to the end of the last intact one. Returns false at the end of the file.
-Result<bool> look_at_blocks(SnapshotReader& reader, uint64_t& good_to) {
+Result<bool> verify_next_blocks(SnapshotReader& reader, uint64_t& good_to) {
   std::string content;
-  for (size_t looked = 0; looked < kSnapshotStepBytes; looked += content.size()) {
+  for (size_t verified = 0; verified < kSnapshotStepBytes; verified += content.size()) {
     ASSIGN_OR_RETURN(const bool more, reader.next(content));
     if (!more) return false;
     good_to = reader.offset();
@@ -151,7 +151,7 @@ Result<std::unique_ptr<SnapshotWriter>> SnapshotWriter::begin(env::Disk& disk, c
                                                               bool compress) {
   RETURN_IF_ERROR(ensure_directory(disk));
   auto writer = std::unique_ptr<SnapshotWriter>(new SnapshotWriter(disk, header, compress));
-  ASSIGN_OR_RETURN(writer->file_, create_anew(disk, unfinished_path(writer->name_)));
+  ASSIGN_OR_RETURN(writer->file_, recreate_file(disk, unfinished_path(writer->name_)));
   encode_snapshot_header(header, writer->encoded_);
   writer->seed_ = snapshot_seed(writer->encoded_);
   RETURN_IF_ERROR(writer->write_out());
@@ -159,10 +159,10 @@ Result<std::unique_ptr<SnapshotWriter>> SnapshotWriter::begin(env::Disk& disk, c
 }
 
 Status SnapshotWriter::write_out() {
-  RETURN_IF_ERROR(file_->write(at_, encoded_));
-  at_ += encoded_.size();
+  RETURN_IF_ERROR(file_->write(offset_, encoded_));
+  offset_ += encoded_.size();
   encoded_.clear();
-  return write_back_.note(*file_, at_);
+  return write_back_.on_written(*file_, offset_);
 }
 
 Status SnapshotWriter::write_block(ByteView content) {
@@ -225,21 +225,21 @@ Result<std::unique_ptr<SnapshotReader>> SnapshotReader::open_path(env::Disk& dis
   RETURN_IF_ERROR(reader->read(length, reader->bytes_));
   ASSIGN_OR_RETURN(reader->header_, decode_snapshot_header(reader->bytes_));
   reader->seed_ = snapshot_seed(reader->bytes_);
-  reader->at_ = length;
+  reader->offset_ = length;
   return reader;
 }
 
 Status SnapshotReader::read(uint64_t bytes, std::string& into) {
-  if (bytes > size_ - std::min(size_, at_)) {
-    return fail(ErrorCode::kMalformed, "snapshot: cut at {} of block {}", size_, footer_.blocks);
+  if (bytes > size_ - std::min(size_, offset_)) {
+    return fail(ErrorCode::kMalformed, "snapshot: truncated at {} of block {}", size_, footer_.blocks);
   }
   into.resize(bytes);
-  return file_->read(at_, into);
+  return file_->read(offset_, into);
 }
 
 Result<bool> SnapshotReader::advance(std::string* content) {
   const auto here = [&](Error error) {
-    error.message += fmt::format(" (at offset {})", at_);
+    error.message += fmt::format(" (at offset {})", offset_);
     return std::unexpected(std::move(error));
   };
   static_assert(kBlockHeaderBytes == kSnapshotFooterBytes);
@@ -249,19 +249,20 @@ Result<bool> SnapshotReader::advance(std::string* content) {
     if (!footer) return here(std::move(footer).error());
     if (footer->blocks != footer_.blocks || footer->content_bytes != footer_.content_bytes ||
         (!skipped_ && footer->content_checksum != footer_.content_checksum)) {
-      return here({ErrorCode::kMalformed, "snapshot: the footer tells of other content"});
+      return here({ErrorCode::kMalformed, "snapshot: the footer does not match the content"});
     }
-    if (at_ + kSnapshotFooterBytes != size_) return here({ErrorCode::kMalformed, "snapshot: bytes behind the footer"});
+    if (offset_ + kSnapshotFooterBytes != size_)
+      return here({ErrorCode::kMalformed, "snapshot: extra bytes after the footer"});
     return false;
   }
   auto block = decode_block_header(bytes_, footer_.blocks, seed_);
   if (!block) return here(std::move(block).error());
-  at_ += kBlockHeaderBytes;
+  offset_ += kBlockHeaderBytes;
   if (Status got = read(block->stored_bytes, bytes_); !got) return here(std::move(got).error());
   const Status good = content != nullptr ? decode_block_content(*block, bytes_, seed_, *content)
                                          : check_block_stored(*block, bytes_, seed_);
   if (!good) return here(good.error());
-  at_ += block->stored_bytes;
+  offset_ += block->stored_bytes;
   ++footer_.blocks;
   footer_.content_bytes += block->content_bytes;
   if (content != nullptr) {
@@ -316,24 +317,24 @@ Result<std::unique_ptr<SnapshotSender>> SnapshotSender::open(env::Disk& disk, co
   std::string header(reader->offset(), '\0');
   RETURN_IF_ERROR(sender->file_->read(0, header));
   sender->seed_ = snapshot_seed(header);
-  sender->begins_.push_back(header.size());
+  sender->block_offsets_.push_back(header.size());
   return sender;
 }
 
 Result<bool> SnapshotSender::find(uint64_t offset) {
   std::array<char, kBlockHeaderBytes> header{};
   for (int step = 0; step < kHeadersPerStep; ++step) {
-    const uint64_t at = begins_.back();
+    const uint64_t at = block_offsets_.back();
     if (footer_found_ || offset < at) return true;
-    if (header.size() > size_ - std::min(size_, at)) return fail(ErrorCode::kMalformed, "snapshot: cut at {}", size_);
+    if (header.size() > size_ - std::min(size_, at)) return fail(ErrorCode::kMalformed, "snapshot: truncated at {}", size_);
     RETURN_IF_ERROR(file_->read(at, header));
     const ByteView bytes(header.data(), header.size());
     if (looks_like_footer(bytes)) {
       footer_found_ = true;
       return true;
     }
-    ASSIGN_OR_RETURN(const SnapshotBlock block, decode_block_header(bytes, begins_.size() - 1, seed_));
-    begins_.push_back(at + kBlockHeaderBytes + block.stored_bytes);
+    ASSIGN_OR_RETURN(const SnapshotBlock block, decode_block_header(bytes, block_offsets_.size() - 1, seed_));
+    block_offsets_.push_back(at + kBlockHeaderBytes + block.stored_bytes);
   }
   return false;
 }
@@ -342,12 +343,12 @@ Result<std::string> SnapshotSender::read(uint64_t offset, size_t bytes_max) {
   if (offset >= size_) return std::string();
   const uint64_t end = offset + std::min<uint64_t>(bytes_max, size_ - offset);
   // Start at the block that contains `offset`. The file header counts as part of the first block.
-  auto number = static_cast<uint64_t>(std::ranges::upper_bound(begins_, offset) - begins_.begin());
+  auto number = static_cast<uint64_t>(std::ranges::upper_bound(block_offsets_, offset) - block_offsets_.begin());
   number -= number > 0 ? 1 : 0;
-  const uint64_t from = offset < begins_.front() ? 0 : begins_[number];
+  const uint64_t from = offset < block_offsets_.front() ? 0 : block_offsets_[number];
   std::string bytes;
   const auto read_to = [&](uint64_t to) -> Status {
-    if (to > size_) return fail(ErrorCode::kMalformed, "snapshot: cut at {} of block {}", size_, number);
+    if (to > size_) return fail(ErrorCode::kMalformed, "snapshot: truncated at {} of block {}", size_, number);
     const size_t had = bytes.size();
     if (to - from <= had) return {};
     bytes.resize(to - from);
@@ -356,7 +357,7 @@ Result<std::string> SnapshotSender::read(uint64_t offset, size_t bytes_max) {
   RETURN_IF_ERROR(read_to(end));
   uint64_t at = from;
   if (at == 0) {
-    at = begins_.front();
+    at = block_offsets_.front();
     RETURN_IF_ERROR(read_to(at));
     const auto header = decode_snapshot_header(ByteView(bytes).substr(0, at));
     if (!header) return std::unexpected(header.error());
@@ -368,7 +369,7 @@ Result<std::string> SnapshotSender::read(uint64_t offset, size_t bytes_max) {
       const auto footer = decode_snapshot_footer(header, seed_);
       if (!footer) return std::unexpected(footer.error());
       at += kSnapshotFooterBytes;
-      if (at != size_) return fail(ErrorCode::kMalformed, "snapshot: bytes behind the footer");
+      if (at != size_) return fail(ErrorCode::kMalformed, "snapshot: extra bytes after the footer");
       break;
     }
     ASSIGN_OR_RETURN(const SnapshotBlock block, decode_block_header(header, number, seed_));
@@ -377,7 +378,7 @@ Result<std::string> SnapshotSender::read(uint64_t offset, size_t bytes_max) {
     const ByteView stored = ByteView(bytes).substr(at - from - block.stored_bytes, block.stored_bytes);
     RETURN_IF_ERROR(check_block_stored(block, stored, seed_));
     ++number;
-    if (number == begins_.size()) begins_.push_back(at);
+    if (number == block_offsets_.size()) block_offsets_.push_back(at);
   }
   return bytes.substr(offset - from, end - offset);
 }
@@ -409,33 +410,33 @@ Result<bool> SnapshotReceiver::resume() {
     if (auto reader = SnapshotReader::open_path(disk_, received_path(name_))) {
       REACHED(wal_snapshot_transfer_resumed);
       reader_ = std::move(*reader);
-      at_ = reader_->offset();
+      offset_ = reader_->offset();
     }
   }
   if (reader_ != nullptr) {
     // Keep only complete, intact blocks. The footer is always received again.
-    const auto looked = look_at_blocks(*reader_, at_);
-    more = looked && *looked;
+    const auto verified = verify_next_blocks(*reader_, offset_);
+    more = verified && *verified;
   }
   if (more) return false;
   reader_.reset();
-  RETURN_IF_ERROR(file_->resize(at_));
+  RETURN_IF_ERROR(file_->resize(offset_));
   RETURN_IF_ERROR(file_->sync());
-  durable_ = at_;
-  write_back_.begin_at(at_);
+  durable_ = offset_;
+  write_back_.begin_at(offset_);
   resumed_ = true;
   return true;
 }
 
 Status SnapshotReceiver::append(uint64_t offset, ByteView chunk) {
   ASSERT(resumed_);
-  if (offset != at_) return fail(ErrorCode::kOutOfRange, "a chunk at {}, expected at {}", offset, at_);
-  RETURN_IF_ERROR(file_->write(at_, chunk));
-  at_ += chunk.size();
-  RETURN_IF_ERROR(write_back_.note(*file_, at_));
-  if (at_ - durable_ >= kReceiveSyncBytes) {
+  if (offset != offset_) return fail(ErrorCode::kOutOfRange, "a chunk at {}, expected at {}", offset, offset_);
+  RETURN_IF_ERROR(file_->write(offset_, chunk));
+  offset_ += chunk.size();
+  RETURN_IF_ERROR(write_back_.on_written(*file_, offset_));
+  if (offset_ - durable_ >= kReceiveSyncBytes) {
     RETURN_IF_ERROR(file_->sync());
-    durable_ = at_;
+    durable_ = offset_;
   }
   return {};
 }
@@ -443,7 +444,7 @@ Status SnapshotReceiver::append(uint64_t offset, ByteView chunk) {
 Status SnapshotReceiver::begin_check() {
   ASSIGN_OR_RETURN(reader_, SnapshotReader::open_path(disk_, received_path(name_)));
   if (reader_->header().cluster != cluster_) {
-    return fail(ErrorCode::kForeign, "a snapshot of cluster {}, this is {}", reader_->header().cluster, cluster_);
+    return fail(ErrorCode::kForeign, "the snapshot belongs to cluster {}, not to cluster {}", reader_->header().cluster, cluster_);
   }
   if (reader_->header().group != name_.group || reader_->header().mark.last != name_.last) {
     return fail(ErrorCode::kMalformed, "a snapshot of group {} at index {}, not the one asked for",
@@ -455,16 +456,16 @@ Status SnapshotReceiver::begin_check() {
 Result<bool> SnapshotReceiver::check() {
   ASSERT(resumed_);
   if (checked_) return true;
-  if (durable_ != at_) {
+  if (durable_ != offset_) {
     RETURN_IF_ERROR(file_->sync());
-    durable_ = at_;
+    durable_ = offset_;
   }
   Result<bool> more = true;
   if (reader_ == nullptr) {
     if (Status begun = begin_check(); !begun) more = std::unexpected(std::move(begun).error());
   }
   uint64_t good_to = 0;
-  if (more) more = look_at_blocks(*reader_, good_to);
+  if (more) more = verify_next_blocks(*reader_, good_to);
   if (!more) {
     const ErrorCode code = more.error().code;
     if (code == ErrorCode::kMalformed || code == ErrorCode::kForeign || code == ErrorCode::kVersion ||

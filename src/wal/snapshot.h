@@ -57,7 +57,7 @@ class SnapshotWriter {
   // Deletes the partial file.
   [[nodiscard]] Status abandon();
   [[nodiscard]] uint64_t content_bytes() const { return footer_.content_bytes; }
-  [[nodiscard]] uint64_t file_bytes() const { return at_; }
+  [[nodiscard]] uint64_t file_bytes() const { return offset_; }
 
  private:
   SnapshotWriter(env::Disk& disk, const SnapshotHeader& header, bool compress);
@@ -71,7 +71,7 @@ class SnapshotWriter {
   std::unique_ptr<env::File> file_;
   std::string content_;
   std::string encoded_;
-  uint64_t at_ = 0;
+  uint64_t offset_ = 0;
   WriteBack write_back_;
   SnapshotFooter footer_;
 };
@@ -89,7 +89,7 @@ class SnapshotReader {
   [[nodiscard]] Result<bool> next(std::string& content) { return advance(&content); }
   // Verifies the next block without decompressing it. This is much faster but skips the whole-file checksum.
   [[nodiscard]] Result<bool> skip() { return advance(nullptr); }
-  [[nodiscard]] uint64_t offset() const { return at_; }
+  [[nodiscard]] uint64_t offset() const { return offset_; }
   [[nodiscard]] uint64_t blocks() const { return footer_.blocks; }
   [[nodiscard]] uint64_t content_bytes() const { return footer_.content_bytes; }
 
@@ -102,7 +102,7 @@ class SnapshotReader {
   uint64_t size_ = 0;
   SnapshotHeader header_;
   uint32_t seed_ = 0;
-  uint64_t at_ = 0;
+  uint64_t offset_ = 0;
   SnapshotFooter footer_;  // totals of the blocks read so far
   bool skipped_ = false;   // true once skip() has been called
   std::string bytes_;
@@ -138,7 +138,7 @@ class SnapshotSender {
   uint64_t size_ = 0;
   uint32_t seed_ = 0;
   // The offsets of the indexed blocks, followed by that of the next block or the footer. Takes 128 KiB per GiB.
-  std::vector<uint64_t> begins_;
+  std::vector<uint64_t> block_offsets_;
   bool footer_found_ = false;
 };
 
@@ -153,7 +153,7 @@ class SnapshotReceiver {
   // Scans part of the partial file. Returns true once offset() is the end of its last intact block.
   [[nodiscard]] Result<bool> resume();
   // Returns the offset of the next chunk. Valid once resume() has returned true.
-  [[nodiscard]] uint64_t offset() const { return at_; }
+  [[nodiscard]] uint64_t offset() const { return offset_; }
   // Returns the number of bytes that have been synced.
   [[nodiscard]] uint64_t durable_offset() const { return durable_; }
   // Fails with kOutOfRange if `offset` is not offset(), or with kNoSpace or kIo.
@@ -175,7 +175,7 @@ class SnapshotReceiver {
   ClusterId cluster_;
   SnapshotName name_;
   std::unique_ptr<env::File> file_;
-  uint64_t at_ = 0;
+  uint64_t offset_ = 0;
   uint64_t durable_ = 0;
   WriteBack write_back_;
   bool resumed_ = false;

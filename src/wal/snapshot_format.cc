@@ -66,7 +66,7 @@ Result<SnapshotHeader> decode_snapshot_header(ByteView bytes) {
   const ByteView membership = reader.sized();
   if (!reader.finished() || !header.group.is_set() || header.mark.last.index.value() > kProtocolNumberMax ||
       header.mark.last.term.value() > kProtocolNumberMax) {
-    return fail(ErrorCode::kMalformed, "snapshot: a header field that cannot be");
+    return fail(ErrorCode::kMalformed, "snapshot: invalid header field");
   }
   ASSIGN_OR_RETURN(header.mark.membership, Membership::decode(membership));
   return header;
@@ -120,10 +120,10 @@ Result<SnapshotBlock> decode_block_header(ByteView bytes, uint64_t number, uint3
   block.stored_bytes = load_le<uint32_t>(header + 20);
   block.stored_checksum = load_le<uint32_t>(header + 24);
   if (block.number != number)
-    return fail(ErrorCode::kMalformed, "block {}: block {} stands there", number, block.number);
+    return fail(ErrorCode::kMalformed, "block {}: found block {} instead", number, block.number);
   if (codec > static_cast<uint32_t>(SnapshotCodec::kZstd) || block.content_bytes > kSnapshotBlockBytesMax ||
       block.stored_bytes > block.content_bytes || block.content_bytes == 0) {
-    return fail(ErrorCode::kMalformed, "block {}: a field that cannot be", number);
+    return fail(ErrorCode::kMalformed, "block {}: invalid field", number);
   }
   block.codec = static_cast<SnapshotCodec>(codec);
   return block;
@@ -140,7 +140,7 @@ Status decode_block_content(const SnapshotBlock& block, ByteView stored, uint32_
   RETURN_IF_ERROR(check_block_stored(block, stored, seed));
   if (block.codec == SnapshotCodec::kPlain) {
     if (block.content_bytes != block.stored_bytes)
-      return fail(ErrorCode::kMalformed, "block {}: two lengths", block.number);
+      return fail(ErrorCode::kMalformed, "block {}: inconsistent lengths", block.number);
     content.assign(stored);
     return {};
   }

@@ -57,7 +57,7 @@ class SnapshotTest : public testing::Test {
     file.put(static_cast<char>(byte ^ (1 << (bit % 8))));
   }
   // Returns the raw bytes of a snapshot file.
-  std::string whole(const SnapshotName& name) {
+  std::string raw_file(const SnapshotName& name) {
     auto sender = SnapshotSender::open(*disk_, name).value();
     EXPECT_TRUE(sender->find(0).value());
     return sender->read(0, size_t{1} << 30).value();
@@ -99,7 +99,7 @@ TEST_F(SnapshotTest, TwoAreKept) {
 
 // A server loses its log but keeps the snapshots at 30 and 40. While catching up, it takes a snapshot at 20. Pruning
 // must ignore the later snapshots.
-TEST_F(SnapshotTest, LaterOnesThanTheLogHasReachedNeitherGoNorCount) {
+TEST_F(SnapshotTest, PruningIgnoresSnapshotsAheadOfTheLog) {
   for (uint64_t index : {10, 20, 30, 40}) write(index, true);
   EXPECT_EQ(prune_snapshots(*disk_, GroupId(1), LogIndex(20)).value().last.index, LogIndex(10));
   EXPECT_EQ(list_snapshots(*disk_)->size(), 4U);
@@ -126,10 +126,10 @@ TEST_F(SnapshotTest, EachRottenBitIsFoundAndTheOlderOneServes) {
   EXPECT_EQ(survey.damaged[0].first, name);
 }
 
-TEST_F(SnapshotTest, ATransferGoesOnWhereItBroke) {
+TEST_F(SnapshotTest, AnInterruptedTransferResumes) {
   const SnapshotName name = write(10, true);
   std::string path = path_ + "/" + snapshot_path(name);
-  const std::string bytes = whole(name);
+  const std::string bytes = raw_file(name);
   std::filesystem::remove(path);
   {
     auto receiver = receive(ClusterId(7), name);
@@ -148,9 +148,9 @@ TEST_F(SnapshotTest, ATransferGoesOnWhereItBroke) {
   EXPECT_EQ(read(name), content_);
 }
 
-TEST_F(SnapshotTest, WhatWasNotAskedForIsRemoved) {
+TEST_F(SnapshotTest, AWrongSnapshotIsDeleted) {
   const SnapshotName name = write(10, true);
-  const std::string bytes = whole(name);
+  const std::string bytes = raw_file(name);
   const SnapshotName other{.group = GroupId(1), .last = {.term = Term(3), .index = LogIndex(11)}};
   auto receiver = receive(ClusterId(7), other);
   ASSERT_TRUE(receiver->append(0, bytes));

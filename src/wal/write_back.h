@@ -13,17 +13,17 @@ inline constexpr uint64_t kWriteBackBytes = uint64_t{128} << 10;
 class WriteBack {
  public:
   // Records that the file is written up to `end`, and flushes if enough data has accumulated.
-  [[nodiscard]] Status note(env::File& file, uint64_t end) {
-    if (end < done_ + kWriteBackBytes) return {};
-    const uint64_t from = done_;
-    done_ = end;
+  [[nodiscard]] Status on_written(env::File& file, uint64_t end) {
+    if (end < flushed_offset_ + kWriteBackBytes) return {};
+    const uint64_t from = flushed_offset_;
+    flushed_offset_ = end;
     return file.write_back(from, end - from);
   }
   // Records that the bytes before `end` need no flushing.
-  void begin_at(uint64_t end) { done_ = end; }
+  void begin_at(uint64_t end) { flushed_offset_ = end; }
 
  private:
-  uint64_t done_ = 0;
+  uint64_t flushed_offset_ = 0;
 };
 
 }  // namespace conclave::wal

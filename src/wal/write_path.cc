@@ -46,7 +46,7 @@ Status choose_write_path(env::Disk& disk, env::Clock* clock, WritePath& path, st
       // A full disk must not prevent startup, because the log may still have spare segments.
       REACHED(wal_no_space_for_probe);
       path = WritePath::kBuffered;
-      explanation = "buffered writes and fdatasync: there is no space to try others";
+      explanation = "buffered writes and fdatasync: no disk space to test direct I/O";
       return disk.remove(kProbePath);
     }
     RETURN_IF_ERROR(written);
@@ -65,18 +65,18 @@ Status choose_write_path(env::Disk& disk, env::Clock* clock, WritePath& path, st
   if (!direct) {
     if (direct.error().code != ErrorCode::kInvalidArgument) return std::unexpected(std::move(direct).error());
     path = WritePath::kBuffered;
-    explanation = "buffered writes and fdatasync: the file system takes no direct ones";
+    explanation = "buffered writes and fdatasync: the file system does not support direct I/O";
   } else if (path == WritePath::kDirect) {
     explanation = "direct writes, as configured";
   } else if (clock == nullptr) {
     path = WritePath::kDirect;
-    explanation = "direct writes: the file system takes them";
+    explanation = "direct writes: supported by the file system";
   } else {
     ASSIGN_OR_RETURN(const auto buffered, disk.open(kProbePath, {.mode = env::OpenMode::kWrite}));
     ASSIGN_OR_RETURN(const int64_t buffered_time, measure(*buffered));
     ASSIGN_OR_RETURN(const int64_t direct_time, measure(**direct));
     path = direct_time <= buffered_time ? WritePath::kDirect : WritePath::kBuffered;
-    explanation = fmt::format("{} writes: of 4 KiB the best of {} took {} direct and {} with fdatasync (us)",
+    explanation = fmt::format("{} writes: the fastest of {} 4 KiB writes took {} us direct and {} us with fdatasync",
                               to_string(path), kRounds, direct_time / 1000, buffered_time / 1000);
   }
   return disk.remove(kProbePath);

@@ -1,11 +1,11 @@
 #!/usr/bin/python3
-"""kill -9 of real servers under load: nothing acknowledged is lost, no revision goes back, and how long writes stood still.
+"""Kills real servers under load, checks that no acknowledged write is lost, and measures how long writes pause.
 
 kill_loop.py [--system conclave|etcd] [--conclave BINARY] --writers BINARY [--kills 50] [--seed S] [--clients 16]
 
-A cluster of three; sixteen writers (writers.cc, which holds what must be true); then again and again a server is killed,
-every other time the leader, and started again a little later. Prints each gap in the writes and, at the end, their median
-and maximum. Exit code 1: something acknowledged is not there, or went back.
+Runs three servers and sixteen writers (writers.cc, which does the checking). It repeatedly kills a server with SIGKILL,
+the leader every other time, and restarts it. Prints each pause in the writes, and finally their median and maximum.
+Exits with status 1 if an acknowledged write is missing or a revision decreased.
 """
 import argparse
 import contextlib
@@ -46,8 +46,8 @@ class Writers:
             self._arrived.notify_all()
 
     def ask(self, command, answer, limit=90):
-        """Sends the command; the line that begins with `answer`, in the order asked."""
-        with contextlib.suppress(OSError):  # it has said why it ended
+        """Sends the command and returns the next output line that starts with `answer`."""
+        with contextlib.suppress(OSError):  # if the process exited, its output has the reason
             self.process.stdin.write(command + "\n")
         with self._arrived:
             self._arrived.wait_for(lambda: self._lines or self._over, limit)
@@ -76,7 +76,7 @@ class Writers:
 
 
 def wait_for_writes(writers, clients, limit=60):
-    """Until all writers can have gone on; the longest time without any acknowledgement."""
+    """Waits until the writers make progress again and returns the longest pause between acknowledgements."""
     longest, acknowledged, end = 0.0, 0, time.monotonic() + limit
     while time.monotonic() < end:
         time.sleep(0.05)
@@ -89,7 +89,7 @@ def wait_for_writes(writers, clients, limit=60):
 
 
 def state_of(options, server):
-    """What the server itself holds, without asking the others."""
+    """Reads the server's local state, without contacting the other servers."""
     done = subprocess.run([options.conclave, "kv", "get", "crash/", "--prefix", "--serializable", "-o", "json",
                            "--endpoints", server.endpoint], capture_output=True, text=True, timeout=30, check=False)
     return json.loads(done.stdout) if done.returncode == 0 else None
@@ -117,7 +117,7 @@ def run(options):
                 victim = leader if kill_leader else rng.choice([s for s in servers.servers if s is not leader])
                 total += writers.mark()[1]
                 victim.kill()
-                # Answers that were on their way are none of the new leader's; the gap may be over already.
+                # Responses that were already in flight do not show that a new leader exists.
                 at_once, acknowledged = writers.mark()
                 total += acknowledged
                 gap, acknowledged = wait_for_writes(writers, options.clients)
@@ -126,7 +126,7 @@ def run(options):
                 answered = writers.check()
                 if answered == 0:
                     raise Violation("nobody answered a read")
-                # Long enough, now and then, that it comes back far behind.
+                # Sometimes wait long enough that the server falls far behind.
                 time.sleep(rng.choice([0.0, 0.1, 0.3, 1.0]))
                 victim.start()
                 cluster.wait_until(f"{victim.name} is healthy", victim.healthy, 60)

@@ -35,20 +35,20 @@ using namespace std::chrono_literals;
 constexpr std::string_view kTxnPath = "/etcdserverpb.KV/Txn";
 constexpr std::string_view kRangePath = "/etcdserverpb.KV/Range";
 // After this timeout a request is retried on another server, because it may have been forwarded to a dead leader.
-constexpr Duration kAttempt = 200ms;
-constexpr Duration kReadAttempt = 1s;
+constexpr Duration kWriteTimeout = 200ms;
+constexpr Duration kReadTimeout = 1s;
 constexpr Duration kPauseAfterFailure = 5ms;
 // With two of three servers running, an outage of this length is a violation.
-constexpr Duration kSilenceMax = 60s;
+constexpr Duration kOutageMax = 60s;
 
-void say(const std::string& line) {
+void print_line(const std::string& line) {
   std::fwrite(line.data(), 1, line.size(), stdout);
   std::fputc('\n', stdout);
   std::fflush(stdout);
 }
 
 [[noreturn]] void violation(const std::string& what) {
-  say("VIOLATION " + what);
+  print_line("VIOLATION " + what);
   std::_Exit(1);
 }
 
@@ -60,20 +60,20 @@ struct Record {
 };
 
 // The state acknowledged when a read starts. The read must not return anything older.
-struct Floor {
+struct ReadLowerBound {
   int64_t revision = 0;
   std::vector<uint64_t> acknowledged;
 };
 
-class World {
+class Workload {
  public:
-  World(const std::vector<cli::Endpoint>& endpoints, size_t clients) {
+  Workload(const std::vector<cli::Endpoint>& endpoints, size_t clients) {
     const auto run = static_cast<uint64_t>(to_nanoseconds(clock_.now()));
     prefix_ = fmt::format("crash/{:x}/", run);
     for (const cli::Endpoint& endpoint : endpoints) {
       // Reads use separate connections so that they do not queue behind writes.
-      writing_.push_back(net::Channel::make(loop_, endpoint.host, endpoint.port, endpoint.tls));
-      reading_.push_back(net::Channel::make(loop_, endpoint.host, endpoint.port, endpoint.tls));
+      write_channels_.push_back(net::Channel::make(loop_, endpoint.host, endpoint.port, endpoint.tls));
+      read_channels_.push_back(net::Channel::make(loop_, endpoint.host, endpoint.port, endpoint.tls));
     }
     terms_.resize(endpoints.size());
     for (size_t i = 0; i < clients; ++i) records_.push_back({.key = fmt::format("{}{:04}", prefix_, i)});
@@ -82,8 +82,8 @@ class World {
   void run() {
     loop_.post([this] {
       last_ack_ = clock_.now();
-      for (size_t i = 0; i < records_.size(); ++i) write(i, i % writing_.size());
-      watch_silence();
+      for (size_t i = 0; i < records_.size(); ++i) write(i, i % write_channels_.size());
+      watch_for_outage();
     });
     std::thread commands([this]() noexcept {
       for (std::string line; std::getline(std::cin, line);) {
@@ -100,8 +100,8 @@ class World {
   void command(const std::string& line) {
     if (line == "mark") {
       const Duration gap = std::max(longest_gap_, clock_.now() - last_ack_);
-      say(fmt::format("mark gap_ms={:.1f} acknowledged={}", std::chrono::duration<double, std::milli>(gap).count(),
-                      std::exchange(acknowledged_, 0)));
+      print_line(fmt::format("mark gap_ms={:.1f} acknowledged={}",
+                             std::chrono::duration<double, std::milli>(gap).count(), std::exchange(acknowledged_, 0)));
       longest_gap_ = Duration::zero();  // an ongoing gap is reported again with its full length
     } else if (line == "check") {
       check([] {});
@@ -113,9 +113,9 @@ class World {
     }
   }
 
-  void watch_silence() {
-    if (!stopping_ && clock_.now() - last_ack_ > kSilenceMax) violation("no write was acknowledged for a minute");
-    loop_.call_at(loop_.now() + 1s, [this] { watch_silence(); });
+  void watch_for_outage() {
+    if (!stopping_ && clock_.now() - last_ack_ > kOutageMax) violation("no write was acknowledged for a minute");
+    loop_.call_at(loop_.now() + 1s, [this] { watch_for_outage(); });
   }
 
   [[nodiscard]] std::string request(const Record& record) const {
@@ -133,24 +133,24 @@ class World {
 
   void write(size_t client, size_t endpoint) {
     if (stopping_) return;
-    const int64_t floor = revision_;
-    writing_[endpoint]->call(kTxnPath, request(records_[client]), kAttempt,
-                             [this, client, endpoint, floor](const net::GrpcStatus& status, ByteView message) {
-                               if (status.ok()) {
-                                 answered(client, endpoint, floor, message);
-                                 return write(client, endpoint);
-                               }
-                               loop_.call_at(loop_.now() + kPauseAfterFailure, [this, client, endpoint] {
-                                 write(client, (endpoint + 1) % writing_.size());
-                               });
-                             });
+    const int64_t lower_bound = revision_;
+    write_channels_[endpoint]->call(
+        kTxnPath, request(records_[client]), kWriteTimeout,
+        [this, client, endpoint, lower_bound](const net::GrpcStatus& status, ByteView message) {
+          if (status.ok()) {
+            on_write_response(client, endpoint, lower_bound, message);
+            return write(client, endpoint);
+          }
+          loop_.call_at(loop_.now() + kPauseAfterFailure,
+                        [this, client, endpoint] { write(client, (endpoint + 1) % write_channels_.size()); });
+        });
   }
 
   // Handles a write's response. The value was written either by this attempt or by an earlier one that timed out.
-  void answered(size_t client, size_t endpoint, int64_t floor, ByteView message) {
+  void on_write_response(size_t client, size_t endpoint, int64_t lower_bound, ByteView message) {
     etcdserverpb::TxnResponse response;
     if (!response.ParseFromArray(message.data(), static_cast<int>(message.size()))) violation("unreadable answer");
-    see(endpoint, floor, response.header());
+    check_header(endpoint, lower_bound, response.header());
     Record& record = records_[client];
     const uint64_t next = record.acknowledged + 1;
     if (response.succeeded()) {
@@ -173,9 +173,9 @@ class World {
   }
 
   // Checks that revisions never decrease across the cluster, and that terms never decrease on one server.
-  void see(size_t endpoint, int64_t floor, const etcdserverpb::ResponseHeader& header) {
-    if (header.revision() < floor) {
-      violation(fmt::format("revision {} after {} had been seen", header.revision(), floor));
+  void check_header(size_t endpoint, int64_t lower_bound, const etcdserverpb::ResponseHeader& header) {
+    if (header.revision() < lower_bound) {
+      violation(fmt::format("revision {} after {} had been seen", header.revision(), lower_bound));
     }
     if (header.raft_term() < terms_[endpoint]) {
       violation(fmt::format("term {} after {} at one server", header.raft_term(), terms_[endpoint]));
@@ -190,17 +190,18 @@ class World {
   void check(std::function<void()> done) {
     struct Progress {
       size_t endpoint = 0;
-      size_t answered = 0;
+      size_t on_write_response = 0;
       Instant end;
       std::function<void()> done;
     };
-    read(std::make_shared<Progress>(Progress{.end = clock_.now() + kSilenceMax, .done = std::move(done)}));
+    read(std::make_shared<Progress>(Progress{.end = clock_.now() + kOutageMax, .done = std::move(done)}));
   }
   template <class Progress>
   void read(const std::shared_ptr<Progress>& progress) {
-    if (progress->endpoint == reading_.size()) {
-      if (progress->answered > 0) {
-        say(fmt::format("checked keys={} endpoints={} revision={}", records_.size(), progress->answered, revision_));
+    if (progress->endpoint == read_channels_.size()) {
+      if (progress->on_write_response > 0) {
+        print_line(fmt::format("checked keys={} endpoints={} revision={}", records_.size(), progress->on_write_response,
+                               revision_));
         return progress->done();
       }
       if (clock_.now() > progress->end) violation("no server answered a read for a minute");
@@ -211,35 +212,35 @@ class World {
     etcdserverpb::RangeRequest request;
     request.set_key(prefix_);
     request.set_range_end(cli::end_of_prefix(prefix_));
-    Floor floor{.revision = revision_, .acknowledged = {}};
-    for (const Record& record : records_) floor.acknowledged.push_back(record.acknowledged);
+    ReadLowerBound lower_bound{.revision = revision_, .acknowledged = {}};
+    for (const Record& record : records_) lower_bound.acknowledged.push_back(record.acknowledged);
     const size_t endpoint = progress->endpoint++;
-    reading_[endpoint]->call(
-        kRangePath, request.SerializeAsString(), kReadAttempt,
-        [this, progress, endpoint, floor = std::move(floor)](const net::GrpcStatus& status, ByteView message) {
-          if (status.ok()) {
-            compare(endpoint, floor, message);
-            ++progress->answered;
-          }
-          read(progress);
-        });
+    read_channels_[endpoint]->call(kRangePath, request.SerializeAsString(), kReadTimeout,
+                                   [this, progress, endpoint, lower_bound = std::move(lower_bound)](
+                                       const net::GrpcStatus& status, ByteView message) {
+                                     if (status.ok()) {
+                                       compare(endpoint, lower_bound, message);
+                                       ++progress->on_write_response;
+                                     }
+                                     read(progress);
+                                   });
   }
 
-  void compare(size_t endpoint, const Floor& floor, ByteView message) {
+  void compare(size_t endpoint, const ReadLowerBound& lower_bound, ByteView message) {
     etcdserverpb::RangeResponse response;
     if (!response.ParseFromArray(message.data(), static_cast<int>(message.size()))) violation("unreadable answer");
-    see(endpoint, floor.revision, response.header());
+    check_header(endpoint, lower_bound.revision, response.header());
     std::map<std::string, const mvccpb::KeyValue*> found;
     for (const mvccpb::KeyValue& kv : response.kvs()) found[kv.key()] = &kv;
     for (size_t i = 0; i < records_.size(); ++i) {
       const auto kv = found.find(records_[i].key);
       if (kv == found.end()) {
-        if (floor.acknowledged[i] > 0) violation(fmt::format("{} is missing", records_[i].key));
+        if (lower_bound.acknowledged[i] > 0) violation(fmt::format("{} is missing", records_[i].key));
         continue;
       }
       const uint64_t value = std::strtoull(kv->second->value().c_str(), nullptr, 10);
-      if (value < floor.acknowledged[i]) {
-        violation(fmt::format("{} is {}, {} was acknowledged", records_[i].key, value, floor.acknowledged[i]));
+      if (value < lower_bound.acknowledged[i]) {
+        violation(fmt::format("{} is {}, {} was acknowledged", records_[i].key, value, lower_bound.acknowledged[i]));
       }
       // The key's version shows that each value was written exactly once.
       if (static_cast<uint64_t>(kv->second->version()) != value) {
@@ -255,8 +256,8 @@ class World {
   env::PosixClock clock_;
   net::Loop loop_{clock_};
   std::string prefix_;
-  std::vector<std::unique_ptr<net::Channel>> writing_;
-  std::vector<std::unique_ptr<net::Channel>> reading_;
+  std::vector<std::unique_ptr<net::Channel>> write_channels_;
+  std::vector<std::unique_ptr<net::Channel>> read_channels_;
   std::vector<Record> records_;
   std::vector<uint64_t> terms_;  // the highest term seen from each endpoint
   uint64_t cluster_ = 0;
@@ -277,7 +278,7 @@ int run(int argc, char** argv) {
     fmt::print(stderr, "writers: {}\n", endpoints.error().message);
     return 64;
   }
-  World world(*endpoints, argc == 3 ? std::strtoul(argv[2], nullptr, 10) : 16);
+  Workload world(*endpoints, argc == 3 ? std::strtoul(argv[2], nullptr, 10) : 16);
   world.run();
   return 0;
 }

@@ -18,8 +18,8 @@ constexpr ClusterId kCluster{7};
 // The length of a time step, which is also the network latency.
 constexpr Duration kStep = milliseconds(1);
 // Disk work takes longer than a step, so that writes queue up.
-constexpr Duration kDiskWork = 2 * kStep;
-constexpr Duration kQuiet = milliseconds(20);
+constexpr Duration kDiskLatency = 2 * kStep;
+constexpr Duration kIdleMarkDelay = milliseconds(20);
 
 }  // namespace
 
@@ -34,7 +34,7 @@ Cluster::Cluster(const ClusterOptions& options) : options_(options) {
     server.cluster = this;
     server.id = NodeId(id);
     server.disk = std::make_unique<sim::TraceDisk>();
-    if (id <= options.voters) lay_out(server, membership);
+    if (id <= options.voters) bootstrap_disk(server, membership);
   }
 }
 
@@ -44,7 +44,7 @@ StorageOptions Cluster::storage_options(NodeId id) const {
   return options;
 }
 
-void Cluster::lay_out(Server& server, const Membership& membership) {
+void Cluster::bootstrap_disk(Server& server, const Membership& membership) {
   auto opened = Storage::open(*server.disk, clock_, storage_options(server.id));
   ASSERT_MSG(opened.has_value(), "{}", opened.error().message);
   opened->storage->add(PersistJob{
@@ -61,9 +61,9 @@ void Cluster::lay_out(Server& server, const Membership& membership) {
 void Cluster::start(NodeId id) {
   Server& server = servers_.at(id);
   server.boot = server.boot.next();
-  hook(server);
+  install_disk_hook(server);
   auto opened = Storage::open(*server.disk, clock_, storage_options(id));
-  if (server.id == options_.victim && left_) {
+  if (server.id == options_.victim && crash_image_) {
     if (opened) opened->storage.reset();  // must be destroyed before its disk
     crash(server);
     return;
@@ -71,7 +71,7 @@ void Cluster::start(NodeId id) {
   if (opened) {
     begin(server, std::move(*opened));
   } else {
-    violate(server, "its disk cannot be opened: " + opened.error().message);
+    report_violation(server, "its disk cannot be opened: " + opened.error().message);
   }
 }
 
@@ -83,7 +83,7 @@ void Cluster::begin(Server& server, Storage::Opened opened) {
   } else {
     found.keyspace = std::make_unique<keyspace::Keyspace>();
   }
-  check_found(server, opened, found);
+  check_recovered(server, opened, found);
   check_.note_found(server.id.value(), found.recovered, false);
   check_.note_begun(server.id.value());
   if (found.keyspace->applied().value() > 0) {
@@ -104,18 +104,18 @@ void Cluster::begin(Server& server, Storage::Opened opened) {
   server.worked_at = now_;
   server.disk_busy_until = now_;
   server.replica->start(now_);
-  tell_links(server.id, Mail::Kind::kLinkUp);
+  queue_link_events(server.id, NetworkEvent::Kind::kLinkUp);
   turn(server);
 }
 
-void Cluster::hook(Server& server) {
+void Cluster::install_disk_hook(Server& server) {
   if (server.id != options_.victim) return;
   calls_ = 0;
   server.disk->set_hook([this, &server](std::string_view) {
-    if (!counting_ || left_) return;
+    if (!counting_ || crash_image_) return;
     ++calls_;
     if (visit_) visit_(*server.disk, calls_);
-    if (const auto point = crash_now(*server.disk)) left_ = point->image_of(*server.disk);
+    if (const auto point = crash_now(*server.disk)) crash_image_ = point->image_of(*server.disk);
   });
 }
 
@@ -136,55 +136,55 @@ void Cluster::crash(Server& server) {
   server.inbox.clear();
   server.results.clear();
   server.is_replaced = false;
-  server.disk = std::make_unique<sim::TraceDisk>(*left_);
-  left_.reset();
+  server.disk = std::make_unique<sim::TraceDisk>(*crash_image_);
+  crash_image_.reset();
   restart_at_ = now_ + plan_->down;
   std::erase_if(pending_, [&](const auto& request) { return request.second.at == server.id; });
-  tell_links(server.id, Mail::Kind::kLinkBroken);
+  queue_link_events(server.id, NetworkEvent::Kind::kLinkBroken);
 }
 
-void Cluster::violate(const Server& server, std::string_view what) {
-  check_.violate(fmt::format("server {}, boot {}: {}", server.id, server.boot, what));
+void Cluster::report_violation(const Server& server, std::string_view what) {
+  check_.report_violation(fmt::format("server {}, boot {}: {}", server.id, server.boot, what));
 }
 
 // ---- Checks after recovery ----
 
-void Cluster::check_found(const Server& server, const Storage::Opened& opened, const FoundReplica& found) {
+void Cluster::check_recovered(const Server& server, const Storage::Opened& opened, const FoundReplica& found) {
   const Recovered& recovered = found.recovered;
-  if (opened.discarded) violate(server, "a crash made it give up its disk: " + opened.discard_reason);
-  if (!opened.recovery.holes.empty()) violate(server, "a crash is taken for damage: a hole");
-  if (opened.recovery.unknown_groups) violate(server, "a crash is taken for damage: groups may be missing");
+  if (opened.discarded) report_violation(server, "the disk was discarded after a crash: " + opened.discard_reason);
+  if (!opened.recovery.holes.empty()) report_violation(server, "a crash was mistaken for corruption: a hole");
+  if (opened.recovery.unknown_groups) report_violation(server, "a crash was mistaken for corruption: groups may be missing");
   if (found.keyspace->applied() != recovered.snapshot.last.index) {
-    violate(server, fmt::format("the state of {} stands for the snapshot of {}", found.keyspace->applied(),
-                                recovered.snapshot.last.index));
+    report_violation(server, fmt::format("the state at {} was loaded for the snapshot at {}", found.keyspace->applied(),
+                                         recovered.snapshot.last.index));
   }
   LogIndex next = recovered.entries.empty() ? recovered.last.index.next() : recovered.entries.front().index;
   if (next > recovered.snapshot.last.index.next()) {
-    violate(server, fmt::format("between its snapshot of {} and its first entry {} nothing is there",
-                                recovered.snapshot.last.index, next));
+    report_violation(server, fmt::format("entries are missing between the snapshot at {} and the first entry {}",
+                                         recovered.snapshot.last.index, next));
   }
   for (const Entry& entry : recovered.entries) {
-    if (entry.index != next) violate(server, fmt::format("entry {} follows on {}", entry.index, next.prev()));
+    if (entry.index != next) report_violation(server, fmt::format("entry {} follows on {}", entry.index, next.prev()));
     ++next;
   }
   const Promises& promised = server.promises;
   if (recovered.vote.term < promised.term || recovered.vote.incarnation < promised.incarnation) {
-    violate(server, fmt::format("it spoke of term {} as identity {}, and finds {} and {}", promised.term,
-                                promised.incarnation, recovered.vote.term, recovered.vote.incarnation));
+    report_violation(server, fmt::format("it sent term {} and incarnation {}, but recovered {} and {}", promised.term,
+                                         promised.incarnation, recovered.vote.term, recovered.vote.incarnation));
   }
   if (recovered.vote.term == promised.term && promised.candidate.is_set() &&
       recovered.vote.candidate != promised.candidate) {
-    violate(server, fmt::format("in term {} it voted for {}, and finds that it did for {}", promised.term,
-                                promised.candidate, recovered.vote.candidate));
+    report_violation(server, fmt::format("in term {} it voted for {}, but recovered a vote for {}", promised.term,
+                                         promised.candidate, recovered.vote.candidate));
   }
   // Compare only within one term, because a later leader may have truncated acknowledged entries.
   if (recovered.vote.term == promised.match_term && recovered.last.index < promised.match) {
-    violate(server, fmt::format("in term {} it acknowledged entries to {}, and finds them to {}", promised.match_term,
-                                promised.match, recovered.last.index));
+    report_violation(server, fmt::format("in term {} it acknowledged entries to {}, but recovered only up to {}",
+                                         promised.match_term, promised.match, recovered.last.index));
   }
   if (recovered.snapshot.last.index < promised.installed) {
-    violate(server, fmt::format("it said that the snapshot of {} is installed, and finds that of {}",
-                                promised.installed, recovered.snapshot.last.index));
+    report_violation(server, fmt::format("it acknowledged the snapshot at {}, but recovered the snapshot at {}",
+                                         promised.installed, recovered.snapshot.last.index));
   }
 }
 
@@ -192,29 +192,30 @@ void Cluster::check_found(const Server& server, const Storage::Opened& opened, c
 void Cluster::check_written(Server& server) {
   const raft::Raft& raft = server.replica->raft();
   const Membership& membership = raft.membership();
-  const bool is_known = membership == server.durable.membership ||
-                        std::ranges::find(server.under_way, membership, &Written::membership) != server.under_way.end();
+  const bool is_known =
+      membership == server.durable.membership ||
+      std::ranges::find(server.in_flight, membership, &LogStateAtWrite::membership) != server.in_flight.end();
   if (!is_known) {
-    violate(server, fmt::format("it had the configuration {}, and finds {}", server.durable.membership.describe(),
-                                membership.describe()));
+    report_violation(server, fmt::format("it had the configuration {}, but recovered {}",
+                                         server.durable.membership.describe(), membership.describe()));
   }
-  const Written found{.vote = raft.vote(), .last = raft.log().last(), .membership = membership};
+  const LogStateAtWrite found{.vote = raft.vote(), .last = raft.log().last(), .membership = membership};
   if (server.id == options_.victim && crashes_ > 0) {
-    const Written& durable = server.durable;
+    const LogStateAtWrite& durable = server.durable;
     found_ = {.snapshot = raft.snapshot().last,
               .membership = membership.describe(),
-              .had_write_under_way = !server.under_way.empty(),
-              .has_write_under_way = found.vote != durable.vote || found.last != durable.last};
+              .had_write_in_flight = !server.in_flight.empty(),
+              .in_flight_write_survived = found.vote != durable.vote || found.last != durable.last};
   }
   server.durable = found;
-  server.under_way.clear();
+  server.in_flight.clear();
 }
 
 // Records the term, identity, vote and acknowledgement in an outgoing message. All of them must survive a crash.
-void Cluster::note_promises(Server& server, ByteView frame) {
+void Cluster::record_promises(Server& server, ByteView frame) {
   if (frame.empty() || frame.front() != static_cast<char>(FrameKind::kConsensus)) return;
   const auto decoded = raft::OwnedMessage::decode(frame.substr(1));
-  if (!decoded) return violate(server, "it sends what cannot be decoded");
+  if (!decoded) return report_violation(server, "it sent a malformed message");
   const raft::Message& message = decoded->message();
   Promises& promises = server.promises;
   const auto note_term = [&](Term term) {
@@ -246,7 +247,7 @@ uint64_t Cluster::promises_hash() const {
   uint64_t hash = operations_.size() - pending_.size() + changes_made_.size();
   for (const uint64_t value :
        {promises.term.value(), promises.incarnation.value(), promises.candidate.value(), promises.match_term.value(),
-        promises.match.value(), promises.installed.value(), uint64_t{victim.under_way.size()}}) {
+        promises.match.value(), promises.installed.value(), uint64_t{victim.in_flight.size()}}) {
     hash = (hash ^ value) * 0xbf58476d1ce4e5b9ULL;
     hash ^= hash >> 29;
   }
@@ -277,7 +278,7 @@ void Cluster::step() {
     restart_at_ = kNever;
     start(options_.victim);
   }
-  for (const Mail& mail : std::exchange(mail_, {})) deliver(mail);
+  for (const NetworkEvent& event : std::exchange(network_events_, {})) deliver(event);
   for (auto& [id, server] : servers_) {
     if (server.replica == nullptr) continue;
     take_results(server);
@@ -287,7 +288,7 @@ void Cluster::step() {
 }
 
 bool Cluster::is_quiet() const {
-  return mail_.empty() && std::ranges::none_of(servers_, [](const auto& each) {
+  return network_events_.empty() && std::ranges::none_of(servers_, [](const auto& each) {
            const Server& server = each.second;
            return server.replica != nullptr &&
                   (server.replica->has_work() || server.storage->has_work() || !server.inbox.empty() ||
@@ -300,7 +301,7 @@ Instant Cluster::next_deadline() const {
   for (const auto& [id, server] : servers_) {
     if (server.replica == nullptr) continue;
     next = std::min(next, server.replica->next_deadline());
-    if (server.wants_idle) next = std::min(next, server.worked_at + kQuiet);
+    if (server.wants_idle) next = std::min(next, server.worked_at + kIdleMarkDelay);
   }
   return next;
 }
@@ -310,9 +311,9 @@ void Cluster::take_results(Server& server) {
   for (StorageResult& result : std::exchange(server.results, {})) {
     if (const auto* persisted = std::get_if<Persisted>(&result)) {
       check_.note_durable(server.id.value(), persisted->sequence);
-      while (!server.under_way.empty() && server.under_way.front().sequence <= persisted->sequence) {
-        server.durable = server.under_way.front();
-        server.under_way.pop_front();
+      while (!server.in_flight.empty() && server.in_flight.front().sequence <= persisted->sequence) {
+        server.durable = server.in_flight.front();
+        server.in_flight.pop_front();
       }
     }
     server.replica->on_storage(now_, std::move(result));
@@ -336,67 +337,67 @@ void Cluster::work_disk(Server& server) {
   if (server.storage->has_work()) {
     worked = server.storage->work(server.results);
     server.worked_at = now_;
-    server.disk_busy_until = now_ + kDiskWork;
+    server.disk_busy_until = now_ + kDiskLatency;
     server.wants_idle = true;
-  } else if (server.wants_idle && now_ >= server.worked_at + kQuiet) {
+  } else if (server.wants_idle && now_ >= server.worked_at + kIdleMarkDelay) {
     const Result<bool> more = server.storage->idle(true, server.results);
     if (!more) worked = std::unexpected(more.error());
-    server.disk_busy_until = now_ + kDiskWork;
+    server.disk_busy_until = now_ + kDiskLatency;
     server.wants_idle = more && (*more || server.storage->wants_idle_mark());
   }
-  if (server.id == options_.victim && left_) return crash(server);
-  if (!worked) violate(server, "its disk failed: " + worked.error().message);
+  if (server.id == options_.victim && crash_image_) return crash(server);
+  if (!worked) report_violation(server, "its disk failed: " + worked.error().message);
 }
 
 // ---- Links ----
 
 bool Cluster::is_linked(NodeId a, NodeId b) const {
-  const auto stands = [&](NodeId id) {
+  const auto is_connected = [&](NodeId id) {
     const auto found = servers_.find(id);
     return found != servers_.end() && !found->second.is_cut_off;
   };
-  return stands(a) && stands(b);
+  return is_connected(a) && is_connected(b);
 }
 
-void Cluster::deliver(const Mail& mail) {
-  Server& server = servers_.at(mail.to);
+void Cluster::deliver(const NetworkEvent& event) {
+  Server& server = servers_.at(event.to);
   if (server.replica == nullptr) return;
-  switch (mail.kind) {
-    case Mail::Kind::kFrame:
-      if (is_linked(mail.from, mail.to)) server.replica->on_frame(now_, mail.from, mail.frame);
+  switch (event.kind) {
+    case NetworkEvent::Kind::kFrame:
+      if (is_linked(event.from, event.to)) server.replica->on_frame(now_, event.from, event.frame);
       return;
-    case Mail::Kind::kLinkUp:
-      server.replica->on_link_up(now_, mail.from);
+    case NetworkEvent::Kind::kLinkUp:
+      server.replica->on_link_up(now_, event.from);
       return;
-    case Mail::Kind::kLinkBroken:
-      server.replica->on_link_broken(now_, mail.from);
+    case NetworkEvent::Kind::kLinkBroken:
+      server.replica->on_link_broken(now_, event.from);
       return;
   }
 }
 
 // Queues a link event for both ends of each of the server's links.
-void Cluster::tell_links(NodeId id, Mail::Kind kind) {
+void Cluster::queue_link_events(NodeId id, NetworkEvent::Kind kind) {
   for (const auto& [other, server] : servers_) {
     if (other == id || server.replica == nullptr) continue;
-    if (kind == Mail::Kind::kLinkUp && !is_linked(id, other)) continue;
-    mail_.push_back({.kind = kind, .from = id, .to = other});
-    mail_.push_back({.kind = kind, .from = other, .to = id});
+    if (kind == NetworkEvent::Kind::kLinkUp && !is_linked(id, other)) continue;
+    network_events_.push_back({.kind = kind, .from = id, .to = other});
+    network_events_.push_back({.kind = kind, .from = other, .to = id});
   }
 }
 
 void Cluster::cut_off(NodeId id) {
   servers_.at(id).is_cut_off = true;
-  tell_links(id, Mail::Kind::kLinkBroken);
+  queue_link_events(id, NetworkEvent::Kind::kLinkBroken);
 }
 
 void Cluster::reconnect(NodeId id) {
   servers_.at(id).is_cut_off = false;
-  tell_links(id, Mail::Kind::kLinkUp);
+  queue_link_events(id, NetworkEvent::Kind::kLinkUp);
 }
 
 // ---- Clients ----
 
-Ticket Cluster::ask(NodeId at, sim::NodeOperation operation) {
+Ticket Cluster::start_request(NodeId at, sim::NodeOperation operation) {
   operation.called = now_;
   operations_.push_back(std::move(operation));
   pending_.emplace(++last_ticket_, Request{.at = at, .operation = operations_.size() - 1});
@@ -407,12 +408,12 @@ void Cluster::put(NodeId at, const std::string& key, const std::string& value) {
   etcdserverpb::PutRequest request;
   request.set_key(key);
   request.set_value(value);
-  const Ticket ticket = ask(at, {.kind = sim::NodeOperation::Kind::kPut, .key = key, .value = value});
+  const Ticket ticket = start_request(at, {.kind = sim::NodeOperation::Kind::kPut, .key = key, .value = value});
   servers_.at(at).replica->write(now_, ticket, {.kind = keyspace::CommandKind::kPut}, request.SerializeAsString());
 }
 
 void Cluster::get(NodeId at, const std::string& key) {
-  const Ticket ticket = ask(at, {.kind = sim::NodeOperation::Kind::kGet, .key = key});
+  const Ticket ticket = start_request(at, {.kind = sim::NodeOperation::Kind::kGet, .key = key});
   servers_.at(at).replica->read(now_, ticket);
 }
 
@@ -423,7 +424,7 @@ void Cluster::administer(NodeId at, const MemberChange& change) {
 
 void Cluster::answer(Ticket ticket, sim::NodeOutcome outcome, const std::function<void(sim::NodeOperation&)>& fill) {
   const auto request = pending_.extract(ticket);
-  if (request.empty()) return check_.violate(fmt::format("request {} is answered twice", ticket));
+  if (request.empty()) return check_.report_violation(fmt::format("request {} is answered twice", ticket));
   if (request.mapped().operation == SIZE_MAX) {
     if (outcome == sim::NodeOutcome::kDone) changes_made_.push_back(request.mapped().change);
     if (outcome == sim::NodeOutcome::kRefused) ++changes_refused_;
@@ -482,7 +483,7 @@ void Cluster::Server::store(StorageJob job) {
     // `replica` is already set, because its constructor submits no jobs.
     const raft::Raft& raft = replica->raft();
     cluster->check_.note_written(id.value(), persist->sequence, {.vote = raft.vote(), .last = raft.log().last()});
-    under_way.push_back({.sequence = persist->sequence,
+    in_flight.push_back({.sequence = persist->sequence,
                          .vote = raft.vote(),
                          .last = raft.log().last(),
                          .membership = raft.membership()});
@@ -491,40 +492,40 @@ void Cluster::Server::store(StorageJob job) {
 }
 
 void Cluster::Server::send(NodeId to, env::Lane, std::string frame) {
-  cluster->note_promises(*this, frame);
-  if (cluster->is_linked(id, to)) cluster->mail_.push_back({.from = id, .to = to, .frame = std::move(frame)});
+  cluster->record_promises(*this, frame);
+  if (cluster->is_linked(id, to)) cluster->network_events_.push_back({.from = id, .to = to, .frame = std::move(frame)});
 }
 
 void Cluster::Server::on_diverged(LogIndex index) {
-  cluster->violate(*this, fmt::format("its state at {} is not that of the others", index));
+  cluster->report_violation(*this, fmt::format("its state at {} differs from the other servers", index));
 }
 
 void Cluster::Server::on_outdated(uint64_t level) {
-  cluster->violate(*this, fmt::format("it meets feature level {}", level));
+  cluster->report_violation(*this, fmt::format("unsupported feature level {}", level));
 }
 
 // ---- Observers ----
 
 NodeId Cluster::leader() const {
-  const Server* leads = nullptr;
+  const Server* is_leader = nullptr;
   for (const auto& [id, server] : servers_) {
     if (server.replica == nullptr || server.replica->raft().status().role != raft::Role::kLeader) continue;
-    if (leads == nullptr || leads->replica->raft().status().term < server.replica->raft().status().term) {
-      leads = &server;
+    if (is_leader == nullptr || is_leader->replica->raft().status().term < server.replica->raft().status().term) {
+      is_leader = &server;
     }
   }
-  return leads == nullptr ? NodeId() : leads->id;
+  return is_leader == nullptr ? NodeId() : is_leader->id;
 }
 
 bool Cluster::is_member(NodeId id) const {
-  const NodeId leads = leader();
-  return leads.is_set() && replica(leads).raft().membership().contains(id);
+  const NodeId is_leader = leader();
+  return is_leader.is_set() && replica(is_leader).raft().membership().contains(id);
 }
 
-std::string Cluster::why_not_even() const {
-  const NodeId leads = leader();
-  if (!leads.is_set()) return "nobody leads";
-  const Replica& first = replica(leads);
+std::string Cluster::describe_divergence() const {
+  const NodeId is_leader = leader();
+  if (!is_leader.is_set()) return "nobody leads";
+  const Replica& first = replica(is_leader);
   const raft::Status leading = first.raft().status();
   const Membership& membership = first.raft().membership();
   if (membership.is_joint()) return "a change of membership is under way: " + membership.describe();
@@ -533,7 +534,7 @@ std::string Cluster::why_not_even() const {
     const Server& server = servers_.at(member.id);
     if (server.replica == nullptr) return fmt::format("server {} is down", member.id);
     const raft::Status status = server.replica->raft().status();
-    const bool follows = status.leader == leads && status.last == leading.last &&
+    const bool follows = status.leader == is_leader && status.last == leading.last &&
                          status.durable == leading.last.index && !server.replica->is_installing() &&
                          (status.proven || member.role != MemberRole::kVoter);
     if (!follows || server.replica->applied() != leading.last.index) {

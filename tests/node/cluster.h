@@ -47,12 +47,12 @@ struct CrashPlan {
 };
 
 // The state that the victim recovered after its latest crash.
-struct Found {
+struct RecoveredSummary {
   Position snapshot;
   std::string membership;
   // Whether a write was in flight at the crash, and whether that write survived.
-  bool had_write_under_way = false;
-  bool has_write_under_way = false;
+  bool had_write_in_flight = false;
+  bool in_flight_write_survived = false;
 };
 
 struct ClusterOptions {
@@ -77,7 +77,7 @@ class Cluster {
   void count_calls() { counting_ = true; }
   void visit_calls(Visit visit) { visit_ = std::move(visit); }
   void crash_at(const CrashPlan& plan) { plan_ = plan; }
-  void crash_no_more() { plan_.reset(); }
+  void disable_crashes() { plan_.reset(); }
   [[nodiscard]] uint64_t crashes() const { return crashes_; }
 
   // ---- Time ----
@@ -106,12 +106,12 @@ class Cluster {
   // Returns true if nothing is left to send, apply or write.
   [[nodiscard]] bool is_quiet() const;
   // Describes how the members differ in applied index or state. Returns an empty string if they have converged.
-  [[nodiscard]] std::string why_not_even() const;
+  [[nodiscard]] std::string describe_divergence() const;
   // Describes the acknowledged membership changes that are missing from the leader's configuration, if any.
   [[nodiscard]] std::string lost_changes() const;
   [[nodiscard]] uint64_t changes_refused() const { return changes_refused_; }
-  [[nodiscard]] std::string judge_history() const { return check_.judge(operations_); }
-  [[nodiscard]] const Found& found() const { return found_; }
+  [[nodiscard]] std::string check_history() const { return check_.judge(operations_); }
+  [[nodiscard]] const RecoveredSummary& found() const { return found_; }
   // Returns the first violation, or an empty string.
   [[nodiscard]] const std::string& violation() const { return check_.violation(); }
   // Hashes the victim's votes and acknowledgements. Equal disk images with equal hashes need only one check.
@@ -119,10 +119,10 @@ class Cluster {
 
  private:
   struct Clock final : env::Clock {
-    explicit Clock(const Instant& shown) : now_shown(shown) {}
-    Instant now() override { return now_shown; }
-    int64_t wall_milliseconds() override { return to_milliseconds(now_shown.time_since_epoch()); }
-    const Instant& now_shown;
+    explicit Clock(const Instant& shown) : current_time(shown) {}
+    Instant now() override { return current_time; }
+    int64_t wall_milliseconds() override { return to_milliseconds(current_time.time_since_epoch()); }
+    const Instant& current_time;
   };
   // The votes and acknowledgements that a server has sent, across all its restarts.
   struct Promises {
@@ -134,7 +134,7 @@ class Cluster {
     LogIndex installed;
   };
   // The state of a server's log after one write.
-  struct Written {
+  struct LogStateAtWrite {
     WriteSequence sequence;
     Vote vote;
     Position last;
@@ -158,8 +158,8 @@ class Cluster {
     bool is_cut_off = false;
     Promises promises;
     // The last write known to be durable, and the writes submitted after it.
-    Written durable;
-    std::deque<Written> under_way;
+    LogStateAtWrite durable;
+    std::deque<LogStateAtWrite> in_flight;
 
     void store(StorageJob job) override;
     void send(NodeId to, env::Lane lane, std::string frame) override;
@@ -185,7 +185,7 @@ class Cluster {
     void on_role_changed(const raft::Status&) override {}
   };
   // A frame or a link event. They share one queue so that they stay in order.
-  struct Mail {
+  struct NetworkEvent {
     enum class Kind : uint8_t { kFrame, kLinkUp, kLinkBroken } kind = Kind::kFrame;
     NodeId from;
     NodeId to;
@@ -197,33 +197,33 @@ class Cluster {
     MemberChange change;
   };
 
-  void lay_out(Server& server, const Membership& membership);
+  void bootstrap_disk(Server& server, const Membership& membership);
   [[nodiscard]] StorageOptions storage_options(NodeId id) const;
   void begin(Server& server, Storage::Opened opened);
-  void hook(Server& server);
+  void install_disk_hook(Server& server);
   [[nodiscard]] std::optional<CrashPoint> crash_now(const sim::TraceDisk& disk) const;
   void crash(Server& server);
   void step();
   [[nodiscard]] Instant next_deadline() const;
-  void deliver(const Mail& mail);
+  void deliver(const NetworkEvent& event);
   void take_results(Server& server);
   void turn(Server& server);
   void work_disk(Server& server);
   [[nodiscard]] bool is_linked(NodeId a, NodeId b) const;
-  void tell_links(NodeId id, Mail::Kind kind);
-  void note_promises(Server& server, ByteView frame);
-  void check_found(const Server& server, const Storage::Opened& opened, const FoundReplica& found);
+  void queue_link_events(NodeId id, NetworkEvent::Kind kind);
+  void record_promises(Server& server, ByteView frame);
+  void check_recovered(const Server& server, const Storage::Opened& opened, const FoundReplica& found);
   void check_written(Server& server);
-  Ticket ask(NodeId at, sim::NodeOperation operation);
+  Ticket start_request(NodeId at, sim::NodeOperation operation);
   void answer(Ticket ticket, sim::NodeOutcome outcome, const std::function<void(sim::NodeOperation&)>& fill = {});
-  void violate(const Server& server, std::string_view what);
+  void report_violation(const Server& server, std::string_view what);
 
   const ClusterOptions options_;
   Instant now_{std::chrono::seconds(1000)};
   Clock clock_{now_};
   sim::NodeCheck check_{sim::NodeCheck::Options{}};
   std::map<NodeId, Server> servers_;
-  std::deque<Mail> mail_;
+  std::deque<NetworkEvent> network_events_;
   std::vector<sim::NodeOperation> operations_;
   std::map<Ticket, Request> pending_;
   std::vector<MemberChange> changes_made_;
@@ -234,10 +234,11 @@ class Cluster {
   uint64_t calls_ = 0;  // disk calls since the victim's last start
   Visit visit_;
   std::optional<CrashPlan> plan_;
-  std::optional<sim::TraceImage> left_;  // the disk image at the crash; the process stops when the current call returns
+  std::optional<sim::TraceImage>
+      crash_image_;  // the disk image at the crash; the process stops when the current call returns
   Instant restart_at_ = kNever;
   uint64_t crashes_ = 0;
-  Found found_;
+  RecoveredSummary found_;
 };
 
 }  // namespace conclave::node

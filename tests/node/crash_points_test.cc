@@ -38,26 +38,26 @@ struct Scenario {
   std::string name;
   ClusterOptions options;
   std::vector<Step> steps;
-  size_t counted_from = 0;  // the first step in which crashes are injected
+  size_t first_crash_step = 0;  // the first step in which crashes are injected
   // The minimum numbers of distinct disk images, recovered snapshots and recovered configurations.
   size_t images_min = 0;
   size_t snapshots_min = 0;
   size_t memberships_min = 0;
-  std::vector<std::string> reaches;  // the REACHED marks that the scenario must hit
+  std::vector<std::string> required_marks;  // the REACHED marks that the scenario must hit
 };
 
 // ---- Crash states ----
 
-// With up to kEveryPieces unsynced pieces, every subset is tried. With more, the test tries prefixes and keeps or drops
-// single pieces, at up to kSampledPieces positions.
-constexpr size_t kEveryPieces = 7;
+// With up to kExhaustivePiecesMax unsynced pieces, every subset is tried. With more, the test tries prefixes and keeps
+// or drops single pieces, at up to kSampledPieces positions.
+constexpr size_t kExhaustivePiecesMax = 7;
 constexpr size_t kSampledPieces = 16;
 
-void each_crash(const sim::TraceDisk& disk, uint64_t call, const std::function<void(CrashPoint)>& visit) {
+void for_each_crash_state(const sim::TraceDisk& disk, uint64_t call, const std::function<void(CrashPoint)>& visit) {
   const size_t pieces = disk.unsynced();
   std::vector<bool> kept(pieces);
   const auto visit_kept = [&] { visit({.call = call, .kept = kept}); };
-  if (pieces <= kEveryPieces) {
+  if (pieces <= kExhaustivePiecesMax) {
     for (uint64_t mask = 0; mask < uint64_t{1} << pieces; ++mask) {
       for (size_t i = 0; i < pieces; ++i) kept[i] = ((mask >> i) & 1) != 0;
       visit_kept();
@@ -65,7 +65,7 @@ void each_crash(const sim::TraceDisk& disk, uint64_t call, const std::function<v
   }
   const size_t stride = (pieces + kSampledPieces - 1) / kSampledPieces;
   for (size_t one = 0; one < pieces; one += stride) {
-    if (pieces > kEveryPieces) {
+    if (pieces > kExhaustivePiecesMax) {
       for (size_t i = 0; i < pieces; ++i) kept[i] = i < one;
       visit_kept();
       kept.flip();
@@ -87,8 +87,8 @@ void each_crash(const sim::TraceDisk& disk, uint64_t call, const std::function<v
 }
 
 // Every third restarted process crashes again, during one of its first 24 disk calls.
-constexpr size_t kSecondCrashes = 3;
-constexpr uint64_t kSecondCalls = 24;
+constexpr size_t kSecondCrashPeriod = 3;
+constexpr uint64_t kSecondCrashCallsMax = 24;
 
 // If CONCLAVE_NODE_CRASH_STRIDE=n is set, only every n-th crash state is tested. Sanitizer builds use this.
 size_t stride_of_states() {
@@ -97,21 +97,21 @@ size_t stride_of_states() {
 }
 
 // The REACHED marks that indicate corruption or a full disk. A crash must never hit them.
-constexpr std::string_view kOfDamage[] = {"storage_discarded",
-                                          "storage_older_snapshot_serves",
-                                          "storage_own_snapshot_damaged",
-                                          "storage_transfer_was_bad",
-                                          "wal_snapshot_damaged",
-                                          "wal_snapshot_received_damaged",
-                                          "wal_gap",
-                                          "wal_gap_to_sealed_end",
-                                          "wal_tail_uncertain",
-                                          "wal_unreadable_sectors",
-                                          "wal_segment_missing",
-                                          "wal_newest_segment_cut",
-                                          "wal_entries_behind_untold_gap",
-                                          "rolled_back_detected",
-                                          "wal_hole_below_snapshot"};
+constexpr std::string_view kDamageMarks[] = {"storage_discarded",
+                                             "storage_older_snapshot_serves",
+                                             "storage_own_snapshot_damaged",
+                                             "storage_transfer_was_bad",
+                                             "wal_snapshot_damaged",
+                                             "wal_snapshot_received_damaged",
+                                             "wal_gap",
+                                             "wal_gap_to_sealed_end",
+                                             "wal_tail_uncertain",
+                                             "wal_unreadable_sectors",
+                                             "wal_segment_missing",
+                                             "wal_newest_segment_cut",
+                                             "wal_entries_behind_untold_gap",
+                                             "rolled_back_detected",
+                                             "wal_hole_below_snapshot"};
 
 uint64_t hits_of(std::string_view name) {
   uint64_t hits = 0;
@@ -132,7 +132,7 @@ bool play(const Scenario& scenario, Cluster& cluster, std::string& at) {
   for (size_t i = 0; i < scenario.steps.size(); ++i) {
     const Step& step = scenario.steps[i];
     at = step.name;
-    if (i == scenario.counted_from) cluster.count_calls();
+    if (i == scenario.first_crash_step) cluster.count_calls();
     step.act(cluster);
     if (cluster.crashes() > 0) return false;
     if (!cluster.run_until([&] { return step.is_done(cluster); }, seconds(20))) return false;
@@ -141,32 +141,32 @@ bool play(const Scenario& scenario, Cluster& cluster, std::string& at) {
 }
 
 // Checks that all members converge and that each can write and read. Returns the failure, or an empty string.
-std::string come_together(const Scenario& scenario, Cluster& cluster) {
+std::string check_convergence(const Scenario& scenario, Cluster& cluster) {
   const NodeId victim = scenario.options.victim;
-  const auto become_even = [&](std::string_view when) -> std::string {
+  const auto await_convergence = [&](std::string_view when) -> std::string {
     std::string why;
-    const auto is_even = [&] {
+    const auto has_converged = [&] {
       if (!cluster.is_up(victim)) return false;
-      why = cluster.why_not_even();
+      why = cluster.describe_divergence();
       return why.empty();
     };
     // Wait again if the restarted process crashes too.
     const uint64_t crashes = cluster.crashes();
-    bool over = cluster.run_until(is_even, seconds(30));
-    if (!over && cluster.crashes() > crashes) over = cluster.run_until(is_even, seconds(30));
+    bool over = cluster.run_until(has_converged, seconds(30));
+    if (!over && cluster.crashes() > crashes) over = cluster.run_until(has_converged, seconds(30));
     if (over) return {};
     if (!cluster.violation().empty()) return cluster.violation();
     return fmt::format("{}: {}", when, cluster.is_up(victim) ? why : "the victim is down");
   };
-  if (std::string why = become_even("not even"); !why.empty()) return why;
-  cluster.crash_no_more();
+  if (std::string why = await_convergence("not even"); !why.empty()) return why;
+  cluster.disable_crashes();
   std::vector<NodeId> asked = {cluster.leader()};
   if (cluster.is_member(victim) && victim != asked.front()) asked.push_back(victim);
   for (const NodeId id : asked) cluster.put(id, fmt::format("after{}", id), fmt::format("probe of {}", id));
   if (!cluster.run_until([&] { return cluster.is_answered(); }, seconds(10))) {
     return cluster.violation().empty() ? "a write after the crash is not answered" : cluster.violation();
   }
-  if (std::string why = become_even("not even after a write"); !why.empty()) return why;
+  if (std::string why = await_convergence("not even after a write"); !why.empty()) return why;
   for (const NodeId id : asked) {
     for (const char* key : {"key0", "key1", "key2"}) cluster.get(id, key);
   }
@@ -174,7 +174,7 @@ std::string come_together(const Scenario& scenario, Cluster& cluster) {
     return cluster.violation().empty() ? "a read after the crash is not answered" : cluster.violation();
   }
   if (std::string why = cluster.lost_changes(); !why.empty()) return why;
-  return cluster.judge_history();
+  return cluster.check_history();
 }
 
 std::string describe(const CrashPoint& point) {
@@ -189,9 +189,9 @@ std::string describe(const CrashPoint& point) {
 
 void enumerate(const Scenario& scenario) {
   std::map<std::string_view, uint64_t> damage_before;
-  for (const std::string_view name : kOfDamage) damage_before[name] = hits_of(name);
+  for (const std::string_view name : kDamageMarks) damage_before[name] = hits_of(name);
   std::map<std::string_view, uint64_t> reached_before;
-  for (const std::string& name : scenario.reaches) reached_before[name] = hits_of(name);
+  for (const std::string& name : scenario.required_marks) reached_before[name] = hits_of(name);
   std::set<uint64_t> images;
   std::set<std::pair<uint64_t, uint64_t>> states;  // hashes of the disk image and of the victim's promises
   std::vector<CrashPoint> points;
@@ -202,17 +202,17 @@ void enumerate(const Scenario& scenario) {
     cluster.visit_calls([&](const sim::TraceDisk& disk, uint64_t call) {
       calls = call;
       const uint64_t promises = cluster.promises_hash();
-      each_crash(disk, call, [&](CrashPoint point) {
+      for_each_crash_state(disk, call, [&](CrashPoint point) {
         const uint64_t image = point.image_of(disk).hash();
         images.insert(image);
         if (states.emplace(image, promises).second) points.push_back(std::move(point));
       });
     });
     ASSERT_TRUE(play(scenario, cluster, at))
-        << scenario.name << ", " << at << ": " << cluster.violation() << cluster.why_not_even();
+        << scenario.name << ", " << at << ": " << cluster.violation() << cluster.describe_divergence();
     ASSERT_EQ(cluster.changes_refused(), 0U) << scenario.name;
     cluster.visit_calls({});
-    ASSERT_EQ(come_together(scenario, cluster), "") << scenario.name << " without a crash";
+    ASSERT_EQ(check_convergence(scenario, cluster), "") << scenario.name << " without a crash";
   }
   const size_t stride = stride_of_states();
   Random random(points.size());
@@ -227,21 +227,21 @@ void enumerate(const Scenario& scenario) {
     Cluster cluster(scenario.options);
     CrashPlan plan{.first = point, .down = random.coin() ? milliseconds(20) : Duration(seconds(4))};
     // Crash some restarted processes again, mostly during recovery.
-    if (i % kSecondCrashes == 0) {
-      plan.second_call = 1 + i / kSecondCrashes % kSecondCalls;
+    if (i % kSecondCrashPeriod == 0) {
+      plan.second_call = 1 + i / kSecondCrashPeriod % kSecondCrashCallsMax;
       plan.second_kept = random.next();
     }
     cluster.crash_at(plan);
     (void)play(scenario, cluster, at);
     ASSERT_GT(cluster.crashes(), 0U) << scenario.name << ", " << at << ": " << describe(point) << " is not met";
-    const std::string why = come_together(scenario, cluster);
+    const std::string why = check_convergence(scenario, cluster);
     ASSERT_EQ(why, "") << scenario.name << ", " << at << ", " << describe(point);
     ++gone_on;
     if (cluster.crashes() > 1) ++twice;
-    const Found& found = cluster.found();
+    const RecoveredSummary& found = cluster.found();
     snapshots.insert(found.snapshot);
     memberships.insert(found.membership);
-    if (found.had_write_under_way) ++(found.has_write_under_way ? with : without);
+    if (found.had_write_in_flight) ++(found.in_flight_write_survived ? with : without);
   }
   fmt::print(
       "crash points, {}: {} storage calls, {} distinct images; of {} states gone on from {}, {} with a second crash\n",
@@ -269,7 +269,8 @@ Step start_servers(uint64_t count) {
           [count](Cluster& cluster) {
             for (uint64_t id = 1; id <= count; ++id) cluster.start(NodeId(id));
           },
-      .is_done = [](const Cluster& cluster) { return cluster.leader() == kFirst && cluster.why_not_even().empty(); }};
+      .is_done =
+          [](const Cluster& cluster) { return cluster.leader() == kFirst && cluster.describe_divergence().empty(); }};
 }
 
 // Sends one write and waits for its response.
@@ -299,10 +300,11 @@ Step stream(NodeId at, int from, int to) {
           .is_done = [](const Cluster& cluster) { return cluster.is_answered(); }};
 }
 
-Step become_even() {
-  return {.name = "even",
-          .act = [](Cluster&) {},
-          .is_done = [](const Cluster& cluster) { return cluster.is_quiet() && cluster.why_not_even().empty(); }};
+Step await_convergence() {
+  return {
+      .name = "even",
+      .act = [](Cluster&) {},
+      .is_done = [](const Cluster& cluster) { return cluster.is_quiet() && cluster.describe_divergence().empty(); }};
 }
 
 Step rest(Duration duration) {
@@ -319,13 +321,13 @@ Step change(MemberChangeKind kind, NodeId id, NodeId replaced = NodeId()) {
               },
           .is_done =
               [](const Cluster& cluster) {
-                return cluster.is_answered() && cluster.is_quiet() && cluster.why_not_even().empty();
+                return cluster.is_answered() && cluster.is_quiet() && cluster.describe_divergence().empty();
               }};
 }
 
 // ---- Scenarios ----
 
-ClusterOptions small(NodeId victim) {
+ClusterOptions small_cluster_options(NodeId victim) {
   ClusterOptions options{.victim = victim};
   options.replica.entries_per_digest = 4;
   options.replica.snapshot_bytes_pending_max = 1;
@@ -335,7 +337,10 @@ ClusterOptions small(NodeId victim) {
 
 // Commits concurrent writes and multi-sector writes, followed by a commit record and an idle mark.
 Scenario commit(std::string name, uint64_t voters, NodeId victim) {
-  Scenario scenario{.name = std::move(name), .options = small(victim), .images_min = 500, .reaches = {"wal_tail_torn"}};
+  Scenario scenario{.name = std::move(name),
+                    .options = small_cluster_options(victim),
+                    .images_min = 500,
+                    .required_marks = {"wal_tail_torn"}};
   scenario.options.voters = voters;
   auto& steps = scenario.steps;
   steps.push_back(start_servers(voters));
@@ -353,7 +358,7 @@ Scenario commit(std::string name, uint64_t voters, NodeId victim) {
                    .is_done = [](const Cluster& cluster) { return cluster.is_answered(); }});
   steps.push_back(rest(milliseconds(50)));
   steps.push_back(stream(kFirst, 20, 27));
-  steps.push_back(become_even());
+  steps.push_back(await_convergence());
   return scenario;
 }
 
@@ -370,11 +375,11 @@ TEST(CrashPoints, CommitOfOneServer) {
 // Takes three snapshots, which releases log entries, deletes the first snapshot and recycles segments.
 Scenario own_snapshot(std::string name, NodeId victim) {
   Scenario scenario{.name = std::move(name),
-                    .options = small(victim),
-                    .counted_from = 1,
+                    .options = small_cluster_options(victim),
+                    .first_crash_step = 1,
                     .images_min = 1000,
                     .snapshots_min = 4,
-                    .reaches = {"wal_segments_released"}};
+                    .required_marks = {"wal_segments_released"}};
   scenario.options.replica.snapshot_log_bytes = 3000;
   auto& steps = scenario.steps;
   steps.push_back(start_servers(3));
@@ -386,7 +391,7 @@ Scenario own_snapshot(std::string name, NodeId victim) {
                          return cluster.replica(victim).counters().snapshots_taken >= 3 && cluster.is_quiet();
                        }});
   steps.push_back(rest(milliseconds(50)));
-  steps.push_back(become_even());
+  steps.push_back(await_convergence());
   return scenario;
 }
 
@@ -399,8 +404,11 @@ TEST(CrashPoints, SnapshotOfAFollower) {
 
 // Takes a snapshot that is written in several pieces, interleaved with log writes.
 Scenario large_snapshot(std::string name, NodeId victim) {
-  Scenario scenario{
-      .name = std::move(name), .options = small(victim), .counted_from = 14, .images_min = 250, .snapshots_min = 2};
+  Scenario scenario{.name = std::move(name),
+                    .options = small_cluster_options(victim),
+                    .first_crash_step = 14,
+                    .images_min = 250,
+                    .snapshots_min = 2};
   scenario.options.replica.snapshot_log_bytes = 120'000;  // server 2 takes its first snapshot at 2/3 of this
   scenario.options.storage.segment_bytes = 2 * wal::kSegmentBytesMin;
   scenario.options.storage.compress_snapshots = false;
@@ -414,7 +422,7 @@ Scenario large_snapshot(std::string name, NodeId victim) {
                        [victim](const Cluster& cluster) {
                          return cluster.replica(victim).counters().snapshots_taken > 0 && cluster.is_quiet();
                        }});
-  steps.push_back(become_even());
+  steps.push_back(await_convergence());
   return scenario;
 }
 
@@ -425,17 +433,17 @@ TEST(CrashPoints, SnapshotOfSeveralPieces) {
 // Disconnects server 3 until the entries that it needs are compacted. It then installs a snapshot and catches up.
 Scenario install(std::string name, NodeId victim, size_t images_min, size_t snapshots_min) {
   Scenario scenario{.name = std::move(name),
-                    .options = small(victim),
+                    .options = small_cluster_options(victim),
                     .images_min = images_min,
                     .snapshots_min = snapshots_min,
-                    .reaches = {"snapshot_installed", "state_replaced"}};
+                    .required_marks = {"snapshot_installed", "state_replaced"}};
   scenario.options.replica.snapshot_log_bytes = 1200;
   scenario.options.storage.chunk_bytes = 700;
   scenario.options.storage.compress_snapshots = false;
   auto& steps = scenario.steps;
   steps.push_back(start_servers(3));
   add_writes(steps, kFirst, 1, 3, 100);
-  steps.push_back(become_even());
+  steps.push_back(await_convergence());
   steps.push_back({.name = "away",
                    .act = [](Cluster& cluster) { cluster.cut_off(kThird); },
                    .is_done = [](const Cluster& cluster) { return cluster.is_quiet(); }});
@@ -446,7 +454,7 @@ Scenario install(std::string name, NodeId victim, size_t images_min, size_t snap
                        [](const Cluster& cluster) {
                          return cluster.replica(kFirst).counters().snapshots_taken >= 2 && cluster.is_quiet();
                        }});
-  scenario.counted_from = steps.size();
+  scenario.first_crash_step = steps.size();
   steps.push_back({.name = "back",
                    .act = [](Cluster& cluster) { cluster.reconnect(kThird); },
                    .is_done =
@@ -454,14 +462,14 @@ Scenario install(std::string name, NodeId victim, size_t images_min, size_t snap
                          return cluster.replica(kThird).counters().snapshots_installed > 0 && cluster.is_quiet();
                        }});
   add_writes(steps, kFirst, 17, 19, 100);
-  steps.push_back(become_even());
+  steps.push_back(await_convergence());
   steps.push_back(rest(milliseconds(50)));
   return scenario;
 }
 
 TEST(CrashPoints, InstallOfAFollower) {
   Scenario scenario = install("install, follower", kThird, 350, 2);
-  scenario.reaches.emplace_back("wal_snapshot_transfer_resumed");
+  scenario.required_marks.emplace_back("wal_snapshot_transfer_resumed");
   enumerate(scenario);
 }
 TEST(CrashPoints, InstallFromALeader) {
@@ -472,17 +480,17 @@ TEST(CrashPoints, InstallFromALeader) {
 // the old leader's log and state.
 Scenario install_over_own_log(std::string name) {
   Scenario scenario{.name = std::move(name),
-                    .options = small(kFirst),
+                    .options = small_cluster_options(kFirst),
                     .images_min = 400,
                     .snapshots_min = 2,
-                    .reaches = {"snapshot_installed", "state_replaced"}};
+                    .required_marks = {"snapshot_installed", "state_replaced"}};
   scenario.options.replica.snapshot_log_bytes = 1200;
   scenario.options.storage.chunk_bytes = 700;
   scenario.options.storage.compress_snapshots = false;
   auto& steps = scenario.steps;
   steps.push_back(start_servers(3));
   add_writes(steps, kFirst, 1, 3, 100);
-  steps.push_back(become_even());
+  steps.push_back(await_convergence());
   steps.push_back(
       {.name = "away",
        .act =
@@ -500,7 +508,7 @@ Scenario install_over_own_log(std::string name) {
                        [](const Cluster& cluster) {
                          return cluster.replica(cluster.leader()).counters().snapshots_taken >= 2 && cluster.is_quiet();
                        }});
-  scenario.counted_from = steps.size();
+  scenario.first_crash_step = steps.size();
   steps.push_back({.name = "back",
                    .act = [](Cluster& cluster) { cluster.reconnect(kFirst); },
                    .is_done =
@@ -508,7 +516,7 @@ Scenario install_over_own_log(std::string name) {
                          return cluster.replica(kFirst).counters().snapshots_installed > 0 && cluster.is_quiet();
                        }});
   add_writes(steps, kSecond, 20, 22, 100);
-  steps.push_back(become_even());
+  steps.push_back(await_convergence());
   steps.push_back(rest(milliseconds(50)));
   return scenario;
 }
@@ -520,15 +528,15 @@ TEST(CrashPoints, InstallOverTheLogOfADeposedLeader) {
 // Adds and promotes a learner, replaces a voter, removes a voter, and finally removes the leader.
 Scenario membership(std::string name, NodeId victim, size_t images_min, size_t memberships_min) {
   Scenario scenario{.name = std::move(name),
-                    .options = small(victim),
+                    .options = small_cluster_options(victim),
                     .images_min = images_min,
                     .memberships_min = memberships_min,
-                    .reaches = {"learner_promoted", "leader_removed_itself"}};
+                    .required_marks = {"learner_promoted", "leader_removed_itself"}};
   scenario.options.spares = 2;
   auto& steps = scenario.steps;
   steps.push_back(start_servers(5));
   add_writes(steps, kFirst, 1, 2, 50);
-  scenario.counted_from = steps.size();
+  scenario.first_crash_step = steps.size();
   steps.push_back(change(MemberChangeKind::kAddLearner, kFourth));
   steps.push_back(change(MemberChangeKind::kPromote, kFourth));
   add_writes(steps, kFirst, 3, 3, 50);
@@ -542,16 +550,16 @@ Scenario membership(std::string name, NodeId victim, size_t images_min, size_t m
 TEST(CrashPoints, MembershipOfALeader) {
   enumerate(membership("membership, leader", kFirst, 600, 10));
 }
-TEST(CrashPoints, MembershipOfWhoIsReplaced) {
+TEST(CrashPoints, MembershipOfAReplacedServer) {
   enumerate(membership("membership, replaced", kSecond, 300, 6));
 }
-TEST(CrashPoints, MembershipOfWhoIsRemoved) {
+TEST(CrashPoints, MembershipOfARemovedServer) {
   enumerate(membership("membership, removed", kThird, 450, 9));
 }
-TEST(CrashPoints, MembershipOfWhoJoins) {
+TEST(CrashPoints, MembershipOfAJoiningServer) {
   enumerate(membership("membership, learner", kFourth, 600, 10));
 }
-TEST(CrashPoints, MembershipOfWhoTakesAPlace) {
+TEST(CrashPoints, MembershipOfAReplacementServer) {
   enumerate(membership("membership, replacement", kFifth, 400, 7));
 }
 

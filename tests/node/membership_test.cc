@@ -37,8 +37,8 @@ TEST(Membership, AServerThatWasRemovedAndIsAddedAgainServes) {
   EXPECT_FALSE(cluster.replica(kThird).is_removed());
   cluster.put(kThird, "key", "by the one that came back");
   EXPECT_TRUE(cluster.run_until([&] { return cluster.is_answered(); }, 10s));
-  EXPECT_EQ(cluster.why_not_even(), "");
-  EXPECT_EQ(cluster.judge_history(), "");
+  EXPECT_EQ(cluster.describe_divergence(), "");
+  EXPECT_EQ(cluster.check_history(), "");
   EXPECT_EQ(cluster.violation(), "");
 }
 

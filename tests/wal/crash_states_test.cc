@@ -25,8 +25,8 @@ LogOptions small_segments() {
 }
 
 // With up to this many unsynced pieces, every subset is tried. With more, random subsets are tried.
-constexpr size_t kEveryPieces = 9;
-constexpr size_t kDrawn = 300;
+constexpr size_t kExhaustivePiecesMax = 9;
+constexpr size_t kRandomSubsets = 300;
 
 class CrashStates {
  public:
@@ -35,13 +35,13 @@ class CrashStates {
 
   // Recovery must match one of these two models.
   Model acknowledged;
-  Model under_way;
+  Model in_flight;
 
   void visit(const TraceDisk& disk, std::string_view call, size_t drawn) {
     const size_t pieces = disk.unsynced();
     std::vector<bool> kept(pieces);
     const auto check_kept = [&] { check(disk.crash(kept), call); };
-    if (pieces <= kEveryPieces) {
+    if (pieces <= kExhaustivePiecesMax) {
       for (uint64_t mask = 0; mask < uint64_t{1} << pieces; ++mask) {
         for (size_t i = 0; i < pieces; ++i) kept[i] = ((mask >> i) & 1) != 0;
         check_kept();
@@ -74,10 +74,10 @@ class CrashStates {
     }
   }
 
-  [[nodiscard]] uint64_t with_batch() const { return with_batch_; }
-  [[nodiscard]] uint64_t without_batch() const { return without_batch_; }
+  [[nodiscard]] uint64_t recoveries_with_batch() const { return recoveries_with_batch_; }
+  [[nodiscard]] uint64_t recoveries_without_batch() const { return recoveries_without_batch_; }
   // Returns the number of crashes injected during recovery itself.
-  [[nodiscard]] uint64_t nested() const { return nested_; }
+  [[nodiscard]] uint64_t recovery_crashes() const { return recovery_crashes_; }
 
  private:
   void check(const TraceImage& image, std::string_view call) {
@@ -86,21 +86,21 @@ class CrashStates {
     const bool nest = random_.chance(1, 400);
     if (nest) {
       disk.set_hook([&](std::string_view inner) {
-        ++nested_;
+        ++recovery_crashes_;
         for (int n = 0; n < 6; ++n) {
           std::vector<bool> kept(disk.unsynced());
           for (auto&& keep : kept) keep = random_.coin();
           const TraceImage second = disk.crash(kept);
           if (!hashes_.insert(second.hash()).second) continue;
           TraceDisk again(second);
-          judge(again, inner);
+          check_recovery(again, inner);
         }
       });
     }
-    judge(disk, call);
+    check_recovery(disk, call);
   }
 
-  void judge(TraceDisk& disk, std::string_view call) {
+  void check_recovery(TraceDisk& disk, std::string_view call) {
     auto opened = Log::open(disk, small_segments());
     ASSERT_TRUE(opened) << call << ": " << opened.error().message;
     const Recovery& recovery = opened->recovery;
@@ -112,29 +112,29 @@ class CrashStates {
     const Model found = as_model(recovery);
     const std::string without = difference(acknowledged, found);
     if (without.empty()) {
-      ++without_batch_;
+      ++recoveries_without_batch_;
       return;
     }
-    const std::string with = difference(under_way, found);
+    const std::string with = difference(in_flight, found);
     ASSERT_TRUE(with.empty()) << call << ": neither without the batch under way (" << without << ") nor with it ("
                               << with << ")";
-    ++with_batch_;
+    ++recoveries_with_batch_;
   }
 
   Random random_;
   std::set<uint64_t>& hashes_;
-  uint64_t with_batch_ = 0;
-  uint64_t without_batch_ = 0;
-  uint64_t nested_ = 0;
+  uint64_t recoveries_with_batch_ = 0;
+  uint64_t recoveries_without_batch_ = 0;
+  uint64_t recovery_crashes_ = 0;
 };
 
 // Runs a workload with restarts, segment switches and recycling, and simulates a crash at every disk call.
-void live(uint64_t seed, CrashStates& states, int batches, size_t drawn) {
+void run_workload(uint64_t seed, CrashStates& states, int batches, size_t drawn) {
   TraceDisk disk;
   History history(seed, {.groups = 1 + seed % 3, .payload_max = seed % 2 == 0 ? 300U : 900U});
   Random random(seed);
   states.acknowledged = {};
-  states.under_way = {};
+  states.in_flight = {};
   disk.set_hook([&](std::string_view call) {
     if (!testing::Test::HasFatalFailure()) states.visit(disk, call, drawn);
   });
@@ -147,10 +147,10 @@ void live(uint64_t seed, CrashStates& states, int batches, size_t drawn) {
       ASSERT_TRUE(opened) << opened.error().message;
       log = std::move(opened->log);
     }
-    history.next(batch, states.under_way);
+    history.next(batch, states.in_flight);
     const Status written = log->write(batch);
     ASSERT_TRUE(written) << written.error().message;
-    states.acknowledged = states.under_way;
+    states.acknowledged = states.in_flight;
     if (random.chance(1, 6)) {
       ASSERT_TRUE(log->idle_mark());
     }
@@ -164,21 +164,21 @@ TEST(CrashStates, EveryStorageCallOfSmallLogs) {
   std::set<uint64_t> hashes;
   uint64_t with = 0;
   uint64_t without = 0;
-  uint64_t nested = 0;
+  uint64_t recovery_crashes = 0;
   for (uint64_t seed = 1; hashes.size() < 120'000; ++seed) {
     CrashStates states(seed, hashes);
-    live(seed, states, 40, kDrawn);
+    run_workload(seed, states, 40, kRandomSubsets);
     ASSERT_FALSE(HasFatalFailure()) << "seed " << seed;
-    with += states.with_batch();
-    without += states.without_batch();
-    nested += states.nested();
+    with += states.recoveries_with_batch();
+    without += states.recoveries_without_batch();
+    recovery_crashes += states.recovery_crashes();
   }
   fmt::print("crash states: {} distinct images, {} with the batch under way, {} without; {} calls of recovery itself\n",
-             hashes.size(), with, without, nested);
+             hashes.size(), with, without, recovery_crashes);
   EXPECT_GE(hashes.size(), 100'000U);
   EXPECT_GT(with, 1000U);
   EXPECT_GT(without, 1000U);
-  EXPECT_GT(nested, 100U);
+  EXPECT_GT(recovery_crashes, 100U);
 }
 
 // Crashes at every disk call while snapshots are written, received and pruned. A finished snapshot must stay intact

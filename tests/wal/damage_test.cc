@@ -24,7 +24,7 @@ namespace {
 
 using sim::TraceDisk;
 using sim::TraceImage;
-using Place = std::pair<std::string, size_t>;  // file name and sector index
+using SectorAddress = std::pair<std::string, size_t>;  // file name and sector index
 
 const Owner kOwner{.cluster = ClusterId(7), .node = NodeId(3)};
 
@@ -34,7 +34,7 @@ LogOptions small_segments() {
 
 // The sectors and entries that one batch wrote.
 struct WrittenBatch {
-  std::vector<Place> sectors;
+  std::vector<SectorAddress> sectors;
   std::set<std::pair<uint64_t, uint64_t>> entries;  // pairs of group and index
   bool idle = false;
 };
@@ -46,13 +46,13 @@ struct Case {
   Model truth;
   Model truth_with_torn;  // `truth` plus the in-flight batch
   std::vector<WrittenBatch> batches;
-  std::map<Place, size_t> owner_of;  // maps a sector to the batch that last wrote it
-  std::set<Place> hurt;              // sectors that were damaged earlier and whose holes were repaired
+  std::map<SectorAddress, size_t> owner_of;  // maps a sector to the batch that last wrote it
+  std::set<SectorAddress> repaired_sectors;  // sectors that were damaged earlier and whose holes were repaired
   // Every entry ever written, keyed by group, index and term.
   std::map<std::array<uint64_t, 3>, Entry> entries;
-  size_t attested = 0;  // the number of batches confirmed by an idle mark, a later batch or a restart
-  bool torn = false;    // the last batch was only partly written
-  std::vector<Place> written;
+  size_t confirmed = 0;  // the number of batches confirmed by an idle mark, a later batch or a restart
+  bool torn = false;     // the last batch was only partly written
+  std::vector<SectorAddress> written;
   std::string newest_file;  // the path of the newest segment
 };
 
@@ -74,7 +74,7 @@ class CaseMaker {
     for (uint64_t i = 0; i < batches; ++i) {
       if (i == early) case_.earlier = disk_.current();
       if (random_.chance(1, 20)) open();
-      if (random_.chance(1, 15)) hurt_and_fill();
+      if (random_.chance(1, 15)) corrupt_and_repair();
       const bool last = i + 1 == batches;
       write(last && random_.chance(1, 4));
       if (!case_.torn && random_.chance(1, last ? 2 : 6)) idle();
@@ -101,7 +101,7 @@ class CaseMaker {
     const bool certain = std::ranges::all_of(
         opened->recovery.groups, [](const Recovered& group) { return group.certainty == Certainty::kCertain; });
     ASSERT_TRUE(certain && !opened->recovery.unknown_groups) << "nothing was damaged that is not attested";
-    case_.attested = case_.batches.size();
+    case_.confirmed = case_.batches.size();
   }
 
   void note(WrittenBatch batch) {
@@ -115,7 +115,7 @@ class CaseMaker {
           continue;
         }
         batch.sectors.emplace_back(path, at / kSectorBytes);
-        case_.hurt.erase(batch.sectors.back());
+        case_.repaired_sectors.erase(batch.sectors.back());
         case_.owner_of[batch.sectors.back()] = case_.batches.size();
       }
     }
@@ -124,10 +124,10 @@ class CaseMaker {
   }
 
   // Corrupts an old sector, restarts the log, and repairs the resulting holes.
-  void hurt_and_fill() {
+  void corrupt_and_repair() {
     if (case_.batches.size() < 4) return;
     const WrittenBatch& batch = case_.batches[random_.below(case_.batches.size() - 2)];
-    const Place place = batch.sectors[random_.below(batch.sectors.size())];
+    const SectorAddress place = batch.sectors[random_.below(batch.sectors.size())];
     // Skip a sector that a recent batch has overwritten, because damage there could make the log uncertain.
     if (case_.owner_of.at(place) + 2 >= case_.batches.size()) return;
     TraceImage image = disk_.current();
@@ -136,7 +136,7 @@ class CaseMaker {
     // Flip a bit in the payload, so that the sector's stamps and location stay intact.
     char& byte = file->second[place.second * kSectorBytes + random_.between(20, 499)];
     byte = static_cast<char>(byte ^ static_cast<char>(1U << random_.below(8)));
-    case_.hurt.insert(place);
+    case_.repaired_sectors.insert(place);
     log_.reset();
     disk_ = TraceDisk(image);
     open();
@@ -189,7 +189,7 @@ class CaseMaker {
     if (!torn) case_.truth = after;
     case_.torn = torn;
     // A complete write confirms that all earlier batches were durable.
-    if (!torn) case_.attested = case_.batches.size();
+    if (!torn) case_.confirmed = case_.batches.size();
     note(std::move(written));
   }
 
@@ -204,7 +204,7 @@ class CaseMaker {
       }
       if (in_segment) note({.idle = true});
     }
-    case_.attested = case_.batches.size();
+    case_.confirmed = case_.batches.size();
   }
 
   Random random_;
@@ -256,17 +256,17 @@ constexpr std::array<std::string_view, static_cast<size_t>(Damage::kCount)> kDam
                                                                                             "last batch",
                                                                                             "unused place"};
 
-struct Damaged {
+struct DamagedDisk {
   TraceImage image;
-  std::set<Place> sectors;  // the sectors whose content was changed
-  std::set<Place> unreadable;
+  std::set<SectorAddress> sectors;  // the sectors whose content was changed
+  std::set<SectorAddress> unreadable;
   bool whole_file = false;  // a whole segment or the manifest was damaged, so the log's end may be unknown
   bool manifests = false;
 };
 
-class Verdicts {
+class OutcomeCounts {
  public:
-  enum Kind : uint8_t { kWhole, kTorn, kHole, kUncertain, kRefused, kKinds };
+  enum Kind : uint8_t { kIntact, kTorn, kHole, kUncertain, kRefused, kKinds };
   std::array<uint64_t, kKinds> count{};
   uint64_t cases = 0;
   uint64_t holes = 0;
@@ -278,9 +278,9 @@ class DamageTest {
  public:
   explicit DamageTest(uint64_t seed) : random_(seed) {}
 
-  Damaged damage(const Case& from, Damage kind) {
-    Damaged out{.image = from.image, .sectors = from.hurt};
-    Place place = from.written[random_.below(from.written.size())];
+  DamagedDisk damage(const Case& from, Damage kind) {
+    DamagedDisk out{.image = from.image, .sectors = from.repaired_sectors};
+    SectorAddress place = from.written[random_.below(from.written.size())];
     if (kind == Damage::kLastBatch) {
       const auto& last = from.batches.back().sectors;
       place = last[random_.below(last.size())];
@@ -289,23 +289,25 @@ class DamageTest {
                            kind == Damage::kRange || kind == Damage::kBlock;
     // Never revert a sector of an unconfirmed batch (see the top of this file).
     if (makes_old) {
-      for (int i = 0; i < 200 && from.owner_of.at(place) >= from.attested; ++i) {
+      for (int i = 0; i < 200 && from.owner_of.at(place) >= from.confirmed; ++i) {
         place = from.written[random_.below(from.written.size())];
       }
-      if (from.owner_of.at(place) >= from.attested) kind = Damage::kBit;
+      if (from.owner_of.at(place) >= from.confirmed) kind = Damage::kBit;
     }
-    const auto sector_of = [&](const Place& at) { return out.image.files[at.first].data() + at.second * kSectorBytes; };
-    const auto flip_bit = [&](const Place& at) {
+    const auto sector_of = [&](const SectorAddress& at) {
+      return out.image.files[at.first].data() + at.second * kSectorBytes;
+    };
+    const auto flip_bit = [&](const SectorAddress& at) {
       const size_t byte = random_.below(kSectorBytes);
       const auto bit = static_cast<unsigned>(random_.below(8));
       char& target = sector_of(at)[byte];
       target = static_cast<char>(target ^ static_cast<char>(1U << bit));
     };
-    const auto garbage = [&](const Place& at) {
+    const auto garbage = [&](const SectorAddress& at) {
       for (size_t i = 0; i < kSectorBytes; ++i) sector_of(at)[i] = static_cast<char>(random_.below(256));
       out.sectors.insert(at);
     };
-    const auto make_old = [&](const Place& at) {
+    const auto make_old = [&](const SectorAddress& at) {
       const auto old = from.earlier.files.find(at.first);
       const bool known = old != from.earlier.files.end() && old->second.size() >= (at.second + 1) * kSectorBytes;
       if (known && random_.coin()) {
@@ -341,17 +343,17 @@ class DamageTest {
         make_old(place);
         break;
       case Damage::kMisdirected: {
-        const Place other = from.written[random_.below(from.written.size())];
+        const SectorAddress other = from.written[random_.below(from.written.size())];
         // Skip sectors that are already corrupt. A misdirected copy of one is indistinguishable from corrupt stale
         // data.
-        if (other == place || from.hurt.contains(other)) break;
+        if (other == place || from.repaired_sectors.contains(other)) break;
         std::copy_n(sector_of(other), kSectorBytes, sector_of(place));
         out.sectors.insert(place);
         break;
       }
       case Damage::kMisdirectedWrite: {
-        const Place other = from.written[random_.below(from.written.size())];
-        if (other == place || from.owner_of.at(other) >= from.attested) break;
+        const SectorAddress other = from.written[random_.below(from.written.size())];
+        if (other == place || from.owner_of.at(other) >= from.confirmed) break;
         std::copy_n(sector_of(place), kSectorBytes, sector_of(other));
         out.sectors.insert(other);
         make_old(place);
@@ -363,12 +365,12 @@ class DamageTest {
         const uint64_t how = random_.below(3);
         size_t from_sector = kind == Damage::kBlock ? place.second / kSectorsPerBlock * kSectorsPerBlock : place.second;
         for (size_t i = 0; i < sectors; ++i) {
-          const Place at{place.first, from_sector + i};
+          const SectorAddress at{place.first, from_sector + i};
           if ((at.second + 1) * kSectorBytes > out.image.files[at.first].size()) break;
           const auto owner = from.owner_of.find(at);
           const bool newest =
               owner != from.owner_of.end() && owner->second + (from.torn ? 2 : 1) >= from.batches.size();
-          if (newest || (owner != from.owner_of.end() && owner->second >= from.attested)) break;
+          if (newest || (owner != from.owner_of.end() && owner->second >= from.confirmed)) break;
           if (how == 0) {
             garbage(at);
           } else {
@@ -402,7 +404,8 @@ class DamageTest {
       case Damage::kRolledBackFile: {
         const auto old = from.earlier.files.find(some_segment);
         const auto& newest = from.batches.back().sectors;
-        const bool holds_end = std::ranges::any_of(newest, [&](const Place& at) { return at.first == some_segment; });
+        const bool holds_end =
+            std::ranges::any_of(newest, [&](const SectorAddress& at) { return at.first == some_segment; });
         if (old == from.earlier.files.end() || holds_end) break;
         out.image.files[some_segment] = old->second;
         out.whole_file = true;
@@ -432,7 +435,7 @@ class DamageTest {
         break;
       case Damage::kSpare: {
         std::string& content = out.image.files[some_segment];
-        const Place at{some_segment, random_.below(content.size() / kSectorBytes)};
+        const SectorAddress at{some_segment, random_.below(content.size() / kSectorBytes)};
         if (from.owner_of.contains(at)) break;
         flip_bit(at);
         break;
@@ -449,7 +452,7 @@ class DamageTest {
   }
 
   // Returns an empty string if the recovered state matches the truth, apart from losses that the damage explains.
-  static std::string compare(const Case& from, const Model& truth, const Damaged& damaged, const Recovery& recovery,
+  static std::string compare(const Case& from, const Model& truth, const DamagedDisk& damaged, const Recovery& recovery,
                              const Model& found, const std::set<size_t>& reached) {
     // Recovery must return no wrong data, and no holes for undamaged entries.
     for (const auto& [id, group] : found.groups) {
@@ -508,13 +511,13 @@ class DamageTest {
   }
 
   // Recovers the damaged disk. Returns an empty string if the result is correct.
-  std::string judge(const Case& from, const Damaged& damaged, Verdicts& verdicts) {
+  std::string check_recovery(const Case& from, const DamagedDisk& damaged, OutcomeCounts& verdicts) {
     TraceDisk disk(damaged.image);
     for (const auto& [path, sector] : damaged.unreadable) disk.make_unreadable(path, sector);
     auto opened = Log::open(disk, small_segments());
     ++verdicts.cases;
     if (!opened) {
-      ++verdicts.count[Verdicts::kRefused];
+      ++verdicts.count[OutcomeCounts::kRefused];
       if (opened.error().code == ErrorCode::kUnreadable && damaged.manifests) return {};
       return "refused: " + opened.error().message;
     }
@@ -526,7 +529,7 @@ class DamageTest {
     // Find the batches that the damage affected.
     std::set<size_t> reached;
     std::map<size_t, size_t> sectors_reached;
-    for (const Place& place : damaged.sectors) {
+    for (const SectorAddress& place : damaged.sectors) {
       const auto owner = from.owner_of.find(place);
       if (owner == from.owner_of.end()) continue;
       reached.insert(owner->second);
@@ -534,9 +537,9 @@ class DamageTest {
     }
     const size_t last = from.batches.size() - 1;
     bool may_be_uncertain = damaged.whole_file || damaged.manifests;
-    if (!reached.empty() && *reached.rbegin() >= from.attested) may_be_uncertain = true;
+    if (!reached.empty() && *reached.rbegin() >= from.confirmed) may_be_uncertain = true;
     // If a whole block after the last batch is damaged, recovery cannot rule out that it held a batch.
-    for (const Place& place : damaged.sectors) {
+    for (const SectorAddress& place : damaged.sectors) {
       bool block = place.second % kSectorsPerBlock == 0 && place.first == from.newest_file;
       for (size_t i = 0; i < kSectorsPerBlock; ++i) {
         block = block && damaged.sectors.contains({place.first, place.second + i});
@@ -548,11 +551,11 @@ class DamageTest {
     }
     for (const auto& [batch, count] : sectors_reached) {
       // Both copies of the head may be lost, but any intact later batch restores the metadata.
-      bool told = false;
+      bool reported = false;
       for (size_t later = batch + 1; later <= last; ++later) {
-        told = told || (!reached.contains(later) && !(from.torn && later == last));
+        reported = reported || (!reached.contains(later) && !(from.torn && later == last));
       }
-      if (count > 1 && !told) may_be_uncertain = true;
+      if (count > 1 && !reported) may_be_uncertain = true;
     }
     if (uncertain && !may_be_uncertain) return "uncertain though everything needed is there";
 
@@ -567,13 +570,13 @@ class DamageTest {
       verdicts.holes_with_term += hole.term.value() != 0 ? 1 : 0;
     }
     if (uncertain) {
-      ++verdicts.count[Verdicts::kUncertain];
+      ++verdicts.count[OutcomeCounts::kUncertain];
     } else if (!recovery.holes.empty()) {
-      ++verdicts.count[Verdicts::kHole];
+      ++verdicts.count[OutcomeCounts::kHole];
     } else if (recovery.torn_tail) {
-      ++verdicts.count[Verdicts::kTorn];
+      ++verdicts.count[OutcomeCounts::kTorn];
     } else {
-      ++verdicts.count[Verdicts::kWhole];
+      ++verdicts.count[OutcomeCounts::kIntact];
     }
     return {};
   }
@@ -583,9 +586,9 @@ class DamageTest {
 };
 
 // Describes the damage and the result of recovery, for failure messages.
-std::string explain(const Case& from, const Damaged& damaged) {
+std::string explain(const Case& from, const DamagedDisk& damaged) {
   std::string text;
-  for (const Place& place : damaged.sectors) {
+  for (const SectorAddress& place : damaged.sectors) {
     const auto owner = from.owner_of.find(place);
     text += fmt::format("{}:{} (batch {} of {}) ", place.first, place.second,
                         owner == from.owner_of.end() ? SIZE_MAX : owner->second, from.batches.size());
@@ -620,7 +623,7 @@ uint64_t setting(const char* name, uint64_t otherwise) {
 TEST(Damage, IsToldFromTearsAndNothingElse) {
   const uint64_t damages = setting("CONCLAVE_WAL_DAMAGES", 10'000);
   const uint64_t first_seed = setting("CONCLAVE_WAL_SEED", 1);
-  Verdicts verdicts;
+  OutcomeCounts verdicts;
   for (uint64_t seed = first_seed; verdicts.cases < damages; ++seed) {
     const Case made = CaseMaker(seed).make();
     ASSERT_FALSE(HasFatalFailure()) << "seed " << seed;
@@ -628,20 +631,21 @@ TEST(Damage, IsToldFromTearsAndNothingElse) {
     Random random(seed * 77);
     for (int i = 0; i < 40; ++i) {
       const auto kind = static_cast<Damage>(random.below(static_cast<uint64_t>(Damage::kCount)));
-      const Damaged damaged = test.damage(made, kind);
+      const DamagedDisk damaged = test.damage(made, kind);
       ++verdicts.by_damage[static_cast<size_t>(kind)];
-      const std::string wrong = test.judge(made, damaged, verdicts);
+      const std::string wrong = test.check_recovery(made, damaged, verdicts);
       ASSERT_EQ(wrong, "") << explain(made, damaged) << "seed " << seed << " damage " << i << " ("
                            << kDamageNames[static_cast<size_t>(kind)] << ")";
     }
   }
-  const auto share = [&](Verdicts::Kind kind) {
+  const auto share = [&](OutcomeCounts::Kind kind) {
     return fmt::format("{}.{:02} %", verdicts.count[kind] * 100 / verdicts.cases,
                        verdicts.count[kind] * 10'000 / verdicts.cases % 100);
   };
   fmt::print("{} damages: whole {}, torn {}, holes {}, uncertain {}, refused {}; {} holes, {} with their term\n",
-             verdicts.cases, share(Verdicts::kWhole), share(Verdicts::kTorn), share(Verdicts::kHole),
-             share(Verdicts::kUncertain), share(Verdicts::kRefused), verdicts.holes, verdicts.holes_with_term);
+             verdicts.cases, share(OutcomeCounts::kIntact), share(OutcomeCounts::kTorn), share(OutcomeCounts::kHole),
+             share(OutcomeCounts::kUncertain), share(OutcomeCounts::kRefused), verdicts.holes,
+             verdicts.holes_with_term);
   for (const uint64_t count : verdicts.count) EXPECT_GT(count, 0U);
   for (const uint64_t count : verdicts.by_damage) EXPECT_GT(count, 0U);
 }

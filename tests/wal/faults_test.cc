@@ -1,8 +1,8 @@
 // Tests the log with full disks, failed writes, and damage that must still be reported after a restart.
 #include <gtest/gtest.h>
 
-#include "sim/trace_disk.h"
 #include "env/testing/forwarding_disk.h"
+#include "sim/trace_disk.h"
 #include "tests/wal/model.h"
 #include "wal/log.h"
 #include "wal/manifest.h"
@@ -177,7 +177,7 @@ TEST(Faults, NoSpaceInTheMiddleOfARollLosesNothing) {
 }
 
 // Returns a disk whose last batch was fully written and then corrupted, with no idle mark after it.
-TraceImage with_rotten_last_batch() {
+TraceImage with_corrupt_last_batch() {
   TraceDisk disk;
   {
     auto opened = Log::open(disk, options()).value();
@@ -196,7 +196,7 @@ TraceImage with_rotten_last_batch() {
 }
 
 TEST(Faults, AnUncertainEndStaysUncertainUntilALaterIncarnation) {
-  TraceDisk disk(with_rotten_last_batch());
+  TraceDisk disk(with_corrupt_last_batch());
   for (int restart = 0; restart < 3; ++restart) {
     auto opened = Log::open(disk, options()).value();
     const Recovered& group = opened.recovery.groups.at(0);
@@ -227,7 +227,7 @@ TEST(Faults, AnUncertainEndStaysUncertainUntilALaterIncarnation) {
 }
 
 TEST(Faults, AnIdleMarkMakesTheSameDamageAHole) {
-  TraceImage image = with_rotten_last_batch();
+  TraceImage image = with_corrupt_last_batch();
   image.files["wal/segment-00000001"][kBlockBytes + 2 * kSectorBytes + 100] ^= 1;  // undo the damage
   TraceDisk disk(image);
   {
@@ -249,7 +249,7 @@ TEST(Faults, AnIdleMarkMakesTheSameDamageAHole) {
   EXPECT_EQ(opened.recovery.holes[0].index, LogIndex(3));
 }
 
-TEST(Faults, AFilledHoleKeepsWhatStandsBehindIt) {
+TEST(Faults, RepairingAHoleKeepsLaterEntries) {
   TraceDisk disk;
   {
     auto opened = Log::open(disk, options()).value();
@@ -278,8 +278,8 @@ TEST(Faults, AFilledHoleKeepsWhatStandsBehindIt) {
   for (uint64_t i = 1; i <= 4; ++i) EXPECT_EQ(opened.recovery.groups.at(0).entries[i - 1], command(i, 1, 1500));
 }
 
-TEST(Faults, AHoleThatAGoodSnapshotCoversIsNone) {
-  TraceDisk disk(with_rotten_last_batch());
+TEST(Faults, AHoleCoveredByASnapshotIsIgnored) {
+  TraceDisk disk(with_corrupt_last_batch());
   LogOptions with_snapshot = options();
   with_snapshot.snapshots = {{.group = kGroup, .last = {.term = Term(1), .index = LogIndex(2)}}};
   const auto opened = Log::open(disk, with_snapshot).value();
@@ -295,13 +295,13 @@ TEST(Faults, MoreLostEntriesThanLostBytesCouldHoldAreNotBelieved) {
     replay.begin_segment({.use = {.seed = 1, .slot = 1, .first_number = 1, .end_number = 9}, .sequence = 1}, {}, false);
     replay.on_gap(0, kSectorsPerBlock);
     Head head{.full = true, .number = 2, .start_sector = kSectorsPerBlock, .sectors = kSectorsPerBlock};
-    GroupState told;
-    told.group = kGroup;
-    told.last = {.term = Term(1), .index = LogIndex(last)};
-    told.terms = {{.first = LogIndex(1), .term = Term(1)}};
-    head.directory.push_back(told);
+    GroupState reported;
+    reported.group = kGroup;
+    reported.last = {.term = Term(1), .index = LogIndex(last)};
+    reported.terms = {{.first = LogIndex(1), .term = Term(1)}};
+    head.directory.push_back(reported);
     BatchBody body;
-    replay.on_batch(head, body, BatchVerdict::kWhole);
+    replay.on_batch(head, body, BatchVerdict::kIntact);
     replay.finish({}, false);
     return replay.status() ? replay.groups()[kGroup].holes.size() : SIZE_MAX;
   };
@@ -394,7 +394,7 @@ class StepClock final : public env::Clock {
   int64_t now_ = 0;
 };
 
-TEST(Queue, WhatWaitedGoesOutInOneWriteAndInOrder) {
+TEST(Queue, QueuedBatchesAreCombinedInOrder) {
   TraceDisk disk;
   auto opened = Log::open(disk, options()).value();
   StepClock clock;
@@ -408,7 +408,7 @@ TEST(Queue, WhatWaitedGoesOutInOneWriteAndInOrder) {
   }
   EXPECT_GT(queue.bytes(), 0U);
   const uint64_t calls = disk.calls();
-  std::vector<Ticket> done;
+  std::vector<BatchId> done;
   ASSERT_TRUE(queue.flush(*opened.log, done, clock, &gauge));
   EXPECT_EQ(disk.calls(), calls + 1) << "one write for all";
   ASSERT_EQ(done.size(), 5U);
@@ -435,7 +435,7 @@ TEST(Queue, OnAFullDiskUrgentOnesPassOthersOfOtherGroups) {
     batch.append(kGroup, command(++index, 1, 2000));
   } while (opened.log->write(batch));
   Queue queue;
-  std::vector<Ticket> done;
+  std::vector<BatchId> done;
   const auto push = [&](GroupId group, uint64_t sequence, Urgency urgency) {
     batch.clear();
     batch.vote(group, {.term = Term(sequence), .incarnation = Incarnation(1)});

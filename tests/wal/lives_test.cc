@@ -32,7 +32,7 @@ TEST(Lives, PowerAndProcessesEndAtAnyCall) {
     Random random(seed);
     History history(seed, {.groups = 1 + seed % 3, .payload_max = 900});
     Model acknowledged;
-    Model under_way;
+    Model in_flight;
     Batch batch;
     for (int life = 0; life < 25; ++life) {
       ++lives;
@@ -44,13 +44,13 @@ TEST(Lives, PowerAndProcessesEndAtAnyCall) {
         const Model found = as_model(opened->recovery);
         for (const Recovered& group : opened->recovery.groups) ASSERT_EQ(group.certainty, Certainty::kCertain) << seed;
         if (const std::string without = difference(acknowledged, found); !without.empty()) {
-          ASSERT_EQ(difference(under_way, found), "") << "seed " << seed << " life " << life << ", and not " << without;
+          ASSERT_EQ(difference(in_flight, found), "") << "seed " << seed << " life " << life << ", and not " << without;
           ++with;
-          acknowledged = under_way;
+          acknowledged = in_flight;
         }
-        under_way = acknowledged;
+        in_flight = acknowledged;
         for (;;) {
-          history.next(batch, under_way);
+          history.next(batch, in_flight);
           const Status written = opened->log->write(batch);
           if (!written) {
             ASSERT_EQ(written.error().code, ErrorCode::kCrashed) << written.error().message;
@@ -58,7 +58,7 @@ TEST(Lives, PowerAndProcessesEndAtAnyCall) {
           }
           // The write is acknowledged once its simulated latency has elapsed.
           scheduler.run_until(disk.busy_until());
-          acknowledged = under_way;
+          acknowledged = in_flight;
           if (random.chance(1, 5) && !opened->log->idle_mark()) break;
           scheduler.run_until(disk.busy_until());
         }

@@ -50,7 +50,7 @@ std::vector<uint64_t> numbers_written(const TraceImage& before, const TraceImage
     if (!path.starts_with("wal/segment-") || old == before.files.end()) continue;
     for (size_t at = 0; at + kSectorBytes <= std::min(content.size(), old->second.size()); at += kSectorBytes) {
       if (content.compare(at, kSectorBytes, old->second, at, kSectorBytes) == 0) continue;
-      numbers.push_back(number_of_stamp(seed, load_le<uint64_t>(content.data() + at)));
+      numbers.push_back(batch_number_of_stamp(seed, load_le<uint64_t>(content.data() + at)));
     }
   }
   return numbers;
@@ -136,7 +136,7 @@ TEST(Reuse, AVoteOutlivesTheSegmentsItWasWrittenIn) {
   // The log holds only votes, so no entry pins a segment. Simulate a power loss at every disk call.
   TraceDisk disk;
   uint64_t acknowledged = 0;
-  uint64_t under_way = 0;
+  uint64_t in_flight = 0;
   uint64_t crashes = 0;
   std::vector<uint32_t> slots;
   uint64_t let_go = 0;
@@ -147,10 +147,10 @@ TEST(Reuse, AVoteOutlivesTheSegmentsItWasWrittenIn) {
     const auto opened = Log::open(after, options());
     ASSERT_TRUE(opened) << call << ": " << opened.error().message;
     if (acknowledged == 0 && opened->recovery.groups.empty()) return;
-    ASSERT_EQ(opened->recovery.groups.size(), 1U) << call << " of term " << under_way;
+    ASSERT_EQ(opened->recovery.groups.size(), 1U) << call << " of term " << in_flight;
     const Recovered& group = opened->recovery.groups[0];
     ASSERT_EQ(group.certainty, Certainty::kCertain) << call;
-    ASSERT_TRUE(group.vote == vote_of(acknowledged) || group.vote == vote_of(under_way)) << call;
+    ASSERT_TRUE(group.vote == vote_of(acknowledged) || group.vote == vote_of(in_flight)) << call;
   };
   disk.set_hook([&](std::string_view call) {
     if (testing::Test::HasFatalFailure()) return;
@@ -173,7 +173,7 @@ TEST(Reuse, AVoteOutlivesTheSegmentsItWasWrittenIn) {
     if (term % 3 == 0) {
       ASSERT_TRUE(log->maintain());
     }
-    under_way = term;
+    in_flight = term;
     batch.clear();
     batch.vote(kGroup, vote_of(term));
     ASSERT_TRUE(log->write(batch));

@@ -33,7 +33,7 @@ std::unexpected<Error> fail_sync(const char* call, std::string_view path, int er
   return fail(ErrorCode::kIo, "{} {}: {}", call, path, std::generic_category().message(error));
 }
 
-std::string terminated(std::string_view path) {
+std::string null_terminated(std::string_view path) {
   return path.empty() ? std::string(".") : std::string(path);
 }
 
@@ -139,31 +139,31 @@ Result<std::unique_ptr<File>> PosixDisk::open(std::string_view path, OpenOptions
   flags |= options.mode == OpenMode::kRead ? O_RDONLY : O_RDWR;
   if (options.mode == OpenMode::kCreate) flags |= O_CREAT | O_EXCL;
   if (options.direct) flags |= O_DIRECT | O_DSYNC;
-  const std::string name = terminated(path);
+  const std::string name = null_terminated(path);
   const int descriptor = openat(descriptor_, name.c_str(), flags, 0600);
   if (descriptor < 0) return fail_errno("open", path, errno);
   return std::make_unique<PosixFile>(descriptor, name, options.direct);
 }
 
 Status PosixDisk::rename(std::string_view from, std::string_view to) {
-  if (renameat(descriptor_, terminated(from).c_str(), descriptor_, terminated(to).c_str()) != 0) {
+  if (renameat(descriptor_, null_terminated(from).c_str(), descriptor_, null_terminated(to).c_str()) != 0) {
     return fail_errno("rename", from, errno);
   }
   return {};
 }
 
 Status PosixDisk::remove(std::string_view path) {
-  if (unlinkat(descriptor_, terminated(path).c_str(), 0) != 0) return fail_errno("unlink", path, errno);
+  if (unlinkat(descriptor_, null_terminated(path).c_str(), 0) != 0) return fail_errno("unlink", path, errno);
   return {};
 }
 
 Status PosixDisk::create_directory(std::string_view path) {
-  if (mkdirat(descriptor_, terminated(path).c_str(), 0700) != 0) return fail_errno("mkdir", path, errno);
+  if (mkdirat(descriptor_, null_terminated(path).c_str(), 0700) != 0) return fail_errno("mkdir", path, errno);
   return {};
 }
 
 Status PosixDisk::sync_directory(std::string_view path) {
-  const int directory = openat(descriptor_, terminated(path).c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+  const int directory = openat(descriptor_, null_terminated(path).c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   if (directory < 0) return fail_errno("open", path, errno);
   const int failed = fsync(directory);
   const int error = errno;
@@ -173,7 +173,7 @@ Status PosixDisk::sync_directory(std::string_view path) {
 }
 
 Result<std::vector<std::string>> PosixDisk::list(std::string_view path) {
-  const int directory = openat(descriptor_, terminated(path).c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+  const int directory = openat(descriptor_, null_terminated(path).c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   if (directory < 0) return fail_errno("open", path, errno);
   DIR* stream = fdopendir(directory);
   if (stream == nullptr) {

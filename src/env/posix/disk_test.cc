@@ -109,7 +109,7 @@ TEST_F(PosixDiskTest, DirectWritesWhereTheFileSystemTakesThem) {
   EXPECT_EQ((*file)->size().value(), kBlockBytes);
 }
 
-TEST(AlignedBuffer, KeepsWhatItWasToldTo) {
+TEST(AlignedBuffer, PreservesTheRequestedPrefix) {
   AlignedBuffer buffer(10);
   buffer.data()[0] = 'k';
   buffer.reserve(3 * kBlockBytes, 1);

@@ -100,7 +100,7 @@ class Group {
     std::deque<std::pair<WriteSequence, wal::Batch>> writes;
     bool disk_stopped = false;
     int reserves_used = 0;
-    uint64_t build = 1;  // the highest supported feature level after the next restart
+    uint64_t feature_level_max = 1;  // the highest supported feature level after the next restart
 
     void store(StorageJob job) override {
       if (std::holds_alternative<UseReserveJob>(job)) {
@@ -114,8 +114,8 @@ class Group {
     void send(NodeId to, env::Lane, std::string frame) override { group->post(id, to.value(), std::move(frame)); }
     LogIndex diverged_at;
     void on_diverged(LogIndex index) override { diverged_at = index; }
-    uint64_t outdated_by = 0;
-    void on_outdated(uint64_t level) override { outdated_by = level; }
+    uint64_t unsupported_level = 0;
+    void on_outdated(uint64_t level) override { unsupported_level = level; }
     void on_write_applied(Ticket ticket, const keyspace::Reply& reply) override {
       group->answer(ticket, reply.error == keyspace::ErrorId::kNone ? "applied" : "error", reply.revision.value());
     }
@@ -152,7 +152,7 @@ class Group {
   }
 
   // Starts a server with an empty disk that is not yet a member.
-  void add_empty(uint64_t id) {
+  void add_empty_server(uint64_t id) {
     Member& member = members_[id];
     member.group = this;
     member.id = id;
@@ -178,7 +178,7 @@ class Group {
     options.raft.self = NodeId(id);
     options.raft.boot = member.boot;
     options.raft.seed = id * 100 + member.boot.value();
-    options.feature_level_max = member.build;
+    options.feature_level_max = member.feature_level_max;
     member.replica =
         std::make_unique<Replica>(options, member.durable.recover(), std::make_unique<keyspace::Keyspace>(), member);
     member.replica->set_clients(member);
@@ -207,8 +207,8 @@ class Group {
   }
   // Delivers the message at position `which` in the queue.
   void deliver(size_t which) {
-    auto [from, to, frame] = std::move(mail_[which]);
-    mail_.erase(mail_.begin() + static_cast<ptrdiff_t>(which));
+    auto [from, to, frame] = std::move(messages_[which]);
+    messages_.erase(messages_.begin() + static_cast<ptrdiff_t>(which));
     const auto found = members_.find(to);
     if (found == members_.end() || found->second.replica == nullptr) return;
     Member& member = found->second;
@@ -221,7 +221,7 @@ class Group {
       turn(member);
       finish_writes(member);
     }
-    while (!mail_.empty()) deliver(0);
+    while (!messages_.empty()) deliver(0);
   }
   void advance(Duration duration) {
     const Instant end = now + duration;
@@ -298,31 +298,31 @@ class Group {
   }
 
   void post(uint64_t from, uint64_t to, std::string frame) {
-    if (lose && lose(from, to, frame)) return;
-    mail_.push_back({from, to, std::move(frame)});
+    if (should_drop && should_drop(from, to, frame)) return;
+    messages_.push_back({from, to, std::move(frame)});
   }
   void answer(Ticket ticket, std::string kind, int64_t number = 0) {
     EXPECT_FALSE(answers.contains(ticket))
         << "answered twice: " << ticket << " " << answers[ticket].kind << ", " << kind;
     answers[ticket] = {std::move(kind), number};
   }
-  size_t mail() const { return mail_.size(); }
-  void repeat(size_t which) { mail_.push_back(mail_[which]); }
-  void drop(size_t which) { mail_.erase(mail_.begin() + static_cast<ptrdiff_t>(which)); }
+  size_t queued_messages() const { return messages_.size(); }
+  void duplicate(size_t which) { messages_.push_back(messages_[which]); }
+  void drop(size_t which) { messages_.erase(messages_.begin() + static_cast<ptrdiff_t>(which)); }
 
   Instant now{seconds(1000)};
   std::map<Ticket, Answer> answers;
-  std::function<bool(uint64_t from, uint64_t to, const std::string& frame)> lose;
+  std::function<bool(uint64_t from, uint64_t to, const std::string& frame)> should_drop;
 
  private:
-  struct Mail {
+  struct QueuedMessage {
     uint64_t from;
     uint64_t to;
     std::string frame;
   };
   ReplicaOptions options_;
   std::map<uint64_t, Member> members_;
-  std::deque<Mail> mail_;
+  std::deque<QueuedMessage> messages_;
   Ticket last_ticket_ = 0;
 };
 

@@ -48,8 +48,8 @@ void Cluster::crash(uint64_t id) {
   Server& down = server(id);
   down.raft.reset();
   down.writes.clear();
-  down.held.clear();
-  say(fmt::format("server {} crashed", id));
+  down.deferred_messages.clear();
+  add_trace_line(fmt::format("server {} crashed", id));
 }
 
 void Cluster::restart(uint64_t id, const std::vector<LogIndex>& holes, bool keep_terms) {
@@ -59,7 +59,7 @@ void Cluster::restart(uint64_t id, const std::vector<LogIndex>& holes, bool keep
 void Cluster::restart_with(uint64_t id, Recovered&& recovered) {
   Server& up = server(id);
   up.writes.clear();
-  up.held.clear();
+  up.deferred_messages.clear();
   up.boot = up.boot.next();
   up.options = defaults_;
   up.options.group = kGroup;
@@ -68,7 +68,7 @@ void Cluster::restart_with(uint64_t id, Recovered&& recovered) {
   up.options.seed = id * 1000 + up.boot.value();
   up.applied = recovered.snapshot.last.index;
   up.raft = std::make_unique<Raft>(up.options, std::move(recovered));
-  say(fmt::format("server {} started, boot {}", id, up.boot));
+  add_trace_line(fmt::format("server {} started, boot {}", id, up.boot));
   step(id, Start{});
 }
 
@@ -95,11 +95,11 @@ void Cluster::finish_step(Server& stepped) {
   const Status status = stepped.raft->status();
   if (output_.refused != Refusal::kNone) {
     ++refusals_[output_.refused];
-    say(fmt::format("  {} refuses: {}", stepped.id, to_string(output_.refused)));
+    add_trace_line(fmt::format("  {} refuses: {}", stepped.id, to_string(output_.refused)));
   }
-  if (output_.role_changed) say(fmt::format("  {} is {}", stepped.id, describe(status)));
+  if (output_.role_changed) add_trace_line(fmt::format("  {} is {}", stepped.id, describe(status)));
   if (output_.write) {
-    say(fmt::format("  {} {}", stepped.id, describe(*output_.write)));
+    add_trace_line(fmt::format("  {} {}", stepped.id, describe(*output_.write)));
     stepped.writes.emplace_back(*output_.write);
   }
   if (status.role == Role::kLeader) {
@@ -118,26 +118,26 @@ void Cluster::finish_step(Server& stepped) {
     if (outgoing.after.value() == 0) {
       send(outgoing.message);
     } else {
-      stepped.held.emplace_back(outgoing.after, OwnedMessage::copy_of(outgoing.message));
+      stepped.deferred_messages.emplace_back(outgoing.after, OwnedMessage::copy_of(outgoing.message));
     }
   }
   for (const ReadResult& read : output_.reads) {
-    say(read.refusal == Refusal::kNone
-            ? fmt::format("  {} may answer read {} from index {}", stepped.id, read.context, read.index)
-            : fmt::format("  {} fails read {}: {}", stepped.id, read.context, to_string(read.refusal)));
+    add_trace_line(read.refusal == Refusal::kNone
+                       ? fmt::format("  {} may answer read {} from index {}", stepped.id, read.context, read.index)
+                       : fmt::format("  {} fails read {}: {}", stepped.id, read.context, to_string(read.refusal)));
     stepped.reads.push_back(read);
   }
   if (output_.install) {
-    say(fmt::format("  {} installs snapshot {}", stepped.id, describe(output_.install->last)));
+    add_trace_line(fmt::format("  {} installs snapshot {}", stepped.id, describe(output_.install->last)));
     stepped.applied = output_.install->last.index;
   }
   if (output_.commit_changed) {
-    say(fmt::format("  {} commits up to {}", stepped.id, status.commit));
-    note_committed(stepped);
+    add_trace_line(fmt::format("  {} commits up to {}", stepped.id, status.commit));
+    check_committed(stepped);
   }
 }
 
-void Cluster::note_committed(Server& committing) {
+void Cluster::check_committed(Server& committing) {
   const Raft& raft = *committing.raft;
   for (LogIndex at = std::max(committing.applied.next(), raft.log().first_index()); at <= raft.status().commit; ++at) {
     const Entry& entry = raft.entry(at);
@@ -156,9 +156,9 @@ void Cluster::complete_writes(Server& written) {
     written.durable.apply(write);
     written.durable.floors = written.raft->floors();
     std::vector<OwnedMessage> ready;
-    std::erase_if(written.held, [&](auto& held) {
-      if (held.first > write.sequence) return false;
-      ready.push_back(std::move(held.second));
+    std::erase_if(written.deferred_messages, [&](auto& deferred_messages) {
+      if (deferred_messages.first > write.sequence) return false;
+      ready.push_back(std::move(deferred_messages.second));
       return true;
     });
     for (const OwnedMessage& message : ready) send(message.message());
@@ -167,28 +167,28 @@ void Cluster::complete_writes(Server& written) {
 }
 
 void Cluster::send(const Message& message) {
-  if (lose_ && lose_(message)) return;
-  if (cut_[{message.header.from.value(), message.header.to.value()}]) return;
-  flights_.push_back(OwnedMessage::copy_of(message));
+  if (drop_filter_ && drop_filter_(message)) return;
+  if (cut_links_[{message.header.from.value(), message.header.to.value()}]) return;
+  in_flight_.push_back(OwnedMessage::copy_of(message));
 }
 
 bool Cluster::deliver_one(const std::function<bool(const Message&)>& wanted) {
   auto found = std::ranges::find_if(
-      flights_, [&](const OwnedMessage& flight) { return wanted == nullptr || wanted(flight.message()); });
-  if (found == flights_.end()) return false;
+      in_flight_, [&](const OwnedMessage& flight) { return wanted == nullptr || wanted(flight.message()); });
+  if (found == in_flight_.end()) return false;
   // Encode and decode the message to exercise the codec.
   std::string bytes;
   encode(found->message(), bytes);
-  flights_.erase(found);
+  in_flight_.erase(found);
   Result<OwnedMessage> message = OwnedMessage::decode(bytes);
   ASSERT_MSG(message.has_value(), "{}", message.error().message);
   const uint64_t to = message->message().header.to.value();
   if (!servers_.contains(to) || !up(to)) return true;
-  say(describe(message->message()));
+  add_trace_line(describe(message->message()));
   step(to, Receive{.message = message->message()});
   if (output_.chunk) {
     const ChunkToStore chunk = *output_.chunk;
-    uint64_t& have = server(to).partial[chunk.mark.last.index];
+    uint64_t& have = server(to).snapshot_bytes_received[chunk.mark.last.index];
     if (chunk.offset == have) have += chunk.bytes.size();
     step(to, ChunkStored{.from = chunk.from, .mark = chunk.mark, .offset = have, .complete = have == chunk.total});
   }
@@ -197,7 +197,7 @@ bool Cluster::deliver_one(const std::function<bool(const Message&)>& wanted) {
 }
 
 void Cluster::drop(const std::function<bool(const Message&)>& unwanted) {
-  std::erase_if(flights_, [&](const OwnedMessage& flight) { return unwanted(flight.message()); });
+  std::erase_if(in_flight_, [&](const OwnedMessage& flight) { return unwanted(flight.message()); });
 }
 
 void Cluster::deliver_all() {
@@ -206,7 +206,7 @@ void Cluster::deliver_all() {
   for (int rounds = 0; deliver_one(); ++rounds) {
     if (rounds > 200'000) {
       violations_.push_back("messages without end");
-      flights_.clear();
+      in_flight_.clear();
     }
   }
 }

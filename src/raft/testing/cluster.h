@@ -23,13 +23,13 @@ class Cluster {
     Durable durable;
     std::unique_ptr<Raft> raft;  // null while the server is down
     std::deque<OwnedWrite> writes;
-    std::vector<std::pair<WriteSequence, OwnedMessage>> held;  // messages that wait for a write
-    bool disk_stopped = false;                                 // while true, writes are queued but not completed
+    std::vector<std::pair<WriteSequence, OwnedMessage>> deferred_messages;  // messages that wait for a write
+    bool disk_stopped = false;  // while true, writes are queued but not completed
     LogIndex applied;
     std::vector<ReadResult> reads;
     Boot boot{1};
     // The bytes received so far of each incoming snapshot.
-    std::map<LogIndex, uint64_t> partial;
+    std::map<LogIndex, uint64_t> snapshot_bytes_received;
   };
   // Receives one line of text per event.
   using Trace = std::function<void(const std::string&)>;
@@ -65,17 +65,17 @@ class Cluster {
   void snapshot(uint64_t id, uint64_t keep = 0);  // retains the last `keep` applied entries in the log
 
   // ---- Network ----
-  [[nodiscard]] const std::deque<OwnedMessage>& flights() const { return flights_; }
+  [[nodiscard]] const std::deque<OwnedMessage>& in_flight() const { return in_flight_; }
   // Drops all further messages in one direction.
-  void cut(uint64_t from, uint64_t to) { cut_[{from, to}] = true; }
+  void cut(uint64_t from, uint64_t to) { cut_links_[{from, to}] = true; }
   void isolate(uint64_t id);
-  void heal_all() { cut_.clear(); }
+  void heal_all() { cut_links_.clear(); }
   // Drops each new message for which `lose` returns true.
-  void set_filter(std::function<bool(const Message&)> lose) { lose_ = std::move(lose); }
+  void set_filter(std::function<bool(const Message&)> lose) { drop_filter_ = std::move(lose); }
   // Delivers the oldest in-flight message that `wanted` accepts. Returns false if there is none.
   bool deliver_one(const std::function<bool(const Message&)>& wanted = nullptr);
   void drop(const std::function<bool(const Message&)>& unwanted);
-  void inject(OwnedMessage message) { flights_.push_back(std::move(message)); }
+  void inject(OwnedMessage message) { in_flight_.push_back(std::move(message)); }
   // Delivers messages and completes writes until none are left.
   void deliver_all();
 
@@ -96,8 +96,8 @@ class Cluster {
   void complete_writes(Server& server);
   void finish_step(Server& server);
   void send(const Message& message);
-  void note_committed(Server& server);
-  void say(const std::string& line) {
+  void check_committed(Server& server);
+  void add_trace_line(const std::string& line) {
     if (trace_) trace_(line);
   }
 
@@ -105,9 +105,9 @@ class Cluster {
   Membership first_membership_;
   Instant now_{std::chrono::seconds(1000)};
   std::map<uint64_t, Server> servers_;
-  std::deque<OwnedMessage> flights_;
-  std::map<std::pair<uint64_t, uint64_t>, bool> cut_;
-  std::function<bool(const Message&)> lose_;
+  std::deque<OwnedMessage> in_flight_;
+  std::map<std::pair<uint64_t, uint64_t>, bool> cut_links_;
+  std::function<bool(const Message&)> drop_filter_;
   std::map<Term, NodeId> leaders_;
   std::map<LogIndex, Entry> committed_;
   std::vector<std::string> violations_;
