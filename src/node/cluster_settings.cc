@@ -14,8 +14,9 @@ ClusterSettings::ClusterSettings(const ReplicaContext& context, RaftDriver& driv
     : driver_(driver), state_(state), options_(context.options), world_(context.world), raft_(driver.raft()) {}
 
 Instant ClusterSettings::next_deadline() const {
-  if (!driver_.is_leader() || state_.applied_term() != raft_.term() || feature_level_ >= options_.feature_level_max)
+  if (!driver_.is_leader() || state_.applied_term() != raft_.term() || feature_level_ >= options_.feature_level_max) {
     return kNever;
+  }
   if (is_feature_level_held(state_.keyspace())) return kNever;
   if (query_term_ != raft_.term() || queried_at_ == Instant::min()) return Instant::min();
   return queried_at_ + options_.forward_retry;

@@ -15,8 +15,9 @@ constexpr size_t kPeersKept = 64;
 DigestComparison::DigestsAtIndex& DigestComparison::at(LogIndex index) {
   DigestsAtIndex& digests = digests_by_index_[index];
   // Evict the lowest index, unless it was just added.
-  if (digests_by_index_.size() > kIndexesKept && digests_by_index_.begin()->first != index)
+  if (digests_by_index_.size() > kIndexesKept && digests_by_index_.begin()->first != index) {
     digests_by_index_.erase(digests_by_index_.begin());
+  }
   return digests;
 }
 

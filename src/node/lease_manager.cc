@@ -191,8 +191,8 @@ bool LeaseManager::propose_checkpoint(Instant now, LeaseId lease, std::optional<
   } else {
     command.erase_record(key);
   }
-  const SharedBytes bytes = keyspace::encode_command({.kind = keyspace::CommandKind::kInternal, .term = raft_.term()},
-                                                     command.feature_level_max());
+  const SharedBytes bytes =
+      keyspace::encode_command({.kind = keyspace::CommandKind::kInternal, .term = raft_.term()}, command.build());
   if (!driver_.propose_command(now, bytes)) return false;
   checkpoints_.record_proposed(lease);
   return true;

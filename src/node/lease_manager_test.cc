@@ -3,7 +3,6 @@
 #include <gtest/gtest.h>
 
 #include "node/testing/group.h"
-#include "raft/codec.h"
 
 namespace conclave::node {
 namespace {
@@ -12,13 +11,8 @@ using std::chrono::milliseconds;
 using std::chrono::seconds;
 using testing::Group;
 using testing::is_kind;
+using testing::is_timeout_now;
 using testing::kGroup;
-
-bool is_timeout_now(const std::string& frame) {
-  if (!is_kind(frame, FrameKind::kConsensus)) return false;
-  const auto message = raft::OwnedMessage::decode(ByteView(frame).substr(1));
-  return message && std::holds_alternative<raft::TimeoutNow>(message->message().body);
-}
 
 // A follower can acknowledge a grant before the leader applies it. The leader must not report that lease as missing.
 TEST(ReplicaTest, AKeepAliveThatOvertakesItsGrantWaitsForIt) {

@@ -86,8 +86,9 @@ std::optional<RequestRefusal> RaftDriver::check_admission(Instant now, WriteLane
   const Term term = raft_.term();
   const size_t backlog_bytes = backlog_.bytes(term);
   const size_t limit = options_.raft.uncommitted_bytes_max;
-  if (backlog_bytes > 0 && backlog_bytes + bytes > (release ? limit : limit / 4 * 3))
+  if (backlog_bytes > 0 && backlog_bytes + bytes > (release ? limit : limit / 4 * 3)) {
     return RequestRefusal::kOverloaded;
+  }
   if (backlog_.age(now, term) > (release ? options_.request_timeout : options_.request_timeout / 2)) {
     REACHED(backlog_too_old);
     return RequestRefusal::kOverloaded;

@@ -302,8 +302,9 @@ void ReadQueue::forward_keep_alives(Instant now) {
 bool ReadQueue::process_leases(Instant now, LeaseRequest& request) {
   request.ttl_ms.clear();
   request.ttl_ms.reserve(request.leases.size());
-  for (const LeaseId lease : request.leases)
+  for (const LeaseId lease : request.leases) {
     request.ttl_ms.push_back(leases_.renew_or_query(now, lease, request.renews));
+  }
   return std::ranges::find(request.ttl_ms, kRenewalPending) == request.ttl_ms.end();
 }
 

@@ -13,6 +13,7 @@ using std::chrono::milliseconds;
 using std::chrono::seconds;
 using testing::Group;
 using testing::is_kind;
+using testing::is_timeout_now;
 using testing::kGroup;
 
 TEST(ReplicaTest, OneServerAnswersItself) {

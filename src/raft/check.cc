@@ -92,8 +92,9 @@ class MessageChecker {
     return check_consistency(request);
   }
   Refusal operator()(const AppendReply& reply) const {
-    if (!in_bounds(reply.round, reply.match, reply.rejected) || !is_valid_position(reply.hint))
+    if (!in_bounds(reply.round, reply.match, reply.rejected) || !is_valid_position(reply.hint)) {
       return Refusal::kBadNumber;
+    }
     if (raft_.role() != Role::kLeader || header_.term != raft_.vote().term) return Refusal::kNone;
     if (sender() == nullptr) return Refusal::kUnknownSender;
     // Reject acknowledgements of entries or rounds that this leader never sent.

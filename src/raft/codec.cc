@@ -29,7 +29,7 @@ class Encoder {
     writer_.varint(value.value());
   }
   template <class Tag, class Rep>
-  void put(IdentityVerifier<Tag, Rep> value) {
+  void put(Identity<Tag, Rep> value) {
     writer_.varint(value.value());
   }
   void put(bool value) { writer_.fixed<uint8_t>(value ? 1 : 0); }
@@ -138,8 +138,8 @@ class Decoder {
     value = Ordinal<Tag, Rep>(reader_.varint());
   }
   template <class Tag, class Rep>
-  void get(IdentityVerifier<Tag, Rep>& value) {
-    value = IdentityVerifier<Tag, Rep>(reader_.varint());
+  void get(Identity<Tag, Rep>& value) {
+    value = Identity<Tag, Rep>(reader_.varint());
   }
   void get(bool& value) {
     const auto byte = reader_.fixed<uint8_t>();

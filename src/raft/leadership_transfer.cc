@@ -61,8 +61,9 @@ void LeadershipTransfer::on(const Transfer& input) {
 void LeadershipTransfer::start_if_disk_stalled() {
   if (state_.pending_writes().empty() || target_.is_set() || context_.now < stall_transfer_not_before_) return;
   const PendingWrite& oldest = state_.pending_writes().front();
-  if (oldest.last < replicator_.term_first_index() || oldest.started_at + options_.disk_stall_min > context_.now)
+  if (oldest.last < replicator_.term_first_index() || oldest.started_at + options_.disk_stall_min > context_.now) {
     return;
+  }
   const bool others = has_quorum(state_.membership(), [&](NodeId id, Incarnation incarnation) {
     if (id == options_.self) return false;
     const Peer* peer = peers_.find_peer(id);

@@ -185,8 +185,9 @@ void Log::start_after(Position position) {
   if (position.index <= start_.index) return;
   dropped_ += std::min<size_t>(size(), position.index - start_.index);
   start_ = position;
-  while (!gaps_.empty() && gaps_.front().to <= position.index && gaps_.front().from <= position.index)
+  while (!gaps_.empty() && gaps_.front().to <= position.index && gaps_.front().from <= position.index) {
     gaps_.erase(gaps_.begin());
+  }
   if (!gaps_.empty() && gaps_.front().from <= position.index) gaps_.front().from = position.index.next();
 }
 

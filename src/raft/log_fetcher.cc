@@ -38,8 +38,9 @@ void LogFetcher::tick() {
 void LogFetcher::on_write_done() {
   if (fetch_.kind == LogFetch::Kind::kAwaitDurable && state_.durable_index() >= log_.last_index()) {
     stop();
-    if (election_.role() == Role::kFollower && !election_.has_live_leader() && election_.can_campaign())
+    if (election_.role() == Role::kFollower && !election_.has_live_leader() && election_.can_campaign()) {
       election_.start_pre_vote();
+    }
   }
 }
 

@@ -139,8 +139,9 @@ void MembershipChanger::on_configuration_committed() {
     REACHED(leader_removed_itself);
     for (Peer& peer : peers_) {
       replicator_.send_appends(peer);
-      if (peer.mode == Peer::ReplicationMode::kReplicate && peer.commit_sent < state_.commit())
+      if (peer.mode == Peer::ReplicationMode::kReplicate && peer.commit_sent < state_.commit()) {
         replicator_.send_append(peer, 0);
+      }
     }
     read_index_.forfeit_lease();
     if (const Peer* next = transfer_.best_transferee()) peers_.send(next->id, TimeoutNow{});

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <utility>
-#include <variant>
 
 #include "base/assert.h"
 #include "base/mark.h"
@@ -37,14 +36,6 @@ void PersistentState::finish_step() {
     }
     out.commit = commit_;
     pending_writes_.push_back({.sequence = out.sequence, .last = log_.last_index(), .started_at = context_.now});
-  }
-  for (Outgoing& outgoing : context_.output->messages) {
-    if (auto* append = std::get_if<AppendRequest>(&outgoing.message.body)) {
-      // Replicator::send_append() chose the number of entries.
-      append->entries = log_.slices(append->prev.index.next(), append->entries.size());
-    } else if (auto* fetched = std::get_if<PullReply>(&outgoing.message.body)) {
-      fetched->entries = log_.slices(fetched->prev.index.next(), fetched->entries.size());
-    }
   }
 }
 
@@ -166,11 +157,13 @@ bool PersistentState::install_snapshot(const SnapshotMark& mark) {
       REACHED(snapshot_ends_in_hole);
       log_.mark_all_unproven();
     }
-    while (configurations_.size() > 1 && configurations_[1].index <= index)
+    while (configurations_.size() > 1 && configurations_[1].index <= index) {
       configurations_.erase(configurations_.begin());
+    }
     configurations_.front() = {.index = index, .membership = mark.membership};
-    if (configurations_.size() > 1 && configurations_[1].index <= index)
+    if (configurations_.size() > 1 && configurations_[1].index <= index) {
       configurations_.erase(configurations_.begin() + 1);
+    }
   } else {
     forget_durable_from(log_.first_index());
     if (log_.last_index() > log_.start().index) log_.truncate_from(log_.first_index());
@@ -202,8 +195,9 @@ void PersistentState::write_vote() {
 
 void PersistentState::forget_durable_from(LogIndex index) {
   durable_index_ = std::min(durable_index_, index.prev());
-  for (size_t i = 0; i < pending_writes_.size(); ++i)
+  for (size_t i = 0; i < pending_writes_.size(); ++i) {
     pending_writes_[i].last = std::min(pending_writes_[i].last, index.prev());
+  }
 }
 
 }  // namespace conclave::raft

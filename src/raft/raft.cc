@@ -9,6 +9,21 @@
 #include "base/overloaded.h"
 
 namespace conclave::raft {
+namespace {
+
+// Points the outgoing messages at their entries, once the log can no longer change in this step.
+void attach_entries(const Log& log, Output& output) {
+  for (Outgoing& outgoing : output.messages) {
+    if (auto* append = std::get_if<AppendRequest>(&outgoing.message.body)) {
+      // Replicator::send_append() chose the number of entries.
+      append->entries = log.slices(append->prev.index.next(), append->entries.size());
+    } else if (auto* fetched = std::get_if<PullReply>(&outgoing.message.body)) {
+      fetched->entries = log.slices(fetched->prev.index.next(), fetched->entries.size());
+    }
+  }
+}
+
+}  // namespace
 
 Raft::Raft(const Options& options, Recovered&& recovered)
     : context_{.options = options, .random = Random(options.seed)},
@@ -54,6 +69,7 @@ void Raft::step(Instant now, const Input& input, Output& output) {
   const LogIndex commit = state_.commit();
   dispatch(input);
   state_.finish_step();
+  attach_entries(state_.log(), output);
   output.role_changed = election_.role() != role || state_.vote().term != term || election_.leader() != leader;
   output.commit_changed = state_.commit() != commit;
   context_.output = nullptr;
@@ -182,8 +198,9 @@ void Raft::on(const HoleFound& input) {
   REACHED(hole_found_at_work);
   follower_.on_hole_found();
   // A leader must be able to replicate its whole log, so a server with a hole cannot lead.
-  if (election_.role() != Role::kFollower)
+  if (election_.role() != Role::kFollower) {
     election_.become_follower(state_.vote().term, election_.role() == Role::kLeader ? NodeId() : election_.leader());
+  }
   fetcher_.start_repair();
 }
 

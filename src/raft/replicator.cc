@@ -258,10 +258,12 @@ void Replicator::broadcast_heartbeat() {
       continue;
     }
     send_appends(peer);
-    if (context_.output->messages.size() == before && peer.mode == Peer::ReplicationMode::kReplicate)
+    if (context_.output->messages.size() == before && peer.mode == Peer::ReplicationMode::kReplicate) {
       send_append(peer, 0);
-    if (context_.output->messages.size() == before && peer.mode == Peer::ReplicationMode::kSnapshot)
+    }
+    if (context_.output->messages.size() == before && peer.mode == Peer::ReplicationMode::kSnapshot) {
       snapshots_.send_chunk(peer);
+    }
   }
 }
 

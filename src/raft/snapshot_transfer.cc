@@ -113,7 +113,7 @@ void SnapshotTransfer::on(const ChunkStored& input) {
   const bool installed = input.mark.last.index <= state_.commit();
   const bool fetched =
       fetcher_.fetch().peer == input.from && election_.leader() != input.from &&
-      (fetcher_.fetch().kind == LogFetch::Kind::kRepair || fetcher_.pull().kind == LogFetch::Kind::kCatchUp);
+      (fetcher_.fetch().kind == LogFetch::Kind::kRepair || fetcher_.fetch().kind == LogFetch::Kind::kCatchUp);
   if (!fetched) {
     peers_.send(input.from, SnapshotReply{.last = input.mark.last, .offset = input.offset, .installed = installed},
                 installed ? state_.pending_log_write() : WriteSequence());

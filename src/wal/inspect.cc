@@ -13,7 +13,7 @@ class CountingVisitor final : public ScanVisitor {
     ++segment_.batches;
     segment_.idle_marks += head.idle ? 1 : 0;
     segment_.records += head.records;
-    segment_.damaged_batches += body.whole() && verdict == BatchVerdict::kIntact ? 0 : 1;
+    segment_.damaged_batches += body.is_intact() && verdict == BatchVerdict::kIntact ? 0 : 1;
     replay_.on_batch(head, body, verdict);
   }
   void on_gap(uint32_t from_sector, uint32_t to_sector) override {

@@ -144,7 +144,7 @@ void Cluster::crash(Server& server) {
 }
 
 void Cluster::report_violation(const Server& server, std::string_view what) {
-  check_.report_violation(fmt::format("server {}, boot {}: {}", server.id, server.boot, what));
+  check_.violate(fmt::format("server {}, boot {}: {}", server.id, server.boot, what));
 }
 
 // ---- Checks after recovery ----
@@ -153,7 +153,8 @@ void Cluster::check_recovered(const Server& server, const Storage::Opened& opene
   const Recovered& recovered = found.recovered;
   if (opened.discarded) report_violation(server, "the disk was discarded after a crash: " + opened.discard_reason);
   if (!opened.recovery.holes.empty()) report_violation(server, "a crash was mistaken for corruption: a hole");
-  if (opened.recovery.unknown_groups) report_violation(server, "a crash was mistaken for corruption: groups may be missing");
+  if (opened.recovery.unknown_groups)
+    report_violation(server, "a crash was mistaken for corruption: groups may be missing");
   if (found.keyspace->applied() != recovered.snapshot.last.index) {
     report_violation(server, fmt::format("the state at {} was loaded for the snapshot at {}", found.keyspace->applied(),
                                          recovered.snapshot.last.index));
@@ -424,7 +425,7 @@ void Cluster::administer(NodeId at, const MemberChange& change) {
 
 void Cluster::answer(Ticket ticket, sim::NodeOutcome outcome, const std::function<void(sim::NodeOperation&)>& fill) {
   const auto request = pending_.extract(ticket);
-  if (request.empty()) return check_.report_violation(fmt::format("request {} is answered twice", ticket));
+  if (request.empty()) return check_.violate(fmt::format("request {} is answered twice", ticket));
   if (request.mapped().operation == SIZE_MAX) {
     if (outcome == sim::NodeOutcome::kDone) changes_made_.push_back(request.mapped().change);
     if (outcome == sim::NodeOutcome::kRefused) ++changes_refused_;

@@ -13,6 +13,7 @@
 
 #include "keyspace/internal_command.h"
 #include "node/replica.h"
+#include "raft/codec.h"
 #include "raft/testing/durable.h"
 
 namespace conclave::node::testing {
@@ -24,6 +25,12 @@ inline constexpr GroupId kGroup{3};
 
 inline bool is_kind(const std::string& frame, FrameKind kind) {
   return frame.front() == static_cast<char>(kind);
+}
+
+inline bool is_timeout_now(const std::string& frame) {
+  if (!is_kind(frame, FrameKind::kConsensus)) return false;
+  const auto message = raft::OwnedMessage::decode(ByteView(frame).substr(1));
+  return message && std::holds_alternative<raft::TimeoutNow>(message->message().body);
 }
 
 inline std::string put_body(const std::string& key, const std::string& value, int64_t lease = 0) {
