@@ -31,7 +31,6 @@ class MemberChangeQueue {
   void abandon_in_flight();
 
  private:
-  // administration.cc
   struct PendingChange {
     enum class State : uint8_t {
       kWaiting,       // waiting for a leader or for the previous change

@@ -28,7 +28,7 @@ class PersistentState {
 
   void restore(Recovered&& recovered);
   void begin_step();
-  // Fills in the entries of the output. This happens last because the log does not change again until the next step.
+  // Fills in the entries of the write. This happens last because the log does not change again until the next step.
   void finish_step();
   void on(const WriteDone& input);
 
