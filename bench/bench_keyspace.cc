@@ -1,5 +1,5 @@
-// What the keyspace costs, on one thread, in thread CPU time: throughput as medians over rounds, memory as resident
-// size, turns as the longest ones seen. Last line with --json: one JSON object.
+// Benchmarks the keyspace on one thread, in CPU time: median throughput, resident memory and the longest slice. With
+// --json, the last output line is a JSON object.
 #include <malloc.h>
 #include <time.h>
 #include <unistd.h>
@@ -44,7 +44,7 @@ double resident_bytes() {
   return read == 2 ? static_cast<double>(resident) * static_cast<double>(sysconf(_SC_PAGESIZE)) : 0;
 }
 
-// Of the allocator: what later rounds take may come from pages that are resident already.
+// Queries the allocator, because later rounds may reuse pages that are already resident.
 double allocated_bytes() {
   return static_cast<double>(mallinfo2().uordblks + mallinfo2().hblkhd);
 }
@@ -60,7 +60,7 @@ double quantile(std::vector<double>& values, double q) {
   return values[static_cast<size_t>(q * static_cast<double>(values.size() - 1))];
 }
 
-// Keys in no order, sharing a prefix, all of one size.
+// Returns pseudo-random keys of equal size with a common prefix.
 std::string key_of(uint64_t i) {
   return fmt::format("bench/{:016x}{:010x}", mix(i, 1), mix(i, 2) & 0xffffffffffULL).substr(0, kKeyBytes);
 }
@@ -83,7 +83,7 @@ class Bench {
  public:
   explicit Bench(uint64_t keys) : keys_(keys) {}
 
-  // Applies, in slices if need be; the longest slice in seconds.
+  // Applies a command and returns the duration of its longest slice, in seconds.
   double apply(const SharedBytes& bytes) {
     double longest = 0;
     double before = thread_seconds();
@@ -97,7 +97,7 @@ class Bench {
     return std::max(longest, thread_seconds() - before);
   }
 
-  // Commands made by make(i) for i in [begin, end), per second.
+  // Applies make(i) for each i in [begin, end) and returns the commands per second.
   template <class Make>
   double rate(uint64_t begin, uint64_t end, Make make) {
     double spent = 0;
@@ -151,7 +151,7 @@ class Bench {
 };
 
 void Bench::puts() {
-  // The first fill warms the allocator of nobody else: resident size is measured on it.
+  // Measure resident memory on the first fill, before the allocator has free pages to reuse.
   double before = resident_bytes();
   std::vector<double> fills;
   fill();
@@ -215,7 +215,7 @@ void Bench::reads() {
   }
   fmt::print("gets: {:.0f}/s; transactions (compare, put, get): {:.0f}/s; ranges of 1,000: {:.0f}/s\n", median(gets),
              median(txns), median(ranges));
-  // A lock with a tenth of a million waiters.
+  // Create a lock with 100,000 waiters.
   for (uint64_t i = 0; i < 100'000; ++i) (void)apply(put_command(fmt::format("lock/{:016x}", mix(i, 7))));
   std::string body;
   double before = thread_seconds();
@@ -244,7 +244,7 @@ void Bench::churn() {
 
 void Bench::snapshot_and_compaction() {
   fill();
-  // History for the compaction to take away.
+  // Create history for the compaction to free.
   (void)rate(0, keys_ / 2, [this](uint64_t i) { return put_command(key_of(mix(i, 8) % keys_)); });
   etcdserverpb::CompactionRequest request;
   request.set_revision(keyspace_->revision().value());
@@ -257,7 +257,7 @@ void Bench::snapshot_and_compaction() {
   bool freeing = true;
   for (uint64_t i = 0; reading || freeing; ++i) {
     SharedBytes bytes = put_command(key_of(mix(i, 9) % keys_));
-    // A put waits for the one slice of background work that may stand before it.
+    // A put's latency includes the one slice of background work that may run before it.
     chunk.clear();
     double before = thread_seconds();
     if (reading) {
@@ -268,7 +268,7 @@ void Bench::snapshot_and_compaction() {
     }
     if (!keyspace_->apply(++index_, Term(1), bytes)) std::abort();
     turns.push_back((thread_seconds() - before) * 1e3);
-    snapshot += chunk;  // to its file, elsewhere
+    snapshot += chunk;  // not timed, because a server writes the file on another thread
   }
   put_p999_ms_ = quantile(turns, 0.999);
   fmt::print(

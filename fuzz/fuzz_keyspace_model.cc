@@ -9,13 +9,13 @@
 
 #include <fmt/format.h>
 
-#include "keyspace/scripts.h"
+#include "keyspace/testing/scripts.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   using namespace conclave::keyspace;
   size_t at = 0;
   // Two bytes a draw; past the end everything is zero, and the script ends with the bytes.
-  ScriptWriter writer([&](uint64_t bound) -> uint64_t {
+  ScriptGenerator writer([&](uint64_t bound) -> uint64_t {
     uint64_t value = 0;
     for (int i = 0; i < 2; ++i) value = value << 8 | (at < size ? data[at] : 0), ++at;
     return value % bound;

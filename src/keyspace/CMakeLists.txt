@@ -1,12 +1,13 @@
 conclave_library(conclave_keyspace
-  SOURCES clearance.cc command.cc compare.cc conflicts.cc errors.cc execution.cc history_budget.cc interface.cc internal_command.cc key_set.cc key_tree.cc keyspace.cc
+  SOURCES clearance.cc command.cc compare.cc condition_evaluator.cc conflicts.cc errors.cc execution.cc history_budget.cc interface.cc
+    internal_command.cc key_set.cc key_tree.cc key_tree_search.cc keyspace.cc
     pool.cc range_read.cc requests.cc snapshot.cc store.cc tables.cc txn_read.cc validate.cc watch_hub.cc
     watch_registry.cc watch_stream.cc wire.cc
   DEPENDS conclave_base conclave_proto)
 
-# The naive model and the scripts that hold it against the implementation: for tests, fuzzers and the digest tool.
+# The reference model and the random scripts that compare it with the implementation.
 conclave_library(conclave_keyspace_model
-  SOURCES comparison.cc model.cc scripts.cc
+  SOURCES testing/comparison.cc testing/model.cc testing/model_validation.cc testing/scripts.cc
   DEPENDS conclave_keyspace)
 
 conclave_test(keyspace_model_test
@@ -19,4 +20,4 @@ conclave_test(keyspace_test
   DEPENDS conclave_keyspace_model)
 
 # Prints one number that every compiler and optimisation level must agree on.
-conclave_binary(keyspace_digest SOURCES digest_main.cc DEPENDS conclave_keyspace_model)
+conclave_binary(keyspace_digest SOURCES testing/digest_main.cc DEPENDS conclave_keyspace_model)

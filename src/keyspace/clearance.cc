@@ -8,7 +8,7 @@ namespace conclave::keyspace {
 namespace {
 
 constexpr uint8_t kVersion = 1;
-// The second is written by layers/queue_records.h.
+// Records under "later/" are written by layers/queue_records.h.
 constexpr std::string_view kTimerRecords[] = {kTokenKeyRecords, "later/"};
 
 }  // namespace
@@ -47,8 +47,8 @@ bool is_cluster_lease(const Lease& lease) {
 bool covers_lease(const KeySet& keys, const Lease& lease, KeySet* used) {
   for (ByteView from;;) {
     std::optional<KeyRange> around;
-    const bool none_left = lease.keys.each_from(from, [&](const Key* key) {
-      around = keys.range_around(key->bytes());
+    const bool none_left = lease.keys.for_each_from(from, [&](const Key* key) {
+      around = keys.range_containing(key->bytes());
       return false;
     });
     if (none_left) return true;

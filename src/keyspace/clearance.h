@@ -16,9 +16,9 @@ namespace conclave::keyspace {
 
 // Holds a number that grows when access control is enabled and whenever a right is taken away after that.
 inline constexpr std::string_view kRulesRecord = "auth/rules";
-// Each hangs on the lease of a session and holds the number of the session's user.
+// Prefix of the records that map a session to its user's id. Each is attached to the session's lease.
 inline constexpr std::string_view kSessionUserRecords = "auth/session/";
-// Each hangs on a lease of its own and holds a public key for tokens.
+// Prefix of the records that hold public keys for auth tokens. Each is attached to a lease of its own.
 inline constexpr std::string_view kTokenKeyRecords = "auth/key/";
 
 [[nodiscard]] std::string encode_number_record(uint64_t number);
@@ -32,11 +32,11 @@ inline constexpr std::string_view kTokenKeyRecords = "auth/key/";
 // Whether the cluster granted the lease to itself, as the timer of a token key or of a delayed task.
 [[nodiscard]] bool is_cluster_lease(const Lease& lease);
 
-// Whether all keys of the lease lie in `keys`. The ranges that cover them are added to `used`, which may be null. It
-// takes one look-up a range, however many keys the lease has.
+// Returns whether all keys attached to the lease are in `keys`. The ranges that cover them are added to `used`, which
+// may be null. The cost is one lookup per range, however many keys the lease has.
 [[nodiscard]] bool covers_lease(const KeySet& keys, const Lease& lease, KeySet* used = nullptr);
-// Whether a user other than root, whose permissions reach `keys`, may use the lease. A missing lease passes, so that
-// the caller hears that it was not found.
+// Returns whether a non-root user with permission for `keys` may use the lease. A missing lease passes, so that the
+// client gets "lease not found" instead of "permission denied".
 [[nodiscard]] bool may_use_lease(const Tables& tables, LeaseId id, uint64_t user, const KeySet& keys,
                                  KeySet* used = nullptr);
 

@@ -78,7 +78,7 @@ bool decode_command(ByteView bytes, Command& out) {
     header.session = SessionId(reader.varint());
     header.incarnation = reader.varint();
     header.sequence = reader.varint();
-    // The bounds keep the arithmetic of the window far from overflow.
+    // These bounds prevent overflow in the arithmetic of the deduplication window.
     if (!header.session.is_set() || header.sequence == 0 || header.sequence > kProtocolNumberMax ||
         header.incarnation > kProtocolNumberMax) {
       reader.reject();

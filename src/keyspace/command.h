@@ -1,10 +1,10 @@
-// A command as it lies in the log: a small versioned header of ours, then the body. For etcd's requests the body is the
-// client's own bytes, unchanged. Everything a replica must not choose for itself (ids, TTLs) was chosen before and
-// stands in the header. Never renumber: entries outlive versions.
+// The encoding of a command in the log: a small versioned header, then the body. For etcd requests the body is the
+// client's bytes, unchanged. Values that all replicas must agree on (ids, TTLs) are chosen by the proposer and stored
+// in the header. Never renumber anything here: later releases read these entries.
 //
-//   u8 version = 1, u8 kind, u8 flags, then what the flags announce, each a varint:
-//     origin: node, boot, request | session: id, incarnation, sequence | term | lease: id as two's complement, ttl ms
-//     | rules | user | lease keys: sized
+//   u8 version = 1, u8 kind, u8 flags, then the fields selected by the flags, each a varint:
+//   origin: node, boot, request | session: id, incarnation, sequence | term | lease: id as two's complement, ttl ms
+//   | rules | user | lease keys: length-prefixed
 //   then the body up to the end.
 #pragma once
 
@@ -22,35 +22,37 @@ enum class CommandKind : uint8_t {
   kDeleteRange = 2,  // etcdserverpb.DeleteRangeRequest
   kTxn = 3,          // etcdserverpb.TxnRequest
   kCompact = 4,      // etcdserverpb.CompactionRequest
-  kLeaseGrant = 5,   // etcdserverpb.LeaseGrantRequest; the header's lease and TTL decide
+  kLeaseGrant = 5,   // etcdserverpb.LeaseGrantRequest; the lease id and TTL come from the header
   kLeaseRevoke = 6,  // etcdserverpb.LeaseRevokeRequest
-  kLeaseExpire = 7,  // internal_command.h: many leases, each ended in a revision of its own
-  // 8 is reserved: no version gave it a meaning that lasted.
-  kSessionOpen = 9,  // internal_command.h
-  kInternal = 10,    // internal_command.h
+  kLeaseExpire = 7,  // expires many leases, each in its own revision (internal_command.h)
+  // 8 is reserved and must not be reused.
+  kSessionOpen = 9,  // SessionOpen in internal_command.h
+  kInternal = 10,    // InternalCommand in internal_command.h
 };
 
-// As CommandHeader::rules: the command needs no permission, so it takes effect whatever the rules are.
+// A value of CommandHeader::rules for commands that need no permission and so apply under any access rules.
 inline constexpr uint64_t kAnyRules = UINT64_MAX;
 
 struct CommandHeader {
   CommandKind kind = CommandKind::kPut;
-  // Who waits for the answer: the server, its life, its number for the request. Apply hands it back and reads no
-  // meaning.
+  // The proposing server, its boot count and its request id. They are copied into the reply so that the server can find
+  // the waiting client.
   NodeId origin;
   Boot boot;
   uint64_t request = 0;
-  // Zero: not part of a session, applied whenever it comes.
+  // Zero if the command belongs to no session, in which case it is not deduplicated.
   SessionId session;
   uint64_t incarnation = 0;
   uint64_t sequence = 0;
-  // Set on a decision of a leader's layer: no effect unless the entry has this term.
+  // Set if a leader derived the command from its local state. The command then has no effect unless its log entry has
+  // this term.
   Term term;
-  // Of kLeaseGrant: chosen by the proposer, never by apply.
+  // For kLeaseGrant: the lease id and TTL, chosen by the proposer.
   LeaseId lease;
   int64_t ttl_ms = 0;
-  // Access control (clearance.h); all unset until it is first enabled. A command with an origin has no effect unless
-  // `rules` is the number in the state.
+  // The version of the access rules that the command was authorized under (clearance.h). A command with an origin has
+  // no effect unless this version is still current. This field and the next two are unset until access control is first
+  // enabled.
   uint64_t rules = 0;
   // The caller, if the command opens a session or has `lease_keys`.
   uint64_t user = 0;
@@ -66,7 +68,7 @@ struct Command {
 
 void encode_header(const CommandHeader& header, std::string& out);
 [[nodiscard]] SharedBytes encode_command(const CommandHeader& header, ByteView body);
-// False if the bytes are no command of a version known here. `out` holds views into `bytes`.
+// Returns false if the bytes are malformed or have an unknown version. `out` holds views into `bytes`.
 [[nodiscard]] bool decode_command(ByteView bytes, Command& out);
 
 }  // namespace conclave::keyspace

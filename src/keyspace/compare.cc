@@ -2,7 +2,7 @@
 
 namespace conclave::keyspace {
 
-bool holds_for(const Compare& compare, const Version* version) {
+bool evaluate_compare(const Compare& compare, const Version* version) {
   int order = 0;
   if (compare.target == CompareTarget::kValue) {
     if (version == nullptr) return false;

@@ -1,4 +1,4 @@
-// What a compare of a transaction says of one key.
+// Evaluates a transaction's compare against one key.
 #pragma once
 
 #include "keyspace/requests.h"
@@ -6,7 +6,7 @@
 
 namespace conclave::keyspace {
 
-// `version` is null for a key that is not there: its value compares to nothing, its numbers are zero.
-[[nodiscard]] bool holds_for(const Compare& compare, const Version* version);
+// `version` is null for a missing key. Its numeric fields then count as zero, and every value comparison fails.
+[[nodiscard]] bool evaluate_compare(const Compare& compare, const Version* version);
 
 }  // namespace conclave::keyspace

@@ -9,20 +9,20 @@ void DeletedKeys::add(const KeyRange& range) {
     case KeyRange::Kind::kPoint: {
       std::string end(range.begin);
       end.push_back('\0');
-      join(std::string(range.begin), std::move(end));
+      merge_range(std::string(range.begin), std::move(end));
       return;
     }
     case KeyRange::Kind::kInterval:
-      if (range.begin < range.end) join(std::string(range.begin), std::string(range.end));
+      if (range.begin < range.end) merge_range(std::string(range.begin), std::string(range.end));
       return;
     case KeyRange::Kind::kFrom:
-      join(std::string(range.begin), std::nullopt);
+      merge_range(std::string(range.begin), std::nullopt);
       return;
   }
 }
 
 void DeletedKeys::add(const DeletedKeys& other) {
-  for (const auto& [begin, end] : other.ranges_) join(begin, end);
+  for (const auto& [begin, end] : other.ranges_) merge_range(begin, end);
 }
 
 bool DeletedKeys::contains(ByteView key) const {
@@ -32,7 +32,7 @@ bool DeletedKeys::contains(ByteView key) const {
   return !end || key < *end;
 }
 
-void DeletedKeys::join(std::string begin, std::optional<std::string> end) {
+void DeletedKeys::merge_range(std::string begin, std::optional<std::string> end) {
   auto at = ranges_.upper_bound(begin);
   if (at != ranges_.begin()) {
     auto before = std::prev(at);

@@ -1,4 +1,4 @@
-// The keys a command deletes, as a set of ranges one can ask: part of finding a key that is put and deleted at once.
+// The set of keys that a command deletes, used to detect a key that is both put and deleted.
 #pragma once
 
 #include <map>
@@ -10,7 +10,7 @@
 
 namespace conclave::keyspace {
 
-// Disjoint ranges in order; overlapping ones are joined as they come, so that a question is one look-up.
+// Keeps sorted, disjoint ranges. Overlapping ranges are merged on insertion, so contains() is a single lookup.
 class DeletedKeys {
  public:
   void add(const KeyRange& range);
@@ -18,8 +18,8 @@ class DeletedKeys {
   [[nodiscard]] bool contains(ByteView key) const;
 
  private:
-  void join(std::string begin, std::optional<std::string> end);
-  // begin -> end, not included; no end: to the last key there can be.
+  void merge_range(std::string begin, std::optional<std::string> end);
+  // Maps the start of each range to its exclusive end, or to nullopt if the range is unbounded.
   std::map<std::string, std::optional<std::string>, std::less<>> ranges_;
 };
 

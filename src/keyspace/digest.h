@@ -1,5 +1,5 @@
-// A 64-bit hash for state digests: the same on every compiler and machine of our byte order, about 4 bytes a
-// nanosecond. Not against adversaries: it tells divergence and damage, not forgery.
+// A 64-bit hash for state digests. It gives the same result with every compiler on little-endian machines and hashes
+// about 4 bytes per nanosecond. It is not cryptographic: it detects divergence and corruption, but not forgery.
 #pragma once
 
 #include <cstdint>
@@ -8,11 +8,11 @@
 
 namespace conclave::keyspace {
 
-__extension__ using Wide = unsigned __int128;
+__extension__ using Uint128 = unsigned __int128;
 
 // Folds the 128-bit product: every input bit reaches every output bit.
 [[nodiscard]] constexpr uint64_t mix(uint64_t a, uint64_t b) {
-  Wide product = static_cast<Wide>(a ^ 0x9e3779b97f4a7c15ULL) * (b ^ 0xe7037ed1a0b428dbULL);
+  Uint128 product = static_cast<Uint128>(a ^ 0x9e3779b97f4a7c15ULL) * (b ^ 0xe7037ed1a0b428dbULL);
   return static_cast<uint64_t>(product) ^ static_cast<uint64_t>(product >> 64);
 }
 
@@ -20,7 +20,7 @@ __extension__ using Wide = unsigned __int128;
   uint64_t hash = mix(seed, bytes.size());
   while (bytes.size() >= 8) {
     hash =
-        mix(hash, load_le<uint64_t>(bytes.data()));  // NOLINT(bugprone-suspicious-stringview-data-usage): 8 are there
+        mix(hash, load_le<uint64_t>(bytes.data()));  // NOLINT(bugprone-suspicious-stringview-data-usage): size checked
     bytes.remove_prefix(8);
   }
   uint64_t tail = 0;

@@ -1,5 +1,5 @@
-// The protocol saying no: every refusal of the keyspace and of etcd's API with its gRPC code and exact text, in one
-// table. Clients match these texts; they are facts, not prose. gRPC statuses are made from here and nowhere else.
+// The table of all errors of the keyspace and of etcd's API, each with its gRPC code and exact text. Clients match
+// these texts, so do not reword them.
 #pragma once
 
 #include <cstdint>
@@ -7,7 +7,7 @@
 
 namespace conclave::keyspace {
 
-// Numbers of gRPC.
+// The standard gRPC status codes.
 enum class GrpcCode : uint8_t {
   kOk = 0,
   kCanceled = 1,
@@ -99,7 +99,7 @@ enum class GrpcCode : uint8_t {
   X(kWatchDuplicateId, kInvalidArgument, "mvcc: duplicate watch ID provided on the WatchStream")                     \
   X(kWatchEmptyRange, kInvalidArgument, "mvcc: watcher range is empty")                                              \
   X(kWatchTooMany, kResourceExhausted, "mvcc: too many watchers on this stream")                                     \
-  /* Ours: what etcd has no word for. */                                                                             \
+  /* Errors that etcd does not have. */                                                                             \
   X(kMalformed, kInvalidArgument, "MALFORMED_REQUEST")                                                               \
   X(kUnknownEnum, kInvalidArgument, "UNKNOWN_ENUM_VALUE")                                                            \
   X(kUnknownCommand, kUnimplemented, "UNKNOWN_COMMAND")                                                              \
@@ -111,7 +111,7 @@ enum class GrpcCode : uint8_t {
   X(kGuardFailed, kFailedPrecondition, "GUARD_FAILED")                                                               \
   X(kTooManyMembers, kFailedPrecondition, "TOO_MANY_MEMBERS")                                                        \
   X(kDiskFull, kResourceExhausted, "the leader's disk is full; nothing was done")                                    \
-  /* Of a command that took effect. */                                                                               \
+  /* Despite this error, the command took effect. */                                                                               \
   X(kAnswerTooLarge, kOutOfRange, "APPLIED_BUT_ANSWER_TOO_LARGE")                                                    \
   X(kReservedKeys, kPermissionDenied,                                                                                \
     "keys below /.conclave/ are written by the services they belong to, and by nobody else")                         \

@@ -6,14 +6,13 @@
 #include "base/assert.h"
 #include "base/mark.h"
 #include "keyspace/clearance.h"
-#include "keyspace/compare.h"
 #include "keyspace/validate.h"
 #include "keyspace/wire.h"
 
 namespace conclave::keyspace {
 namespace {
 
-// A lease looked up and taken apart in cold memory, measured against one key.
+// The work units for looking up and removing a lease that is not in the CPU cache. One key costs one unit.
 constexpr uint32_t kLeaseUnits = 3;
 
 }  // namespace
@@ -24,7 +23,7 @@ void Execution::begin(LogIndex index, Term term, const SharedBytes& command) {
   reply_.index = index;
   reply_.error = ErrorId::kNone;
   reply_.body.clear();
-  if (reply_.body.capacity() > kAnswerBytesKept) std::string().swap(reply_.body);
+  if (reply_.body.capacity() > kReusedResponseBytesMax) std::string().swap(reply_.body);
   reply_.failed_guard = 0;
   effects_.revision_before = Revision(store_.visible());
   effects_.records.clear();
@@ -41,31 +40,29 @@ void Execution::begin(LogIndex index, Term term, const SharedBytes& command) {
   header_ = decoded.header;
   reply_.header = decoded.header;
   reply_.header.lease_keys.reset();  // the reply outlives the command's bytes
-  answers_ = !answer_options_.origin.is_set() ||
-             (header_.origin == answer_options_.origin && header_.boot == answer_options_.boot);
-  answer_too_large_ = false;
+  builds_response_ = !response_options_.origin.is_set() ||
+                     (header_.origin == response_options_.origin && header_.boot == response_options_.boot);
+  response_too_large_ = false;
   request_ = decoded.body;
   revision_ = store_.visible() + 1;
   first_event_ = store_.events_end();
-  guard_at_ = 0;
-  compare_at_ = 0;
-  compare_found_ = false;
-  operation_at_ = 0;
-  operation_open_ = false;
-  deleted_ = 0;
-  resumed_ = false;
+  conditions_.reset();
+  operation_index_ = 0;
+  operation_started_ = false;
+  deleted_count_ = 0;
+  has_resume_key_ = false;
   frames_.clear();
-  undecided_.clear();
-  leases_after_.clear();
+  pending_lease_exists_.clear();
   record_operations_.clear();
   tables_.begin_command();
-  stage_ = Stage::kGuard;
+  stage_ = Stage::kEvaluateConditions;
   ErrorId error = prepare(term);
   if (error != ErrorId::kNone) finish(error);
 }
 
 ErrorId Execution::prepare(Term term) {
-  // Decided on the state of another term: without effect, and not even remembered (architecture rule 6).
+  // A command that a leader decided on in another term has no effect, not even on its session
+  // (docs/internals/safety.md, rule 6).
   if (header_.term != Term() && header_.term != term) {
     REACHED(keyspace_past_term);
     return ErrorId::kPastTerm;
@@ -111,13 +108,13 @@ ErrorId Execution::prepare_session(const Session*& session) const {
 }
 
 ErrorId Execution::prepare_body() {
-  body_ = Body::kSingle;
+  body_kind_ = BodyKind::kSingle;
   program_.clear();
   internal_.clear();
   ErrorId error = ErrorId::kNone;
   auto single = [this](OperationKind kind) { program_.operations.push_back({kind, 0}); };
   auto internal = [this](InternalOperation operation) {
-    body_ = Body::kInternal;
+    body_kind_ = BodyKind::kInternal;
     internal_.operations.push_back(operation);
   };
   switch (header_.kind) {
@@ -128,12 +125,9 @@ ErrorId Execution::prepare_body() {
       single(OperationKind::kDelete);
       return parse_and_validate(request_, program_.deletes.emplace_back());
     case CommandKind::kTxn:
-      body_ = Body::kTxn;
+      body_kind_ = BodyKind::kTxn;
       error = parse_and_validate(request_, program_);
-      if (error == ErrorId::kNone) {
-        undecided_.push_back(0);
-        succeeded_.assign(program_.txns.size(), 0);
-      }
+      if (error == ErrorId::kNone) conditions_.begin_txn(program_);
       return error;
     case CommandKind::kCompact: {
       CompactionRequest request;
@@ -150,7 +144,7 @@ ErrorId Execution::prepare_body() {
       if (error != ErrorId::kNone) return error;
       if (!header_.lease.is_set()) return ErrorId::kMalformed;
       internal({.kind = InternalOperation::Kind::kLeaseGrant, .lease = header_.lease, .milliseconds = header_.ttl_ms});
-      if (answers_) {
+      if (builds_response_) {
         append_int64_field(reply_.body, 2, header_.lease.value());
         append_int64_field(reply_.body, 3, header_.ttl_ms / 1000);
       }
@@ -167,7 +161,7 @@ ErrorId Execution::prepare_body() {
     case CommandKind::kLeaseExpire: {
       std::vector<LeaseId> leases;
       if (!decode_expire(request_, leases)) return ErrorId::kMalformed;
-      body_ = Body::kExpire;
+      body_kind_ = BodyKind::kExpire;
       for (LeaseId lease : leases) {
         internal_.operations.push_back({.kind = InternalOperation::Kind::kLeaseRevoke, .lease = lease});
       }
@@ -178,7 +172,7 @@ ErrorId Execution::prepare_body() {
       if (!decode(request_, open)) return ErrorId::kMalformed;
       const Session* known = tables_.session(open.session);
       if (known != nullptr) {
-        // A repeated open is the same open; anything else is somebody else's session.
+        // A retry with the same secret and lease succeeds. Otherwise the id belongs to another client's session.
         bool same =
             ByteView(known->secret_hash.data(), kSecretHashBytes) == open.secret_hash && known->lease == open.lease;
         return same ? ErrorId::kNone : ErrorId::kSessionExists;
@@ -200,7 +194,7 @@ ErrorId Execution::prepare_body() {
       return ErrorId::kNone;
     }
     case CommandKind::kInternal:
-      body_ = Body::kInternal;
+      body_kind_ = BodyKind::kInternal;
       return decode(request_, internal_);
   }
   return ErrorId::kUnknownCommand;
@@ -209,8 +203,8 @@ ErrorId Execution::prepare_body() {
 bool Execution::run(uint32_t& units) {
   while (stage_ != Stage::kDone) {
     switch (stage_) {
-      case Stage::kGuard:
-        if (!guard(units)) return false;
+      case Stage::kEvaluateConditions:
+        if (!evaluate_conditions(units)) return false;
         break;
       case Stage::kCheck: {
         ErrorId error = ErrorId::kNone;
@@ -219,25 +213,25 @@ bool Execution::run(uint32_t& units) {
           finish(error);
           break;
         }
-        operation_at_ = 0;
+        operation_index_ = 0;
         frames_.clear();
-        if (body_ == Body::kTxn) open_frame(0);
-        stage_ = Stage::kOperate;
+        if (body_kind_ == BodyKind::kTxn) open_frame(0);
+        stage_ = Stage::kExecute;
         break;
       }
-      case Stage::kOperate:
-        if (!operate(units)) return false;
+      case Stage::kExecute:
+        if (!execute(units)) return false;
         publish();
         break;
       case Stage::kCleanKeys:
         if (!clean_keys(units)) return false;
-        clean_lease_at_ = 0;
+        next_lease_to_clean_ = 0;
         stage_ = Stage::kCleanLeases;
         break;
       case Stage::kCleanLeases:
         if (!clean_leases(units)) return false;
         finish(ErrorId::kNone);
-        if (answer_too_large_) reply_.error = ErrorId::kAnswerTooLarge;
+        if (response_too_large_) reply_.error = ErrorId::kAnswerTooLarge;
         break;
       case Stage::kDone:
         break;
@@ -246,7 +240,7 @@ bool Execution::run(uint32_t& units) {
   return true;
 }
 
-// The end, with or without effect. An error changed nothing but, at most, the session's incarnation.
+// Completes the command. A failed command changes nothing except possibly its session's incarnation.
 void Execution::finish(ErrorId error) {
   stage_ = Stage::kDone;
   tables_.commit();
@@ -254,9 +248,9 @@ void Execution::finish(ErrorId error) {
   reply_.revision = Revision(store_.visible());
   if (error != ErrorId::kNone) {
     reply_.body.clear();
-    if (error == ErrorId::kAuthOldRevision && answers_) reply_.body.assign(request_);
+    if (error == ErrorId::kAuthOldRevision && builds_response_) reply_.body.assign(request_);
     if (header_.session.is_set() && error != ErrorId::kPastTerm) {
-      // Refusals are not remembered, but a newer incarnation was seen.
+      // A failed command does not use up its sequence number, but a newer incarnation is still recorded.
       Session* session = tables_.session(header_.session);
       if (session != nullptr && header_.incarnation > session->incarnation) {
         tables_.update_session(*session, header_.incarnation, std::nullopt);
@@ -266,7 +260,7 @@ void Execution::finish(ErrorId error) {
   bytes_ = {};
 }
 
-// The command takes effect: everything it did is visible from here on.
+// Makes all of the command's changes visible.
 void Execution::publish() {
   for (size_t at : record_operations_) {
     const InternalOperation& operation = internal_.operations[at];
@@ -281,131 +275,48 @@ void Execution::publish() {
   }
   if (header_.session.is_set()) {
     Session* session = tables_.session(header_.session);
-    // It may have ended its own session.
+    // The command may have ended its own session.
     if (session != nullptr) tables_.update_session(*session, header_.incarnation, header_.sequence);
   }
   store_.publish(store_.written());
   tables_.commit();
-  clean_at_ = first_event_;
+  next_event_to_clean_ = first_event_;
   stage_ = Stage::kCleanKeys;
 }
 
-// ---- Guards and compares: all are decided on the state before the command.
+// Evaluates the compares and guards, then moves on to the checks. Returns false if `units` ran out.
 
-bool Execution::guard(uint32_t& units) {
-  bool done = body_ == Body::kTxn ? guard_txns(units) : guard_internal(units);
-  if (done && stage_ == Stage::kGuard) {
-    if (body_ == Body::kTxn) {
-      frames_.clear();
-      const TxnNode& root = program_.txns[0];
-      const Slice& chosen = succeeded_[0] != 0 ? root.success : root.failure;
-      frames_.push_back({.txn = 0, .next = chosen.begin, .end = chosen.end});
-    }
-    stage_ = Stage::kCheck;
-  }
-  return done;
-}
-
-bool Execution::guard_txns(uint32_t& units) {
-  while (guard_at_ < undecided_.size()) {
-    uint32_t txn = undecided_[guard_at_];
-    const TxnNode& node = program_.txns[txn];
-    bool holds = true;
-    while (holds && compare_at_ < node.compares.size()) {
-      if (!compare(program_.compares[node.compares.begin + compare_at_], units, holds)) return false;
-      ++compare_at_;
-    }
-    succeeded_[txn] = holds ? 1 : 0;
-    compare_at_ = 0;
-    ++guard_at_;
-    const Slice& chosen = holds ? node.success : node.failure;
-    for (uint32_t i = chosen.begin; i < chosen.end; ++i) {
-      const Operation& operation = program_.operations[i];
-      if (operation.kind == OperationKind::kTxn) undecided_.push_back(operation.at);
-    }
-  }
-  return true;
-}
-
-bool Execution::guard_internal(uint32_t& units) {
-  while (guard_at_ < internal_.guards.size()) {
-    // Paid for when done: a slice of one unit must get on too.
-    const Guard& guard = internal_.guards[guard_at_];
-    if (units == 0) return false;
-    bool holds = false;
-    switch (guard.kind) {
-      case Guard::Kind::kCompare:
-        if (!compare(guard.compare, units, holds)) return false;
-        break;
-      case Guard::Kind::kRecordAt: {
-        auto record = tables_.records().find(guard.key);
-        uint64_t written = record == tables_.records().end() ? 0 : record->second.written_at.value();
-        holds = written == guard.number;
-        break;
-      }
-      case Guard::Kind::kLease:
-        holds = tables_.lease(LeaseId(static_cast<int64_t>(guard.number))) != nullptr;
-        break;
-      case Guard::Kind::kNoLease:
-        holds = tables_.lease(LeaseId(static_cast<int64_t>(guard.number))) == nullptr;
-        break;
-      case Guard::Kind::kSession:
-        holds = tables_.session(SessionId(guard.number)) != nullptr;
-        break;
-    }
-    if (!holds) {
-      reply_.failed_guard = static_cast<uint32_t>(guard_at_);
+bool Execution::evaluate_conditions(uint32_t& units) {
+  if (body_kind_ == BodyKind::kTxn) {
+    if (!conditions_.choose_branches(program_, units)) return false;
+    const TxnNode& root = program_.txns[0];
+    const Slice& chosen = conditions_.succeeded(0) ? root.success : root.failure;
+    frames_.push_back({.txn = 0, .next = chosen.begin, .end = chosen.end});
+  } else if (!internal_.guards.empty()) {
+    if (!conditions_.evaluate_guards(internal_.guards, units)) return false;
+    if (const std::optional<uint32_t> failed = conditions_.failed_guard()) {
+      reply_.failed_guard = *failed;
       finish(ErrorId::kGuardFailed);
       return true;
     }
-    units -= std::min<uint32_t>(units, 1);
-    ++guard_at_;
   }
+  stage_ = Stage::kCheck;
   return true;
 }
 
-bool Execution::compare(const Compare& compare, uint32_t& units, bool& holds) {
-  KeyRange range = KeyRange::of(compare.key, compare.range_end);
-  if (range.is_point()) {
-    if (units == 0) return false;
-    --units;
-    holds = holds_for(compare, store_.live_head(compare.key));
-    return true;
-  }
-  if (!resumed_) compare_found_ = false;
-  KeyTree::Position at = store_.tree().lower_bound(resumed_ ? ByteView(resume_key_) : range.begin);
-  holds = true;
-  for (; holds && !at.is_end(); KeyTree::advance(at)) {
-    const Key* key = KeyTree::key_at(at);
-    if (range.is_before(key->bytes())) break;
-    if (units == 0) {
-      resumed_ = true;
-      resume_key_.assign(key->bytes());
-      return false;
-    }
-    --units;
-    if (key->head->is_tombstone()) continue;
-    compare_found_ = true;
-    holds = holds_for(compare, key->head);
-  }
-  if (!compare_found_) holds = holds_for(compare, nullptr);
-  resumed_ = false;
-  return true;
-}
-
-// ---- Checks: what could refuse the command, along the chosen path, before anything is written.
+// ---- Checks: find any error in the chosen branches before anything is written.
 
 bool Execution::check(uint32_t& units, ErrorId& error) {
   error = ErrorId::kNone;
-  if (body_ == Body::kSingle) {
+  if (body_kind_ == BodyKind::kSingle) {
     if (!program_.operations.empty()) error = check_operation(program_.operations[0]);
     return true;
   }
-  if (body_ != Body::kTxn) {
-    for (; operation_at_ < internal_.operations.size() && error == ErrorId::kNone; ++operation_at_) {
+  if (body_kind_ != BodyKind::kTxn) {
+    for (; operation_index_ < internal_.operations.size() && error == ErrorId::kNone; ++operation_index_) {
       if (units == 0) return false;
       --units;
-      if (body_ == Body::kInternal) error = check_internal(internal_.operations[operation_at_]);
+      if (body_kind_ == BodyKind::kInternal) error = check_internal(internal_.operations[operation_index_]);
     }
     return true;
   }
@@ -420,7 +331,7 @@ bool Execution::check(uint32_t& units, ErrorId& error) {
     const Operation& operation = program_.operations[frame.next++];
     if (operation.kind == OperationKind::kTxn) {
       const TxnNode& node = program_.txns[operation.at];
-      const Slice& chosen = succeeded_[operation.at] != 0 ? node.success : node.failure;
+      const Slice& chosen = conditions_.succeeded(operation.at) ? node.success : node.failure;
       frames_.push_back({.txn = operation.at, .next = chosen.begin, .end = chosen.end});
     } else {
       error = check_operation(operation);
@@ -455,32 +366,32 @@ ErrorId Execution::check_range(const RangeRequest& range) const {
   return ErrorId::kNone;
 }
 
-bool Execution::lease_stands(LeaseId id) const {
-  auto changed = leases_after_.find(id);
-  return changed != leases_after_.end() ? changed->second : tables_.lease(id) != nullptr;
+bool Execution::lease_exists(LeaseId id) const {
+  auto changed = pending_lease_exists_.find(id);
+  return changed != pending_lease_exists_.end() ? changed->second : tables_.lease(id) != nullptr;
 }
 
 ErrorId Execution::check_internal(const InternalOperation& operation) {
   switch (operation.kind) {
     case InternalOperation::Kind::kPut:
-      if (operation.lease.is_set() && !lease_stands(operation.lease)) return ErrorId::kLeaseNotFound;
+      if (operation.lease.is_set() && !lease_exists(operation.lease)) return ErrorId::kLeaseNotFound;
       if (operation.ignore_value && store_.live_head(operation.key) == nullptr) return ErrorId::kKeyNotFound;
       return ErrorId::kNone;
     case InternalOperation::Kind::kRecordPut:
-      return !operation.lease.is_set() || lease_stands(operation.lease) ? ErrorId::kNone : ErrorId::kLeaseNotFound;
+      return !operation.lease.is_set() || lease_exists(operation.lease) ? ErrorId::kNone : ErrorId::kLeaseNotFound;
     case InternalOperation::Kind::kDelete:
     case InternalOperation::Kind::kRecordDelete:
       return ErrorId::kNone;
     case InternalOperation::Kind::kLeaseGrant:
-      // An id that ended in this very command is not free yet either.
-      if (leases_after_.contains(operation.lease) || tables_.lease(operation.lease) != nullptr) {
+      // A lease id that this command revoked cannot be reused yet.
+      if (pending_lease_exists_.contains(operation.lease) || tables_.lease(operation.lease) != nullptr) {
         return ErrorId::kLeaseExists;
       }
-      leases_after_[operation.lease] = true;
+      pending_lease_exists_[operation.lease] = true;
       return ErrorId::kNone;
     case InternalOperation::Kind::kLeaseRevoke:
-      if (!lease_stands(operation.lease)) return ErrorId::kLeaseNotFound;
-      leases_after_[operation.lease] = false;
+      if (!lease_exists(operation.lease)) return ErrorId::kLeaseNotFound;
+      pending_lease_exists_[operation.lease] = false;
       return ErrorId::kNone;
   }
   return ErrorId::kUnknownCommand;
@@ -488,50 +399,53 @@ ErrorId Execution::check_internal(const InternalOperation& operation) {
 
 // ---- Operations.
 
-bool Execution::operate(uint32_t& units) {
-  if (body_ == Body::kSingle) {
+bool Execution::execute(uint32_t& units) {
+  if (body_kind_ == BodyKind::kSingle) {
     return program_.operations.empty() || run_operation(program_.operations[0], units);
   }
-  return body_ == Body::kTxn ? operate_requests(units) : operate_internal(units);
+  return body_kind_ == BodyKind::kTxn ? execute_txn(units) : execute_internal(units);
 }
 
 void Execution::open_frame(uint32_t txn) {
   const TxnNode& node = program_.txns[txn];
-  const Slice& chosen = succeeded_[txn] != 0 ? node.success : node.failure;
-  frames_.push_back(
-      {.txn = txn, .next = chosen.begin, .end = chosen.end, .open_response = open_response_, .open_body = open_body_});
-  if (answers_) append_bool_field(reply_.body, 2, succeeded_[txn] != 0);
+  const Slice& chosen = conditions_.succeeded(txn) ? node.success : node.failure;
+  frames_.push_back({.txn = txn,
+                     .next = chosen.begin,
+                     .end = chosen.end,
+                     .response_offset = response_offset_,
+                     .body_offset = body_offset_});
+  if (builds_response_) append_bool_field(reply_.body, 2, conditions_.succeeded(txn));
 }
 
 void Execution::close_frame() {
   Frame frame = frames_.back();
   frames_.pop_back();
-  if (frames_.empty() || !answers_) return;
-  // Of a nested transaction it is empty: etcd fills in the outermost alone.
+  if (frames_.empty() || !builds_response_) return;
+  // A nested transaction has an empty header, because etcd fills in only the outermost one.
   close_message(reply_.body, open_message(reply_.body, 1));
-  close_message(reply_.body, frame.open_body);
-  close_message(reply_.body, frame.open_response);
+  close_message(reply_.body, frame.body_offset);
+  close_message(reply_.body, frame.response_offset);
 }
 
-// The header inside a transaction's response carries the revision as it stands at that operation, and nothing else.
+// The header of an operation's response contains only the revision as of that operation.
 void Execution::append_inner_header() {
-  if (!answers_) return;
+  if (!builds_response_) return;
   size_t header = open_message(reply_.body, 1);
   append_int64_field(reply_.body, 3, store_.written());
   close_message(reply_.body, header);
 }
 
-// What grew too long is not built to its end, since that end may be anywhere. The command goes on: it has begun to
-// write, and others apply it too.
-void Execution::bound_answer() {
-  if (reply_.body.size() <= answer_options_.bytes_max) return;
+// Drops the response once it exceeds the size limit. The command itself must continue, because it has started writing
+// and the other replicas apply it too.
+void Execution::enforce_response_limit() {
+  if (reply_.body.size() <= response_options_.bytes_max) return;
   REACHED(keyspace_answer_too_large);
   std::string().swap(reply_.body);  // an assignment would keep the memory
-  answers_ = false;
-  answer_too_large_ = true;
+  builds_response_ = false;
+  response_too_large_ = true;
 }
 
-bool Execution::operate_requests(uint32_t& units) {
+bool Execution::execute_txn(uint32_t& units) {
   while (!frames_.empty()) {
     Frame& frame = frames_.back();
     if (frame.next == frame.end) {
@@ -539,32 +453,32 @@ bool Execution::operate_requests(uint32_t& units) {
       continue;
     }
     const Operation& operation = program_.operations[frame.next];
-    if (!operation_open_) {
+    if (!operation_started_) {
       if (units == 0) return false;
       --units;
-      if (answers_) {
-        open_response_ = open_message(reply_.body, 3);
-        open_body_ = open_message(reply_.body, static_cast<uint32_t>(operation.kind));
+      if (builds_response_) {
+        response_offset_ = open_message(reply_.body, 3);
+        body_offset_ = open_message(reply_.body, static_cast<uint32_t>(operation.kind));
       }
       if (operation.kind == OperationKind::kTxn) {
         ++frame.next;
         open_frame(operation.at);
         continue;
       }
-      operation_open_ = true;
-      deleted_ = 0;
-      resumed_ = false;
-      if (operation.kind == OperationKind::kRange) range_.begin_inside(store_, program_.ranges[operation.at]);
+      operation_started_ = true;
+      deleted_count_ = 0;
+      has_resume_key_ = false;
+      if (operation.kind == OperationKind::kRange) range_.begin_in_command(store_, program_.ranges[operation.at]);
     }
     bool done = run_operation(operation, units);
-    bound_answer();
+    enforce_response_limit();
     if (!done) return false;
     append_inner_header();
-    if (answers_) {
-      close_message(reply_.body, open_body_);
-      close_message(reply_.body, open_response_);
+    if (builds_response_) {
+      close_message(reply_.body, body_offset_);
+      close_message(reply_.body, response_offset_);
     }
-    operation_open_ = false;
+    operation_started_ = false;
     ++frame.next;
   }
   return true;
@@ -573,15 +487,15 @@ bool Execution::operate_requests(uint32_t& units) {
 bool Execution::run_operation(const Operation& operation, uint32_t& units) {
   switch (operation.kind) {
     case OperationKind::kRange:
-      // It changes nothing: without an answer to go into it need not be read.
-      return !answers_ || range_.step(units, reply_.body);
+      // A read changes nothing, so it can be skipped when no response is being built.
+      return !builds_response_ || range_.step(units, reply_.body);
     case OperationKind::kPut:
       put(program_.puts[operation.at]);
       return true;
     case OperationKind::kDelete: {
       const DeleteRangeRequest& request = program_.deletes[operation.at];
       if (!delete_range(KeyRange::of(request.key, request.range_end), request.prev_kv, units)) return false;
-      if (answers_) append_int64_field(reply_.body, 2, deleted_);
+      if (builds_response_) append_int64_field(reply_.body, 2, deleted_count_);
       return true;
     }
     case OperationKind::kNone:
@@ -601,17 +515,18 @@ void Execution::put(const PutRequest& put) {
     version = put.ignore_value ? store_.put_keeping_value(put.key, lease, revision_)
                                : store_.put(put.key, put.value, lease, revision_);
   }
-  attach(version);
-  if (answers_ && put.prev_kv && version->previous != nullptr && !version->previous->is_tombstone()) {
+  attach_to_lease(version);
+  if (builds_response_ && put.prev_kv && version->previous != nullptr && !version->previous->is_tombstone()) {
     append_key_value(reply_.body, 2, version->previous, false);
   }
 }
 
-// Leases gain keys at once and lose them once the command is published: until then both may be asked for.
-void Execution::attach(const Version* version) {
+// Attaches a key to its new lease. The old lease keeps the key until the command is published, because readers still
+// see it there.
+void Execution::attach_to_lease(const Version* version) {
   int64_t lease = version->lease();
   if (lease == 0) return;
-  if (version->previous != nullptr && version->previous->lease() == lease) return;  // hangs there already
+  if (version->previous != nullptr && version->previous->lease() == lease) return;  // already attached
   Lease* holder = tables_.lease(LeaseId(lease));
   ASSERT(holder != nullptr);
   holder->keys.insert(version->key);
@@ -619,41 +534,41 @@ void Execution::attach(const Version* version) {
 
 bool Execution::delete_range(const KeyRange& range, bool prev_kv, uint32_t& units) {
   KeyTree::Path path;
-  bool more = store_.tree().seek(resumed_ ? ByteView(resume_key_) : range.begin, path);
+  bool more = store_.tree().seek(has_resume_key_ ? ByteView(resume_key_) : range.begin, path);
   while (more) {
     const Key* key = path.key();
     if (range.is_before(key->bytes())) break;
     if (units == 0) {
-      resumed_ = true;
+      has_resume_key_ = true;
       resume_key_.assign(key->bytes());
       return false;
     }
     --units;
     if (!key->head->is_tombstone()) {
-      if (prev_kv && answers_) {
+      if (prev_kv && builds_response_) {
         append_key_value(reply_.body, 3, key->head, false);
         units -= std::min(units, key->head->value_size / 1024);
-        bound_answer();
+        enforce_response_limit();
       }
-      (void)store_.end_key(path, revision_);
-      ++deleted_;
+      (void)store_.delete_key(path, revision_);
+      ++deleted_count_;
     }
     if (range.is_point()) break;
     more = store_.tree().advance(path);
   }
-  resumed_ = false;
+  has_resume_key_ = false;
   return true;
 }
 
-bool Execution::operate_internal(uint32_t& units) {
-  for (; operation_at_ < internal_.operations.size(); ++operation_at_) {
+bool Execution::execute_internal(uint32_t& units) {
+  for (; operation_index_ < internal_.operations.size(); ++operation_index_) {
     if (units == 0) return false;
-    const InternalOperation& operation = internal_.operations[operation_at_];
+    const InternalOperation& operation = internal_.operations[operation_index_];
     switch (operation.kind) {
       case InternalOperation::Kind::kPut: {
         int64_t lease = operation.lease.value();
-        attach(operation.ignore_value ? store_.put_keeping_value(operation.key, lease, revision_)
-                                      : store_.put(operation.key, operation.value, lease, revision_));
+        attach_to_lease(operation.ignore_value ? store_.put_keeping_value(operation.key, lease, revision_)
+                                               : store_.put(operation.key, operation.value, lease, revision_));
         break;
       }
       case InternalOperation::Kind::kDelete:
@@ -665,7 +580,7 @@ bool Execution::operate_internal(uint32_t& units) {
         break;
       case InternalOperation::Kind::kRecordPut:
       case InternalOperation::Kind::kRecordDelete:
-        record_operations_.push_back(operation_at_);
+        record_operations_.push_back(operation_index_);
         break;
       case InternalOperation::Kind::kLeaseGrant:
         (void)tables_.grant(operation.lease, operation.milliseconds);
@@ -684,26 +599,26 @@ bool Execution::revoke(LeaseId id, uint32_t& units) {
   Lease* lease = tables_.lease(id);
   if (lease == nullptr) return true;
   KeyTree::Path path;
-  bool all = lease->keys.each_from(resumed_ ? ByteView(resume_key_) : ByteView(), [&](Key* key) {
+  bool all = lease->keys.for_each_from(has_resume_key_ ? ByteView(resume_key_) : ByteView(), [&](Key* key) {
     if (units == 0) {
-      resumed_ = true;
+      has_resume_key_ = true;
       resume_key_.assign(key->bytes());
       return false;
     }
     --units;
-    // The set may hold keys this command has moved to another lease or ended.
+    // The set may hold keys that this command has deleted or moved to another lease.
     if (key->head->is_tombstone() || key->head->lease() != id.value()) return true;
     store_.tree().find(key->bytes(), path);
-    (void)store_.end_key(path, revision_);
+    (void)store_.delete_key(path, revision_);
     return true;
   });
   if (!all) return false;
-  resumed_ = false;
+  has_resume_key_ = false;
   units -= std::min(units, kLeaseUnits);
   tables_.end(*lease);
   effects_.leases_ended.push_back(id);
-  // Leases that merely ran out together end in revisions of their own, as separate revokes would.
-  if (body_ == Body::kExpire) revision_ = store_.written() + 1;
+  // Leases that expire together each get their own revision, as if they had been revoked separately.
+  if (body_kind_ == BodyKind::kExpire) revision_ = store_.written() + 1;
   return true;
 }
 
@@ -711,31 +626,31 @@ bool Execution::revoke(LeaseId id, uint32_t& units) {
 
 bool Execution::clean_keys(uint32_t& units) {
   uint64_t end = store_.events_end();
-  while (clean_at_ < end) {
-    const Version* event = store_.event(clean_at_);
-    if (!hub_.is_dispatching()) hub_.begin_revision(event->mod, clean_at_);
+  while (next_event_to_clean_ < end) {
+    const Version* event = store_.event(next_event_to_clean_);
+    if (!hub_.is_dispatching()) hub_.begin_revision(event->mod, next_event_to_clean_);
     if (units == 0) return false;
     --units;
-    // A lease loses the key unless the key hangs on it still, or again.
+    // Detach the key from its previous lease, unless its newest version has the same lease.
     const Version* before = event->previous;
     if (before != nullptr && before->lease() != 0 && event->key->head->lease() != before->lease()) {
       Lease* lease = tables_.lease(LeaseId(before->lease()));
       if (lease != nullptr) lease->keys.erase(event->key);
     }
     hub_.dispatch(event, units);
-    ++clean_at_;
-    if (clean_at_ == end || store_.event(clean_at_)->mod != event->mod) hub_.end_revision();
+    ++next_event_to_clean_;
+    if (next_event_to_clean_ == end || store_.event(next_event_to_clean_)->mod != event->mod) hub_.end_revision();
   }
   return true;
 }
 
 bool Execution::clean_leases(uint32_t& units) {
-  for (; clean_lease_at_ < effects_.leases_ended.size(); ++clean_lease_at_) {
+  for (; next_lease_to_clean_ < effects_.leases_ended.size(); ++next_lease_to_clean_) {
     if (units == 0) return false;
-    if (!tables_.take_apart(effects_.leases_ended[clean_lease_at_], units, effects_.records)) return false;
+    if (!tables_.remove_ended_lease(effects_.leases_ended[next_lease_to_clean_], units, effects_.records)) return false;
     units -= std::min(units, kLeaseUnits);
   }
-  for (LeaseId lease : effects_.leases_started) tables_.started(lease);
+  for (LeaseId lease : effects_.leases_started) tables_.mark_started(lease);
   return true;
 }
 

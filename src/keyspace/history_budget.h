@@ -1,5 +1,5 @@
-// When history is due for compaction: a policy for the leader, which proposes what it says. On by default. Told the
-// time, never asks; holds nothing that is replicated.
+// The automatic compaction policy, enabled by default. The leader consults it and proposes the compactions. It reads no
+// clock and holds no replicated state.
 #pragma once
 
 #include <cstdint>
@@ -15,7 +15,7 @@ namespace conclave::keyspace {
 class HistoryBudget {
  public:
   struct Options {
-    // An hour lets any watcher that was cut off for a coffee break resume; etcd's users commonly set the same.
+    // An hour lets a watcher resume after a long disconnection, and is a common setting for etcd.
     Duration age_max = std::chrono::minutes(60);
     // About a million replaced values of 200 bytes.
     uint64_t bytes_max = uint64_t{256} << 20;
@@ -23,18 +23,18 @@ class HistoryBudget {
   HistoryBudget() : HistoryBudget(Options{}) {}
   explicit HistoryBudget(Options options) : options_(options) {}
 
-  // Called now and then (a second or so apart) on the leader. The revision a compaction should be proposed at, if any.
+  // Returns the revision to compact at, if a compaction is due. The leader calls this about once a second.
   [[nodiscard]] std::optional<Revision> due(Instant now, const Keyspace& keyspace);
 
  private:
-  struct Mark {
+  struct RevisionSample {
     Instant at;
     Revision revision;
   };
-  static constexpr int kMarks = 32;  // so the age is met within a thirty-second part
+  static constexpr int kSampleCount = 32;  // so age_max is enforced to within 1/32
 
   Options options_;
-  std::deque<Mark> marks_;
+  std::deque<RevisionSample> samples_;
 };
 
 }  // namespace conclave::keyspace

@@ -31,7 +31,7 @@ std::optional<KeyValue> KeyspaceView::oldest(const KeyRange& range) const {
   ASSERT(keyspace_.store().is_published());
   std::vector<Key*> first;
   uint32_t units = UINT32_MAX;
-  bool known = keyspace_.store().tree().first_by_create(range, {}, 1, units, first);
+  bool known = keyspace_.store().tree().first_by_create_revision(range, {}, 1, units, first);
   ASSERT(known);
   return !first.empty() ? std::optional(key_value(first.front()->head)) : std::nullopt;
 }
@@ -40,7 +40,7 @@ std::vector<KeyValue> KeyspaceView::oldest_of(const KeyRange& range, size_t coun
   ASSERT(keyspace_.store().is_published());
   std::vector<Key*> first;
   uint32_t units = UINT32_MAX;
-  bool known = keyspace_.store().tree().first_by_create(range, {}, count, units, first);
+  bool known = keyspace_.store().tree().first_by_create_revision(range, {}, count, units, first);
   ASSERT(known);
   std::vector<KeyValue> out;
   out.reserve(first.size());
@@ -66,7 +66,7 @@ void KeyspaceView::scan_records(ByteView prefix, ByteView from, size_t count,
   const auto& records = keyspace_.tables().records();
   for (auto at = records.lower_bound(std::max(prefix, from)); at != records.end() && count > 0; ++at) {
     if (!at->first.starts_with(prefix)) return;
-    // One that hangs on an ended lease is gone, taken apart already or not.
+    // Skip records whose lease has ended but which have not been removed yet.
     if (keyspace_.record(at->first) == nullptr) continue;
     if (!visit(at->first, at->second)) return;
     --count;
@@ -79,7 +79,7 @@ void KeyspaceView::scan_lease_records(LeaseId id, ByteView from, size_t count,
   if (lease == nullptr) return;
   for (auto at = lease->records.lower_bound(from); at != lease->records.end() && count > 0; ++at) {
     const Record* record = keyspace_.record(*at);
-    if (record == nullptr || record->lease != id) continue;  // of a command under way
+    if (record == nullptr || record->lease != id) continue;  // changed by an unfinished command
     if (!visit(*at, *record)) return;
     --count;
   }

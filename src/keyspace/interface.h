@@ -1,5 +1,5 @@
-// What layers may know of the keyspace: read it, and hear what was applied. Nothing else of this folder is theirs but
-// the commands they hand to who owns them. KeyspaceView implements View, and so may tests.
+// The read-only interface of the keyspace for the coordination layers: they read state through View and learn of
+// applied entries through Observer. KeyspaceView implements View, and tests may fake it.
 #pragma once
 
 #include <cstdint>
@@ -19,7 +19,7 @@
 
 namespace conclave::keyspace {
 
-// A live key. Views are good until the next command.
+// A live key. The views are valid until the next command.
 struct KeyValue {
   ByteView key;
   ByteView value;
@@ -29,47 +29,48 @@ struct KeyValue {
   LeaseId lease;
 };
 
-// The state after `index()`. All calls are between commands, on the replica's thread.
+// The state after applying entry `index()`. Call it only between commands, on the replica's thread.
 class View {
  public:
   virtual ~View() = default;
   [[nodiscard]] virtual LogIndex index() const = 0;
   [[nodiscard]] virtual Revision revision() const = 0;
   [[nodiscard]] virtual std::optional<KeyValue> get(ByteView key) const = 0;
-  // How many keys live in the range: no scan.
+  // Returns the number of live keys in the range, without scanning it.
   [[nodiscard]] virtual int64_t count(const KeyRange& range) const = 0;
-  // The oldest key of the range by create revision; of equal ones the first by key. A walk down the tree.
+  // Returns the key in the range with the lowest create revision, without scanning. Ties are broken by key.
   [[nodiscard]] virtual std::optional<KeyValue> oldest(const KeyRange& range) const = 0;
-  // The first `count` in that order, or all there are: claims of one name in the order of their tokens.
+  // Returns up to `count` keys in order of create revision. For the claims on a lock, this is fencing token order.
   [[nodiscard]] virtual std::vector<KeyValue> oldest_of(const KeyRange& range, size_t count) const = 0;
-  // Visits live keys in order until `visit` says false or `keys_max` were looked at, ended ones included; the key to go
-  // on from, or nothing at the end of the range.
+  // Visits live keys in order until `visit` returns false or `keys_max` keys, including deleted ones, have been
+  // examined. Returns the key to resume from, or nullopt at the end of the range.
   virtual std::optional<std::string> scan(const KeyRange& range, size_t keys_max,
                                           const std::function<bool(const KeyValue&)>& visit) const = 0;
-  // System records, by their exact key; and those that begin with `prefix`, in order, from `from` on, at most `count`.
+  // record() looks up one system record. scan_records() visits up to `count` records under `prefix` in order, starting
+  // at `from`.
   [[nodiscard]] virtual const Record* record(ByteView key) const = 0;
   virtual void scan_records(ByteView prefix, ByteView from, size_t count,
                             const std::function<bool(ByteView key, const Record&)>& visit) const = 0;
   [[nodiscard]] virtual std::optional<LeaseInfo> lease(LeaseId id) const = 0;
-  // Up to `count` keys attached to it, in order, from `from` on.
+  // Returns up to `count` keys attached to the lease, in order, starting at `from`.
   [[nodiscard]] virtual std::vector<std::string> lease_keys(LeaseId id, ByteView from, size_t count) const = 0;
-  // System records that end with it, in order, from `from` on, at most `count`.
+  // Visits up to `count` system records attached to the lease, in order, starting at `from`.
   virtual void scan_lease_records(LeaseId id, ByteView from, size_t count,
                                   const std::function<bool(ByteView key, const Record&)>& visit) const = 0;
   [[nodiscard]] virtual const Session* session(SessionId id) const = 0;
 };
 
-// One entry's worth of change, as a layer sees it. Good during the call.
+// The changes made by one log entry. Valid only during Observer::on_applied().
 struct Applied {
   const Reply& reply;
   const Effects& effects;
   uint64_t event_count = 0;
-  // Calls visit for every event of keys the entry caused, in order. A large entry has many: layers that cannot take
-  // them in one turn read them from the store, pinned, in slices.
+  // Calls `visit` for every key event of the entry, in order. A layer that cannot handle a large entry at once should
+  // instead pin the revision and read the events from the store incrementally.
   std::function<void(const std::function<void(const Version&)>& visit)> events;
 };
 
-// Hears of each applied entry, in order.
+// An Observer is notified of each applied entry, in log order.
 class Observer {
  public:
   virtual ~Observer() = default;
@@ -102,7 +103,7 @@ class KeyspaceView final : public View {
   const Keyspace& keyspace_;
 };
 
-// What the last command did, for observers. The keyspace must not be busy.
+// Returns the changes made by the last command, which must have finished.
 [[nodiscard]] Applied applied_of(Keyspace& keyspace);
 
 }  // namespace conclave::keyspace

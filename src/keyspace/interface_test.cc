@@ -6,7 +6,7 @@
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
-#include "keyspace/test_commands.h"
+#include "keyspace/testing/test_commands.h"
 
 namespace conclave::keyspace {
 namespace {
@@ -41,7 +41,7 @@ TEST(View, ReadsWhatLayersNeed) {
   EXPECT_EQ(rest, "lock/c");
 }
 
-TEST(View, AppliedTellsEventsAndRecords) {
+TEST(View, AppliedReportsEventsAndRecords) {
   Driver driver;
   driver.grant(5, 10'000);
   driver.put("a", "1", 5);

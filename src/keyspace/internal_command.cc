@@ -8,14 +8,14 @@
 namespace conclave::keyspace {
 namespace {
 
-uint64_t bits(LeaseId lease) {
+uint64_t to_unsigned(LeaseId lease) {
   return static_cast<uint64_t>(lease.value());
 }
 LeaseId lease_of(uint64_t raw) {
   return LeaseId(static_cast<int64_t>(raw));
 }
 
-// Milliseconds between 0 and the largest TTL; a fault otherwise.
+// Reads a duration, and rejects the input if it exceeds the largest TTL.
 int64_t read_milliseconds(ByteReader& reader) {
   uint64_t value = reader.varint();
   if (value > static_cast<uint64_t>(kLeaseTtlMsMax)) reader.reject();
@@ -33,7 +33,7 @@ LeaseId read_lease(ByteReader& reader) {
 void encode(const SessionOpen& open, std::string& out) {
   ByteWriter writer(out);
   writer.varint(open.session.value());
-  writer.varint(bits(open.lease));
+  writer.varint(to_unsigned(open.lease));
   writer.varint(static_cast<uint64_t>(open.ttl_ms));
   writer.raw(open.secret_hash);
   writer.sized(open.description);
@@ -52,7 +52,7 @@ bool decode(ByteView bytes, SessionOpen& out) {
 void encode_expire(const std::vector<LeaseId>& leases, std::string& out) {
   ByteWriter writer(out);
   writer.varint(leases.size());
-  for (LeaseId lease : leases) writer.varint(bits(lease));
+  for (LeaseId lease : leases) writer.varint(to_unsigned(lease));
 }
 
 bool decode_expire(ByteView bytes, std::vector<LeaseId>& out) {
@@ -79,7 +79,7 @@ void encode(const InternalCommand& command, std::string& out) {
     writer.sized(operation.key);
     writer.sized(operation.range_end);
     writer.sized(operation.value);
-    writer.varint(bits(operation.lease));
+    writer.varint(to_unsigned(operation.lease));
     writer.varint(static_cast<uint64_t>(operation.milliseconds));
   }
 }

@@ -1,6 +1,6 @@
-// Bodies of the commands that are ours: opening a session, ending leases, and internal commands, which combine
-// keys, system records and leases in one entry under guards. Encoders and bounded decoders; views, no
-// ownership.
+// Encoders and bounded decoders for the commands that are not etcd requests: opening a session, expiring leases, and
+// internal commands, which change keys, system records and leases atomically under guards. Decoded values are views
+// into the input.
 #pragma once
 
 #include <cstdint>
@@ -13,45 +13,45 @@
 
 namespace conclave::keyspace {
 
-// The session's lease is granted by the same entry, and the session ends with it. Asked again with the same secret hash
-// and lease it changes nothing and succeeds.
+// Opens a session and grants its lease in one entry. The session ends when the lease does. A retry with the same secret
+// hash and lease succeeds without changing anything.
 struct SessionOpen {
   SessionId session;
   LeaseId lease;
   int64_t ttl_ms = 0;
-  ByteView secret_hash;  // kSecretHashBytes
+  ByteView secret_hash;  // exactly kSecretHashBytes long
   ByteView description;  // at most kSessionDescriptionBytesMax
 };
 void encode(const SessionOpen& open, std::string& out);
 [[nodiscard]] bool decode(ByteView bytes, SessionOpen& out);
 
-// kLeaseExpire, at most kExpireLeasesMax. Unknown leases are passed over: somebody else ended them.
+// The body of kLeaseExpire lists at most kExpireLeasesMax leases. Leases that no longer exist are skipped at apply.
 void encode_expire(const std::vector<LeaseId>& leases, std::string& out);
 [[nodiscard]] bool decode_expire(ByteView bytes, std::vector<LeaseId>& out);
 
-// What must hold for an internal command to take effect. All are looked at before anything changes.
+// A precondition of an internal command. All guards are evaluated before anything changes.
 struct Guard {
   enum class Kind : uint8_t {
     kCompare = 1,   // etcdserverpb.Compare over keys
-    kRecordAt = 2,  // the system record `key` was last written at log index `number`; 0: there is none
-    kLease = 3,     // lease `number` stands
-    kNoLease = 4,   // lease `number` does not stand
-    kSession = 5,   // session `number` stands
+    kRecordAt = 2,  // the system record `key` was last written at log index `number`, or is absent if that is 0
+    kLease = 3,     // lease `number` exists
+    kNoLease = 4,   // lease `number` does not exist
+    kSession = 5,   // session `number` exists
   };
   Kind kind = Kind::kCompare;
-  ByteView key;  // kRecordAt: its key; kCompare: the encoded Compare
+  ByteView key;  // the record's key for kRecordAt, or the encoded Compare for kCompare
   uint64_t number = 0;
   Compare compare;  // decoded from `key` for kCompare
 };
 
 struct InternalOperation {
   enum class Kind : uint8_t {
-    kPut = 1,           // key, value, lease; ignore_value keeps the value (and, like any put, the create revision)
-    kDelete = 2,        // keys of [key, range_end); a single key with a lease only if it hangs on that lease
-    kRecordPut = 3,     // system record key := value, hanging on lease if set
-    kRecordDelete = 4,  // system record key
-    kLeaseGrant = 5,    // lease, milliseconds
-    kLeaseRevoke = 6,   // lease, with all that hangs on it at this point of the command
+    kPut = 1,           // writes `key` with `value` and `lease`; `ignore_value` keeps the old value
+    kDelete = 2,        // deletes [key, range_end); given one key and a lease, only if the key is attached to it
+    kRecordPut = 3,     // writes the system record `key`, attached to `lease` if that is set
+    kRecordDelete = 4,  // deletes the system record `key`
+    kLeaseGrant = 5,    // grants `lease` with a TTL of `milliseconds`
+    kLeaseRevoke = 6,   // revokes `lease` and deletes everything attached to it at this point
     // 7 is reserved.
   };
   Kind kind = Kind::kPut;
@@ -63,7 +63,8 @@ struct InternalOperation {
   int64_t milliseconds = 0;
 };
 
-// One entry, one revision, all or nothing. No operations: a mark, which only records the session's sequence as applied.
+// An internal command is applied atomically, in one revision. A command without operations only records its session's
+// sequence number as applied.
 struct InternalCommand {
   std::vector<Guard> guards;
   std::vector<InternalOperation> operations;
@@ -73,9 +74,9 @@ struct InternalCommand {
   }
 };
 void encode(const InternalCommand& command, std::string& out);
-// kMalformed, kTooManyOperations (a bound of limits.h), or what etcd would say: kEmptyKey, kDuplicateKey.
+// Fails with kMalformed, kTooManyOperations (see limits.h), kEmptyKey or kDuplicateKey.
 [[nodiscard]] ErrorId decode(ByteView bytes, InternalCommand& out);
-// Whether an encoded one only takes away, or marks: no puts, no grants. Of bytes that are none: false.
+// Returns whether an encoded internal command has no puts and no lease grants. Returns false if it is malformed.
 [[nodiscard]] bool adds_nothing(ByteView bytes);
 
 }  // namespace conclave::keyspace

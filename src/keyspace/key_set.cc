@@ -5,7 +5,7 @@
 namespace conclave::keyspace {
 namespace {
 
-// No key is empty, so a range that begins with nothing begins with the smallest key.
+// Keys are never empty, so an empty start means the smallest possible key.
 ByteView first_key(ByteView begin) {
   return begin.empty() ? ByteView("\0", 1) : begin;
 }
@@ -14,7 +14,7 @@ bool reaches(ByteView end, ByteView key) {
   return end.empty() || end >= key;
 }
 
-KeyRange range_of(ByteView begin, ByteView end) {
+KeyRange random_range(ByteView begin, ByteView end) {
   return {.begin = begin, .end = end, .kind = end.empty() ? KeyRange::Kind::kFrom : KeyRange::Kind::kInterval};
 }
 
@@ -35,16 +35,16 @@ void KeySet::add(const KeyRange& range) {
   ends_.emplace(std::move(begin), std::move(end));
 }
 
-std::optional<KeyRange> KeySet::range_around(ByteView key) const {
+std::optional<KeyRange> KeySet::range_containing(ByteView key) const {
   auto at = ends_.upper_bound(key);
   if (at == ends_.begin()) return std::nullopt;
   --at;
-  const KeyRange range = range_of(at->first, at->second);
+  const KeyRange range = random_range(at->first, at->second);
   return range.is_before(key) ? std::nullopt : std::optional(range);
 }
 
 bool KeySet::covers(const KeyRange& range) const {
-  const std::optional<KeyRange> around = range_around(first_key(range.begin));
+  const std::optional<KeyRange> around = range_containing(first_key(range.begin));
   if (!around) return false;
   if (range.is_point() || around->kind == KeyRange::Kind::kFrom) return true;
   return range.kind == KeyRange::Kind::kInterval && range.end <= around->end;
@@ -66,7 +66,7 @@ std::optional<KeySet> KeySet::decode(ByteView bytes) {
     const ByteView begin = reader.sized();
     const ByteView end = reader.sized();
     if (!reader.ok()) return std::nullopt;
-    set.add(range_of(begin, end));
+    set.add(random_range(begin, end));
   }
   return set;
 }

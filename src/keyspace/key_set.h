@@ -15,17 +15,17 @@ namespace conclave::keyspace {
 class KeySet {
  public:
   void add(const KeyRange& range);
-  // The range of the set that contains `key`. It views the set.
-  [[nodiscard]] std::optional<KeyRange> range_around(ByteView key) const;
+  // Returns the range that contains `key`, as a view into the set.
+  [[nodiscard]] std::optional<KeyRange> range_containing(ByteView key) const;
   // An empty interval counts as its first key.
   [[nodiscard]] bool covers(const KeyRange& range) const;
 
-  // For each range its sized beginning and its sized end, which is empty if it has none.
+  // Encodes each range as its length-prefixed start and end. An unbounded range has an empty end.
   [[nodiscard]] std::string encode() const;
   [[nodiscard]] static std::optional<KeySet> decode(ByteView bytes);
 
  private:
-  std::map<std::string, std::string, std::less<>> ends_;  // by beginning; empty: the range has no end
+  std::map<std::string, std::string, std::less<>> ends_;  // maps each range's start to its end (empty if unbounded)
 };
 
 }  // namespace conclave::keyspace

@@ -12,7 +12,7 @@ namespace {
 
 using namespace std::string_literals;
 
-// Ranges begin and end at these. Between any two neighbours lies one of the probes, or no key at all.
+// The endpoints of the test ranges. Every non-empty gap between two of them contains a probe key.
 const std::vector<std::string> kBounds = {"\0"s, "a", "a\0"s, "b", "c", "c\0"s, "d", "\xff"};
 
 TEST(KeySet, CoversARangeExactlyIfItHoldsAllItsKeys) {

@@ -1,14 +1,14 @@
-// All keys in order: a B+-tree of Key records whose nodes also carry, per subtree, how many keys live and the oldest
-// and newest create revision among them. So a count, and the oldest or newest by create revision under a prefix, cost a
-// walk down the tree and no scan, in whatever order the keys came. These numbers follow the newest versions, a
-// half-applied command's included.
+// A B+-tree of all keys. For each subtree it also stores the number of live keys and their lowest and highest create
+// revision, so counting a range or finding its oldest or newest key needs no scan. These totals reflect the newest
+// versions, including those of a partly applied command.
 //
-// They say nothing of "the newest created before X" in the middle of a subtree's time, which a waiter of a lock asks
-// whose predecessor has gone. For that the nodes above the leaves keep the create revisions of their some 2,000 keys
-// sorted, once they were asked: a search looks at one number in each of them.
+// The totals cannot find "the newest key created before X", which a lock waiter needs when its predecessor leaves. For
+// that query, each parent of leaves builds a sorted list of the create revisions of its roughly 2,000 keys on first
+// use.
 //
-// Nodes hold eight bytes of each key, taken behind the prefix all keys of the node share, so that a look-up compares
-// integers and reads one or two keys. One thread. Does not own the keys; its nodes are the pool's and end with it.
+// A node stores the "head" of each key: the eight bytes after the node's common prefix. A lookup therefore compares
+// integers and reads only one or two keys. The tree does not own the keys, and its nodes belong to the pool. Not
+// thread-safe.
 #pragma once
 
 #include <array>
@@ -26,8 +26,9 @@ namespace conclave::keyspace {
 
 class KeyTree {
  public:
-  static constexpr uint32_t kFanout = 64;  // 8 cache lines of heads: six steps of search, 2% of nodes inner
-  // Keys and their numbers under one node. No live key: lives 0, oldest INT64_MAX, newest 0.
+  static constexpr uint32_t kFanout = 64;  // a node's heads fill 8 cache lines, and about 2% of nodes are inner nodes
+  // The number of live keys in a subtree and their lowest and highest create revision. The defaults mean "no live
+  // keys".
   struct Totals {
     int64_t lives = 0;
     int64_t oldest = INT64_MAX;
@@ -49,21 +50,20 @@ class KeyTree {
   KeyTree& operator=(const KeyTree&) = delete;
 
   [[nodiscard]] Key* find(ByteView key) const;
-  // Before look-ups of these keys, one after the other: fetches the memory they will read, for all keys at once, where
-  // each alone would wait for it at every level. Changes nothing.
+  // prefetch() loads the memory that lookups of up to this many keys will read, so that their cache misses overlap.
   static constexpr size_t kPrefetchedMax = 16;
   void prefetch(std::span<const ByteView> keys) const;
   // The first key >= `key`.
   [[nodiscard]] Position lower_bound(ByteView key) const;
   [[nodiscard]] static Key* key_at(Position position);
-  // Create revision of the newest version, 0 if that is a tombstone: read without touching the key.
-  [[nodiscard]] static int64_t create_at(Position position);
+  // Returns the key's create revision, or 0 if it is deleted, without touching the key's memory.
+  [[nodiscard]] static int64_t create_revision_at(Position position);
   static void advance(Position& position);
-  // The last key < `key`; of an empty view: the last key.
+  // Returns the last key < `key`, or the last key of all if `key` is nullopt.
   [[nodiscard]] Position last_before(std::optional<ByteView> key) const;
   static void retreat(Position& position);
 
-  // A look-up that remembers its way down, for what follows it. Valid until the next insert or erase.
+  // The route from the root to a key, kept for a following update. Valid until the next insert or erase.
   class Path {
    public:
     [[nodiscard]] Key* key() const { return found_ ? key_at({leaf_, at_}) : nullptr; }
@@ -82,62 +82,61 @@ class KeyTree {
     bool found_ = false;
   };
   void find(ByteView key, Path& path) const;
-  // Puts a key that is not there at the place a look-up of it ended, with the create revision of its head.
+  // Inserts `key` with create revision `create` at `path`, which must come from an unsuccessful find() of that key.
   void insert(Path& path, Key* key, int64_t create);
-  // The key of `path` began or ended a life: its create revision is now `create`, 0 for none.
-  void set_create(const Path& path, int64_t create);
-  // Takes out a key whose create revision is 0.
+  // Updates the create revision of the key at `path`. Pass 0 when the key is deleted.
+  void set_create_revision(const Path& path, int64_t create);
+  // Removes the key at `path`, whose create revision must be 0.
   void erase(Path& path);
-  // Moves `path` to the next key; false at the end. Only for paths whose key was found or that stand on a key.
+  // Moves `path`, which must point at a key, to the next key. Returns false at the end.
   [[nodiscard]] bool advance(Path& path) const;
   // Positions `path` at the first key >= `key`; false if there is none.
   [[nodiscard]] bool seek(ByteView key, Path& path) const;
 
-  // Of all keys in `range`.
   [[nodiscard]] Totals totals(const KeyRange& range) const;
 
-  // An order of live keys by create revision, of those created in [create_min, create_max]; equal ones in key order,
-  // either way.
+  // Selects the live keys created in [create_min, create_max] and orders them by create revision. Ties are always
+  // broken by ascending key.
   struct CreateOrder {
     bool descending = false;
     int64_t create_min = 1;
     int64_t create_max = INT64_MAX;
   };
-  // Sets `out` to the first `count` keys of `range` in that order, or all there are. `units` is reduced by the work:
-  // one for each node or sorted list looked at, more for a list that had to be made. False if they ran out with more
-  // lists to make; those made stay, so that asking again gets there.
-  [[nodiscard]] bool first_by_create(const KeyRange& range, const CreateOrder& order, size_t count, uint32_t& units,
-                                     std::vector<Key*>& out) const;
+  // Sets `out` to the first `count` keys of `range` in the given order, or fewer if there are not enough. Each node or
+  // sorted list examined costs one of `units`, and building a list costs more. Returns false if `units` ran out;
+  // finished lists are kept, so repeating the call makes progress.
+  [[nodiscard]] bool first_by_create_revision(const KeyRange& range, const CreateOrder& order, size_t count,
+                                              uint32_t& units, std::vector<Key*>& out) const;
 
   [[nodiscard]] size_t size() const { return size_; }
   // Checks every invariant; for tests.
-  [[nodiscard]] bool is_sound() const;
+  [[nodiscard]] bool check_invariants() const;
 
  private:
   static void prefetch_ahead(const Leaf& leaf, uint32_t at);
   struct Separator;
-  struct Creates;
+  struct CreateRevisionList;
   struct Candidate;
   struct Search;
-  void grow(Path& path, uint32_t level, void* left, void* right, Separator* separator);
+  void insert_into_parent(Path& path, uint32_t level, void* left, void* right, Separator* separator);
   void remove_child(Path& path, uint32_t level);
   void merge_leaf(Path& path);
   [[nodiscard]] Separator* separator_between(ByteView left, ByteView right);
   void free_separator(Separator* separator);
   [[nodiscard]] Totals node_totals(const void* node, uint32_t height) const;
-  void totals_in(const void* node, uint32_t height, const KeyRange& range, bool open_left, bool open_right,
-                 Totals& sum) const;
+  void add_range_totals(const void* node, uint32_t height, const KeyRange& range, bool open_left, bool open_right,
+                        Totals& sum) const;
   void free_inner(Inner* inner);
-  [[nodiscard]] Creates* allocate_creates(uint32_t capacity) const;
-  void free_creates(Inner& inner) const;
-  void make_creates(Inner& inner) const;
-  void change_creates(Inner& inner, int64_t before, int64_t create) const;
+  [[nodiscard]] CreateRevisionList* allocate_revision_list(uint32_t capacity) const;
+  void free_revision_list(Inner& inner) const;
+  void build_revision_list(Inner& inner) const;
+  void update_revision_list(Inner& inner, int64_t before, int64_t create) const;
   static void expand(const Candidate& candidate, Search& search);
-  bool is_sound_in(const void* node, uint32_t height, const ByteView* low, const ByteView* high) const;
+  bool check_subtree(const void* node, uint32_t height, const ByteView* low, const ByteView* high) const;
 
   Pool& pool_;
   void* root_ = nullptr;
-  uint32_t height_ = 0;  // 0: the root is a leaf
+  uint32_t height_ = 0;  // 0 if the root is a leaf
   size_t size_ = 0;
 };
 

@@ -1,4 +1,4 @@
-// The tree against a map: keys with shared prefixes, prefixes of each other, zero bytes; its totals and its search.
+// Compares KeyTree with std::map, using keys that share prefixes, are prefixes of each other or contain zero bytes.
 #include "keyspace/key_tree.h"
 
 #include <map>
@@ -16,7 +16,7 @@ namespace {
 
 class KeyTreeTest : public testing::Test {
  protected:
-  // A key record with a head that is live since `create`, or ended (0).
+  // Allocates a key with one version.
   Key* make(const std::string& bytes) {
     Key* key = static_cast<Key*>(pool_.allocate(sizeof(Key) + bytes.size()));
     key->size = static_cast<uint32_t>(bytes.size());
@@ -44,7 +44,7 @@ TEST_F(KeyTreeTest, AgreesWithAMap) {
     KeyTree tree(pool_);
     std::map<std::string, Key*> map;
     int64_t create = 1;
-    uint64_t growing = seed % 2 == 0 ? 9 : 5;  // of ten steps
+    uint64_t growing = seed % 2 == 0 ? 9 : 5;  // out of every ten steps
     for (int step = 0; step < 12'000; ++step) {
       if (step == 6'000) growing = 10 - growing;
       std::string bytes = random_key(random);
@@ -62,7 +62,7 @@ TEST_F(KeyTreeTest, AgreesWithAMap) {
       } else if (known != map.end()) {
         int64_t since = random.below(10) < growing ? ++create : 0;
         set(known->second, since);
-        tree.set_create(path, since);
+        tree.set_create_revision(path, since);
         if (since == 0) {
           tree.erase(path);
           map.erase(known);
@@ -72,14 +72,14 @@ TEST_F(KeyTreeTest, AgreesWithAMap) {
         if (next == map.end()) continue;
         tree.find(next->first, path);
         set(next->second, 0);
-        tree.set_create(path, 0);
+        tree.set_create_revision(path, 0);
         tree.erase(path);
         map.erase(next);
       }
       ASSERT_EQ(tree.size(), map.size());
       if (step % 500 != 0) continue;
-      ASSERT_TRUE(tree.is_sound()) << "seed " << seed << " step " << step;
-      // Forwards, by path, and backwards.
+      ASSERT_TRUE(tree.check_invariants()) << "seed " << seed << " step " << step;
+      // Iterate forwards by position and by path, then backwards.
       KeyTree::Position at = tree.lower_bound({});
       bool more = tree.seek({}, path);
       for (const auto& [name, key] : map) {
@@ -127,7 +127,7 @@ TEST_F(KeyTreeTest, AgreesWithAMap) {
         if (live.size() > count) live.resize(count);
         std::vector<Key*> found;
         uint32_t units = static_cast<uint32_t>(random.below(30));
-        while (!tree.first_by_create(range, order, count, units, found))
+        while (!tree.first_by_create_revision(range, order, count, units, found))
           units = static_cast<uint32_t>(random.below(30));
         ASSERT_EQ(found, live);
       }
@@ -135,8 +135,8 @@ TEST_F(KeyTreeTest, AgreesWithAMap) {
   }
 }
 
-// Keys that are there, that are not, beyond the last, and in an empty tree.
-TEST_F(KeyTreeTest, APrefetchTakesWhateverIsAskedOfIt) {
+// Covers existing keys, missing keys, keys past the end and an empty tree.
+TEST_F(KeyTreeTest, PrefetchAcceptsAnyKeys) {
   KeyTree tree(pool_);
   const std::vector<ByteView> asked = {"", "a", "k/000", "k/500", "k/5000", "k/999", "z"};
   tree.prefetch(asked);
@@ -150,7 +150,7 @@ TEST_F(KeyTreeTest, APrefetchTakesWhateverIsAskedOfIt) {
   }
   tree.prefetch(asked);
   tree.prefetch({});
-  EXPECT_TRUE(tree.is_sound());
+  EXPECT_TRUE(tree.check_invariants());
   EXPECT_NE(tree.find("k/500"), nullptr);
 }
 
@@ -179,13 +179,13 @@ TEST_F(KeyTreeTest, KeysOfOneRevisionComeInKeyOrder) {
       (descending ? order.create_max : order.create_min) = create;
       std::vector<Key*> found;
       uint32_t units = UINT32_MAX;
-      ASSERT_TRUE(tree.first_by_create({.kind = KeyRange::Kind::kFrom}, order, 17, units, found));
+      ASSERT_TRUE(tree.first_by_create_revision({.kind = KeyRange::Kind::kFrom}, order, 17, units, found));
       ASSERT_EQ(found, wanted);
     }
   }
 }
 
-// What waiters of a lock ask, however their keys and the others' lie to the order in which they came.
+// Runs the queries of lock waiters, with keys created in ascending, descending and random order.
 TEST_F(KeyTreeTest, AnswersByCreateRevisionCostTheSameInAnyKeyOrder) {
   constexpr int64_t kWaiters = 100'000;
   enum class KeyOrder { kAscending, kDescending, kRandom };
@@ -203,7 +203,7 @@ TEST_F(KeyTreeTest, AnswersByCreateRevisionCostTheSameInAnyKeyOrder) {
       ++create;
       if (key != nullptr) {
         set(key, create);
-        tree.set_create(path, create);
+        tree.set_create_revision(path, create);
       } else {
         key = make(bytes);
         set(key, create);
@@ -223,15 +223,15 @@ TEST_F(KeyTreeTest, AnswersByCreateRevisionCostTheSameInAnyKeyOrder) {
       KeyTree::Path path;
       tree.find(at->second->bytes(), path);
       set(at->second, 0);
-      tree.set_create(path, 0);
+      tree.set_create_revision(path, 0);
       if (random.coin()) tree.erase(path);
       waiting.erase(at);
     };
-    // The answer must be right; what it cost.
+    // Runs a query, checks its result and returns its cost in work units.
     auto ask = [&](const KeyTree::CreateOrder& order, uint32_t units_given, bool& done) {
       uint32_t units = units_given;
       std::vector<Key*> found;
-      done = tree.first_by_create(lock, order, 1, units, found);
+      done = tree.first_by_create_revision(lock, order, 1, units, found);
       if (done) {
         auto wanted = order.descending ? waiting.upper_bound(order.create_max) : waiting.lower_bound(order.create_min);
         if (order.descending) wanted = wanted == waiting.begin() ? waiting.end() : std::prev(wanted);
@@ -245,32 +245,34 @@ TEST_F(KeyTreeTest, AnswersByCreateRevisionCostTheSameInAnyKeyOrder) {
       EXPECT_LE(ask({.descending = descending}, 1'000'000, done), 8u);
       ASSERT_TRUE(done);
     }
-    // The first question in the middle makes the lists, in slices.
+    // The first query for a middle revision builds the sorted lists, over several slices.
     int slices = 0;
     for (done = false; !done; ++slices) (void)ask({.descending = true, .create_max = create / 2}, 1024, done);
     EXPECT_LE(slices, 40);
-    uint32_t dearest = 0;
-    uint32_t dearest_to_join = 0;
+    uint32_t max_cost = 0;
+    uint32_t max_join_cost = 0;
     for (int round = 0; round < 2'000; ++round) {
       auto middle =
           std::next(waiting.lower_bound(static_cast<int64_t>(random.below(static_cast<uint64_t>(create)))), 0);
       if (middle == waiting.end()) continue;
-      dearest = std::max(dearest, ask({.descending = true, .create_max = middle->first - 1}, 1'000'000, done));
-      dearest = std::max(dearest, ask({.create_min = middle->first + 1}, 1'000'000, done));
-      // One joins and asks whom it waits for, one in the middle gives up, the first leaves and the second asks.
+      max_cost = std::max(max_cost, ask({.descending = true, .create_max = middle->first - 1}, 1'000'000, done));
+      max_cost = std::max(max_cost, ask({.create_min = middle->first + 1}, 1'000'000, done));
+      // A new waiter looks up its predecessor, a waiter in the middle gives up, and the holder releases the lock.
       wait(kWaiters + round);
-      dearest_to_join = std::max(dearest_to_join,
-                                 ask({.descending = true, .create_max = waiting.rbegin()->first - 1}, 1'000'000, done));
+      max_join_cost = std::max(max_join_cost,
+                               ask({.descending = true, .create_max = waiting.rbegin()->first - 1}, 1'000'000, done));
       leave(middle->first);
       if (round % 4 == 0) leave(waiting.begin()->first);
-      dearest = std::max(dearest, ask({.descending = true, .create_max = waiting.begin()->first - 1}, 1'000'000, done));
+      max_cost =
+          std::max(max_cost, ask({.descending = true, .create_max = waiting.begin()->first - 1}, 1'000'000, done));
       EXPECT_LE(ask({}, 1'000'000, done), 8u);
     }
-    EXPECT_TRUE(tree.is_sound());
-    // Nodes above leaves: below 70 for 100,000 keys; and the leaves of one of them. A list made anew now and then.
-    EXPECT_LE(dearest, 500u) << static_cast<int>(key_order);
-    EXPECT_LE(dearest_to_join, 500u) << static_cast<int>(key_order);
-    RecordProperty(fmt::format("dearest_{}", static_cast<int>(key_order)), static_cast<int>(dearest));
+    EXPECT_TRUE(tree.check_invariants());
+    // The bound allows for the parents of the leaves (under 70 for 100,000 keys), the leaves of one of them, and
+    // rebuilding one sorted list.
+    EXPECT_LE(max_cost, 500u) << static_cast<int>(key_order);
+    EXPECT_LE(max_join_cost, 500u) << static_cast<int>(key_order);
+    RecordProperty(fmt::format("dearest_{}", static_cast<int>(key_order)), static_cast<int>(max_cost));
   }
 }
 
@@ -287,7 +289,7 @@ TEST_F(KeyTreeTest, KeysInOrderFillTheirLeaves) {
   }
   size_t records = 10'000 * (sizeof(Key) + 8 + sizeof(Version));
   EXPECT_LT(pool_.used_bytes() - before - records, 10'000u * 28);
-  EXPECT_TRUE(tree.is_sound());
+  EXPECT_TRUE(tree.check_invariants());
 }
 
 }  // namespace

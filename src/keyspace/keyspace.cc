@@ -13,7 +13,7 @@ namespace conclave::keyspace {
 
 Keyspace::Keyspace() : hub_(store_), execution_(store_, tables_, hub_) {}
 
-void Keyspace::set_answers(const AnswerOptions& options) {
+void Keyspace::set_answers(const ResponseOptions& options) {
   ASSERT(!is_busy());
   execution_.set_answers(options);
 }
@@ -41,7 +41,7 @@ void Keyspace::skip(LogIndex index) {
 }
 
 void Keyspace::expect(std::span<const ByteView> commands) const {
-  // Clients write the key first: this byte, its size, its bytes.
+  // Clients encode the key first, as this tag followed by the length and the bytes.
   constexpr uint8_t kKeyField = 1 << 3 | static_cast<uint8_t>(WireType::kBytes);
   std::array<ByteView, kExpectedMax> keys;
   size_t count = 0;
@@ -85,8 +85,8 @@ std::vector<std::string> Keyspace::lease_keys(LeaseId id, ByteView from, size_t 
   std::vector<std::string> out;
   const Lease* lease = tables_.visible_lease(id);
   if (lease == nullptr || count == 0) return out;
-  lease->keys.each_from(from, [&](Key* key) {
-    // The set may be ahead of what is visible, or behind what was.
+  lease->keys.for_each_from(from, [&](Key* key) {
+    // The set may not match the visible revision while a command is applied, so check each key.
     const Version* version = Store::at_revision(key, store_.visible());
     if (version != nullptr && version->lease() == id.value()) out.emplace_back(key->bytes());
     return out.size() < count;

@@ -1,9 +1,9 @@
-// The replicated state machine: etcd's keys, revisions, transactions and leases, and beside them sessions and system
-// records. Pure: the same commands give the same state, replies and digests on every replica; no clock, no thread, no
-// IO.
+// The replicated state machine: etcd's keys, revisions, transactions and leases, plus sessions and system records. It
+// is deterministic: the same commands give the same state, replies and digests on every replica. It uses no clock or
+// I/O and is not thread-safe.
 //
-// Life: empty, or loaded by SnapshotLoader; then apply() once per log entry in order. A command too large for one turn
-// is applied in slices: until it is published, reads, lease look-ups and snapshots see the state before. One thread.
+// A keyspace starts empty or is filled by SnapshotLoader. Then apply() is called once per log entry, in order. A large
+// command is applied in slices of bounded work; until it is published, readers and snapshots see the previous state.
 #pragma once
 
 #include <cstdint>
@@ -36,16 +36,17 @@ class Keyspace {
   Keyspace(const Keyspace&) = delete;
   Keyspace& operator=(const Keyspace&) = delete;
 
-  // For a replica, which answers those who asked it; without, every command has an answer. Not while busy.
-  void set_answers(const AnswerOptions& options);
-  // Applies the command of the log's entry `index`. True: done, reply() and effects() stand until the next. False:
-  // large; run_slice() until it says true, and no other command before. `index` must be above the last.
+  // Restricts which commands get a response body; by default all do. Must not be called while is_busy().
+  void set_answers(const ResponseOptions& options);
+  // Applies the command of log entry `index`, which must be greater than the last. Returns true if the command
+  // finished; reply() and effects() are then valid until the next command. Otherwise call run_slice() until it returns
+  // true.
   [[nodiscard]] bool apply(LogIndex index, Term term, const SharedBytes& command, uint32_t units = kSliceUnits);
   [[nodiscard]] bool run_slice(uint32_t units = kSliceUnits);
   [[nodiscard]] bool is_busy() const { return !execution_.is_done(); }
-  // An entry that is no command.
+  // Advances past a log entry that carries no command.
   void skip(LogIndex index);
-  // Up to kExpectedMax commands that apply() gets next: what they put is fetched from memory together. Changes nothing.
+  // prefetch() loads into the CPU cache the keys that the next commands will put. It takes at most this many commands.
   static constexpr size_t kExpectedMax = KeyTree::kPrefetchedMax;
   void expect(std::span<const ByteView> commands) const;
   [[nodiscard]] Reply& reply() { return execution_.reply(); }
@@ -54,19 +55,19 @@ class Keyspace {
   // The last entry whose command is done.
   [[nodiscard]] LogIndex applied() const { return applied_; }
   [[nodiscard]] Revision revision() const { return Revision(store_.visible()); }
-  // Reads below it are refused; -1 before the first compaction.
+  // Returns the compaction revision, below which reads fail, or -1 before the first compaction.
   [[nodiscard]] int64_t compacted() const { return store_.floor(); }
 
-  // A whole range at once: for requests known to be small and for tests. Larger ones: RangeRead over store().
+  // Reads a whole range at once. Use this for small requests and in tests, and RangeRead otherwise.
   [[nodiscard]] ErrorId range(const RangeRequest& request, std::string& body);
   [[nodiscard]] Store& store() { return store_; }
   [[nodiscard]] const Store& store() const { return store_; }
 
-  // Leases as everybody sees them.
+  // Looks up a lease in the published state.
   [[nodiscard]] std::optional<LeaseInfo> lease(LeaseId id) const;
-  // Up to `count` leases above `after` (below all: LeaseId(INT64_MIN)), in order of id.
+  // Returns up to `count` leases with ids above `after`, in order. Pass LeaseId(INT64_MIN) to start at the first.
   [[nodiscard]] std::vector<LeaseInfo> leases(LeaseId after, size_t count) const;
-  // Up to `count` keys attached to a lease, in order, from `from` on.
+  // Returns up to `count` keys attached to the lease, in order, starting at `from`.
   [[nodiscard]] std::vector<std::string> lease_keys(LeaseId id, ByteView from, size_t count) const;
   [[nodiscard]] const Session* session(SessionId id) const { return tables_.visible_session(id); }
   [[nodiscard]] const Record* record(ByteView key) const { return tables_.visible_record(key); }
@@ -75,15 +76,15 @@ class Keyspace {
 
   [[nodiscard]] WatchHub& watches() { return hub_; }
 
-  // For a state that goes on as a new cluster's: from now on all revisions are above `by` more than the newest, so that
-  // no token or revision the old cluster may have given out, known here or not, is given out again; what was before is
-  // compacted. Not while busy.
+  // Advances the revision by `by` and compacts all history. A cluster restored from this state then cannot reuse a
+  // revision or fencing token that the old cluster may have issued later. Must not be called while is_busy().
   void continue_above(int64_t by);
 
-  // What compaction and ended leases leave behind, and watchers that are behind. False if there was nothing to do.
+  // Frees compacted versions and revoked leases, and lets lagging watchers catch up. Returns false if there was no
+  // work.
   bool run_background(uint32_t units = kSliceUnits);
 
-  // Equal on all replicas at equal applied index. Not while busy.
+  // Returns a hash that is equal on all replicas at the same applied index. Must not be called while is_busy().
   [[nodiscard]] uint64_t digest() const;
 
  private:

@@ -1,5 +1,5 @@
-// The keyspace as a whole: what the model test cannot see. Slices of large commands, snapshots under writes,
-// compaction's freeing, sessions' windows, the budget of history, texts of refusals.
+// Tests what the model test cannot observe: slicing of large commands, snapshots during writes, freeing after
+// compaction, session deduplication, automatic compaction and error texts.
 #include "keyspace/keyspace.h"
 
 #include <memory>
@@ -12,9 +12,9 @@
 #include "base/random.h"
 #include "keyspace/history_budget.h"
 #include "keyspace/internal_command.h"
-#include "keyspace/scripts.h"
 #include "keyspace/snapshot.h"
-#include "keyspace/test_commands.h"
+#include "keyspace/testing/scripts.h"
+#include "keyspace/testing/test_commands.h"
 
 namespace conclave::keyspace {
 namespace {
@@ -40,10 +40,15 @@ TEST(Keyspace, StartsAtRevisionOneAndWritesFromTwo) {
   Driver driver;
   EXPECT_EQ(driver.keyspace.revision(), Revision(1));
   EXPECT_EQ(driver.put("a", "1").revision, Revision(2));
-  EXPECT_EQ(driver.remove("b").revision, Revision(2));  // of nothing: no revision
+  EXPECT_EQ(driver.remove("b").revision, Revision(2));  // deleting a missing key creates no revision
   EXPECT_EQ(driver.compact(0).error, ErrorId::kNone);
   EXPECT_EQ(driver.compact(0).error, ErrorId::kCompacted);
   EXPECT_EQ(driver.compact(3).error, ErrorId::kFutureRevision);
+}
+
+TEST(Keyspace, DeletingAMissingKeyKeepsTheRevision) {
+  Driver driver;
+  EXPECT_EQ(driver.remove("missing").revision, Revision(1));
 }
 
 TEST(Keyspace, ErrorsHaveTheirCodesAndTexts) {
@@ -102,12 +107,12 @@ TEST(Keyspace, ALeaseWithManyKeysEndsInOneRevision) {
   EXPECT_EQ(store.events_end() - first, 5000u);
   for (uint64_t at = first; at < store.events_end(); ++at) {
     EXPECT_EQ(store.event(at)->mod, before + 1);
-    EXPECT_EQ(store.event(at)->key->bytes(), fmt::format("k/{:05}", at - first));  // sorted
+    EXPECT_EQ(store.event(at)->key->bytes(), fmt::format("k/{:05}", at - first));  // events are in key order
   }
   EXPECT_EQ(driver.revoke(7).error, ErrorId::kLeaseNotFound);
 }
 
-// A lease that kept a key would point at its memory after it was freed.
+// If the lease kept the key, it would hold a dangling pointer once the key is freed.
 TEST(Keyspace, ALeaseLosesTheKeyThatIsPutWithoutIt) {
   Driver driver;
   driver.grant(7, 60'000);
@@ -136,14 +141,14 @@ TEST(Keyspace, ARevokeOfAnotherTermDoesNothing) {
   EXPECT_EQ(everything(driver.keyspace).count(), 0);
 }
 
-TEST(Keyspace, SessionsRefuseWhatTheyHaveSeen) {
+TEST(Keyspace, SessionsRejectDuplicateSequences) {
   Driver driver;
   std::string secret(kSecretHashBytes, 's');
   std::string body;
   encode(SessionOpen{.session = SessionId(9), .lease = LeaseId(90), .ttl_ms = 5000, .secret_hash = secret}, body);
   CommandHeader open{.kind = CommandKind::kSessionOpen};
   EXPECT_EQ(driver.apply(open, body).error, ErrorId::kNone);
-  EXPECT_EQ(driver.apply(open, body).error, ErrorId::kNone);  // the same again
+  EXPECT_EQ(driver.apply(open, body).error, ErrorId::kNone);  // opening is idempotent
   std::string other;
   std::string foreign(kSecretHashBytes, 'x');
   encode(SessionOpen{.session = SessionId(9), .lease = LeaseId(90), .ttl_ms = 5000, .secret_hash = foreign}, other);
@@ -163,15 +168,15 @@ TEST(Keyspace, SessionsRefuseWhatTheyHaveSeen) {
   EXPECT_EQ(send(2, 6), ErrorId::kNone);
   EXPECT_EQ(send(1, 7), ErrorId::kStaleIncarnation);
   EXPECT_EQ(send(2, 69), ErrorId::kNone);
-  EXPECT_EQ(send(2, 5), ErrorId::kRepeated);  // 64 behind: out of the window, so it was answered
+  EXPECT_EQ(send(2, 5), ErrorId::kRepeated);  // 64 behind: outside the window, so treated as applied
   EXPECT_EQ(send(2, 7), ErrorId::kNone);      // 62 behind, never applied
   EXPECT_EQ(send(2, 6), ErrorId::kRepeated);  // 63 behind, applied
-  // A refusal is not remembered.
+  // A failed command does not use up its sequence number.
   put.set_lease(1234);
   EXPECT_EQ(send(2, 70), ErrorId::kLeaseNotFound);
   put.clear_lease();
   EXPECT_EQ(send(2, 70), ErrorId::kNone);
-  // A mark cancels a sequence.
+  // An empty internal command uses up a sequence number, which cancels the request with that number.
   std::string mark;
   encode(InternalCommand{}, mark);
   CommandHeader header{.kind = CommandKind::kInternal, .session = SessionId(9), .incarnation = 2, .sequence = 71};
@@ -219,7 +224,7 @@ TEST(Keyspace, RecordsEndWithTheirLease) {
   std::string body;
   encode(command, body);
   ASSERT_EQ(driver.apply({.kind = CommandKind::kInternal}, body).error, ErrorId::kNone);
-  EXPECT_EQ(driver.keyspace.revision(), Revision(1));  // records move no revision
+  EXPECT_EQ(driver.keyspace.revision(), Revision(1));  // writing a record creates no revision
   EXPECT_EQ(driver.keyspace.record("claim/1")->written_at, LogIndex(driver.index));
   EXPECT_EQ(everything(driver.keyspace).count(), 0);
   driver.revoke(1);
@@ -237,7 +242,7 @@ TEST(Keyspace, CompactionFreesWhatNobodyCanRead) {
   }
   driver.remove("k", "l");
   size_t full = driver.keyspace.store().used_bytes();
-  // A pin holds memory, not the floor.
+  // A pin delays freeing, but reads below the compaction revision still fail.
   driver.keyspace.store().pin(100);
   driver.compact(driver.keyspace.revision().value());
   EXPECT_FALSE(driver.keyspace.store().free_some(1'000'000) && driver.keyspace.store().events_begin() > 200);
@@ -246,7 +251,7 @@ TEST(Keyspace, CompactionFreesWhatNobodyCanRead) {
   driver.keyspace.store().unpin(100);
   while (driver.keyspace.run_background()) {
   }
-  // The tombstones of the floor's own revision stay: a watch may start there.
+  // Tombstones at the compaction revision are kept, because a watch may start there.
   EXPECT_LT(driver.keyspace.store().used_bytes(), full / 2);
   driver.put("other", "1");
   driver.compact(driver.keyspace.revision().value());
@@ -259,7 +264,7 @@ TEST(Keyspace, CompactionFreesWhatNobodyCanRead) {
 TEST(Keyspace, ASnapshotUnderWritesIsTheStateAtItsIndex) {
   for (uint64_t seed = 1; seed <= 12; ++seed) {
     Random random(seed);
-    ScriptWriter writer([&random](uint64_t bound) { return random.below(bound); });
+    ScriptGenerator writer([&random](uint64_t bound) { return random.below(bound); });
     Comparison first;
     std::vector<Step> script;
     auto run = [&](Comparison& comparison, const Step& step) {
@@ -278,7 +283,7 @@ TEST(Keyspace, ASnapshotUnderWritesIsTheStateAtItsIndex) {
     auto reader = std::make_unique<SnapshotReader>(first.implementation());
     std::string bytes;
     size_t begun = script.size();
-    // Writes, compactions and freeing between the slices.
+    // Write, compact and free memory between the slices of the snapshot.
     while (!HasFatalFailure() && !reader->read(bytes, static_cast<uint32_t>(1 + random.below(3)))) next();
     EXPECT_EQ(reader->index(), index);
     reader.reset();
@@ -298,7 +303,7 @@ TEST(Keyspace, ASnapshotUnderWritesIsTheStateAtItsIndex) {
     for (const Step& step : script) {
       if (step.kind != Step::Kind::kCommand) continue;
       ErrorId refused = ErrorId::kNone;
-      std::optional<SharedBytes> command = command_of(step, refused);
+      std::optional<SharedBytes> command = encode_step(step, refused);
       if (!command) continue;
       ++at;
       bool done = from_start.apply(LogIndex(at), Term(step.entry_term), *command);
@@ -314,9 +319,8 @@ TEST(Keyspace, ASnapshotUnderWritesIsTheStateAtItsIndex) {
   }
 }
 
-// Nothing protects a tombstone below the floor that is a key's newest version: it may go between two slices, and the
-// key with it, at whatever place the reader stands.
-TEST(Keyspace, ASnapshotOutlivesTheGarbageItPasses) {
+// A deleted and compacted key is not pinned. It may be freed between two slices, wherever the snapshot reader is.
+TEST(Keyspace, SnapshotSurvivesConcurrentGarbageCollection) {
   for (uint64_t seed = 1; seed <= 60; ++seed) {
     Random random(seed);
     Driver driver;
@@ -332,7 +336,7 @@ TEST(Keyspace, ASnapshotOutlivesTheGarbageItPasses) {
     std::string before = everything(driver.keyspace).SerializeAsString();
     SnapshotReader reader(driver.keyspace);
     std::string bytes;
-    // Freeing comes up behind the reader, meets it and runs ahead.
+    // Garbage collection starts behind the reader and overtakes it.
     uint32_t units = static_cast<uint32_t>(1 + seed % 3);
     uint64_t pace = 4 + random.below(20);
     int slices = 0;
@@ -367,7 +371,7 @@ TEST(Keyspace, ADamagedSnapshotIsRefused) {
     bool refused = !loader.feed(damaged) || !loader.finish();
     if (!refused) ++harmless;
   }
-  // What the digest does not cover: values of versions that are history by now, and the applied index.
+  // Some corruption goes undetected: the digest covers neither the values of old versions nor the applied index.
   EXPECT_LT(harmless, 1200);
   for (size_t size = 0; size < bytes.size(); size += 7) {
     Keyspace fresh;
@@ -376,16 +380,16 @@ TEST(Keyspace, ADamagedSnapshotIsRefused) {
   }
 }
 
-TEST(Keyspace, OnlyWhoWasAskedAnswers) {
+TEST(Keyspace, OnlyTheOriginBuildsAResponse) {
   Keyspace origin;
   Keyspace other;
-  Keyspace later;  // the origin's next life
+  Keyspace later;  // the proposing server after a restart
   origin.set_answers({.origin = NodeId(1), .boot = Boot(5)});
   other.set_answers({.origin = NodeId(2), .boot = Boot(5)});
   later.set_answers({.origin = NodeId(1), .boot = Boot(6)});
   Comparison everybody;
   Random random(11);
-  ScriptWriter writer([&random](uint64_t bound) { return random.below(bound); });
+  ScriptGenerator writer([&random](uint64_t bound) { return random.below(bound); });
   uint64_t index = 0;
   int bodies = 0;
   for (int i = 0; i < 3000; ++i) {
@@ -395,7 +399,7 @@ TEST(Keyspace, OnlyWhoWasAskedAnswers) {
     step.header.boot = Boot(5);
     step.header.request = index;
     ErrorId refused = ErrorId::kNone;
-    std::optional<SharedBytes> command = command_of(step, refused);
+    std::optional<SharedBytes> command = encode_step(step, refused);
     std::optional<std::string> difference = everybody.run(step);
     ASSERT_FALSE(difference.has_value()) << *difference;
     if (!command) continue;
@@ -429,7 +433,7 @@ TEST(Keyspace, AnAnswerIsBoundedAndTheCommandTakesEffect) {
     }
     return driver.keyspace.reply().error;
   };
-  // 128 times everything, and a nested put behind it.
+  // Build a transaction that reads the whole keyspace many times and then does a nested put.
   etcdserverpb::TxnRequest txn;
   auto* nested = txn.add_success()->mutable_request_txn();
   for (int i = 0; i < 126; ++i) {
@@ -450,13 +454,13 @@ TEST(Keyspace, AnAnswerIsBoundedAndTheCommandTakesEffect) {
   EXPECT_EQ(run(header, txn.SerializeAsString()), ErrorId::kRepeated);
   EXPECT_EQ(error_text(ErrorId::kAnswerTooLarge), "APPLIED_BUT_ANSWER_TOO_LARGE");
   EXPECT_EQ(grpc_code(ErrorId::kAnswerTooLarge), GrpcCode::kOutOfRange);
-  // An answer within the bound is whole.
+  // A response within the limit is complete.
   nested->mutable_success()->DeleteSubrange(2, 125);
   EXPECT_EQ(run({.kind = CommandKind::kTxn}, txn.SerializeAsString()), ErrorId::kNone);
   etcdserverpb::TxnResponse response;
   ASSERT_TRUE(response.ParseFromString(driver.keyspace.reply().body));
   EXPECT_EQ(response.responses(0).response_txn().responses(1).response_range().kvs_size(), 100);
-  // What a delete brings back.
+  // The limit also applies to the previous values returned by a delete.
   for (int i = 0; i < 400; ++i) driver.put(fmt::format("k{:03}", i), std::string(300, 'v'));
   etcdserverpb::DeleteRangeRequest remove;
   remove.set_key("k");
@@ -471,7 +475,7 @@ TEST(Keyspace, ReservedNumbersAreRefused) {
   Driver driver;
   driver.grant(7, 60'000);
   uint64_t digest = driver.keyspace.digest();
-  std::string checked = "\x01\x07\x05";  // what kind 8 once carried
+  std::string checked = "\x01\x07\x05";  // a body for the reserved command kind 8
   EXPECT_EQ(driver.apply({.kind = static_cast<CommandKind>(8)}, checked).error, ErrorId::kUnknownCommand);
   InternalCommand command;
   command.operations.push_back(
@@ -506,7 +510,7 @@ TEST(Keyspace, HistoryHasABudget) {
   EXPECT_EQ(by_age.due(now, driver.keyspace), marked);
 }
 
-// Keys 2 to 20,001 by create revision, in three orders of their names.
+// Returns the i-th of 20,000 key names in ascending (0), descending (1) or scattered order.
 std::string name_in_order(int order, int i) {
   return fmt::format("lock/{:05}", order == 0 ? i : (order == 1 ? 20'000 - i : i * 7919 % 20'000));
 }
@@ -530,7 +534,7 @@ TEST(Keyspace, FirstByCreateRevisionIsNoScan) {
                            .max_create_revision = c.max,
                            .sort_order = c.newest ? SortOrder::kDescend : SortOrder::kAscend,
                            .sort_target = SortTarget::kCreate};
-      // The first time it may have to make its lists.
+      // The first read may have to build the tree's sorted lists.
       for (bool again : {false, true}) {
         RangeRead read;
         ASSERT_EQ(read.begin(driver.keyspace.store(), request), ErrorId::kNone);
@@ -548,7 +552,7 @@ TEST(Keyspace, FirstByCreateRevisionIsNoScan) {
   }
 }
 
-TEST(Keyspace, ALimitWithoutAnOrderIsOfTheFirstKeys) {
+TEST(Keyspace, LimitWithoutSortOrderAppliesBeforeSorting) {
   Driver driver;
   for (const std::string key : {"d", "c", "b", "a"}) driver.put(key, "");
   const auto keys = [&driver](const RangeRequest& request) {
@@ -575,7 +579,7 @@ TEST(Keyspace, ALimitWithoutAnOrderIsOfTheFirstKeys) {
   EXPECT_EQ(keys(request), "dc") << "with an order too";
 }
 
-TEST(Keyspace, ASearchByCreateRevisionIsOfItsRevision) {
+TEST(Keyspace, SearchByCreateRevisionIgnoresLaterWrites) {
   Driver driver;
   for (int i = 0; i < 20'000; ++i) driver.put(name_in_order(2, i), "");
   RangeRequest request{.key = "lock/",
@@ -589,7 +593,7 @@ TEST(Keyspace, ASearchByCreateRevisionIsOfItsRevision) {
   std::string body;
   uint32_t units = 1;
   ASSERT_FALSE(read.step(units, body));
-  // What it looks for ends, and lives again, between two slices.
+  // Delete and recreate the wanted key between two slices.
   driver.remove(name_in_order(2, 14'998));
   driver.put(name_in_order(2, 14'998), "again");
   for (units = 1000; !read.step(units, body);) units = 1000;

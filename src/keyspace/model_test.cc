@@ -1,6 +1,6 @@
-// The implementation against the model: 2,000,000 random steps over everything the keyspace can be asked, in shards
-// that run side by side. CONCLAVE_KEYSPACE_STEPS overrides the steps of each shard (make soak).
-#include "keyspace/model.h"
+// Compares the implementation with the model over 2,000,000 random steps, in parallel shards. CONCLAVE_KEYSPACE_STEPS
+// overrides the number of steps per shard.
+#include "keyspace/testing/model.h"
 
 #include <cstdlib>
 #include <memory>
@@ -9,15 +9,16 @@
 #include <gtest/gtest.h>
 
 #include "base/random.h"
-#include "keyspace/scripts.h"
+#include "keyspace/testing/scripts.h"
 
 namespace conclave::keyspace {
 namespace {
 
 constexpr int kShards = 8;
 constexpr int64_t kStepsPerShard = 250'000;
-constexpr int64_t kStepsPerRound = 2'500;  // a fresh keyspace each: histories stay short and a failure shrinks quickly
-constexpr int64_t kSuccessesPerShard = 130;  // a thousand and more over all shards
+// Each round uses a fresh keyspace, so that a failing script is short and shrinks quickly.
+constexpr int64_t kStepsPerRound = 2'500;
+constexpr int64_t kSuccessesPerShard = 130;  // over 1,000 across all shards
 
 int64_t steps_per_shard() {
   const char* steps = std::getenv("CONCLAVE_KEYSPACE_STEPS");  // NOLINT(concurrency-mt-unsafe): nobody sets it
@@ -34,7 +35,7 @@ TEST_P(ModelTest, AgreesOnRandomScripts) {
   int64_t steps = steps_per_shard();
   for (int64_t done = 0; done < steps; done += kStepsPerRound) {
     Random random = seeds.fork();
-    ScriptWriter writer([&random](uint64_t bound) { return random.below(bound); });
+    ScriptGenerator writer([&random](uint64_t bound) { return random.below(bound); });
     auto comparison = std::make_unique<Comparison>();
     std::vector<Step> script;
     for (int64_t i = 0; i < kStepsPerRound; ++i) {

@@ -1,6 +1,6 @@
-// Memory for the many small records of a keyspace: keys, versions, tree nodes. Exact size classes in steps of eight
-// bytes, free lists, no header per record (malloc's would cost 16 to 32 bytes a key). Memory of a class stays with it
-// until the pool ends; then all goes at once, whether freed or not. One thread; never initialises what it hands out.
+// An allocator for the many small objects of a keyspace: keys, versions and tree nodes. It has a free list per size
+// class, in steps of eight bytes, and no per-object header (malloc's would cost 16 to 32 bytes per key). Memory stays
+// in its size class until the destructor releases everything at once. Not thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -16,32 +16,32 @@ class Pool {
   Pool& operator=(const Pool&) = delete;
   ~Pool();
 
-  // Eight-byte aligned. Above kPooledMax each is an allocation of its own.
+  // Returns uninitialized, 8-byte aligned memory. Sizes above kPooledMax are allocated individually.
   [[nodiscard]] void* allocate(size_t size);
-  // `size` as given to allocate.
+  // `size` must be the size that was passed to allocate().
   void free(void* at, size_t size);
   // Bytes handed out and not yet returned.
   [[nodiscard]] size_t used_bytes() const { return used_; }
 
  private:
-  static constexpr size_t kGrain = 8;
-  static constexpr size_t kPooledMax = 2048;               // above it malloc's header is under one percent
-  static constexpr size_t kBlockBytes = size_t{64} << 10;  // taken from the system at once
-  struct Free {
-    Free* next;
+  static constexpr size_t kSizeClassStep = 8;
+  static constexpr size_t kPooledMax = 2048;               // above this size, malloc's header costs under 1%
+  static constexpr size_t kBlockBytes = size_t{64} << 10;  // the unit of allocation from the system
+  struct FreeNode {
+    FreeNode* next;
   };
-  // In front of each large record: they form a ring, so that the pool can end them.
-  struct Large {
-    Large* next;
-    Large* previous;
+  // The header of a large allocation. Headers form a circular list so that the destructor can free them all.
+  struct LargeHeader {
+    LargeHeader* next;
+    LargeHeader* previous;
   };
   void* refill(size_t size);
 
-  Free* free_[kPooledMax / kGrain + 1] = {};
-  char* fresh_ = nullptr;  // the unused rest of the newest block
-  size_t fresh_size_ = 0;
+  FreeNode* free_[kPooledMax / kSizeClassStep + 1] = {};
+  char* block_remainder_ = nullptr;  // the unused rest of the newest block
+  size_t block_remainder_size_ = 0;
   std::vector<std::unique_ptr<char[]>> blocks_;
-  Large large_{&large_, &large_};
+  LargeHeader large_allocations_{&large_allocations_, &large_allocations_};
   size_t used_ = 0;
 };
 

@@ -8,8 +8,8 @@
 namespace conclave::keyspace {
 namespace {
 
-// Up to this limit "first by create revision" is answered by a search of the tree, about one walk down per key; beyond,
-// a scan and a heap are cheaper.
+// Up to this limit, a query sorted by create revision searches the tree, at about one descent per key. For larger
+// limits a scan with a heap is cheaper.
 constexpr int64_t kByCreateLimitMax = 16;
 
 void spend(uint32_t& units, size_t cost) {
@@ -35,7 +35,7 @@ ErrorId RangeRead::begin(Store& store, const RangeRequest& request) {
   return ErrorId::kNone;
 }
 
-void RangeRead::begin_inside(Store& store, const RangeRequest& request) {
+void RangeRead::begin_in_command(Store& store, const RangeRequest& request) {
   bool old = request.revision > 0 && request.revision <= store.visible();
   start(store, request, old ? request.revision : kHeadRevision, !old);
 }
@@ -55,25 +55,25 @@ void RangeRead::start(Store& store, const RangeRequest& request, int64_t revisio
   in_key_order_ = request.sort_target == SortTarget::kKey;
   const bool filters = request.min_mod_revision != 0 || request.max_mod_revision != 0 ||
                        request.min_create_revision != 0 || request.max_create_revision != 0;
-  limits_first_ = request.limit > 0 && request.sort_order == SortOrder::kNone && !in_key_order_ && !filters;
+  limit_before_sort_ = request.limit > 0 && request.sort_order == SortOrder::kNone && !in_key_order_ && !filters;
   count_ = 0;
-  kept_ = 0;
-  resumed_ = false;
-  walking_ = nullptr;
+  match_count_ = 0;
+  has_resume_key_ = false;
+  resume_version_ = nullptr;
   candidates_.clear();
   emitted_ = 0;
   stage_ = Stage::kWalk;
-  counted_ = heads && !range_.is_point();
-  if (counted_) count_ = store.tree().totals(range_).lives;
+  count_known_ = heads && !range_.is_point();
+  if (count_known_) count_ = store.tree().totals(range_).lives;
   bool by_create = request.sort_target == SortTarget::kCreate && request.limit > 0 &&
                    request.limit <= kByCreateLimitMax && request.min_mod_revision == 0 &&
-                   request.max_mod_revision == 0 && !limits_first_;
-  if (counted_ && by_create && !request.count_only) stage_ = Stage::kByCreate;
+                   request.max_mod_revision == 0 && !limit_before_sort_;
+  if (count_known_ && by_create && !request.count_only) stage_ = Stage::kByCreate;
 }
 
-// Everything limit + 1 needs, straight from the tree. False if units ran out.
+// Fetches the first limit + 1 keys by create revision from the tree. Returns false if `units` ran out.
 bool RangeRead::gather_by_create(uint32_t& units) {
-  // The tree knows the newest only. If that is not what is to be read any more, the walk finds it.
+  // The tree indexes only the newest versions. If the store has moved past our revision, fall back to a scan.
   if (pinned_ && (store_->visible() != revision_ || !store_->is_published())) {
     REACHED(keyspace_by_create_overtaken);
     stage_ = Stage::kWalk;
@@ -83,9 +83,9 @@ bool RangeRead::gather_by_create(uint32_t& units) {
   if (request_.min_create_revision != 0) order.create_min = request_.min_create_revision;
   if (request_.max_create_revision != 0) order.create_max = request_.max_create_revision;
   size_t wanted = static_cast<size_t>(request_.limit) + 1;
-  if (!store_->tree().first_by_create(range_, order, wanted, units, by_create_)) return false;
-  for (const Key* key : by_create_) candidates_.push_back(key->head);
-  kept_ = static_cast<int64_t>(candidates_.size());
+  if (!store_->tree().first_by_create_revision(range_, order, wanted, units, keys_by_create_revision_)) return false;
+  for (const Key* key : keys_by_create_revision_) candidates_.push_back(key->head);
+  match_count_ = static_cast<int64_t>(candidates_.size());
   stage_ = Stage::kEmit;
   return true;
 }
@@ -99,15 +99,15 @@ bool RangeRead::step(uint32_t& units, std::string& out) {
         break;
       case Stage::kWalk:
         if (!walk(units, out)) return false;
-        unsorted_ = candidates_.size();
+        unsorted_count_ = candidates_.size();
         stage_ = in_key_order_ || request_.count_only ? Stage::kDone : Stage::kSort;
         break;
       case Stage::kSort: {
         auto order = [this](const Version* a, const Version* b) { return precedes(a, b); };
-        while (unsorted_ > 1) {
+        while (unsorted_count_ > 1) {
           if (units == 0) return false;
-          std::pop_heap(candidates_.begin(), candidates_.begin() + static_cast<ptrdiff_t>(unsorted_), order);
-          --unsorted_;
+          std::pop_heap(candidates_.begin(), candidates_.begin() + static_cast<ptrdiff_t>(unsorted_count_), order);
+          --unsorted_count_;
           spend(units, 4);
         }
         stage_ = Stage::kEmit;
@@ -135,20 +135,21 @@ bool RangeRead::step(uint32_t& units, std::string& out) {
 
 void RangeRead::finish(std::string& out) {
   release();
-  append_bool_field(out, 3, request_.limit > 0 && kept_ > request_.limit);
+  append_bool_field(out, 3, request_.limit > 0 && match_count_ > request_.limit);
   append_int64_field(out, 4, count_);
 }
 
-// Goes over the keys in their order, or backwards. True when the walk is over.
+// Scans the keys in ascending or descending order. Returns true when the scan is complete.
 bool RangeRead::walk(uint32_t& units, std::string& out) {
-  // Nothing but the count is wanted, and it is known.
-  if (counted_ && request_.count_only) return true;
+  // Only the count was requested, and it is already known.
+  if (count_known_ && request_.count_only) return true;
   bool backwards = in_key_order_ && descending_ && !range_.is_point();
   KeyTree::Position at;
   if (!backwards) {
-    at = store_->tree().lower_bound(resumed_ ? ByteView(resume_key_) : range_.begin);
-  } else if (resumed_) {
-    // The key itself may have gone, if it had ended before the pinned revision; then the one before it is next.
+    at = store_->tree().lower_bound(has_resume_key_ ? ByteView(resume_key_) : range_.begin);
+  } else if (has_resume_key_) {
+    // The resume key may have been freed if it was deleted before the pinned revision. Continue at its predecessor
+    // then.
     at = store_->tree().lower_bound(resume_key_);
     if (at.is_end() || KeyTree::key_at(at)->bytes() != resume_key_) at = store_->tree().last_before(resume_key_);
   } else if (range_.kind == KeyRange::Kind::kFrom) {
@@ -160,21 +161,21 @@ bool RangeRead::walk(uint32_t& units, std::string& out) {
     const Key* key = KeyTree::key_at(at);
     if (backwards ? key->bytes() < range_.begin : range_.is_before(key->bytes())) return true;
     if (units == 0) {
-      resumed_ = true;
+      has_resume_key_ = true;
       resume_key_.assign(key->bytes());
       return false;
     }
-    // The key's place in its versions, step by step: a key written a million times must not hold the turn.
-    const Version* version = walking_ != nullptr ? walking_ : key->head;
+    // Charge for each version skipped, so that a key with a million versions cannot stall the event loop.
+    const Version* version = resume_version_ != nullptr ? resume_version_ : key->head;
     while (version != nullptr && version->mod > revision_ && units > 0) {
       version = version->previous;
       --units;
     }
     if (version != nullptr && version->mod > revision_) {
-      walking_ = version;
+      resume_version_ = version;
       continue;
     }
-    walking_ = nullptr;
+    resume_version_ = nullptr;
     spend(units, 1);
     if (version != nullptr && !version->is_tombstone() && !visit(version, units, out)) return true;
     if (backwards) {
@@ -186,28 +187,28 @@ bool RangeRead::walk(uint32_t& units, std::string& out) {
   return true;
 }
 
-// A live key of the range. False if the walk may end here.
+// Processes one live key of the range. Returns false if the scan can stop.
 bool RangeRead::visit(const Version* version, uint32_t& units, std::string& out) {
-  if (!counted_) ++count_;
+  if (!count_known_) ++count_;
   if (request_.count_only) return true;
-  if (!passes(version)) return true;
+  if (!passes_filters(version)) return true;
   if (!in_key_order_) {
-    if (limits_first_ && kept_ > request_.limit) return !counted_;
-    keep(version);
+    if (limit_before_sort_ && match_count_ > request_.limit) return !count_known_;
+    add_candidate(version);
     return true;
   }
-  bool full = request_.limit > 0 && kept_ >= request_.limit;
-  if (kept_ <= request_.limit || request_.limit <= 0) ++kept_;
+  bool full = request_.limit > 0 && match_count_ >= request_.limit;
+  if (match_count_ <= request_.limit || request_.limit <= 0) ++match_count_;
   if (!full) {
     append_key_value(out, 2, version, request_.keys_only);
     spend(units, copy_cost(version));
     return true;
   }
-  // The one more was seen; only an unknown count makes the walk go on.
-  return !counted_;
+  // The limit is exceeded, so continue only if the keys still have to be counted.
+  return !count_known_;
 }
 
-bool RangeRead::passes(const Version* version) const {
+bool RangeRead::passes_filters(const Version* version) const {
   const RangeRequest& r = request_;
   if (r.max_mod_revision != 0 && version->mod > r.max_mod_revision) return false;
   if (r.min_mod_revision != 0 && version->mod < r.min_mod_revision) return false;
@@ -215,7 +216,7 @@ bool RangeRead::passes(const Version* version) const {
   return r.min_create_revision == 0 || version->create >= r.min_create_revision;
 }
 
-// Equal ones keep the order of keys, in both directions.
+// Ties are broken by ascending key, whatever the sort direction.
 bool RangeRead::precedes(const Version* a, const Version* b) const {
   int order = 0;
   auto compare = [](int64_t x, int64_t y) { return x < y ? -1 : (x > y ? 1 : 0); };
@@ -239,10 +240,10 @@ bool RangeRead::precedes(const Version* a, const Version* b) const {
   return descending_ ? order > 0 : order < 0;
 }
 
-void RangeRead::keep(const Version* version) {
+void RangeRead::add_candidate(const Version* version) {
   auto order = [this](const Version* a, const Version* b) { return precedes(a, b); };
-  if (request_.limit > 0 && kept_ > request_.limit) {
-    // One more than the limit is held; the last in order gives way.
+  if (request_.limit > 0 && match_count_ > request_.limit) {
+    // The heap already holds limit + 1 candidates, so a better version replaces the worst one.
     if (!precedes(version, candidates_.front())) return;
     std::pop_heap(candidates_.begin(), candidates_.end(), order);
     candidates_.back() = version;
@@ -251,7 +252,7 @@ void RangeRead::keep(const Version* version) {
   }
   candidates_.push_back(version);
   std::push_heap(candidates_.begin(), candidates_.end(), order);
-  ++kept_;
+  ++match_count_;
 }
 
 }  // namespace conclave::keyspace

@@ -1,6 +1,6 @@
-// One range, read in slices: etcd's options exactly. Reads at a pinned revision while commands go on, or, inside a
-// command, the newest versions. Owns its place and what it gathered; appends the fields of a RangeResponse (kvs, more,
-// count) to a string that may grow between slices.
+// Executes one etcd range request incrementally. It reads at a pinned revision while commands continue, or, inside a
+// command, reads the newest versions. It appends the RangeResponse fields (kvs, more, count) to a string that the
+// caller may extend between steps.
 #pragma once
 
 #include <cstdint>
@@ -19,15 +19,15 @@ class RangeRead {
   RangeRead& operator=(const RangeRead&) = delete;
   ~RangeRead() { release(); }
 
-  // kCompacted or kFutureRevision if the request's revision cannot be read at `store.visible()`; then nothing is begun.
-  // The bytes the request views must outlive the read.
+  // Starts the read, or fails with kCompacted or kFutureRevision. The bytes that `request` points to must outlive the
+  // read.
   [[nodiscard]] ErrorId begin(Store& store, const RangeRequest& request);
-  // Inside a command: a request without a revision sees what the command wrote.
-  void begin_inside(Store& store, const RangeRequest& request);
-  // True when done; `units` is reduced by the work, and a step begins only while some are left.
+  // Starts a read inside a command. A request without a revision sees the command's own writes.
+  void begin_in_command(Store& store, const RangeRequest& request);
+  // Continues the read, subtracting the work done from `units`. Returns true when the read is complete.
   [[nodiscard]] bool step(uint32_t& units, std::string& out);
 
-  // Keys that matched the filters and were returned; for callers that read on. Valid when done.
+  // Returns the response's count field. Valid once the read is complete.
   [[nodiscard]] int64_t count() const { return count_; }
 
  private:
@@ -36,8 +36,8 @@ class RangeRead {
   void release();
   bool walk(uint32_t& units, std::string& out);
   bool visit(const Version* version, uint32_t& units, std::string& out);
-  void keep(const Version* version);
-  [[nodiscard]] bool passes(const Version* version) const;
+  void add_candidate(const Version* version);
+  [[nodiscard]] bool passes_filters(const Version* version) const;
   [[nodiscard]] bool precedes(const Version* a, const Version* b) const;
   bool gather_by_create(uint32_t& units);
   void finish(std::string& out);
@@ -47,22 +47,22 @@ class RangeRead {
   KeyRange range_;
   int64_t revision_ = 0;
   bool pinned_ = false;
-  bool counted_ = false;  // count_ is known beforehand
+  bool count_known_ = false;  // count_ is known beforehand
   bool in_key_order_ = false;
   bool descending_ = false;
-  // A limit without an order or filters, though sorted by something: etcd takes the first keys, one more than the
-  // limit, and sorts those.
-  bool limits_first_ = false;
+  // Set if the request has a limit and a sort target, but no sort order or filters. etcd then takes the first limit + 1
+  // keys and sorts only those.
+  bool limit_before_sort_ = false;
   Stage stage_ = Stage::kDone;
   int64_t count_ = 0;
-  int64_t kept_ = 0;  // matches returned or held, at most limit + 1
-  // Where the walk goes on: at this key, if set; in the middle of its versions, if walking_ is.
-  bool resumed_ = false;
+  int64_t match_count_ = 0;  // matches returned or held, at most limit + 1
+  // If has_resume_key_ is set, the scan continues at resume_key_, and at resume_version_ of that key if it is not null.
+  bool has_resume_key_ = false;
   std::string resume_key_;
-  const Version* walking_ = nullptr;
-  std::vector<Key*> by_create_;
-  std::vector<const Version*> candidates_;  // a heap whose front is the last in order; sorted in place
-  size_t unsorted_ = 0;
+  const Version* resume_version_ = nullptr;
+  std::vector<Key*> keys_by_create_revision_;
+  std::vector<const Version*> candidates_;  // a max-heap in result order, later sorted in place
+  size_t unsorted_count_ = 0;
   size_t emitted_ = 0;
 };
 

@@ -6,7 +6,7 @@
 namespace conclave::keyspace {
 namespace {
 
-// Fields in ascending order, each once unless `repeatable`: what canonical bytes look like.
+// Checks that fields appear in canonical order: ascending, and once each unless `repeatable`.
 class FieldOrder {
  public:
   bool accept(uint32_t field, bool repeatable = false) {
@@ -19,8 +19,8 @@ class FieldOrder {
   uint32_t last_ = 0;
 };
 
-// An enum value of `count` known ones; sets `unknown` instead of failing, so that a malformed rest is still found
-// first.
+// Reads an enum with `count` known values. An unknown value sets `unknown` instead of failing, because a later parse
+// error takes precedence.
 template <class Enum>
 Enum read_enum(WireReader& reader, uint64_t count, bool& unknown) {
   uint64_t value = reader.varint();
@@ -31,12 +31,12 @@ Enum read_enum(WireReader& reader, uint64_t count, bool& unknown) {
   return static_cast<Enum>(value);
 }
 
-ErrorId verdict(const WireReader& reader, bool unknown_enum, ErrorId unknown = ErrorId::kUnknownEnum) {
+ErrorId parse_result(const WireReader& reader, bool unknown_enum, ErrorId unknown = ErrorId::kUnknownEnum) {
   if (!reader.ok()) return ErrorId::kMalformed;
   return unknown_enum ? unknown : ErrorId::kNone;
 }
 
-// An error that says only that a value is unknown: the rest is still parsed, since malformed bytes come first.
+// Parsing continues after an unknown enum value, because a later kMalformed takes precedence.
 bool is_unknown_value(ErrorId error) {
   return error == ErrorId::kUnknownEnum || error == ErrorId::kInvalidSortOption;
 }
@@ -110,7 +110,7 @@ ErrorId parse(ByteView bytes, RangeRequest& out) {
         return ErrorId::kMalformed;
     }
   }
-  return verdict(reader, unknown_enum, ErrorId::kInvalidSortOption);
+  return parse_result(reader, unknown_enum, ErrorId::kInvalidSortOption);
 }
 
 ErrorId parse(ByteView bytes, PutRequest& out) {
@@ -141,7 +141,7 @@ ErrorId parse(ByteView bytes, PutRequest& out) {
         return ErrorId::kMalformed;
     }
   }
-  return verdict(reader, false);
+  return parse_result(reader, false);
 }
 
 ErrorId parse(ByteView bytes, DeleteRangeRequest& out) {
@@ -163,7 +163,7 @@ ErrorId parse(ByteView bytes, DeleteRangeRequest& out) {
         return ErrorId::kMalformed;
     }
   }
-  return verdict(reader, false);
+  return parse_result(reader, false);
 }
 
 ErrorId parse(ByteView bytes, Compare& out) {
@@ -204,14 +204,14 @@ ErrorId parse(ByteView bytes, Compare& out) {
         return ErrorId::kMalformed;
     }
   }
-  return verdict(reader, unknown_enum);
+  return parse_result(reader, unknown_enum);
 }
 
 ErrorId parse(ByteView bytes, Program& out) {
   out.clear();
   out.txns.push_back({.bytes = bytes});
   ErrorId unknown = ErrorId::kNone;
-  // Breadth first: nested nodes are appended while this walks.
+  // Parse breadth first: parse_node() appends nested transactions during the loop.
   for (uint32_t at = 0; at < out.txns.size(); ++at) {
     if (out.txns[at].depth > kTxnOperationsMax) return ErrorId::kTooManyOperations;
     if (out.operations.size() + out.compares.size() > kTxnTotalMax) return ErrorId::kTooManyOperations;
@@ -228,7 +228,7 @@ ErrorId parse(ByteView bytes, Program& out) {
 
 namespace {
 
-// One RequestOp: at most one of its four fields.
+// Parses one RequestOp, which may have at most one of its four fields.
 ErrorId parse_operation(ByteView bytes, uint32_t depth, Program& out) {
   WireReader reader(bytes);
   Operation operation;
@@ -325,7 +325,7 @@ ErrorId parse(ByteView bytes, CompactionRequest& out) {
         return ErrorId::kMalformed;
     }
   }
-  return verdict(reader, false);
+  return parse_result(reader, false);
 }
 
 ErrorId parse(ByteView bytes, LeaseGrantRequest& out) {
@@ -344,7 +344,7 @@ ErrorId parse(ByteView bytes, LeaseGrantRequest& out) {
         return ErrorId::kMalformed;
     }
   }
-  return verdict(reader, false);
+  return parse_result(reader, false);
 }
 
 ErrorId parse(ByteView bytes, LeaseRevokeRequest& out) {
@@ -354,7 +354,7 @@ ErrorId parse(ByteView bytes, LeaseRevokeRequest& out) {
     if (!order.accept(reader.field()) || reader.field() != 1) return ErrorId::kMalformed;
     out.id = reader.int64();
   }
-  return verdict(reader, false);
+  return parse_result(reader, false);
 }
 
 }  // namespace conclave::keyspace

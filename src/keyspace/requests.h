@@ -1,5 +1,5 @@
-// The requests of etcd's API that enter the log, as views into their own bytes. Owns the strict parser (canonical bytes
-// only, no unknown field, no unknown enum value) and the meaning of (key, range_end); never owns the bytes.
+// The etcd requests that enter the log, parsed into views of their serialized bytes. The parser is strict: it rejects
+// non-canonical encodings, unknown fields and unknown enum values.
 #pragma once
 
 #include <cstdint>
@@ -10,20 +10,20 @@
 
 namespace conclave::keyspace {
 
-// The keys a request names: one, those in [begin, end), or all from begin on.
+// The keys that a request covers: a single key, the keys in [begin, end), or all keys from `begin` on.
 struct KeyRange {
   enum class Kind : uint8_t { kPoint, kInterval, kFrom };
   ByteView begin;
-  ByteView end;  // of kInterval only
+  ByteView end;  // used by kInterval only
   Kind kind = Kind::kPoint;
 
-  // As etcd spells it: no range_end is one key, "\0" is everything from `key`.
+  // Follows etcd's convention: an empty `range_end` means a single key, and "\0" means all keys from `key` on.
   [[nodiscard]] static KeyRange of(ByteView key, ByteView range_end);
   [[nodiscard]] bool contains(ByteView key) const {
     if (kind == Kind::kPoint) return key == begin;
     return key >= begin && (kind == Kind::kFrom || key < end);
   }
-  // Whether `key` lies behind all of the range.
+  // Returns whether the whole range sorts before `key`.
   [[nodiscard]] bool is_before(ByteView key) const {
     if (kind == Kind::kPoint) return key > begin;
     return kind == Kind::kInterval && key >= end;
@@ -71,7 +71,8 @@ enum class CompareTarget : uint8_t { kVersion = 0, kCreate = 1, kMod = 2, kValue
 struct Compare {
   CompareResult result = CompareResult::kEqual;
   CompareTarget target = CompareTarget::kVersion;
-  // What of the oneof was given; a target that does not match it compares with zero or nothing, as etcd does.
+  // The member of the protobuf oneof that was set. If it differs from `target`, the expected value is zero or empty, as
+  // in etcd.
   CompareTarget given = CompareTarget::kVersion;
   ByteView key;
   ByteView range_end;
@@ -104,8 +105,8 @@ struct TxnNode {
   Slice failure;
 };
 
-// A transaction taken apart, breadth first: txns[0] is the outermost, each node's compares and operations lie together.
-// Reused between commands so that parsing allocates nothing at rest.
+// A parsed transaction, flattened breadth first. txns[0] is the outermost, and each node's compares and operations are
+// contiguous. The object is reused between commands so that parsing normally allocates nothing.
 struct Program {
   std::vector<Compare> compares;
   std::vector<Operation> operations;
@@ -116,14 +117,13 @@ struct Program {
   void clear();
 };
 
-// kMalformed here also means "not canonical": protobuf may still read it. An enum value this version does not know is
-// kInvalidSortOption in a range, kUnknownEnum in a compare.
+// These parsers also return kMalformed for valid protobuf that is not canonically encoded. An unknown enum value gives
+// kInvalidSortOption in a range request and kUnknownEnum in a compare.
 [[nodiscard]] ErrorId parse(ByteView bytes, RangeRequest& out);
 [[nodiscard]] ErrorId parse(ByteView bytes, PutRequest& out);
 [[nodiscard]] ErrorId parse(ByteView bytes, DeleteRangeRequest& out);
 [[nodiscard]] ErrorId parse(ByteView bytes, Compare& out);
-// kTooManyOperations if nested deeper than any transaction within the budget can be, or larger in all than
-// kTxnTotalMax.
+// Returns kTooManyOperations if the nesting is deeper than kTxnOperationsMax or the total exceeds kTxnTotalMax.
 [[nodiscard]] ErrorId parse(ByteView bytes, Program& out);
 
 struct CompactionRequest {

@@ -1,4 +1,4 @@
-// Bytes: the strict parsers against protobuf, normalisation, the command's header, the bounds of decoders.
+// Tests the strict parsers, normalisation, the command header and the limits of the decoders.
 #include "keyspace/requests.h"
 
 #include <string>
@@ -91,7 +91,7 @@ TEST(Validate, TheBudgetOfATransaction) {
   EXPECT_EQ(normalised(CommandKind::kTxn, txn.SerializeAsString()), ErrorId::kNone);
   txn.add_success()->mutable_request_put()->set_key("one more");
   EXPECT_EQ(normalised(CommandKind::kTxn, txn.SerializeAsString()), ErrorId::kTooManyOperations);
-  // Each level takes what its largest list needs from the one below.
+  // Each nesting level reduces the operation limit of the next by the length of its longest list.
   txn.Clear();
   etcdserverpb::TxnRequest* inner = &txn;
   for (int i = 0; i < 127; ++i) inner = inner->add_success()->mutable_request_txn();
@@ -99,7 +99,7 @@ TEST(Validate, TheBudgetOfATransaction) {
   EXPECT_EQ(normalised(CommandKind::kTxn, txn.SerializeAsString()), ErrorId::kNone);
   inner->mutable_success(0)->mutable_request_txn()->add_success()->mutable_request_put()->set_key("k");
   EXPECT_EQ(normalised(CommandKind::kTxn, txn.SerializeAsString()), ErrorId::kTooManyOperations);
-  // Nesting must not multiply without bound.
+  // The total number of nested operations is limited too.
   txn.Clear();
   for (int i = 0; i < 64; ++i) {
     auto* child = txn.add_success()->mutable_request_txn();
@@ -122,31 +122,31 @@ TEST(Validate, DuplicateKeys) {
     op->mutable_request_delete_range()->set_key(key);
     op->mutable_request_delete_range()->set_range_end(end);
   };
-  auto verdict = [](const etcdserverpb::TxnRequest& txn) {
+  auto parse_result = [](const etcdserverpb::TxnRequest& txn) {
     return normalised(CommandKind::kTxn, txn.SerializeAsString());
   };
   etcdserverpb::TxnRequest txn;
   put(txn.add_success(), "a");
   put(txn.add_failure(), "a");
-  EXPECT_EQ(verdict(txn), ErrorId::kNone);
+  EXPECT_EQ(parse_result(txn), ErrorId::kNone);
   put(txn.add_success(), "a");
-  EXPECT_EQ(verdict(txn), ErrorId::kDuplicateKey);
+  EXPECT_EQ(parse_result(txn), ErrorId::kDuplicateKey);
   txn.Clear();
   put(txn.add_success(), "b");
   remove(txn.add_success(), "a", "c");
-  EXPECT_EQ(verdict(txn), ErrorId::kDuplicateKey);
+  EXPECT_EQ(parse_result(txn), ErrorId::kDuplicateKey);
   txn.Clear();
   remove(txn.add_success(), "a", "c");
   remove(txn.add_success(), "b", "d");
   put(txn.add_success(), "d");
-  EXPECT_EQ(verdict(txn), ErrorId::kNone);
+  EXPECT_EQ(parse_result(txn), ErrorId::kNone);
   // Both branches of one nested transaction may put a key; two nested ones may not.
   txn.Clear();
   put(txn.add_success()->mutable_request_txn()->add_success(), "a");
   put(txn.mutable_success(0)->mutable_request_txn()->add_failure(), "a");
-  EXPECT_EQ(verdict(txn), ErrorId::kNone);
+  EXPECT_EQ(parse_result(txn), ErrorId::kNone);
   put(txn.add_success()->mutable_request_txn()->add_failure(), "a");
-  EXPECT_EQ(verdict(txn), ErrorId::kDuplicateKey);
+  EXPECT_EQ(parse_result(txn), ErrorId::kDuplicateKey);
 }
 
 TEST(Command, HeaderRoundTrip) {
@@ -169,10 +169,10 @@ TEST(Command, HeaderRoundTrip) {
     EXPECT_FALSE(decode_command(bytes.view().substr(0, size), decoded)) << size;
   }
   std::string other(bytes.view());
-  other[0] = 2;  // a version of the future
+  other[0] = 2;  // an unknown version
   EXPECT_FALSE(decode_command(other, decoded));
   other[0] = 1;
-  other[2] = '\x80';  // a flag of the future
+  other[2] = '\x80';  // an unknown flag
   EXPECT_FALSE(decode_command(other, decoded));
 }
 
@@ -193,7 +193,7 @@ TEST(Command, InternalBounds) {
   for (size_t size = 0; size < 200; ++size) EXPECT_NE(decode(ByteView(bytes).substr(0, size), decoded), ErrorId::kNone);
 }
 
-// Random bytes and damaged messages: whatever the strict parser takes, protobuf reads the same.
+// Whenever the strict parser accepts random or corrupted input, protobuf must parse it to the same message.
 TEST(Requests, StrictParserAgreesWithProtobuf) {
   Random random(11);
   uint64_t taken = 0;

@@ -10,7 +10,7 @@ namespace {
 
 constexpr uint32_t kFormat = 1;
 
-// Types of records; never renumbered.
+// Record types. They are stored on disk, so never renumber them.
 constexpr uint8_t kHeader = 1;
 constexpr uint8_t kTable = 2;
 constexpr uint8_t kKey = 3;
@@ -20,7 +20,7 @@ constexpr uint8_t kEnd = 5;
 // Flags of a version.
 constexpr uint8_t kTombstone = 1;
 
-uint64_t bits(int64_t number) {
+uint64_t to_unsigned(int64_t number) {
   return static_cast<uint64_t>(number);
 }
 
@@ -58,8 +58,8 @@ bool SnapshotReader::read(std::string& out, uint32_t units) {
         ByteWriter writer(scratch_);
         writer.fixed(kFormat);
         writer.varint(index_.value());
-        writer.varint(bits(revision_));
-        writer.varint(bits(floor_));
+        writer.varint(to_unsigned(revision_));
+        writer.varint(to_unsigned(floor_));
         writer.fixed(event_digest_);
         writer.fixed(digest_);
         record(out, kHeader, scratch_);
@@ -99,11 +99,11 @@ bool SnapshotReader::read(std::string& out, uint32_t units) {
 
 bool SnapshotReader::read_keys(std::string& out, uint32_t& units) {
   const KeyTree& tree = keyspace_.store().tree();
-  KeyTree::Position at = tree.lower_bound(resumed_ ? ByteView(resume_key_) : ByteView());
+  KeyTree::Position at = tree.lower_bound(has_resume_key_ ? ByteView(resume_key_) : ByteView());
   for (; !at.is_end(); KeyTree::advance(at)) {
     const Key* key = KeyTree::key_at(at);
     if (units == 0 || !read_key(key, out, units)) {
-      resumed_ = true;
+      has_resume_key_ = true;
       resume_key_.assign(key->bytes());
       return false;
     }
@@ -111,9 +111,9 @@ bool SnapshotReader::read_keys(std::string& out, uint32_t& units) {
   return true;
 }
 
-// All versions of one key that a reader or watcher at the snapshot's floor or above can ask for, newest first.
+// Writes the versions of one key that are still readable at or above the compaction revision, newest first.
 bool SnapshotReader::read_key(const Key* key, std::string& out, uint32_t& units) {
-  const Version* version = walking_;
+  const Version* version = resume_version_;
   if (version == nullptr) {
     version = key->head;
     key_written_ = false;
@@ -121,9 +121,9 @@ bool SnapshotReader::read_key(const Key* key, std::string& out, uint32_t& units)
     units -= std::min<uint32_t>(units, 1);
   }
   for (; version != nullptr; version = version->previous) {
-    // A key's newest version is looked at in the slice that comes to the key.
+    // Never pause at the newest version, which may be freed before the next slice.
     if (units == 0 && version != key->head) {
-      walking_ = version;
+      resume_version_ = version;
       return false;
     }
     if (version->mod > revision_) {
@@ -131,7 +131,7 @@ bool SnapshotReader::read_key(const Key* key, std::string& out, uint32_t& units)
       continue;
     }
     bool below = version->mod < floor_;
-    // What the floor hides is not written, freed already or not.
+    // Skip compacted versions, so that the output does not depend on whether they have been freed.
     if (below && (floor_written_ || version->is_tombstone())) break;
     if (!key_written_) {
       record(out, kKey, key->bytes());
@@ -141,48 +141,48 @@ bool SnapshotReader::read_key(const Key* key, std::string& out, uint32_t& units)
     scratch_.clear();
     ByteWriter writer(scratch_);
     writer.fixed(static_cast<uint8_t>(version->is_tombstone() ? kTombstone : 0));
-    writer.varint(bits(version->mod));
-    writer.varint(version->sub());
+    writer.varint(to_unsigned(version->mod));
+    writer.varint(version->sub_revision());
     if (!version->is_tombstone()) {
-      writer.varint(bits(version->create));
-      writer.varint(bits(version->version));
-      writer.varint(bits(version->lease()));
+      writer.varint(to_unsigned(version->create));
+      writer.varint(to_unsigned(version->version));
+      writer.varint(to_unsigned(version->lease()));
       writer.raw(version->value());
     }
     record(out, kVersion, scratch_);
     units -= std::min<uint32_t>(units, 1 + version->value_size / 1024);
     if (below) break;
   }
-  walking_ = nullptr;
+  resume_version_ = nullptr;
   return true;
 }
 
 Status SnapshotLoader::feed(ByteView bytes) {
-  // Whole records are taken where they lie; only one that is cut is gathered.
-  if (!partial_.empty()) {
-    partial_.append(bytes);
-    bytes = partial_;
+  // Complete records are parsed in place. Only a record that spans chunks is buffered.
+  if (!partial_record_.empty()) {
+    partial_record_.append(bytes);
+    bytes = partial_record_;
   }
   while (true) {
     ByteReader reader(bytes);
     uint8_t type = reader.fixed<uint8_t>();
     uint64_t size = reader.varint();
-    // At most 11 bytes of frame: fewer may simply not be here yet.
+    // A record header takes up to 11 bytes, so a shorter input may just be incomplete.
     if (!reader.ok() && bytes.size() < 11) break;
     if (!reader.ok() || size > kSnapshotRecordBytesMax) {
       return fail(ErrorCode::kMalformed, "snapshot record {}: bad frame", records_);
     }
     if (reader.rest().size() < size) break;
     ByteView payload = reader.raw(size);
-    RETURN_IF_ERROR(take(type, payload));
+    RETURN_IF_ERROR(load_record(type, payload));
     ++records_;
     bytes = reader.rest();
   }
-  partial_ = std::string(bytes);
+  partial_record_ = std::string(bytes);
   return {};
 }
 
-Status SnapshotLoader::take(uint8_t type, ByteView payload) {
+Status SnapshotLoader::load_record(uint8_t type, ByteView payload) {
   auto malformed = [this](const char* what) {
     return fail(ErrorCode::kMalformed, "snapshot record {}: {}", records_, what);
   };
@@ -213,16 +213,16 @@ Status SnapshotLoader::take(uint8_t type, ByteView payload) {
       return {};
     }
     case kKey: {
-      RETURN_IF_ERROR(end_key());
+      RETURN_IF_ERROR(finish_key());
       key_ = keyspace_.store_.load_key(payload);
       if (key_ == nullptr) return malformed("key out of order");
       key_has_version_ = false;
       return {};
     }
     case kVersion:
-      return take_version(payload);
+      return load_version_record(payload);
     case kEnd: {
-      RETURN_IF_ERROR(end_key());
+      RETURN_IF_ERROR(finish_key());
       uint64_t records = reader.varint();
       if (!reader.finished() || records != records_) return malformed("bad end");
       end_seen_ = true;
@@ -233,14 +233,14 @@ Status SnapshotLoader::take(uint8_t type, ByteView payload) {
   }
 }
 
-Status SnapshotLoader::end_key() {
+Status SnapshotLoader::finish_key() {
   if (key_ != nullptr && !key_has_version_) {
     return fail(ErrorCode::kMalformed, "snapshot record {}: key without version", records_);
   }
   return {};
 }
 
-Status SnapshotLoader::take_version(ByteView payload) {
+Status SnapshotLoader::load_version_record(ByteView payload) {
   auto malformed = [this] { return fail(ErrorCode::kMalformed, "snapshot record {}: bad version", records_); };
   if (key_ == nullptr) return malformed();
   ByteReader reader(payload);
@@ -249,9 +249,9 @@ Status SnapshotLoader::take_version(ByteView payload) {
   if (flags > kTombstone) return malformed();
   loaded.tombstone = flags == kTombstone;
   loaded.mod = static_cast<int64_t>(reader.varint());
-  uint64_t sub = reader.varint();
-  if (!reader.ok() || sub >= Version::kSubMax) return malformed();
-  loaded.sub = static_cast<uint32_t>(sub);
+  uint64_t sub_revision = reader.varint();
+  if (!reader.ok() || sub_revision >= Version::kSubRevisionMax) return malformed();
+  loaded.sub_revision = static_cast<uint32_t>(sub_revision);
   if (!loaded.tombstone) {
     loaded.create = static_cast<int64_t>(reader.varint());
     loaded.version = static_cast<int64_t>(reader.varint());
@@ -273,7 +273,7 @@ Status SnapshotLoader::take_version(ByteView payload) {
 }
 
 Status SnapshotLoader::finish() {
-  if (!end_seen_ || !partial_.empty()) return fail(ErrorCode::kMalformed, "snapshot is cut short");
+  if (!end_seen_ || !partial_record_.empty()) return fail(ErrorCode::kMalformed, "snapshot is cut short");
   if (!keyspace_.store_.finish_load(revision_, floor_, event_digest_)) {
     return fail(ErrorCode::kMalformed, "snapshot: events out of order");
   }

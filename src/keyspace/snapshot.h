@@ -1,7 +1,7 @@
-// A snapshot of the keyspace: the state at one applied index, written in slices while later commands are applied, and
-// read back. The reader pins what it still needs; nothing is copied but what changes under it. The bytes are a stream
-// of records without checksums of their own (the files have those), and yet every bit of what arrives is checked
-// against the state's digest. docs/internals/formats/keyspace-snapshot.md has the format.
+// Serializes and loads keyspace snapshots. A snapshot is the state at one applied index, produced incrementally while
+// later commands are applied. The reader pins the versions it needs and copies only entries that change meanwhile.
+// Records have no checksums (the snapshot files do), but the loaded state is verified against its digest. See
+// docs/internals/formats/keyspace-snapshot.md.
 #pragma once
 
 #include <cstdint>
@@ -17,7 +17,8 @@ namespace conclave::keyspace {
 
 class SnapshotReader {
  public:
-  // The keyspace must not be busy, and must outlive the reader. While it stands memory of the past is kept.
+  // The keyspace must not be busy and must outlive the reader. The versions in the snapshot are not freed while the
+  // reader exists.
   explicit SnapshotReader(Keyspace& keyspace);
   SnapshotReader(const SnapshotReader&) = delete;
   SnapshotReader& operator=(const SnapshotReader&) = delete;
@@ -25,7 +26,7 @@ class SnapshotReader {
 
   // Appends the next bytes. True when the snapshot is complete. May be called while the keyspace is busy.
   [[nodiscard]] bool read(std::string& out, uint32_t units = kSliceUnits);
-  // Of the state: what the snapshot file is named after.
+  // Returns the applied index of the snapshot, which is used in its file name.
   [[nodiscard]] LogIndex index() const { return index_; }
 
  private:
@@ -44,32 +45,32 @@ class SnapshotReader {
   TableShadow shadow_;
   uint64_t records_ = 0;
   std::string scratch_;
-  // Where the walk over the keys goes on: at this key, and in it at this version if set. Never a key's newest, which
-  // may be a tombstone below the floor: that one, and its key, may be freed between two slices. An older one is freed
-  // only with what replaced it, and the walk passes only what the floor keeps.
-  bool resumed_ = false;
+  // The scan continues at resume_key_, and at resume_version_ if that is not null. The pointer never refers to a key's
+  // newest version, which may be a compacted tombstone that is freed between two slices. An older version is safe: it
+  // is freed only with its successor, and the scan moves only past versions that are pinned.
+  bool has_resume_key_ = false;
   std::string resume_key_;
-  const Version* walking_ = nullptr;
+  const Version* resume_version_ = nullptr;
   bool key_written_ = false;
-  bool floor_written_ = false;  // a version of exactly the floor's revision was written of this key
+  bool floor_written_ = false;  // whether this key's version at the compaction revision was written
 };
 
 class SnapshotLoader {
  public:
-  // Into a new keyspace. After a failure the keyspace is of no use.
+  // `keyspace` must be empty. Discard it if loading fails.
   explicit SnapshotLoader(Keyspace& keyspace) : keyspace_(keyspace) {}
-  // The next bytes, cut anywhere.
+  // Consumes the next chunk of the snapshot. Chunks may be split anywhere.
   [[nodiscard]] Status feed(ByteView bytes);
-  // After the last: fails if something is missing or the state is not what was written.
+  // Call this after the last chunk. It fails if the snapshot is incomplete or its digest does not match.
   [[nodiscard]] Status finish();
 
  private:
-  [[nodiscard]] Status take(uint8_t type, ByteView payload);
-  [[nodiscard]] Status take_version(ByteView payload);
-  [[nodiscard]] Status end_key();
+  [[nodiscard]] Status load_record(uint8_t type, ByteView payload);
+  [[nodiscard]] Status load_version_record(ByteView payload);
+  [[nodiscard]] Status finish_key();
 
   Keyspace& keyspace_;
-  std::string partial_;
+  std::string partial_record_;
   bool header_seen_ = false;
   bool end_seen_ = false;
   LogIndex index_;

@@ -12,7 +12,7 @@ namespace {
 
 uint64_t hash_version(const Version* version) {
   uint64_t hash = hash_bytes(version->key->bytes(), static_cast<uint64_t>(version->mod));
-  if (version->is_tombstone()) return mix(hash, version->sub());
+  if (version->is_tombstone()) return mix(hash, version->sub_revision());
   hash = hash_bytes(version->value(), hash);
   hash = mix(hash, static_cast<uint64_t>(version->create));
   hash = mix(hash, static_cast<uint64_t>(version->version));
@@ -32,8 +32,8 @@ Version* Store::make_version(Key* key, const NewVersion& fields) {
   version->previous = nullptr;
   version->key = key;
   version->value_size = static_cast<uint32_t>(fields.value.size());
-  version->sub_and_flags =
-      fields.sub | (fields.tombstone ? Version::kTombstoneFlag : 0) | (fields.lease != 0 ? Version::kHasLeaseFlag : 0);
+  version->sub_and_flags = fields.sub_revision | (fields.tombstone ? Version::kTombstoneFlag : 0) |
+                           (fields.lease != 0 ? Version::kHasLeaseFlag : 0);
   if (lease_bytes != 0) std::memcpy(version->tail(), &fields.lease, lease_bytes);
   if (!fields.value.empty()) std::memcpy(version->tail() + lease_bytes, fields.value.data(), fields.value.size());
   return version;
@@ -43,7 +43,7 @@ Key* Store::make_key(ByteView bytes) {
   Key* key = static_cast<Key*>(pool_.allocate(sizeof(Key) + bytes.size()));
   key->head = nullptr;
   key->size = static_cast<uint32_t>(bytes.size());
-  key->unused = 0;
+  key->padding = 0;
   std::memcpy(key + 1, bytes.data(), bytes.size());
   return key;
 }
@@ -53,15 +53,15 @@ void Store::free_version(Version* version) {
   pool_.free(version, version->record_bytes());
 }
 
-uint32_t Store::next_sub(int64_t revision) {
+uint32_t Store::next_sub_revision(int64_t revision) {
   ASSERT_CMP(revision, >, visible_);
   ASSERT_CMP(revision, >=, written_);
   if (revision != written_) {
     written_ = revision;
-    sub_ = 0;
+    sub_revision_ = 0;
   }
-  ASSERT_CMP(sub_, <, Version::kSubMax);
-  return sub_++;
+  ASSERT_CMP(sub_revision_, <, Version::kSubRevisionMax);
+  return sub_revision_++;
 }
 
 void Store::log_event(Version* version) {
@@ -82,7 +82,7 @@ Version* Store::put_keeping_value(ByteView key, int64_t lease, int64_t revision)
 }
 
 Version* Store::append(KeyTree::Path& path, ByteView key_bytes, ByteView value, int64_t lease, int64_t revision) {
-  uint32_t sub = next_sub(revision);
+  uint32_t sub_revision = next_sub_revision(revision);
   Key* key = path.key();
   Version* before = key != nullptr ? key->head : nullptr;
   bool lives = before != nullptr && !before->is_tombstone();
@@ -92,7 +92,7 @@ Version* Store::append(KeyTree::Path& path, ByteView key_bytes, ByteView value, 
                                         .create = lives ? before->create : revision,
                                         .version = lives ? before->version + 1 : 1,
                                         .lease = lease,
-                                        .sub = sub,
+                                        .sub_revision = sub_revision,
                                         .tombstone = false,
                                         .value = value});
   version->previous = before;
@@ -100,7 +100,7 @@ Version* Store::append(KeyTree::Path& path, ByteView key_bytes, ByteView value, 
   if (is_new) {
     tree_.insert(path, key, revision);
   } else if (!lives) {
-    tree_.set_create(path, revision);
+    tree_.set_create_revision(path, revision);
   }
   if (lives) {
     live_digest_ -= hash_version(before);
@@ -113,7 +113,7 @@ Version* Store::append(KeyTree::Path& path, ByteView key_bytes, ByteView value, 
   return version;
 }
 
-Version* Store::end_key(const KeyTree::Path& path, int64_t revision) {
+Version* Store::delete_key(const KeyTree::Path& path, int64_t revision) {
   Key* key = path.key();
   ASSERT(key != nullptr);
   Version* before = key->head;
@@ -122,14 +122,14 @@ Version* Store::end_key(const KeyTree::Path& path, int64_t revision) {
                                         .create = 0,
                                         .version = 0,
                                         .lease = 0,
-                                        .sub = next_sub(revision),
+                                        .sub_revision = next_sub_revision(revision),
                                         .tombstone = true,
                                         .value = {}});
   version->previous = before;
   key->head = version;
   live_digest_ -= hash_version(before);
   history_bytes_ += before->record_bytes() + version->record_bytes();
-  tree_.set_create(path, 0);
+  tree_.set_create_revision(path, 0);
   log_event(version);
   return version;
 }
@@ -138,7 +138,7 @@ void Store::publish(int64_t revision) {
   ASSERT_CMP(revision, >=, written_);
   visible_ = revision;
   written_ = revision;
-  sub_ = 0;
+  sub_revision_ = 0;
 }
 
 const Version* Store::live_head(ByteView key) const {
@@ -153,7 +153,7 @@ const Version* Store::at_revision(const Key* key, int64_t revision) {
 }
 
 uint64_t Store::first_event(int64_t revision) const {
-  // Nearly always the newest are asked for: from the end, in steps that double, so that history is not touched.
+  // Most lookups are for recent revisions, so search backwards in doubling steps to avoid touching old history.
   size_t end = events_.size();
   size_t begin = end;
   for (size_t step = 1; begin > 0; step *= 2) {
@@ -167,8 +167,8 @@ uint64_t Store::first_event(int64_t revision) const {
   return events_base_ + static_cast<uint64_t>(at - events_.begin());
 }
 
-const Version* Store::before_event(const Version* event) const {
-  // The revision before is compacted, and whether its versions are freed already must not show.
+const Version* Store::version_before(const Version* event) const {
+  // The previous revision is compacted. The result must not depend on whether its versions have been freed yet.
   if (event->mod <= floor_) return nullptr;
   const Version* version = event->previous;
   while (version != nullptr && version->mod == event->mod) version = version->previous;
@@ -198,9 +198,9 @@ bool Store::free_some(uint32_t units) {
   return worked;
 }
 
-// Nobody may read below this event's revision any more. What it replaced goes; it stays itself while it is what a
-// reader at the floor sees, and if it is the end of a key nobody wrote since, the key goes too. A tombstone that was
-// written over goes with the event that did so.
+// Drops a compacted event and frees the version that it replaced. The event's own version stays, because readers may
+// still see it. If it is a tombstone and the key's newest version, it is freed together with the key; an overwritten
+// tombstone is freed with the event that overwrote it.
 void Store::free_event(Version* event) {
   if (event->previous != nullptr) {
     ASSERT(event->previous->previous == nullptr);
@@ -241,9 +241,9 @@ Key* Store::load_key(ByteView bytes) {
 }
 
 bool Store::load_version(Key* key, const LoadedVersion& loaded) {
-  bool fits =
-      loaded_tail_ == nullptr || std::pair(loaded.mod, loaded.sub) < std::pair(loaded_tail_->mod, loaded_tail_->sub());
-  if (!fits || loaded.mod < 2 || loaded.sub >= Version::kSubMax ||
+  bool fits = loaded_tail_ == nullptr ||
+              std::pair(loaded.mod, loaded.sub_revision) < std::pair(loaded_tail_->mod, loaded_tail_->sub_revision());
+  if (!fits || loaded.mod < 2 || loaded.sub_revision >= Version::kSubRevisionMax ||
       (loaded.tombstone ? loaded.create != 0 || loaded.version != 0 || loaded.lease != 0 || !loaded.value.empty()
                         : loaded.create < 2 || loaded.create > loaded.mod || loaded.version < 1)) {
     return false;
@@ -252,7 +252,7 @@ bool Store::load_version(Key* key, const LoadedVersion& loaded) {
                                         .create = loaded.create,
                                         .version = loaded.version,
                                         .lease = loaded.lease,
-                                        .sub = loaded.sub,
+                                        .sub_revision = loaded.sub_revision,
                                         .tombstone = loaded.tombstone,
                                         .value = loaded.value});
   if (loaded_tail_ == nullptr) {
@@ -272,19 +272,21 @@ bool Store::load_version(Key* key, const LoadedVersion& loaded) {
 bool Store::finish_load(int64_t visible, int64_t floor, uint64_t event_digest) {
   struct Ordered {
     int64_t mod;
-    uint32_t sub;
+    uint32_t sub_revision;
     Version* version;
   };
   std::vector<Ordered> ordered;
   for (Version* version : loaded_events_) {
-    // What the floor left standing is no event any more.
-    if (version->mod >= floor) ordered.push_back({version->mod, version->sub(), version});
+    // Versions below the compaction revision are readable but no longer part of the event log.
+    if (version->mod >= floor) ordered.push_back({version->mod, version->sub_revision(), version});
   }
-  std::sort(ordered.begin(), ordered.end(),
-            [](const Ordered& a, const Ordered& b) { return a.mod != b.mod ? a.mod < b.mod : a.sub < b.sub; });
+  std::sort(ordered.begin(), ordered.end(), [](const Ordered& a, const Ordered& b) {
+    return a.mod != b.mod ? a.mod < b.mod : a.sub_revision < b.sub_revision;
+  });
   for (size_t i = 0; i < ordered.size(); ++i) {
     if (ordered[i].mod > visible) return false;
-    if (i > 0 && ordered[i].mod == ordered[i - 1].mod && ordered[i].sub == ordered[i - 1].sub) return false;
+    if (i > 0 && ordered[i].mod == ordered[i - 1].mod && ordered[i].sub_revision == ordered[i - 1].sub_revision)
+      return false;
     events_.push_back(ordered[i].version);
   }
   loaded_events_ = {};

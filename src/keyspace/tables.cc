@@ -10,7 +10,8 @@
 namespace conclave::keyspace {
 namespace {
 
-// Big-endian, so that the order of bytes is the order of numbers; a lease's sign is flipped for the same reason.
+// Encodes big-endian so that byte order matches numeric order. Lease ids have their sign bit flipped for the same
+// reason.
 std::string ordered_key(uint64_t number) {
   std::string key(8, '\0');
   store_le(key.data(), __builtin_bswap64(number));
@@ -36,40 +37,41 @@ SessionId session_of(const std::string& key) {
 }  // namespace
 
 void LeaseKeys::insert(Key* key) {
-  if (many_) {
-    many_->insert(key);
-  } else if (one_ == nullptr) {
-    one_ = key;
-  } else if (one_ != key) {
-    many_ = std::make_unique<std::set<Key*, Order>>();
-    many_->insert(one_);
-    many_->insert(key);
-    one_ = nullptr;
+  if (key_set_) {
+    key_set_->insert(key);
+  } else if (single_key_ == nullptr) {
+    single_key_ = key;
+  } else if (single_key_ != key) {
+    key_set_ = std::make_unique<std::set<Key*, Order>>();
+    key_set_->insert(single_key_);
+    key_set_->insert(key);
+    single_key_ = nullptr;
   }
 }
 
 void LeaseKeys::erase(Key* key) {
-  if (many_) {
-    many_->erase(key);
-    if (many_->empty()) many_.reset();
-  } else if (one_ == key) {
-    one_ = nullptr;
+  if (key_set_) {
+    key_set_->erase(key);
+    if (key_set_->empty()) key_set_.reset();
+  } else if (single_key_ == key) {
+    single_key_ = nullptr;
   }
 }
 
 bool LeaseKeys::drop_some(size_t count) {
-  one_ = nullptr;
-  if (!many_) return true;
-  while (count-- > 0 && !many_->empty()) many_->erase(many_->begin());
-  if (!many_->empty()) return false;
-  many_.reset();
+  single_key_ = nullptr;
+  if (!key_set_) return true;
+  while (count-- > 0 && !key_set_->empty()) key_set_->erase(key_set_->begin());
+  if (!key_set_->empty()) return false;
+  key_set_.reset();
   return true;
 }
 
 bool Session::was_applied(uint64_t sequence) const {
   if (sequence > highest) return false;
   uint64_t age = highest - sequence;
-  // Older than the window: the client has its answer, or it would not have sent the newest.
+  // A sequence number older than the window counts as applied: the client must have had its response before it sent the
+  // newest one.
   return age >= kSessionWindow || (window >> age & 1) != 0;
 }
 
@@ -123,12 +125,12 @@ Lease& Tables::grant(LeaseId id, int64_t ttl_ms) {
   return lease;
 }
 
-void Tables::started(LeaseId id) {
+void Tables::mark_started(LeaseId id) {
   auto at = leases_.find(id);
   if (at != leases_.end()) at->second.starting = false;
 }
 
-bool Tables::take_apart(LeaseId id, uint32_t& units, std::vector<RecordChange>& changes) {
+bool Tables::remove_ended_lease(LeaseId id, uint32_t& units, std::vector<RecordChange>& changes) {
   auto at = leases_.find(id);
   if (at == leases_.end()) return true;
   Lease& lease = at->second;
@@ -220,7 +222,8 @@ bool Tables::encode_entry(const TableShadow::Name& name, std::string& out) const
       if (at == leases_.end()) return false;
       writer.varint(static_cast<uint64_t>(at->second.id.value()));
       writer.varint(static_cast<uint64_t>(at->second.ttl_ms));
-      writer.varint(static_cast<uint64_t>(at->second.ttl_ms));  // in the place of what remains: a new leader gives all
+      // The remaining TTL is stored as the full TTL, because a new leader restarts every lease.
+      writer.varint(static_cast<uint64_t>(at->second.ttl_ms));
       return true;
     }
     case TableKind::kSession: {
@@ -256,21 +259,21 @@ uint64_t Tables::entry_hash(TableKind kind, const std::string& key) {
 
 void Tables::before_change(TableKind kind, const std::string& key) {
   digest_ -= entry_hash(kind, key);
-  if (!shadows_.empty()) preserve(kind, key);
+  if (!shadows_.empty()) copy_to_shadows(kind, key);
 }
 
 void Tables::after_change(TableKind kind, const std::string& key) {
   digest_ += entry_hash(kind, key);
 }
 
-void Tables::preserve(TableKind kind, const std::string& key) {
+void Tables::copy_to_shadows(TableKind kind, const std::string& key) {
   TableShadow::Name name{static_cast<uint8_t>(kind), key};
   for (TableShadow* shadow : shadows_) {
-    if (shadow->finished_ || name <= shadow->done_ || shadow->before_.contains(name)) continue;
+    if (shadow->finished_ || name <= shadow->last_read_ || shadow->originals_.contains(name)) continue;
     REACHED(keyspace_shadow_preserved);
     std::string encoded;
     bool present = encode_entry(name, encoded);
-    shadow->before_.emplace(name, present ? std::optional(std::move(encoded)) : std::nullopt);
+    shadow->originals_.emplace(name, present ? std::optional(std::move(encoded)) : std::nullopt);
   }
 }
 
@@ -294,25 +297,25 @@ std::optional<TableShadow::Name> Tables::entry_after(const TableShadow::Name& na
 
 bool Tables::next_entry(TableShadow& shadow, TableKind& kind, std::string& encoded) {
   while (true) {
-    std::optional<TableShadow::Name> live = entry_after(shadow.done_);
-    auto saved = shadow.before_.begin();
-    bool from_saved = saved != shadow.before_.end() && (!live || saved->first <= *live);
+    std::optional<TableShadow::Name> live = entry_after(shadow.last_read_);
+    auto saved = shadow.originals_.begin();
+    bool from_saved = saved != shadow.originals_.end() && (!live || saved->first <= *live);
     if (!from_saved && !live) {
       shadow.finished_ = true;
       return false;
     }
     if (from_saved) {
-      shadow.done_ = saved->first;
+      shadow.last_read_ = saved->first;
       bool present = saved->second.has_value();
       if (present) encoded = std::move(*saved->second);
-      shadow.before_.erase(saved);
-      if (!present) continue;  // it came after the snapshot began
+      shadow.originals_.erase(saved);
+      if (!present) continue;  // the entry was created after the snapshot began
     } else {
-      shadow.done_ = *live;
+      shadow.last_read_ = *live;
       bool present = encode_entry(*live, encoded);
       ASSERT(present);
     }
-    kind = static_cast<TableKind>(shadow.done_.first);
+    kind = static_cast<TableKind>(shadow.last_read_.first);
     return true;
   }
 }

@@ -1,10 +1,8 @@
-// The replicated state without revisions: leases, sessions, system records. Owns them, what hangs on a lease (keys by
-// pointer, records, a session), their digest, and the shadows by which a snapshot reads them as of an earlier index
-// while commands go on. One thread.
+// The unversioned replicated state: leases, sessions and system records. Tables also maintains their digest, and the
+// copy-on-write shadows through which a snapshot reads an earlier state. Not thread-safe.
 //
-// A command marks leases as starting or ending and makes that visible as a whole: while `is_committed()` is false,
-// outside look-ups see the state before, afterwards the state after, though the ended are taken apart in slices behind
-// it.
+// A command marks leases as starting or ending, and commit() makes these changes visible atomically. Ended leases are
+// removed incrementally afterwards.
 #pragma once
 
 #include <array>
@@ -24,17 +22,17 @@
 
 namespace conclave::keyspace {
 
-// The keys attached to one lease, in key order. Nearly all leases have one: that one costs nothing but its pointer.
+// The keys attached to one lease, in key order. Most leases have a single key, which is stored without allocating.
 class LeaseKeys {
  public:
   void insert(Key* key);
   void erase(Key* key);
-  [[nodiscard]] size_t size() const { return many_ ? many_->size() : (one_ != nullptr ? 1 : 0); }
-  // Calls visit(key) for each key >= `from` in order until it says false. True if it never did.
+  [[nodiscard]] size_t size() const { return key_set_ ? key_set_->size() : (single_key_ != nullptr ? 1 : 0); }
+  // Calls visit(key) for each key >= `from`, in order. Stops and returns false as soon as `visit` returns false.
   template <class Visit>
-  bool each_from(ByteView from, Visit visit) const {
-    if (!many_) return one_ == nullptr || one_->bytes() < from || visit(one_);
-    for (auto at = many_->lower_bound(from); at != many_->end(); ++at) {
+  bool for_each_from(ByteView from, Visit visit) const {
+    if (!key_set_) return single_key_ == nullptr || single_key_->bytes() < from || visit(single_key_);
+    for (auto at = key_set_->lower_bound(from); at != key_set_->end(); ++at) {
       if (!visit(*at)) return false;
     }
     return true;
@@ -49,17 +47,17 @@ class LeaseKeys {
     bool operator()(const Key* a, ByteView b) const { return a->bytes() < b; }
     bool operator()(ByteView a, const Key* b) const { return a < b->bytes(); }
   };
-  Key* one_ = nullptr;
-  std::unique_ptr<std::set<Key*, Order>> many_;
+  Key* single_key_ = nullptr;
+  std::unique_ptr<std::set<Key*, Order>> key_set_;
 };
 
 struct Lease {
   LeaseId id;
-  int64_t ttl_ms = 0;     // granted
-  SessionId session;      // that ends with it, if any
+  int64_t ttl_ms = 0;     // the granted TTL, not the remaining time
+  SessionId session;      // the session that ends with this lease, if any
   bool starting = false;  // granted by the command being applied
-  bool ending = false;    // ended by the command being applied, or already taken apart
-  LeaseKeys keys;         // a superset while a command is applied: a key counts if its version names the lease
+  bool ending = false;    // revoked by the command being applied
+  LeaseKeys keys;         // while a command is applied, may still include keys that it has detached
   std::set<std::string, std::less<>> records;
 };
 
@@ -68,8 +66,8 @@ struct Session {
   LeaseId lease;
   std::array<char, kSecretHashBytes> secret_hash{};
   uint64_t incarnation = 0;
-  uint64_t highest = 0;  // sequence
-  uint64_t window = 0;   // bit i: sequence highest - i was applied
+  uint64_t highest = 0;  // the highest sequence number applied
+  uint64_t window = 0;   // bit i is set if sequence number `highest - i` was applied
   std::string description;
   [[nodiscard]] bool was_applied(uint64_t sequence) const;
   void mark_applied(uint64_t sequence);
@@ -77,11 +75,11 @@ struct Session {
 
 struct Record {
   std::string value;
-  LeaseId lease;        // it ends with, if set
-  LogIndex written_at;  // the entry that wrote it last: its version
+  LeaseId lease;        // if set, the record is deleted when this lease ends
+  LogIndex written_at;  // the log index of the last write, which serves as the record's version
 };
 
-// What happened to one system record, for layers that watch them.
+// A write or deletion of one system record, reported to observers.
 struct RecordChange {
   std::string key;
   bool deleted = false;
@@ -89,16 +87,15 @@ struct RecordChange {
 
 enum class TableKind : uint8_t { kLease = 1, kSession = 2, kRecord = 3 };
 
-// How far one snapshot has read, and what the rest was when it began.
+// The read position of one snapshot, plus the original content of unread entries that have changed since it began.
 class TableShadow {
  public:
   using Name = std::pair<uint8_t, std::string>;  // table, and its key in an order-preserving form
 
  private:
   friend class Tables;
-  std::map<Name, std::optional<std::string>>
-      before_;  // entries changed since, ahead of the reader; nullopt: was not there
-  Name done_;   // everything up to here was read
+  std::map<Name, std::optional<std::string>> originals_;  // original content; nullopt if the entry is new
+  Name last_read_;                                        // the last entry that the snapshot has read
   bool finished_ = false;
 };
 
@@ -108,57 +105,57 @@ class Tables {
   Tables(const Tables&) = delete;
   Tables& operator=(const Tables&) = delete;
 
-  // As the command being applied sees it: started ones included, ended ones not.
+  // Lookups for the command being applied. They reflect its own grants and revocations.
   [[nodiscard]] Lease* lease(LeaseId id);
   [[nodiscard]] Session* session(SessionId id);
-  // As everybody else sees it.
+  // Lookups for readers. They reflect committed commands only.
   [[nodiscard]] const Lease* visible_lease(LeaseId id) const;
   [[nodiscard]] const Session* visible_session(SessionId id) const;
-  // A record whose lease is gone is gone.
+  // Returns null if the record does not exist or its lease has ended.
   [[nodiscard]] const Record* visible_record(ByteView key) const;
   [[nodiscard]] const std::map<LeaseId, Lease>& leases() const { return leases_; }
   [[nodiscard]] const std::map<SessionId, Session>& sessions() const { return sessions_; }
   [[nodiscard]] const std::map<std::string, Record, std::less<>>& records() const { return records_; }
-  // Their keys and values, together.
+  // Returns the total size of the keys and values of all records.
   [[nodiscard]] uint64_t record_bytes() const { return record_bytes_; }
-  // The number in kRulesRecord (clearance.h), kept at hand because every command is compared with it.
+  // Returns the version of the access rules (kRulesRecord). It is cached because every command is checked against it.
   [[nodiscard]] uint64_t rules() const { return rules_; }
   [[nodiscard]] bool is_visible(const Lease& lease) const { return committed_ ? !lease.ending : !lease.starting; }
 
-  // Changes by the command being applied, from begin to the end of its cleaning up.
+  // The following mutators are for the command being applied.
   void begin_command() { committed_ = false; }
   void commit() { committed_ = true; }
   [[nodiscard]] bool is_committed() const { return committed_; }
   Lease& grant(LeaseId id, int64_t ttl_ms);
   void end(Lease& lease) { lease.ending = true; }
-  void started(LeaseId id);
-  // Takes an ended lease apart: its records, its session, itself. False if units ran out first.
-  bool take_apart(LeaseId id, uint32_t& units, std::vector<RecordChange>& changes);
+  void mark_started(LeaseId id);
+  // Removes an ended lease with its records and its session. Returns false if `units` ran out first.
+  bool remove_ended_lease(LeaseId id, uint32_t& units, std::vector<RecordChange>& changes);
   void open_session(Session session);
-  // A changed session: incarnation raised, sequence marked.
+  // Raises the session's incarnation and, if `applied` is set, marks that sequence number as applied.
   void update_session(Session& session, uint64_t incarnation, std::optional<uint64_t> applied);
   void put_record(ByteView key, ByteView value, LeaseId lease, LogIndex index);
   void erase_record(ByteView key);
 
-  // Frees sets of ended leases; false if there was nothing.
+  // Frees part of the key sets of ended leases. Returns false if there was nothing to free.
   bool free_some(uint32_t units);
 
-  // The sum over all entries: order plays no part.
+  // Returns the sum of the hashes of all entries, which is independent of their order.
   [[nodiscard]] uint64_t digest() const { return digest_; }
 
-  // Snapshots. The shadow must be detached before it ends.
+  // Registers a snapshot's shadow, which must be detached before it is destroyed.
   void attach(TableShadow* shadow) { shadows_.push_back(shadow); }
   void detach(TableShadow* shadow) { std::erase(shadows_, shadow); }
-  // Appends the next entry in order, as of the shadow's beginning: false at the end.
+  // Encodes the next entry as it was when the shadow was attached. Returns false at the end.
   bool next_entry(TableShadow& shadow, TableKind& kind, std::string& encoded);
-  // Loading: an entry as next_entry gave it, leases first. False if malformed or out of place.
+  // Loads an entry produced by next_entry(). Returns false if it is malformed or out of order; leases must come first.
   [[nodiscard]] bool load_entry(TableKind kind, ByteView encoded);
 
  private:
   [[nodiscard]] bool encode_entry(const TableShadow::Name& name, std::string& out) const;
   [[nodiscard]] std::optional<TableShadow::Name> entry_after(const TableShadow::Name& name) const;
-  void preserve(TableKind kind, const std::string& key);
-  // Every change of a persistent entry stands between these two.
+  void copy_to_shadows(TableKind kind, const std::string& key);
+  // Call these two around every change to a persistent entry. They maintain the digest and the shadows.
   void before_change(TableKind kind, const std::string& key);
   void after_change(TableKind kind, const std::string& key);
   [[nodiscard]] uint64_t entry_hash(TableKind kind, const std::string& key);

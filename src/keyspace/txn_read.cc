@@ -6,11 +6,11 @@
 namespace conclave::keyspace {
 namespace {
 
-// Of etcd's TxnRequest, and of its RequestOp.
+// Field numbers of etcd's TxnRequest and RequestOp.
 constexpr uint32_t kSuccessField = 2;
 constexpr uint32_t kFailureField = 3;
 constexpr uint32_t kRequestRangeField = 1;
-// Of its TxnResponse and ResponseOp.
+// Field numbers of etcd's TxnResponse and ResponseOp.
 constexpr uint32_t kSucceededField = 2;
 constexpr uint32_t kResponsesField = 3;
 constexpr uint32_t kResponseRangeField = 1;
@@ -41,7 +41,7 @@ TxnRead::TxnRead(Store& store, const Program& program) : store_(store), program_
 bool TxnRead::step(uint32_t& units, std::string& out) {
   const TxnNode& txn = program_.txns[0];
   if (!decided_) {
-    if (!decide(units)) return false;
+    if (!choose_branches(units)) return false;
     decided_ = true;
     const Slice& chosen = succeeded_ ? txn.success : txn.failure;
     for (uint32_t i = chosen.begin; i < chosen.end; ++i) {
@@ -49,35 +49,35 @@ bool TxnRead::step(uint32_t& units, std::string& out) {
       if (error_ != ErrorId::kNone) return true;
     }
     append_bool_field(out, kSucceededField, succeeded_);
-    operation_at_ = chosen.begin;
+    operation_index_ = chosen.begin;
   }
-  for (const uint32_t end = (succeeded_ ? txn.success : txn.failure).end; operation_at_ < end; ++operation_at_) {
+  for (const uint32_t end = (succeeded_ ? txn.success : txn.failure).end; operation_index_ < end; ++operation_index_) {
     if (units == 0) return false;
-    if (!operation_open_) {
-      operation_open_ = true;
-      open_response_ = open_message(out, kResponsesField);
-      open_range_ = open_message(out, kResponseRangeField);
+    if (!operation_started_) {
+      operation_started_ = true;
+      response_offset_ = open_message(out, kResponsesField);
+      range_offset_ = open_message(out, kResponseRangeField);
       const size_t header = open_message(out, 1);
       append_int64_field(out, 3, revision_);
       close_message(out, header);
     }
-    if (!ranges_[program_.operations[operation_at_].at].read.step(units, out)) return false;
-    close_message(out, open_range_);
-    close_message(out, open_response_);
-    operation_open_ = false;
+    if (!ranges_[program_.operations[operation_index_].at].read.step(units, out)) return false;
+    close_message(out, range_offset_);
+    close_message(out, response_offset_);
+    operation_started_ = false;
   }
   return true;
 }
 
-bool TxnRead::decide(uint32_t& units) {
+bool TxnRead::choose_branches(uint32_t& units) {
   const Slice& compares = program_.txns[0].compares;
-  for (; succeeded_ && compare_at_ < compares.size(); ++compare_at_) {
-    if (!compare(program_.compares[compares.begin + compare_at_], units)) return false;
+  for (; succeeded_ && compare_index_ < compares.size(); ++compare_index_) {
+    if (!compare(program_.compares[compares.begin + compare_index_], units)) return false;
   }
   return true;
 }
 
-// Holds only if it does for every key of its range, or for none where the range is empty.
+// A compare must hold for every key in its range. An empty range is compared like a missing key.
 bool TxnRead::compare(const Compare& compare, uint32_t& units) {
   const KeyRange range = KeyRange::of(compare.key, compare.range_end);
   KeyTree::Position at = store_.tree().lower_bound(resume_key_.empty() ? range.begin : ByteView(resume_key_));
@@ -91,11 +91,11 @@ bool TxnRead::compare(const Compare& compare, uint32_t& units) {
     --units;
     const Version* version = Store::at_revision(key, revision_);
     if (version == nullptr) continue;
-    compare_found_ = true;
-    succeeded_ = holds_for(compare, version);
+    compare_found_key_ = true;
+    succeeded_ = evaluate_compare(compare, version);
   }
-  if (!compare_found_) succeeded_ = holds_for(compare, nullptr);
-  compare_found_ = false;
+  if (!compare_found_key_) succeeded_ = evaluate_compare(compare, nullptr);
+  compare_found_key_ = false;
   resume_key_.clear();
   return true;
 }

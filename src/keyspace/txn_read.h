@@ -1,5 +1,5 @@
-// A transaction that only reads, answered from the state as it is and not through the log. All its compares and ranges
-// see one revision, however many slices it takes. Owns its place; the request and the program are the caller's.
+// Executes a read-only transaction on the local state, without going through the log. All its compares and ranges see
+// the same revision, however many steps it takes.
 #pragma once
 
 #include <cstdint>
@@ -16,20 +16,20 @@ namespace conclave::keyspace {
 
 class TxnRead {
  public:
-  // Whether the canonical bytes of a transaction ask for ranges, and for nothing else whichever way its compares go.
-  // Cheap: most transactions write, and are not taken apart for this.
+  // Returns whether both branches of a canonically encoded transaction contain only range requests. It avoids a full
+  // parse, because most transactions write.
   [[nodiscard]] static bool has_only_ranges(ByteView txn);
 
-  // Of such a transaction. The bytes that `program` views must outlive the read, as `program` itself must.
+  // The transaction must satisfy has_only_ranges(). `program` and the bytes it points to must outlive the read.
   TxnRead(Store& store, const Program& program);
   TxnRead(const TxnRead&) = delete;
   TxnRead& operator=(const TxnRead&) = delete;
   ~TxnRead() { store_.unpin(revision_); }
 
   [[nodiscard]] int64_t revision() const { return revision_; }
-  // Appends the fields of a TxnResponse but its header. True when done; then error() counts.
+  // Appends the fields of a TxnResponse, except its header. Returns true when done; then check error().
   [[nodiscard]] bool step(uint32_t& units, std::string& out);
-  // kCompacted or kFutureRevision of a range that would have to be answered.
+  // Returns kCompacted or kFutureRevision if a range in the chosen branch could not be read.
   [[nodiscard]] ErrorId error() const { return error_; }
 
  private:
@@ -37,29 +37,29 @@ class TxnRead {
     RangeRead read;
     ErrorId error = ErrorId::kNone;
   };
-  // False if units ran out.
-  [[nodiscard]] bool decide(uint32_t& units);
+  // These return false if `units` ran out.
+  [[nodiscard]] bool choose_branches(uint32_t& units);
   [[nodiscard]] bool compare(const Compare& compare, uint32_t& units);
 
   Store& store_;
   const Program& program_;
   int64_t revision_;
-  // All of both ways: begun together, they see one revision, which a compaction meanwhile does not take from them.
+  // The ranges of both branches. They are all started up front, which pins their revisions against compaction.
   std::deque<Range> ranges_;
   ErrorId error_ = ErrorId::kNone;
 
-  // The compares: which one, and where in its range it goes on.
-  uint32_t compare_at_ = 0;
-  bool compare_found_ = false;
+  // Progress through the compares.
+  uint32_t compare_index_ = 0;
+  bool compare_found_key_ = false;
   std::string resume_key_;
   bool succeeded_ = true;
 
-  // What is answered, once that is decided.
+  // Progress through the operations of the chosen branch.
   bool decided_ = false;
-  uint32_t operation_at_ = 0;
-  bool operation_open_ = false;
-  size_t open_response_ = 0;
-  size_t open_range_ = 0;
+  uint32_t operation_index_ = 0;
+  bool operation_started_ = false;
+  size_t response_offset_ = 0;
+  size_t range_offset_ = 0;
 };
 
 }  // namespace conclave::keyspace

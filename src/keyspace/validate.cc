@@ -15,7 +15,8 @@
 namespace conclave::keyspace {
 namespace {
 
-// The budget of one node, its compares and operations; nested ones get what its largest list leaves.
+// Validates one transaction against the operation limit `budget`. Nested transactions get the budget minus the length
+// of its longest list.
 ErrorId check_node(const Program& program, uint32_t at, uint32_t budget);
 
 ErrorId check_operations(const Program& program, Slice slice, uint32_t budget) {
@@ -24,7 +25,7 @@ ErrorId check_operations(const Program& program, Slice slice, uint32_t budget) {
     ErrorId error = ErrorId::kNone;
     switch (operation.kind) {
       case OperationKind::kNone:
-        return ErrorId::kKeyNotFound;  // etcd's word for an operation that is none
+        return ErrorId::kKeyNotFound;  // etcd returns this error for an empty operation
       case OperationKind::kRange:
         error = validate(program.ranges[operation.at]);
         break;
@@ -57,10 +58,10 @@ ErrorId check_node(const Program& program, uint32_t at, uint32_t budget) {
 
 using Puts = std::set<ByteView>;
 
-// Walks one branch and gathers what it puts and deletes. Nested branches first: their puts are held against this
-// level's deletes and those of nested transactions before them; then this level's puts against everything. The two
-// branches of one nested transaction exclude each other and may put the same key.
-bool gather(const Program& program, Slice slice, Puts& puts, DeletedKeys& deleted) {
+// Collects the puts and deletes of one branch, and returns false on a conflict. The puts of a nested transaction are
+// checked against the deletes of this level and of earlier nested transactions. This level's puts are then checked
+// against everything. The two branches of one transaction are exclusive, so they may put the same key.
+bool collect_writes(const Program& program, Slice slice, Puts& puts, DeletedKeys& deleted) {
   for (uint32_t i = slice.begin; i < slice.end; ++i) {
     const Operation& operation = program.operations[i];
     if (operation.kind != OperationKind::kDelete) continue;
@@ -75,8 +76,8 @@ bool gather(const Program& program, Slice slice, Puts& puts, DeletedKeys& delete
     Puts else_puts;
     DeletedKeys then_deleted;
     DeletedKeys else_deleted;
-    if (!gather(program, node.success, then_puts, then_deleted)) return false;
-    if (!gather(program, node.failure, else_puts, else_deleted)) return false;
+    if (!collect_writes(program, node.success, then_puts, then_deleted)) return false;
+    if (!collect_writes(program, node.failure, else_puts, else_deleted)) return false;
     for (ByteView key : then_puts) {
       if (deleted.contains(key) || !puts.insert(key).second) return false;
     }
@@ -99,10 +100,11 @@ bool gather(const Program& program, Slice slice, Puts& puts, DeletedKeys& delete
 bool is_free_of_conflicts(const Program& program, Slice slice) {
   Puts puts;
   DeletedKeys deleted;
-  return gather(program, slice, puts, deleted);
+  return collect_writes(program, slice, puts, deleted);
 }
 
-// Nesting costs protobuf two levels each; its default of 100 would refuse transactions etcd takes.
+// Each nested transaction takes two protobuf levels, so the default limit of 100 would reject requests that etcd
+// accepts.
 constexpr int kRecursionLimit = 2 * static_cast<int>(kTxnOperationsMax) + 16;
 
 template <class Message>
@@ -210,7 +212,7 @@ ErrorId normalise(CommandKind kind, ByteView bytes, std::string& storage, ByteVi
     case CommandKind::kLeaseExpire:
     case CommandKind::kSessionOpen:
     case CommandKind::kInternal:
-      break;  // ours: never taken from a client's bytes
+      break;  // clients cannot send these kinds
   }
   return ErrorId::kUnknownCommand;
 }

@@ -1,6 +1,5 @@
-// What is checked before a request may enter the log, from its bytes alone: etcd's refusals in etcd's order, unknown
-// enum values, and canonical form. Pure; used by the API before proposing, and again at apply (cheaply: the bytes are
-// then canonical). Never looks at state; refusals that need it are made at apply.
+// Stateless validation of requests: etcd's checks in etcd's order, unknown enum values and canonical encoding. The API
+// runs it before proposing, and it runs again at apply. Checks that need the state are in Execution.
 #pragma once
 
 #include <string>
@@ -18,21 +17,21 @@ namespace conclave::keyspace {
 [[nodiscard]] ErrorId validate(const DeleteRangeRequest& request);
 [[nodiscard]] ErrorId validate(const Program& program);
 
-// Parses as strictly as the log demands and validates. The error a client would see, or none.
+// Parses strictly and validates. Returns the error for the client, or kNone.
 [[nodiscard]] ErrorId parse_and_validate(ByteView bytes, RangeRequest& out);
 [[nodiscard]] ErrorId parse_and_validate(ByteView bytes, PutRequest& out);
 [[nodiscard]] ErrorId parse_and_validate(ByteView bytes, DeleteRangeRequest& out);
 [[nodiscard]] ErrorId parse_and_validate(ByteView bytes, Program& out);
 [[nodiscard]] ErrorId parse_and_validate(ByteView bytes, CompactionRequest& out);
-// kLeaseTtlTooLarge; a TTL that is too small is raised by whoever proposes, not refused.
+// Rejects a TTL that is too large. A TTL that is too small is accepted, and the proposer raises it.
 [[nodiscard]] ErrorId parse_and_validate(ByteView bytes, LeaseGrantRequest& out);
 [[nodiscard]] ErrorId parse_and_validate(ByteView bytes, LeaseRevokeRequest& out);
 
-// Readies a client's request of one of etcd's kinds for the log. On success `canonical` is a view of either `bytes`
-// (almost always) or `storage` (re-encoded: unknown fields stripped, odd spellings made plain). kMalformed if protobuf
-// cannot read it.
+// Converts a client's etcd request to the canonical encoding for the log. On success, `canonical` points to `bytes`
+// (almost always) or to a re-encoded copy in `storage` without unknown fields. Returns kMalformed if protobuf cannot
+// parse the request.
 [[nodiscard]] ErrorId normalise(CommandKind kind, ByteView bytes, std::string& storage, ByteView& canonical);
-// The same for reads, which are never logged but answered by the same rules.
+// Like normalise(), for range requests, which never enter the log but follow the same rules.
 [[nodiscard]] ErrorId normalise_range(ByteView bytes, std::string& storage, ByteView& canonical);
 
 }  // namespace conclave::keyspace

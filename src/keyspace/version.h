@@ -1,5 +1,5 @@
-// The two records everything hangs on: a key, and one version of it. Each is one allocation with its bytes behind it.
-// Owned by Store; views of their bytes live as long as the record.
+// The in-memory layout of a key and of one version of a key. Each is a single allocation, followed by its bytes, and is
+// owned by Store.
 #pragma once
 
 #include <cstdint>
@@ -12,24 +12,24 @@ namespace conclave::keyspace {
 
 struct Key;
 
-// What one revision did to one key: a value, or (a tombstone) its end. Linked to the version before; never changed but
-// for that link, which compaction cuts.
+// A value or tombstone written to one key by one revision. It is immutable except for the link to the previous version,
+// which compaction clears.
 struct Version {
-  int64_t mod;      // revision that wrote it
-  int64_t create;   // revision the key's present life began with; 0 for a tombstone
-  int64_t version;  // writes in this life, 1 for the first; 0 for a tombstone
+  int64_t mod;      // the revision that wrote this version
+  int64_t create;   // the revision that last created the key; 0 for a tombstone
+  int64_t version;  // the number of writes since the key was created; 0 for a tombstone
   Version* previous;
   Key* key;
   uint32_t value_size;
-  uint32_t sub_and_flags;  // place among the events of its revision; two flags on top
-  // If kHasLeaseFlag, eight bytes of lease id; then the value.
+  uint32_t sub_and_flags;  // the event's index within its revision, with two flags in the top bits
+  // The struct is followed by an 8-byte lease id if kHasLeaseFlag is set, and then by the value.
 
   static constexpr uint32_t kTombstoneFlag = uint32_t{1} << 31;
   static constexpr uint32_t kHasLeaseFlag = uint32_t{1} << 30;
-  static constexpr uint32_t kSubMax = kHasLeaseFlag - 1;
+  static constexpr uint32_t kSubRevisionMax = kHasLeaseFlag - 1;
 
   [[nodiscard]] bool is_tombstone() const { return (sub_and_flags & kTombstoneFlag) != 0; }
-  [[nodiscard]] uint32_t sub() const { return sub_and_flags & kSubMax; }
+  [[nodiscard]] uint32_t sub_revision() const { return sub_and_flags & kSubRevisionMax; }
   [[nodiscard]] int64_t lease() const {
     if ((sub_and_flags & kHasLeaseFlag) == 0) return 0;
     int64_t lease;
@@ -44,20 +44,20 @@ struct Version {
  private:
   [[nodiscard]] size_t lease_bytes() const { return (sub_and_flags & kHasLeaseFlag) != 0 ? sizeof(int64_t) : 0; }
 };
-static_assert(sizeof(Version) == 48, "bytes per key are a promise");
+static_assert(sizeof(Version) == 48, "the documented memory use per key depends on this size");
 
 struct Key {
   Version* head;  // the newest version; never null while the key is in the tree
   uint32_t size;
-  uint32_t unused;
+  uint32_t padding;
   // `size` bytes follow.
 
   [[nodiscard]] ByteView bytes() const { return {reinterpret_cast<const char*>(this + 1), size}; }
   [[nodiscard]] size_t record_bytes() const { return sizeof(Key) + size; }
 };
-static_assert(sizeof(Key) == 16, "bytes per key are a promise");
+static_assert(sizeof(Key) == 16, "the documented memory use per key depends on this size");
 
-// Newest of all: how a command sees its own writes.
+// Reading at this revision includes unpublished versions, so a command sees its own writes.
 inline constexpr int64_t kHeadRevision = INT64_MAX;
 
 }  // namespace conclave::keyspace

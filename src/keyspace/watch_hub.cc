@@ -11,11 +11,11 @@
 namespace conclave::keyspace {
 
 void append_event(std::string& out, const Store& store, const Version* event, bool with_previous) {
-  append_bool_field(out, 1, event->is_tombstone());  // DELETE is 1
+  append_bool_field(out, 1, event->is_tombstone());  // the event type: PUT is 0 and DELETE is 1
   append_key_value(out, 2, event, false);
   bool is_create = !event->is_tombstone() && event->create == event->mod;
   if (!with_previous || is_create) return;
-  const Version* before = store.before_event(event);
+  const Version* before = store.version_before(event);
   if (before != nullptr) append_key_value(out, 3, before, false);
 }
 
@@ -31,46 +31,46 @@ void WatchHub::begin_revision(int64_t revision, uint64_t first_ordinal) {
 }
 
 void WatchHub::dispatch(const Version* event, uint32_t& units) {
-  if (!synced_.empty()) give(event, synced_, dispatching_large_, units);
+  if (!synced_.empty()) deliver(event, synced_, dispatching_large_, units);
 }
 
 void WatchHub::end_revision() {
   dispatched_through_ = dispatching_;
   dispatching_ = 0;
-  seal_touched();
+  wake_awaiting_streams();
 }
 
-void WatchHub::await_seal(WatchStream* stream) {
-  if (stream->touched_) return;
-  stream->touched_ = true;
-  touched_.push_back(stream);
+void WatchHub::await_complete_revision(WatchStream* stream) {
+  if (stream->awaiting_revision_) return;
+  stream->awaiting_revision_ = true;
+  awaiting_revision_.push_back(stream);
 }
 
-// A dispatch and a sweep may be in the middle of revisions at once, and this is called for either: who is named ready
-// too early is refused and waits again.
-void WatchHub::seal_touched() {
-  for (WatchStream* stream : touched_) {
-    stream->touched_ = false;
+// Marks the streams that await a complete revision as ready. A dispatch and a sweep can both be in progress, and either
+// calls this. A stream that is woken too early finds its revision incomplete and waits again.
+void WatchHub::wake_awaiting_streams() {
+  for (WatchStream* stream : awaiting_revision_) {
+    stream->awaiting_revision_ = false;
     set_ready(stream);
   }
-  touched_.clear();
+  awaiting_revision_.clear();
 }
 
-// One event to all watchers of a registry that want it. Large revisions are not queued.
-void WatchHub::give(const Version* event, WatchRegistry& registry, bool large, uint32_t& units) {
+// Delivers one event to the matching watchers of a registry. Events of large revisions are not queued.
+void WatchHub::deliver(const Version* event, WatchRegistry& registry, bool large, uint32_t& units) {
   found_.clear();
   registry.find(event->key->bytes(), found_);
-  Encoded encoded;
+  EventEncodings encoded;
   for (WatchGroup* group : found_) {
     WatchLinks* next = group->first;
     while (next != nullptr) {
       Watcher* watcher = static_cast<Watcher*>(next);
-      next = watcher->next;  // the watcher may leave, and the group with its last one
+      next = watcher->next;  // read first, because the watcher and its group may be removed below
       if (units > 0) --units;
       if (watcher->next_revision > event->mod || !watcher->wants(event)) continue;
       if (large) {
         REACHED(keyspace_watch_large_revision);
-        fall_back(watcher, event->mod);
+        handle_overflow(watcher, event->mod);
       } else {
         enqueue(watcher, event, encoded);
       }
@@ -78,9 +78,9 @@ void WatchHub::give(const Version* event, WatchRegistry& registry, bool large, u
   }
 }
 
-void WatchHub::enqueue(Watcher* watcher, const Version* event, Encoded& encoded) {
+void WatchHub::enqueue(Watcher* watcher, const Version* event, EventEncodings& encoded) {
   if (watcher->queued() >= kWatcherQueueEventsMax || watcher->queued_bytes >= kWatcherQueueBytesMax) {
-    fall_back(watcher, event->mod);
+    handle_overflow(watcher, event->mod);
     return;
   }
   SharedBytes& bytes = watcher->prev_kv ? encoded.with_previous : encoded.plain;
@@ -91,25 +91,25 @@ void WatchHub::enqueue(Watcher* watcher, const Version* event, Encoded& encoded)
   }
   watcher->queued_bytes += bytes.size();
   watcher->queue.push_back({bytes, event->mod});
-  watcher->flowed = true;
-  watcher->stream->pend(watcher);
-  await_seal(watcher->stream);
+  watcher->had_recent_events = true;
+  watcher->stream->add_pending(watcher);
+  await_complete_revision(watcher->stream);
 }
 
-void WatchHub::take_back(Watcher* watcher, int64_t revision) {
+void WatchHub::unqueue_revision(Watcher* watcher, int64_t revision) {
   while (watcher->queued() > 0 && watcher->queue.back().revision == revision) {
     watcher->queued_bytes -= watcher->queue.back().event.size();
     watcher->queue.pop_back();
   }
 }
 
-// The watcher cannot take `revision` now: what it got of it is taken back. With something to send before, it is blocked
-// until that is sent; otherwise the revision alone is too much for a queue and is streamed.
-void WatchHub::fall_back(Watcher* watcher, int64_t revision) {
-  take_back(watcher, revision);
+// Handles a revision that does not fit in the watcher's queue by removing its events again. If earlier events are
+// queued, the watcher is blocked until they are sent. Otherwise the revision alone is too large and is streamed.
+void WatchHub::handle_overflow(Watcher* watcher, int64_t revision) {
+  unqueue_revision(watcher, revision);
   remove(watcher);
   watcher->next_revision = revision;
-  ++watcher->stream->unsynced_;
+  ++watcher->stream->unsynced_count_;
   if (watcher->queued() > 0) {
     REACHED(keyspace_watch_blocked);
     watcher->state = Watcher::State::kBlocked;
@@ -117,11 +117,11 @@ void WatchHub::fall_back(Watcher* watcher, int64_t revision) {
   }
   REACHED(keyspace_watch_streams_revision);
   watcher->state = Watcher::State::kStreaming;
-  watcher->streaming_at = store_.first_event(revision);
+  watcher->streaming_ordinal = store_.first_event(revision);
   store_.pin(revision);
-  ++watcher->stream->streaming_;
-  watcher->flowed = true;
-  watcher->stream->pend(watcher);
+  ++watcher->stream->streaming_count_;
+  watcher->had_recent_events = true;
+  watcher->stream->add_pending(watcher);
   set_ready(watcher->stream);
 }
 
@@ -146,7 +146,7 @@ void WatchHub::wait(Watcher* watcher, int64_t next_revision) {
   watcher->next_revision = next_revision;
   watcher->state = Watcher::State::kWaiting;
   waiting_.emplace(std::pair(next_revision, watcher->serial), watcher);
-  ++watcher->stream->unsynced_;
+  ++watcher->stream->unsynced_count_;
 }
 
 void WatchHub::remove(Watcher* watcher) {
@@ -158,26 +158,26 @@ void WatchHub::remove(Watcher* watcher) {
       break;
     case Watcher::State::kWaiting:
       waiting_.erase({watcher->next_revision, watcher->serial});
-      --watcher->stream->unsynced_;
+      --watcher->stream->unsynced_count_;
       break;
     case Watcher::State::kSweeping:
       sweeping_.remove(watcher, watcher->range());
-      --watcher->stream->unsynced_;
+      --watcher->stream->unsynced_count_;
       break;
     case Watcher::State::kBlocked:
-      --watcher->stream->unsynced_;
+      --watcher->stream->unsynced_count_;
       break;
     case Watcher::State::kStreaming:
       store_.unpin(watcher->next_revision);
-      --watcher->stream->streaming_;
-      --watcher->stream->unsynced_;
+      --watcher->stream->streaming_count_;
+      --watcher->stream->unsynced_count_;
       break;
   }
   watcher->state = Watcher::State::kIdle;
 }
 
-// Those whose next revision lies above all that was swept and not above `revision` have missed nothing: they join. The
-// others wait for the next sweep.
+// Adds to the sweep the waiting watchers whose next revision is in (swept_through_, revision], since they have missed
+// nothing. The others keep waiting.
 void WatchHub::join_sweep(int64_t revision) {
   auto at = waiting_.lower_bound({swept_through_ + 1, 0});
   while (at != waiting_.end() && at->first.first <= revision) {
@@ -188,7 +188,7 @@ void WatchHub::join_sweep(int64_t revision) {
   }
 }
 
-// History is read to its end: who swept is synced. True when all are, or no event came in between.
+// Marks the sweeping watchers as synced once the sweep has read all history. Returns false if `units` ran out.
 bool WatchHub::end_sweep(uint32_t& units) {
   while (WatchLinks* links = sweeping_.any()) {
     if (units == 0) return false;
@@ -209,43 +209,43 @@ bool WatchHub::sweep(uint32_t units) {
   if (waiting_.empty() && sweeping_.empty()) {
     sweep_active_ = false;
     sweeping_revision_ = 0;
-    seal_touched();
+    wake_awaiting_streams();
     return false;
   }
   while (units > 0) {
     if (!sweep_active_) {
-      // Who wants what is compacted is told so, after what it has been given already.
+      // Watchers whose next revision is compacted are canceled, after their queued events have been sent.
       while (!waiting_.empty() && waiting_.begin()->first.first < store_.floor()) {
         if (units == 0) return true;
         --units;
         Watcher* watcher = waiting_.begin()->second;
         remove(watcher);
         watcher->compacted = true;
-        watcher->stream->pend(watcher);
+        watcher->stream->add_pending(watcher);
         set_ready(watcher->stream);
       }
       if (waiting_.empty()) return true;
       swept_through_ = waiting_.begin()->first.first - 1;
-      sweep_at_ = store_.first_event(swept_through_ + 1);
+      sweep_ordinal_ = store_.first_event(swept_through_ + 1);
       sweep_active_ = true;
     }
     if (swept_through_ + 1 < store_.floor() && sweeping_revision_ < store_.floor()) {
-      // The floor overtook the sweep: its watchers wait again, and are told.
+      // Compaction overtook the sweep. Its watchers go back to waiting, where they are checked for compaction.
       REACHED(keyspace_sweep_overtaken);
       while (WatchLinks* links = sweeping_.any()) {
         if (units == 0) return true;
         --units;
         Watcher* watcher = static_cast<Watcher*>(links);
-        take_back(watcher, sweeping_revision_);
+        unqueue_revision(watcher, sweeping_revision_);
         remove(watcher);
         wait(watcher, swept_through_ + 1);
       }
       sweep_active_ = false;
       sweeping_revision_ = 0;
-      seal_touched();
+      wake_awaiting_streams();
       continue;
     }
-    if (sweep_at_ == store_.events_end()) {
+    if (sweep_ordinal_ == store_.events_end()) {
       int64_t visible = store_.visible();
       join_sweep(visible);
       swept_through_ = visible;
@@ -253,19 +253,19 @@ bool WatchHub::sweep(uint32_t units) {
       if (waiting_.empty()) return true;
       continue;
     }
-    const Version* event = store_.event(sweep_at_);
+    const Version* event = store_.event(sweep_ordinal_);
     if (sweeping_revision_ == 0) {
       join_sweep(event->mod);
       sweeping_revision_ = event->mod;
-      sweeping_large_ = is_large(sweep_at_, event->mod);
+      sweeping_large_ = is_large(sweep_ordinal_, event->mod);
     }
     --units;
-    if (!sweeping_.empty()) give(event, sweeping_, sweeping_large_, units);
-    ++sweep_at_;
-    if (sweep_at_ == store_.events_end() || store_.event(sweep_at_)->mod != event->mod) {
+    if (!sweeping_.empty()) deliver(event, sweeping_, sweeping_large_, units);
+    ++sweep_ordinal_;
+    if (sweep_ordinal_ == store_.events_end() || store_.event(sweep_ordinal_)->mod != event->mod) {
       swept_through_ = sweeping_revision_;
       sweeping_revision_ = 0;
-      seal_touched();
+      wake_awaiting_streams();
     }
   }
   return true;
@@ -284,7 +284,7 @@ std::vector<WatchStream*> WatchHub::take_ready() {
 
 void WatchHub::forget(WatchStream* stream) {
   if (stream->ready_) std::erase(ready_, stream);
-  if (stream->touched_) std::erase(touched_, stream);
+  if (stream->awaiting_revision_) std::erase(awaiting_revision_, stream);
 }
 
 }  // namespace conclave::keyspace

@@ -1,10 +1,12 @@
-// All watchers of one replica: gives each event of each published revision to those who watch its key, and lets those
-// that are behind catch up from history together. Not part of the replicated state. One thread; bounded work per call.
+// WatchHub delivers published events to the watchers of one replica and lets lagging watchers catch up from history. It
+// is not replicated and not thread-safe, and does bounded work per call.
 //
-// A watcher is synced (gets events as they are published), waiting (behind, or fallen behind because its queue was
-// full), sweeping (one of those for whom history is being read right now), blocked (its queue is full; it waits once
-// that is sent) or streaming (it reads one large revision itself, while its stream sends it). One sweep serves all who
-// wait: the log is read once, however many are behind, and none that is synced pays for it.
+// A watcher is in one of these states:
+// - synced: it receives events as they are published.
+// - waiting: it lags and waits for a sweep, which is one pass over the history shared by all lagging watchers.
+// - sweeping: it receives events from the current sweep.
+// - blocked: its queue is full. It starts waiting once the queue has been sent.
+// - streaming: its stream reads one large revision directly from the store.
 #pragma once
 
 #include <cstdint>
@@ -31,7 +33,7 @@ struct Watcher : WatchLinks {
   enum class State : uint8_t { kIdle, kSynced, kWaiting, kSweeping, kBlocked, kStreaming };
   WatchStream* stream = nullptr;
   int64_t id = 0;
-  uint64_t serial = 0;  // the order of creation in the hub: ties are broken by it, never by address
+  uint64_t serial = 0;  // creation order, used to break ties deterministically
   std::string begin;
   std::string end;
   KeyRange::Kind kind = KeyRange::Kind::kPoint;
@@ -41,14 +43,14 @@ struct Watcher : WatchLinks {
   bool prev_kv = false;
   bool fragment = false;
   bool progress_notify = false;
-  bool flowed = false;         // events since the last progress tick
-  bool in_pending = false;     // its stream will look at it
-  bool compacted = false;      // what it wants next is gone: to be canceled once its queue is empty
-  int64_t start_revision = 0;  // as asked; 0: from now on
-  // The first revision it has not been given. While sweeping or synced it may lag; what is below was given or not
-  // wanted.
+  bool had_recent_events = false;  // whether events were sent since the last progress tick
+  bool in_pending = false;         // whether the watcher is in its stream's pending queue
+  bool compacted = false;          // the next revision is compacted, so cancel the watcher once its queue is empty
+  int64_t start_revision = 0;      // as requested; 0 means new events only
+  // All matching events below this revision have been queued. The value may lag while the watcher is sweeping or
+  // synced.
   int64_t next_revision = 0;
-  uint64_t streaming_at = 0;  // ordinal of the next event to look at, while streaming
+  uint64_t streaming_ordinal = 0;  // ordinal of the next event to look at, while streaming
   std::vector<QueuedEvent> queue;
   size_t queue_begin = 0;
   size_t queued_bytes = 0;
@@ -64,57 +66,59 @@ class WatchHub {
   WatchHub(const WatchHub&) = delete;
   WatchHub& operator=(const WatchHub&) = delete;
 
-  // By Execution, for each revision in order: begin, every event, end.
+  // For each published revision, Execution calls begin_revision(), dispatch() for every event, then end_revision().
   void begin_revision(int64_t revision, uint64_t first_ordinal);
   void dispatch(const Version* event, uint32_t& units);
   void end_revision();
   [[nodiscard]] bool is_dispatching() const { return dispatching_ != 0; }
-  // After a snapshot was loaded: nothing to dispatch up to the visible revision.
+  // Treats all visible revisions as dispatched. Call this after loading a snapshot.
   void restart() { dispatched_through_ = store_.visible(); }
 
-  // Lets watchers catch up. False if nobody is behind. Only between commands.
+  // Lets lagging watchers catch up from history. Returns false if there are none. Call it only between commands.
   bool sweep(uint32_t units);
 
-  // Streams with something to send, each once; the caller asks them.
+  // Returns and clears the list of streams that have responses to send.
   [[nodiscard]] std::vector<WatchStream*> take_ready();
   [[nodiscard]] bool has_ready() const { return !ready_.empty(); }
 
   [[nodiscard]] size_t synced() const { return synced_.size(); }
   [[nodiscard]] size_t behind() const { return waiting_.size() + sweeping_.size(); }
 
-  // For WatchStream.
-  void add(Watcher* watcher);     // by its next_revision
-  void remove(Watcher* watcher);  // from wherever it is
+  // The remaining functions are called by WatchStream.
+  void add(Watcher* watcher);  // as synced or waiting, depending on its next_revision
+  void remove(Watcher* watcher);
   void wait(Watcher* watcher, int64_t next_revision);
-  void unblock(Watcher* watcher);  // its queue is empty
+  void unblock(Watcher* watcher);  // call when a blocked watcher's queue has drained
   void set_ready(WatchStream* stream);
   void forget(WatchStream* stream);
-  // Whether all events of a revision are in this watcher's queue: until then none may be sent. What a sweep is in the
-  // middle of, synced watchers were given whole when it was dispatched.
-  [[nodiscard]] bool is_sealed(const Watcher* watcher, int64_t revision) const {
+  // Returns whether all events of `revision` have been queued for the watcher. None may be sent before that. A revision
+  // that a sweep has only partly read is still complete for synced watchers.
+  [[nodiscard]] bool is_revision_complete(const Watcher* watcher, int64_t revision) const {
     return revision != (watcher->state == Watcher::State::kSweeping ? sweeping_revision_ : dispatching_);
   }
-  // The stream has something to send that waits for a revision to be whole: it is ready once one is.
-  void await_seal(WatchStream* stream);
-  // Everything visible was given to every synced watcher.
-  [[nodiscard]] bool is_quiet() const { return dispatching_ == 0 && dispatched_through_ == store_.visible(); }
+  // Marks the stream ready the next time a revision has been completely queued.
+  void await_complete_revision(WatchStream* stream);
+  // Returns whether every visible event has been dispatched to the synced watchers.
+  [[nodiscard]] bool is_fully_dispatched() const {
+    return dispatching_ == 0 && dispatched_through_ == store_.visible();
+  }
   [[nodiscard]] Store& store() { return store_; }
   [[nodiscard]] uint64_t next_serial() { return ++serial_; }
 
  private:
-  // The encodings of the event at hand, made when the first watcher wants them.
-  struct Encoded {
+  // The encodings of the current event, built on first use.
+  struct EventEncodings {
     SharedBytes plain;
     SharedBytes with_previous;
   };
-  void give(const Version* event, WatchRegistry& registry, bool large, uint32_t& units);
-  void enqueue(Watcher* watcher, const Version* event, Encoded& encoded);
-  static void take_back(Watcher* watcher, int64_t revision);
-  void fall_back(Watcher* watcher, int64_t revision);
+  void deliver(const Version* event, WatchRegistry& registry, bool large, uint32_t& units);
+  void enqueue(Watcher* watcher, const Version* event, EventEncodings& encoded);
+  static void unqueue_revision(Watcher* watcher, int64_t revision);
+  void handle_overflow(Watcher* watcher, int64_t revision);
   void join_sweep(int64_t revision);
   bool end_sweep(uint32_t& units);
   [[nodiscard]] bool is_large(uint64_t first_ordinal, int64_t revision) const;
-  void seal_touched();
+  void wake_awaiting_streams();
 
   Store& store_;
   WatchRegistry synced_;
@@ -124,13 +128,13 @@ class WatchHub {
   int64_t dispatching_ = 0;  // the revision being dispatched, 0 if none
   bool dispatching_large_ = false;
   bool sweep_active_ = false;
-  uint64_t sweep_at_ = 0;          // ordinal of the next event to read
+  uint64_t sweep_ordinal_ = 0;     // ordinal of the next event to read
   int64_t swept_through_ = 0;      // all events up to here were read
-  int64_t sweeping_revision_ = 0;  // in the middle of it, 0 if not
+  int64_t sweeping_revision_ = 0;  // the revision that the sweep has partly read, or 0
   bool sweeping_large_ = false;
   std::vector<WatchGroup*> found_;
   std::vector<WatchStream*> ready_;
-  std::vector<WatchStream*> touched_;  // got events of a revision that is not sealed yet, or asked while one was not
+  std::vector<WatchStream*> awaiting_revision_;  // streams to mark ready when the current revision is complete
   uint64_t serial_ = 0;
   std::string scratch_;
 };

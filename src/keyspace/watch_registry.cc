@@ -5,7 +5,7 @@
 namespace conclave::keyspace {
 namespace {
 
-KeyRange range_of(const RangeGroup& group) {
+KeyRange random_range(const RangeGroup& group) {
   return {group.begin, group.end, group.kind};
 }
 
@@ -89,11 +89,11 @@ void WatchRegistry::remove(WatchLinks* watcher, const KeyRange& range) {
 }
 
 void WatchRegistry::update(RangeGroup* group) {
-  group->farthest = group;
-  if (group->left != nullptr && reaches(group->left->farthest, group->farthest))
-    group->farthest = group->left->farthest;
-  if (group->right != nullptr && reaches(group->right->farthest, group->farthest)) {
-    group->farthest = group->right->farthest;
+  group->max_end_group = group;
+  if (group->left != nullptr && reaches(group->left->max_end_group, group->max_end_group))
+    group->max_end_group = group->left->max_end_group;
+  if (group->right != nullptr && reaches(group->right->max_end_group, group->max_end_group)) {
+    group->max_end_group = group->right->max_end_group;
   }
 }
 
@@ -120,7 +120,7 @@ RangeGroup* WatchRegistry::insert(RangeGroup* root, RangeGroup* group) {
     update(group);
     return group;
   }
-  if (order(*root, range_of(*group)) > 0) {
+  if (order(*root, random_range(*group)) > 0) {
     root->left = insert(root->left, group);
     if (root->left->priority > root->priority) return rotate_right(root);
   } else {
@@ -133,7 +133,7 @@ RangeGroup* WatchRegistry::insert(RangeGroup* root, RangeGroup* group) {
 
 RangeGroup* WatchRegistry::erase(RangeGroup* root, RangeGroup* group) {
   ASSERT(root != nullptr);
-  int side = order(*root, range_of(*group));
+  int side = order(*root, random_range(*group));
   if (side > 0) {
     root->left = erase(root->left, group);
   } else if (side < 0) {
@@ -155,8 +155,8 @@ RangeGroup* WatchRegistry::erase(RangeGroup* root, RangeGroup* group) {
 
 void WatchRegistry::find_in(RangeGroup* root, ByteView key, std::vector<WatchGroup*>& out) {
   while (root != nullptr) {
-    // Nothing below reaches the key.
-    if (root->farthest->kind != KeyRange::Kind::kFrom && key >= root->farthest->end) return;
+    // Every range in this subtree ends before the key.
+    if (root->max_end_group->kind != KeyRange::Kind::kFrom && key >= root->max_end_group->end) return;
     find_in(root->left, key, out);
     if (key < root->begin) return;
     if (root->kind == KeyRange::Kind::kFrom || key < root->end) out.push_back(root);

@@ -1,6 +1,6 @@
-// Who watches a key: watchers grouped by exactly what they watch, single keys in a hash table, ranges in an interval
-// tree. Finding the groups of an event costs a look-up plus the logarithm of the number of distinct ranges plus the
-// groups found; how many watchers there are plays no part. Does not own the watchers. One thread.
+// An index from keys to watchers. Watchers of the same key or range form a group; single keys are in a hash table and
+// ranges in an interval tree. A lookup costs O(log(distinct ranges) + groups found), regardless of the number of
+// watchers. The registry does not own the watchers and is not thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -16,7 +16,7 @@ namespace conclave::keyspace {
 
 struct WatchGroup;
 
-// What the registry knows of a watcher: its links.
+// The intrusive list node by which a watcher belongs to a group.
 struct WatchLinks {
   WatchGroup* group = nullptr;
   WatchLinks* next = nullptr;
@@ -28,15 +28,16 @@ struct WatchGroup {
   WatchLinks* first = nullptr;
 };
 
-// A node of the interval tree: a treap ordered by (begin, end), each node with the farthest end below it.
+// A node of the interval tree, which is a treap ordered by (begin, end). Each node tracks the greatest end in its
+// subtree.
 struct RangeGroup : WatchGroup {
   std::string begin;
-  std::string end;  // of an interval
+  std::string end;  // used by kInterval only
   KeyRange::Kind kind = KeyRange::Kind::kFrom;
   RangeGroup* left = nullptr;
   RangeGroup* right = nullptr;
   uint64_t priority = 0;
-  const RangeGroup* farthest = nullptr;
+  const RangeGroup* max_end_group = nullptr;
 };
 
 class WatchRegistry {
@@ -47,13 +48,13 @@ class WatchRegistry {
   ~WatchRegistry();
 
   void add(WatchLinks* watcher, const KeyRange& range);
-  // `range` as it was added.
+  // `range` must be the range that was passed to add().
   void remove(WatchLinks* watcher, const KeyRange& range);
   [[nodiscard]] bool empty() const { return size_ == 0; }
   [[nodiscard]] size_t size() const { return size_; }
   // Appends the groups whose range holds `key`. They stay valid while they have watchers.
   void find(ByteView key, std::vector<WatchGroup*>& out) const;
-  // Some watcher, or nullptr.
+  // Returns an arbitrary watcher, or null if there is none.
   [[nodiscard]] WatchLinks* any() const;
 
  private:
@@ -70,7 +71,7 @@ class WatchRegistry {
   static void find_in(RangeGroup* root, ByteView key, std::vector<WatchGroup*>& out);
   static void free_tree(RangeGroup* root);
 
-  // Iterated only by any(): no order reaches an output.
+  // Only any() iterates over this map, so its order never affects the output.
   std::unordered_map<std::string, WatchGroup, Hash, std::equal_to<>> points_;
   RangeGroup* root_ = nullptr;
   uint64_t groups_made_ = 0;

@@ -15,23 +15,23 @@ WatchStream::~WatchStream() {
 }
 
 bool WatchStream::takes_requests() const {
-  return control_.size() < kStreamControlMax;
+  return control_responses_.size() < kControlResponsesMax;
 }
 
-void WatchStream::push(Control control) {
-  control_.push_back(std::move(control));
+void WatchStream::push(ControlResponse control) {
+  control_responses_.push_back(std::move(control));
   hub_.set_ready(this);
 }
 
-void WatchStream::pend(Watcher* watcher) {
+void WatchStream::add_pending(Watcher* watcher) {
   if (watcher->in_pending) return;
   watcher->in_pending = true;
   pending_.push_back(watcher);
 }
 
-// One that has more to say: behind the others, unless its response goes on.
-void WatchStream::pend_again(Watcher* watcher) {
-  if (in_parts_ != watcher) return pend(watcher);
+// Requeues a watcher that has more to send: at the front if its response is partly sent, otherwise at the back.
+void WatchStream::requeue(Watcher* watcher) {
+  if (fragmenting_watcher_ != watcher) return add_pending(watcher);
   watcher->in_pending = true;
   pending_.push_front(watcher);
 }
@@ -82,11 +82,11 @@ void WatchStream::create(const WatchCreate& request) {
   watcher->prev_kv = request.prev_kv;
   watcher->fragment = request.fragment;
   watcher->progress_notify = request.progress_notify;
-  // "Next event" is the one after the revision the answer's header names.
+  // Without a start revision, the watch begins right after the revision in the header of the create response.
   int64_t visible = hub_.store().visible();
   watcher->next_revision = request.start_revision == 0 ? visible + 1 : request.start_revision;
   watcher->start_revision = request.start_revision;
-  if (request.start_revision > visible) starts_ahead_.insert(request.start_revision);
+  if (request.start_revision > visible) future_starts_.insert(request.start_revision);
   watchers_.emplace(id, std::move(owned));
   push({.revision = visible, .watch_id = id, .created = true});
   hub_.add(watcher);
@@ -95,36 +95,36 @@ void WatchStream::create(const WatchCreate& request) {
 void WatchStream::drop(Watcher* watcher) {
   hub_.remove(watcher);
   if (watcher->in_pending) std::erase(pending_, watcher);
-  if (building_ == watcher) {
-    building_ = nullptr;
-    built_ = {};
+  if (building_watcher_ == watcher) {
+    building_watcher_ = nullptr;
+    partial_response_ = {};
   }
-  if (in_parts_ == watcher) in_parts_ = nullptr;
-  if (const auto start = starts_ahead_.find(watcher->start_revision); start != starts_ahead_.end()) {
-    starts_ahead_.erase(start);
+  if (fragmenting_watcher_ == watcher) fragmenting_watcher_ = nullptr;
+  if (const auto start = future_starts_.find(watcher->start_revision); start != future_starts_.end()) {
+    future_starts_.erase(start);
   }
   watchers_.erase(watcher->id);
-  hub_.set_ready(this);  // a progress request may have waited for it
+  hub_.set_ready(this);  // a progress request may have been waiting for this watcher
 }
 
 void WatchStream::cancel(int64_t watch_id) {
   auto at = watchers_.find(watch_id);
   if (at == watchers_.end()) return;
-  const bool in_parts = in_parts_ == at->second.get();
+  const bool in_parts = fragmenting_watcher_ == at->second.get();
   drop(at->second.get());
-  Control control{.revision = hub_.store().visible(), .watch_id = watch_id, .canceled = true};
+  ControlResponse control{.revision = hub_.store().visible(), .watch_id = watch_id, .canceled = true};
   if (!in_parts) return push(std::move(control));
-  // It ends a response that is without its last part, and so comes before all else.
+  // The cancellation terminates an unfinished fragmented response, so it must be sent before anything else.
   REACHED(keyspace_watch_canceled_in_parts);
-  control_.push_front(std::move(control));
+  control_responses_.push_front(std::move(control));
   hub_.set_ready(this);
 }
 
-bool WatchStream::begins_ahead() {
-  while (!starts_ahead_.empty() && *starts_ahead_.begin() <= hub_.store().visible()) {
-    starts_ahead_.erase(starts_ahead_.begin());
+bool WatchStream::has_future_start() {
+  while (!future_starts_.empty() && *future_starts_.begin() <= hub_.store().visible()) {
+    future_starts_.erase(future_starts_.begin());
   }
-  return !starts_ahead_.empty();
+  return !future_starts_.empty();
 }
 
 void WatchStream::request_progress() {
@@ -133,13 +133,13 @@ void WatchStream::request_progress() {
 }
 
 void WatchStream::progress_tick() {
-  if (!hub_.is_quiet()) return;
+  if (!hub_.is_fully_dispatched()) return;
   for (auto& [id, watcher] : watchers_) {
     if (!watcher->progress_notify) continue;
-    if (std::exchange(watcher->flowed, false)) continue;
-    // Behind, or with events still to send: a note now would run ahead of them.
+    if (std::exchange(watcher->had_recent_events, false)) continue;
+    // If the watcher lags or has queued events, a progress notification would overtake them.
     if (watcher->state != Watcher::State::kSynced || watcher->queued() > 0 || !takes_requests()) continue;
-    // A client resumes behind the revision of a note: below the start it asked for there is nothing to tell.
+    // A client resumes after the notified revision, so do not notify below the start revision that it requested.
     if (watcher->start_revision > hub_.store().visible()) continue;
     push({.revision = hub_.store().visible(), .watch_id = id});
   }
@@ -147,10 +147,10 @@ void WatchStream::progress_tick() {
 
 bool WatchStream::next(uint32_t& units, WatchResponse& out) {
   bool more = false;
-  if (building_ != nullptr) return next_of(building_, units, out, more);
-  if (in_parts_ == nullptr && !control_.empty()) {
-    Control control = std::move(control_.front());
-    control_.pop_front();
+  if (building_watcher_ != nullptr) return next_response_for(building_watcher_, units, out, more);
+  if (fragmenting_watcher_ == nullptr && !control_responses_.empty()) {
+    ControlResponse control = std::move(control_responses_.front());
+    control_responses_.pop_front();
     out.revision = Revision(control.revision);
     out.body.clear();
     append_int64_field(out.body, 2, control.watch_id);
@@ -160,26 +160,27 @@ bool WatchStream::next(uint32_t& units, WatchResponse& out) {
     append_bytes_field(out.body, 6, control.reason);
     return true;
   }
-  // Each pending watcher gets its turn; one that has more goes to the back, but for one whose response goes on.
+  // Serve the pending watchers round-robin, except that a fragmented response is finished first.
   for (size_t turns = pending_.size(); turns > 0; --turns) {
     if (units == 0) return false;
     Watcher* watcher = pending_.front();
     pending_.pop_front();
     watcher->in_pending = false;
-    bool produced = next_of(watcher, units, out, more);
-    if (produced || building_ != nullptr) return produced;
+    bool produced = next_response_for(watcher, units, out, more);
+    if (produced || building_watcher_ != nullptr) return produced;
   }
-  // As in etcd a request is not answered where a watch of the stream begins at a revision still to come.
-  if (progress_requests_ > 0 && begins_ahead()) progress_requests_ = 0;
-  if (progress_requests_ > 0 && unsynced_ == 0 && pending_.empty() && hub_.is_quiet()) {
+  // As in etcd, progress requests are dropped while a watcher of the stream starts at a future revision.
+  if (progress_requests_ > 0 && has_future_start()) progress_requests_ = 0;
+  if (progress_requests_ > 0 && unsynced_count_ == 0 && pending_.empty() && hub_.is_fully_dispatched()) {
     --progress_requests_;
     out.revision = Revision(hub_.store().visible());
     out.body.clear();
     append_int64_field(out.body, 2, -1);
     return true;
   }
-  // Asked for while a command is being dispatched: answered after it. What else may hold it back names us ready itself.
-  if (progress_requests_ > 0 && !hub_.is_quiet()) hub_.await_seal(this);
+  // A progress request made during a dispatch is answered after it. The other causes of delay wake the stream
+  // themselves.
+  if (progress_requests_ > 0 && !hub_.is_fully_dispatched()) hub_.await_complete_revision(this);
   return false;
 }
 
@@ -188,37 +189,37 @@ void WatchStream::begin_response(const Watcher* watcher, WatchResponse& out) {
   append_int64_field(out.body, 2, watcher->id);
 }
 
-// What one watcher has to say. With `building_` set afterwards it is in the middle of a response.
-bool WatchStream::next_of(Watcher* watcher, uint32_t& units, WatchResponse& out, bool& more) {
+// Produces one watcher's next response. If building_watcher_ is set afterwards, the response is only partly built.
+bool WatchStream::next_response_for(Watcher* watcher, uint32_t& units, WatchResponse& out, bool& more) {
   more = false;
   if (watcher->queued() > 0) {
     bool produced = take_queued(watcher, out);
     if (watcher->queued() > 0) {
-      // The rest of a split response, or a revision whose events are not all here yet.
-      pend_again(watcher);
-      if (!is_sealed_front(watcher)) hub_.await_seal(this);
+      // The queue still holds the rest of a split response, or an incomplete revision.
+      requeue(watcher);
+      if (!is_front_revision_complete(watcher)) hub_.await_complete_revision(this);
     } else if (watcher->state == Watcher::State::kBlocked) {
       hub_.unblock(watcher);
     } else if (watcher->compacted) {
-      pend(watcher);
+      add_pending(watcher);
     }
     units -= std::min<uint32_t>(units, 1 + static_cast<uint32_t>(out.body.size() / 1024));
     return produced;
   }
   if (watcher->compacted) {
-    Control control{.revision = hub_.store().visible(),
-                    .watch_id = watcher->id,
-                    .canceled = true,
-                    .compact_revision = hub_.store().floor()};
+    ControlResponse control{.revision = hub_.store().visible(),
+                            .watch_id = watcher->id,
+                            .canceled = true,
+                            .compact_revision = hub_.store().floor()};
     drop(watcher);
     push(std::move(control));
     return next(units, out);
   }
   if (watcher->state != Watcher::State::kStreaming) return false;
-  if (building_ == nullptr) {
-    building_ = watcher;
-    begin_response(watcher, built_);
-    built_.revision = Revision(watcher->next_revision);
+  if (building_watcher_ == nullptr) {
+    building_watcher_ = watcher;
+    begin_response(watcher, partial_response_);
+    partial_response_.revision = Revision(watcher->next_revision);
   }
   bool finished = false;
   bool produced = stream_revision(watcher, units, out, finished);
@@ -229,25 +230,25 @@ bool WatchStream::next_of(Watcher* watcher, uint32_t& units, WatchResponse& out,
     hub_.add(watcher);
     hub_.set_ready(this);
   } else if (produced) {
-    pend_again(watcher);
+    requeue(watcher);
   }
   return produced;
 }
 
-bool WatchStream::is_sealed_front(const Watcher* watcher) const {
-  return hub_.is_sealed(watcher, watcher->queue[watcher->queue_begin].revision);
+bool WatchStream::is_front_revision_complete(const Watcher* watcher) const {
+  return hub_.is_revision_complete(watcher, watcher->queue[watcher->queue_begin].revision);
 }
 
-// A response of all whole revisions in the queue; split, if the watcher wants that, at the last revision that fits, or
-// within one that does not fit alone.
+// Builds a response from the complete revisions in the queue. If the watcher allows fragments, the response ends after
+// the last revision that fits, or inside a revision that is too large by itself.
 bool WatchStream::take_queued(Watcher* watcher, WatchResponse& out) {
-  if (!is_sealed_front(watcher)) return false;
+  if (!is_front_revision_complete(watcher)) return false;
   begin_response(watcher, out);
   size_t at = watcher->queue_begin;
-  size_t whole = at;  // entries before it are whole revisions
+  size_t whole = at;  // the end of the last complete revision in the queue
   size_t whole_size = out.body.size();
   bool split = false;
-  for (; at < watcher->queue.size() && hub_.is_sealed(watcher, watcher->queue[at].revision); ++at) {
+  for (; at < watcher->queue.size() && hub_.is_revision_complete(watcher, watcher->queue[at].revision); ++at) {
     const QueuedEvent& event = watcher->queue[at];
     if (at > watcher->queue_begin && event.revision != watcher->queue[at - 1].revision) {
       whole = at;
@@ -266,7 +267,7 @@ bool WatchStream::take_queued(Watcher* watcher, WatchResponse& out) {
     append_message_field(out.body, 11, event.event.view());
   }
   append_bool_field(out.body, 7, split);
-  in_parts_ = split ? watcher : nullptr;
+  fragmenting_watcher_ = split ? watcher : nullptr;
   out.revision = Revision(watcher->queue[at - 1].revision);
   for (size_t i = watcher->queue_begin; i < at; ++i) {
     watcher->queued_bytes -= watcher->queue[i].event.size();
@@ -283,38 +284,38 @@ bool WatchStream::take_queued(Watcher* watcher, WatchResponse& out) {
   return true;
 }
 
-// Goes on building the response of one large revision. True if `out` is a response; `finished` when the revision is
-// over.
+// Continues building the response for one large revision. Returns true if `out` holds a response, and sets `finished`
+// at the end of the revision.
 bool WatchStream::stream_revision(Watcher* watcher, uint32_t& units, WatchResponse& out, bool& finished) {
   Store& store = hub_.store();
   KeyRange range = watcher->range();
   std::string raw;
   bool any = false;
   while (true) {
-    finished = watcher->streaming_at == store.events_end() ||
-               store.event(watcher->streaming_at)->mod != watcher->next_revision;
+    finished = watcher->streaming_ordinal == store.events_end() ||
+               store.event(watcher->streaming_ordinal)->mod != watcher->next_revision;
     if (finished) break;
     if (units == 0) return false;
     --units;
-    const Version* event = store.event(watcher->streaming_at);
+    const Version* event = store.event(watcher->streaming_ordinal);
     if (range.contains(event->key->bytes()) && watcher->wants(event)) {
       raw.clear();
       append_event(raw, store, event, watcher->prev_kv);
-      any = built_.body.size() > 16;  // more than the head
-      if (watcher->fragment && any && built_.body.size() + raw.size() > options_.fragment_bytes_max) {
+      any = partial_response_.body.size() > 16;  // whether the response already holds an event
+      if (watcher->fragment && any && partial_response_.body.size() + raw.size() > options_.fragment_bytes_max) {
         REACHED(keyspace_watch_fragment);
-        append_bool_field(built_.body, 7, true);
+        append_bool_field(partial_response_.body, 7, true);
         break;
       }
-      append_message_field(built_.body, 11, raw);
+      append_message_field(partial_response_.body, 11, raw);
       units -= std::min<uint32_t>(units, event->value_size / 1024);
     }
-    ++watcher->streaming_at;
+    ++watcher->streaming_ordinal;
   }
-  in_parts_ = finished ? nullptr : watcher;
-  out = std::move(built_);
-  built_ = {};
-  building_ = nullptr;
+  fragmenting_watcher_ = finished ? nullptr : watcher;
+  out = std::move(partial_response_);
+  partial_response_ = {};
+  building_watcher_ = nullptr;
   return true;
 }
 

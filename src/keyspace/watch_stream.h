@@ -1,7 +1,6 @@
-// The state machine of one watch stream: requests in, responses out, both values. Owns its watchers. Made and ended by
-// whoever owns the connection, on the replica's thread, while the keyspace lives; asked for responses when the hub
-// names it ready or after a request, as far as the connection takes them. Memory: what limits.h allows per watcher, and
-// the one response being built.
+// The state machine of one watch stream, which owns its watchers. The connection's owner creates it on the replica's
+// thread and must destroy it before the keyspace. The owner polls it after each request and whenever the hub reports it
+// ready, as far as flow control allows. Memory is bounded by the per-watcher limits in limits.h plus one response.
 #pragma once
 
 #include <cstdint>
@@ -21,7 +20,7 @@ struct WatchCreate {
   ByteView key;
   ByteView range_end;
   int64_t start_revision = 0;
-  int64_t watch_id = 0;  // 0: the stream picks one
+  int64_t watch_id = 0;  // 0 lets the stream choose an id
   bool progress_notify = false;
   bool no_put = false;
   bool no_delete = false;
@@ -30,16 +29,16 @@ struct WatchCreate {
 };
 
 struct WatchResponse {
-  // For the header: of the last event it carries. Clients resume from there, so it is ahead of no event that is still
-  // to be sent; without events it is the newest.
+  // The header's revision: that of the last event in the response, or the current revision if it has no events. Clients
+  // resume from it, so it must not be ahead of any unsent event.
   Revision revision;
-  std::string body;  // a WatchResponse without field 1
+  std::string body;  // a serialized etcd WatchResponse without its header
 };
 
 class WatchStream {
  public:
   struct Options {
-    // Where responses of watchers that asked for fragments are split: the API's largest request.
+    // The size at which responses are split for watchers that allow fragments. It equals the API's request size limit.
     size_t fragment_bytes_max = (size_t{3} << 20) / 2;
   };
   explicit WatchStream(WatchHub& hub) : WatchStream(hub, Options{}) {}
@@ -48,21 +47,23 @@ class WatchStream {
   WatchStream& operator=(const WatchStream&) = delete;
   ~WatchStream();
 
-  // While false the owner reads no requests: too many answers wait already.
+  // Returns false while too many responses are unsent. The owner must then stop reading requests.
   [[nodiscard]] bool takes_requests() const;
   void create(const WatchCreate& request);
-  // What etcd answers when the caller may not read the range.
+  // Rejects a create request as etcd does, for example when the client may not read the range.
   void refuse(ByteView cancel_reason);
   void cancel(int64_t watch_id);
   void request_progress();
-  // Every progress interval: notes to watchers that asked for them and had no events since the last.
+  // Queues a progress notification for each watcher that wants them and has had no events since the last tick.
   void progress_tick();
 
-  // The next response. False: nothing to send now, or `units` ran out in the middle of a large one (then has_more()).
+  // Produces the next response. Returns false if there is none, or if `units` ran out; has_more() is true in that case.
   [[nodiscard]] bool next(uint32_t& units, WatchResponse& out);
-  [[nodiscard]] bool has_more() const { return building_ != nullptr || !control_.empty() || !pending_.empty(); }
-  // In the middle of a large revision: the past is kept for it.
-  [[nodiscard]] bool holds_history() const { return streaming_ > 0; }
+  [[nodiscard]] bool has_more() const {
+    return building_watcher_ != nullptr || !control_responses_.empty() || !pending_.empty();
+  }
+  // Returns whether the stream pins history because it is partway through a large revision.
+  [[nodiscard]] bool holds_history() const { return streaming_count_ > 0; }
   [[nodiscard]] size_t watchers() const { return watchers_.size(); }
   template <class Visit>
   void each_range(Visit visit) const {
@@ -71,7 +72,7 @@ class WatchStream {
 
  private:
   friend class WatchHub;
-  struct Control {
+  struct ControlResponse {
     int64_t revision = 0;
     int64_t watch_id = 0;
     bool created = false;
@@ -79,38 +80,37 @@ class WatchStream {
     int64_t compact_revision = 0;
     std::string reason;
   };
-  void pend(Watcher* watcher);
-  void pend_again(Watcher* watcher);
-  void push(Control control);
+  void add_pending(Watcher* watcher);
+  void requeue(Watcher* watcher);
+  void push(ControlResponse control);
   void drop(Watcher* watcher);
-  bool next_of(Watcher* watcher, uint32_t& units, WatchResponse& out, bool& more);
-  [[nodiscard]] bool is_sealed_front(const Watcher* watcher) const;
+  bool next_response_for(Watcher* watcher, uint32_t& units, WatchResponse& out, bool& more);
+  [[nodiscard]] bool is_front_revision_complete(const Watcher* watcher) const;
   bool take_queued(Watcher* watcher, WatchResponse& out);
   bool stream_revision(Watcher* watcher, uint32_t& units, WatchResponse& out, bool& finished);
   static void begin_response(const Watcher* watcher, WatchResponse& out);
-  // Whether some watcher begins at a revision that the store has not reached: no progress may be told below it.
-  [[nodiscard]] bool begins_ahead();
+  // Returns whether a watcher starts at a future revision. Progress must not be reported below that revision.
+  [[nodiscard]] bool has_future_start();
 
   WatchHub& hub_;
   Options options_;
   std::map<int64_t, std::unique_ptr<Watcher>> watchers_;
   int64_t next_id_ = 0;
-  std::deque<Control> control_;
+  std::deque<ControlResponse> control_responses_;
   std::deque<Watcher*> pending_;
-  // Whose response is being sent in parts, the last of them still to come. Clients put parts together by their order
-  // alone, so nothing may come between. It is the first in pending_, or building_.
-  const Watcher* in_parts_ = nullptr;
-  // A response being built of a large revision.
-  Watcher* building_ = nullptr;
-  WatchResponse built_;
+  // The watcher whose fragmented response is partly sent, if any. Clients reassemble fragments by order alone, so
+  // nothing else may be sent in between. It is either the front of pending_ or building_watcher_.
+  const Watcher* fragmenting_watcher_ = nullptr;
+  // The watcher for which a response to a large revision is partly built, and that response.
+  Watcher* building_watcher_ = nullptr;
+  WatchResponse partial_response_;
   uint64_t progress_requests_ = 0;
-  std::multiset<int64_t>
-      starts_ahead_;  // revisions that watchers asked to begin at, above the newest when last looked at
-  // For the hub.
-  size_t unsynced_ = 0;
-  size_t streaming_ = 0;  // watchers that pin a revision
+  std::multiset<int64_t> future_starts_;  // start revisions that were in the future when last checked
+  // The remaining fields are maintained by WatchHub.
+  size_t unsynced_count_ = 0;
+  size_t streaming_count_ = 0;  // watchers that pin a revision
   bool ready_ = false;
-  bool touched_ = false;
+  bool awaiting_revision_ = false;
 };
 
 }  // namespace conclave::keyspace

@@ -1,4 +1,4 @@
-// The watch: the stream's answers to the letter, then random streams and watchers against the list of all events.
+// Tests the exact responses of a watch stream, then checks random streams and watchers against the full event history.
 #include "keyspace/watch_stream.h"
 
 #include <map>
@@ -14,15 +14,15 @@
 #include "etcd/rpc.pb.h"
 #include "keyspace/keyspace.h"
 #include "keyspace/limits.h"
-#include "keyspace/model.h"
-#include "keyspace/test_commands.h"
+#include "keyspace/testing/model.h"
+#include "keyspace/testing/test_commands.h"
 
 namespace conclave::keyspace {
 namespace {
 
 class WatchTest : public testing::Test {
  protected:
-  // All responses there are to have now.
+  // Returns all responses that are available now.
   std::vector<etcdserverpb::WatchResponse> drain(WatchStream& stream, uint32_t units = UINT32_MAX) {
     std::vector<etcdserverpb::WatchResponse> out;
     WatchResponse response;
@@ -152,7 +152,7 @@ TEST_F(WatchTest, NoProgressIsToldBelowTheStartThatWasAskedFor) {
   stream.create({.key = "b", .start_revision = 4});
   stream.request_progress();
   stream.progress_tick();
-  EXPECT_EQ(drain(stream).size(), 2u);  // created
+  EXPECT_EQ(drain(stream).size(), 2u);  // the two create responses
   stream.cancel(1);
   EXPECT_EQ(drain(stream).size(), 1u);
   for (int i = 2; i <= 4; ++i) driver_.put("elsewhere", "");
@@ -174,8 +174,8 @@ TEST_F(WatchTest, ProgressWaitsForUndeliveredEvents) {
   stream.request_progress();
   uint32_t units = 1000;
   WatchResponse response;
-  ASSERT_TRUE(stream.next(units, response));  // created
-  // Behind: no progress, however often it is asked.
+  ASSERT_TRUE(stream.next(units, response));  // the create response
+  // A lagging stream reports no progress, however often it is polled.
   EXPECT_FALSE(stream.next(units, response));
   EXPECT_FALSE(stream.next(units, response));
   auto responses = drain(stream);
@@ -183,7 +183,7 @@ TEST_F(WatchTest, ProgressWaitsForUndeliveredEvents) {
   EXPECT_EQ(responses[0].events_size(), 1);
   EXPECT_EQ(responses[1].watch_id(), -1);
   EXPECT_EQ(responses[1].header().revision(), 2);
-  // An event that waits in the queue goes first.
+  // A queued event is sent before the progress response.
   driver_.put("a", "2");
   stream.request_progress();
   responses = drain(stream);
@@ -191,7 +191,7 @@ TEST_F(WatchTest, ProgressWaitsForUndeliveredEvents) {
   EXPECT_EQ(responses[0].events_size(), 1);
   EXPECT_EQ(responses[1].watch_id(), -1);
   EXPECT_EQ(responses[1].header().revision(), 3);
-  // Each request has an answer.
+  // Each progress request gets its own response.
   stream.request_progress();
   stream.request_progress();
   responses = drain(stream);
@@ -257,9 +257,9 @@ TEST_F(WatchTest, AnEventInTheMiddleOfALargeRevisionComesWhole) {
   }
 }
 
-// clientv3 puts parts together by their order, and drops what comes between them.
+// etcd's Go client reassembles fragments by their order and drops anything between them.
 TEST_F(WatchTest, NothingComesBetweenThePartsOfAResponse) {
-  for (const int keys : {6, 3000}) {  // queued, and read from history
+  for (const int keys : {6, 3000}) {  // 6 events are queued; 3000 are streamed from history
     WatchStream stream(driver_.keyspace.watches(), {.fragment_bytes_max = 1'000});
     stream.create({.key = "k/", .range_end = "k0", .prev_kv = true, .fragment = true});
     stream.create({.key = "other"});
@@ -278,12 +278,12 @@ TEST_F(WatchTest, NothingComesBetweenThePartsOfAResponse) {
     while (stream.next(units, response)) {
       ASSERT_TRUE(responses.emplace_back().ParseFromString(response.body));
       if (!responses.back().fragment() || std::exchange(asked, true)) continue;
-      // After the first part there is something to say to each of the others.
+      // After the first fragment, trigger an event, a create response and a progress response.
       driver_.put("other", "again");
       stream.create({.key = "more"});
       stream.request_progress();
     }
-    // Whatever else there is to say comes before the first part or after the last.
+    // All other responses must come before the first fragment or after the last.
     int parts = 0;
     int events = 0;
     for (size_t i = 0; i < responses.size(); ++i) {
@@ -322,7 +322,7 @@ TEST_F(WatchTest, ASlowWatcherIsBoundedAndLosesNothing) {
   WatchStream slow(driver_.keyspace.watches());
   slow.create({.key = "a"});
   for (int i = 0; i < 2000; ++i) driver_.put("a", fmt::format("{}", i));
-  // Nothing was taken: it is blocked, and sweeping does not spin on it.
+  // The stream was never read, so its watcher is blocked and the sweep must have nothing to do.
   EXPECT_FALSE(driver_.keyspace.watches().sweep(kSliceUnits));
   auto responses = drain(slow);
   int next = 0;
@@ -356,7 +356,7 @@ TEST_F(WatchTest, ARevisionTooBigForAQueueIsStreamed) {
   WatchStream stream(driver_.keyspace.watches());
   stream.create({.key = "a", .range_end = "z"});
   (void)drain(stream);
-  // Five puts of 200 KiB in one revision: more bytes than a queue takes, fewer events than a large revision has.
+  // Five puts of 200 KiB in one revision exceed a queue's byte limit but not its event limit.
   etcdserverpb::TxnRequest txn;
   for (int i = 0; i < 5; ++i) {
     auto* put = txn.add_success()->mutable_request_put();
@@ -371,7 +371,7 @@ TEST_F(WatchTest, ARevisionTooBigForAQueueIsStreamed) {
   EXPECT_EQ(responses[1].events_size(), 1);
 }
 
-// A sweep that stands in the middle of a revision is nothing to those who were given it when it was dispatched.
+// A sweep that pauses inside a revision must not delay synced watchers, which already have the whole revision.
 TEST_F(WatchTest, ASweepInTheMiddleOfARevisionHoldsUpNobodyElse) {
   WatchHub& hub = driver_.keyspace.watches();
   WatchStream synced(hub);
@@ -393,9 +393,9 @@ TEST_F(WatchTest, ASweepInTheMiddleOfARevisionHoldsUpNobodyElse) {
   etcdserverpb::WatchResponse message;
   ASSERT_TRUE(message.ParseFromString(response.body));
   EXPECT_EQ(message.events_size(), 5);
-  ASSERT_TRUE(behind.next(units, response));  // created
+  ASSERT_TRUE(behind.next(units, response));  // the create response
   EXPECT_FALSE(behind.next(units, response)) << "its revision is not whole";
-  // Another command's end is not this revision's: who is asked too early is named again.
+  // Another command wakes the stream before its revision is complete, so the stream must be woken again later.
   driver_.put("elsewhere", "1");
   for (const WatchStream* named : hub.take_ready()) {
     EXPECT_EQ(named, &behind);
@@ -440,22 +440,21 @@ TEST_F(WatchTest, ProgressAskedForDuringADispatchIsAnsweredAfterIt) {
   EXPECT_EQ(response.revision, driver_.keyspace.revision());
 }
 
-// Many streams, watchers that come and go, are slow or quick, start anywhere; every one must get exactly the events of
-// its range from its start to its end, in order, revisions whole. A stream is asked after a request, and else only when
-// the hub has named it.
+// Runs many streams with random watchers, speeds and start revisions. Every watcher must receive exactly the events of
+// its range, in order and in whole revisions. A stream is polled only after a request or when the hub reports it ready.
 TEST(WatchModel, EveryWatcherGetsExactlyItsEvents) {
   struct Expected {
     std::string key;
     std::string range_end;
-    int64_t start = 0;  // as asked
+    int64_t start = 0;  // the requested start revision
     int64_t from = 0;
     bool prev_kv = false;
     bool no_put = false;
     bool no_delete = false;
     bool partial = false;   // in the middle of a split response
-    int64_t delivered = 0;  // events
-    int64_t given = 0;      // revision of the last of them
-    int64_t last = 0;       // nothing at or below it may still come
+    int64_t delivered = 0;  // the number of events received
+    int64_t given = 0;      // the revision of the last event received
+    int64_t last = 0;       // no further event may have this revision or a lower one
     bool canceled = false;
   };
   uint64_t total = 0;
@@ -467,8 +466,8 @@ TEST(WatchModel, EveryWatcherGetsExactlyItsEvents) {
     struct Client {
       std::unique_ptr<WatchStream> stream;
       std::map<int64_t, Expected> watchers;
-      int64_t in_parts = -1;  // the watcher whose response goes on
-      bool asked = false;     // it may have something to send
+      int64_t in_parts = -1;  // the watcher whose fragmented response is unfinished
+      bool asked = false;     // whether the stream should be polled
     };
     std::vector<Client> clients(4);
     for (Client& client : clients) {
@@ -515,13 +514,13 @@ TEST(WatchModel, EveryWatcherGetsExactlyItsEvents) {
         Expected& watcher = found->second;
         if (response.canceled()) {
           EXPECT_GT(response.compact_revision(), 0);
-          // It had been given all below the floor that it was given, and the rest is gone.
+          // The watcher's remaining events were compacted.
           watcher.canceled = true;
           ++canceled_by_compaction;
         }
         for (int at = 0; at < response.events_size(); ++at) {
           int64_t revision = response.events(at).kv().mod_revision();
-          // Revisions ascend; one goes on over responses only where they are marked as fragments.
+          // Revisions must increase. A revision may span responses only if they are marked as fragments.
           bool goes_on = at > 0 || watcher.partial;
           EXPECT_TRUE(revision > watcher.last || (goes_on && revision == watcher.given)) << revision;
           ++watcher.delivered;
@@ -609,7 +608,7 @@ TEST(WatchModel, EveryWatcherGetsExactlyItsEvents) {
           client.asked = true;
           break;
         }
-        // Client 0 never takes anything before the end.
+        // Client 0 reads no responses until the end.
         default:
           (void)take(clients[1 + random.below(3)], 3);
           break;
@@ -629,7 +628,7 @@ TEST(WatchModel, EveryWatcherGetsExactlyItsEvents) {
         auto wanted = model.watch(watcher.key, watcher.range_end, watcher.from, watcher.prev_kv, watcher.no_put,
                                   watcher.no_delete);
         if (watcher.canceled) {
-          // All up to where it was cut, without a gap: counted by revision.
+          // A canceled watcher must have received every event up to its last revision.
           auto end = std::count_if(wanted.begin(), wanted.end(),
                                    [&](const auto& event) { return event.kv().mod_revision() <= watcher.given; });
           EXPECT_EQ(watcher.delivered, end) << "seed " << seed << " client " << i << " watcher " << id;

@@ -5,7 +5,7 @@
 namespace conclave::keyspace {
 namespace {
 
-constexpr size_t kLengthPlaceBytes = 5;  // 35 bits: more than any message here
+constexpr size_t kReservedLengthBytes = 5;  // 35 bits: more than any message here
 
 void append_tag(std::string& out, uint32_t field, WireType type) {
   append_varint(out, (uint64_t{field} << 3) | static_cast<uint64_t>(type));
@@ -46,7 +46,7 @@ void append_message_field(std::string& out, uint32_t field, ByteView bytes) {
 
 size_t open_message(std::string& out, uint32_t field) {
   append_tag(out, field, WireType::kBytes);
-  out.append(kLengthPlaceBytes, '\0');
+  out.append(kReservedLengthBytes, '\0');
   return out.size();
 }
 
@@ -54,11 +54,11 @@ void close_message(std::string& out, size_t opened) {
   ASSERT_CMP(opened, <=, out.size());
   uint64_t size = out.size() - opened;
   ASSERT_CMP(size, <, uint64_t{1} << 35);
-  char* place = out.data() + opened - kLengthPlaceBytes;
-  if (size > kPadAbove) {
-    for (size_t i = 0; i < kLengthPlaceBytes; ++i) {
+  char* place = out.data() + opened - kReservedLengthBytes;
+  if (size > kPaddedLengthThreshold) {
+    for (size_t i = 0; i < kReservedLengthBytes; ++i) {
       uint8_t low = static_cast<uint8_t>((size >> (7 * i)) & 0x7f);
-      place[i] = static_cast<char>(i + 1 < kLengthPlaceBytes ? low | 0x80 : low);
+      place[i] = static_cast<char>(i + 1 < kReservedLengthBytes ? low | 0x80 : low);
     }
     return;
   }
@@ -67,7 +67,7 @@ void close_message(std::string& out, size_t opened) {
     uint8_t low = static_cast<uint8_t>((size >> (7 * i)) & 0x7f);
     place[i] = static_cast<char>(i + 1 < needed ? low | 0x80 : low);
   }
-  out.erase(opened - kLengthPlaceBytes + needed, kLengthPlaceBytes - needed);
+  out.erase(opened - kReservedLengthBytes + needed, kReservedLengthBytes - needed);
 }
 
 }  // namespace conclave::keyspace

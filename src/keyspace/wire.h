@@ -1,6 +1,5 @@
-// Protobuf's wire format, as far as the keyspace needs it: a strict reader over bytes it does not own, and writers that
-// append to a string. Strict means canonical: what protobuf's own serialisers write is read, every other spelling of
-// the same message is refused here and re-encoded before it may enter the log (validate.h).
+// A minimal reader and writer for the protobuf wire format. The reader accepts only the canonical encoding that
+// protobuf's own serializers produce. Other encodings are converted before they enter the log (validate.h).
 #pragma once
 
 #include <cstdint>
@@ -12,11 +11,11 @@ namespace conclave::keyspace {
 
 enum class WireType : uint8_t { kVarint = 0, kFixed64 = 1, kBytes = 2, kFixed32 = 5 };
 
-// Reads the fields of one message in order. After a fault ok() is false and next() says no more.
+// Reads the fields of one message in order. After a parse error, ok() and next() return false.
 class WireReader {
  public:
   explicit WireReader(ByteView bytes) : reader_(bytes) {}
-  // Moves to the next field; false at the end or after a fault.
+  // Moves to the next field. Returns false at the end or after a parse error.
   bool next() {
     if (!reader_.ok() || reader_.rest().empty()) return false;
     uint64_t tag = reader_.varint();
@@ -29,7 +28,7 @@ class WireReader {
     return true;
   }
   [[nodiscard]] uint32_t field() const { return field_; }
-  // The value of the field next() found; a fault if its type is another.
+  // These return the value of the current field. A wrong wire type is a parse error.
   uint64_t varint() {
     if (type_ != static_cast<uint8_t>(WireType::kVarint)) reader_.reject();
     return reader_.varint();
@@ -48,25 +47,25 @@ class WireReader {
   [[nodiscard]] bool ok() const { return reader_.ok(); }
 
  private:
-  static constexpr uint64_t kFieldMax = (uint64_t{1} << 29) - 1;  // of protobuf
+  static constexpr uint64_t kFieldMax = (uint64_t{1} << 29) - 1;  // protobuf's largest field number
   ByteReader reader_;
   uint32_t field_ = 0;
   uint8_t type_ = 0;
 };
 
 void append_varint(std::string& out, uint64_t value);
-// Omitted when zero, as proto3 does.
+// The field is omitted if its value is zero, as in proto3.
 void append_int64_field(std::string& out, uint32_t field, int64_t value);
 void append_bool_field(std::string& out, uint32_t field, bool value);
-// Omitted when empty.
+// The field is omitted if it is empty.
 void append_bytes_field(std::string& out, uint32_t field, ByteView bytes);
-// Written even when empty: presence of a message counts.
+// The field is written even if it is empty, because the presence of a message is significant.
 void append_message_field(std::string& out, uint32_t field, ByteView bytes);
 
-// A nested message written in place: open, append its fields, close. Nothing is copied for large ones; small ones are
-// moved down by the bytes their length did not need. Above kPadAbove the length keeps its padding, which every protobuf
-// parser reads.
-inline constexpr size_t kPadAbove = size_t{64} << 10;
+// To write a nested message in place, call open_message(), append its fields and call close_message(). Closing shifts a
+// small message over the unused bytes of its length prefix. A message above kPaddedLengthThreshold keeps a padded
+// prefix instead, which every protobuf parser accepts.
+inline constexpr size_t kPaddedLengthThreshold = size_t{64} << 10;
 [[nodiscard]] size_t open_message(std::string& out, uint32_t field);
 void close_message(std::string& out, size_t opened);
 

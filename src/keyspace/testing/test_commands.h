@@ -1,4 +1,4 @@
-// A keyspace and the model driven by the same plain commands: for tests.
+// A test helper that applies the same commands to a keyspace and to the model.
 #pragma once
 
 #include <string>
@@ -8,9 +8,9 @@
 #include "etcd/rpc.pb.h"
 #include "keyspace/command.h"
 #include "keyspace/keyspace.h"
-#include "keyspace/model.h"
+#include "keyspace/testing/model.h"
 
-// In functions that return bool: a failed expectation ends them.
+// Like ASSERT_TRUE, for functions that return bool.
 #define ASSERT_TRUE_OR_RETURN(condition) \
   do {                                   \
     bool holds_ = (condition);           \
@@ -24,7 +24,7 @@ struct Driver {
   Keyspace keyspace;
   model::Model model;
   uint64_t index = 0;
-  int slices = 0;  // of the last command
+  int slices = 0;  // the number of slices that the last command took
 
   template <class Message>
   Reply& apply(CommandKind kind, const Message& request, CommandHeader header = {}) {
@@ -32,7 +32,7 @@ struct Driver {
     apply_to_model(request);
     return apply(header, request.SerializeAsString());
   }
-  // Ours: the model does not hear of it.
+  // Applies a raw command to the keyspace only, bypassing the model.
   Reply& apply(const CommandHeader& header, const std::string& body, uint64_t term = 1) {
     slices = 1;
     bool done = keyspace.apply(LogIndex(++index), Term(term), encode_command(header, body));

@@ -10,7 +10,7 @@
 
 #include "base/random.h"
 #include "keyspace/digest.h"
-#include "keyspace/scripts.h"
+#include "keyspace/testing/scripts.h"
 
 int main(int argc, char** argv) {
   using namespace conclave;
@@ -22,7 +22,7 @@ int main(int argc, char** argv) {
   uint64_t digest = 0;
   for (int64_t done = 0; done < steps; done += kRound) {
     Random random = seeds.fork();
-    ScriptWriter writer([&random](uint64_t bound) { return random.below(bound); });
+    ScriptGenerator writer([&random](uint64_t bound) { return random.below(bound); });
     auto comparison = std::make_unique<Comparison>();
     for (int64_t i = 0; i < kRound; ++i) {
       Step step = writer.next(comparison->model());

@@ -1,5 +1,5 @@
-// Random scripts over the whole keyspace, and running them against the model and the implementation at once: the engine
-// of model_test, the differential fuzzer and the digest tool. Not part of the product.
+// Generates random scripts of keyspace operations and runs them against both the model and the implementation. Used by
+// model_test, the differential fuzzer and the digest tool.
 #pragma once
 
 #include <cstdint>
@@ -13,46 +13,46 @@
 #include "base/random.h"
 #include "keyspace/command.h"
 #include "keyspace/keyspace.h"
-#include "keyspace/model.h"
+#include "keyspace/testing/model.h"
 #include "keyspace/watch_stream.h"
 
 namespace conclave::keyspace {
 
-// Draws numbers below a bound: from a seeded generator, or from a fuzzer's bytes.
+// Returns a number below `bound`, taken from a seeded generator or from a fuzzer's input.
 using Draw = std::function<uint64_t(uint64_t bound)>;
 
 struct Step {
-  enum class Kind { kCommand, kRange, kLook, kWatch, kBackground, kReload };
+  enum class Kind { kCommand, kRange, kCompareState, kWatch, kBackground, kReload };
   Kind kind = Kind::kCommand;
-  CommandHeader header;  // of kCommand
-  std::string request;   // bytes of etcd's message; of kRange too
+  CommandHeader header;  // used by kCommand
+  std::string request;   // the serialized etcd request, for kCommand and kRange
   uint64_t entry_term = 1;
-  uint32_t units = 0;  // slices of this size; 0: the default
-  // Of our own commands, in the model's terms.
+  uint32_t units = 0;  // the work budget per slice, or 0 for the default
+  // The content of an internal command, in the model's types.
   std::vector<model::Guard> guards;
   std::vector<model::Operation> operations;
-  std::vector<int64_t> leases;  // of kLeaseExpire
+  std::vector<int64_t> leases;  // used by kLeaseExpire
   std::string secret;
-  // Of kWatch.
+  // The remaining fields are used by kWatch.
   std::string key;
   std::string range_end;
-  int64_t from = 0;  // 0: now
+  int64_t from = 0;  // the start revision, or 0 for new events only
   bool with_previous = false;
   bool no_put = false;
   bool no_delete = false;
 };
 [[nodiscard]] std::string describe(const Step& step);
 
-class ScriptWriter {
+class ScriptGenerator {
  public:
-  explicit ScriptWriter(Draw draw) : draw_(std::move(draw)) {}
-  // A step that makes sense, mostly, after what `model` has seen.
+  explicit ScriptGenerator(Draw draw) : draw_(std::move(draw)) {}
+  // Returns a random step that is usually valid in the current state of `model`.
   [[nodiscard]] Step next(const model::Model& model);
 
  private:
   bool chance(uint64_t numerator, uint64_t denominator) { return draw_(denominator) < numerator; }
   std::string key();
-  void range_of(std::string& key, std::string& range_end);
+  void random_range(std::string& key, std::string& range_end);
   std::string value();
   int64_t lease();
   int64_t existing_lease(const model::Model& model);
@@ -68,15 +68,15 @@ class ScriptWriter {
   Draw draw_;
 };
 
-// The two side by side.
+// Runs each step on the model and on the implementation and compares the results.
 class Comparison {
  public:
   Comparison() : implementation_(std::make_unique<Keyspace>()) {}
-  // The first difference, in words; nothing if they agree.
+  // Returns a description of the first difference, or nullopt if the two agree.
   [[nodiscard]] std::optional<std::string> run(const Step& step);
   [[nodiscard]] const model::Model& model() const { return model_; }
   [[nodiscard]] Keyspace& implementation() { return *implementation_; }
-  // What was answered without error, by option; and how many answers were errors.
+  // Coverage counters: successful requests per request option, all responses, and error responses.
   std::map<std::string, int64_t> succeeded;
   int64_t answers = 0;
   int64_t errors = 0;
@@ -84,36 +84,36 @@ class Comparison {
  private:
   std::optional<std::string> run_command(const Step& step);
   std::optional<std::string> run_range(const Step& step);
-  std::optional<std::string> look(const model::Model& model);
+  std::optional<std::string> compare_state(const model::Model& model);
   std::optional<std::string> watch(const Step& step);
-  // A watch that stands while commands go on.
+  // A watch that stays open across commands.
   struct OpenWatch {
     Step step;
-    int64_t told_through = 0;  // all events up to this revision were compared
+    int64_t checked_through = 0;  // all events up to this revision were compared
     int64_t events = 0;
     std::unique_ptr<WatchStream> stream;
   };
   std::optional<std::string> open_watch(const Step& step);
-  // What open watches were sent since the last time. Streams are asked only when the hub names them.
-  std::optional<std::string> look_at_open_watches();
+  // Compares the events sent to open watches since the last call. It polls only streams that the hub reports as ready.
+  std::optional<std::string> check_open_watches();
   void close_watch(size_t at);
   std::optional<std::string> reload();
-  model::Answer apply_to_model(const Step& step, int* failed_guard);
+  model::Response apply_to_model(const Step& step, int* failed_guard);
   void count(const Step& step);
   void count_range_kind(const std::string& what, const std::string& key, const std::string& range_end);
   void count_watch(const Step& step, const std::string& start);
 
-  std::unique_ptr<Keyspace> retired_;  // outlives a snapshot reader over it
+  std::unique_ptr<Keyspace> previous_keyspace_;  // the previous keyspace, kept alive for its snapshot reader
   std::unique_ptr<Keyspace> implementation_;
   model::Model model_;
   uint64_t index_ = 0;
-  std::vector<OpenWatch> open_watches_;  // they end before the keyspace they are of
+  std::vector<OpenWatch> open_watches_;  // declared last, so destroyed before their keyspace
 };
 
-// The command of a step, as it would lie in the log; nothing if the request would not be proposed, with the reason.
-[[nodiscard]] std::optional<SharedBytes> command_of(const Step& step, ErrorId& refused);
+// Encodes a step as a log command. If the request fails validation, returns nullopt and sets `refused`.
+[[nodiscard]] std::optional<SharedBytes> encode_step(const Step& step, ErrorId& refused);
 
-// Removes steps while the script still fails; the smallest found.
+// Removes steps as long as the script still fails, and returns the shortest failing script found.
 [[nodiscard]] std::vector<Step> shrink(std::vector<Step> steps);
 
 }  // namespace conclave::keyspace

@@ -1,12 +1,12 @@
-// Running scripts: the model and the implementation side by side, and the shrinking of what differs.
+// Runs scripts on the model and the implementation, and shrinks scripts on which they differ.
 #include <algorithm>
 #include <set>
 
 #include <fmt/format.h>
 
 #include "keyspace/internal_command.h"
-#include "keyspace/scripts.h"
 #include "keyspace/snapshot.h"
+#include "keyspace/testing/scripts.h"
 #include "keyspace/validate.h"
 #include "keyspace/watch_stream.h"
 
@@ -21,9 +21,9 @@ std::string text_of(const std::string& bytes) {
   return message.ParseFromString(bytes) ? message.ShortDebugString() : "unreadable";
 }
 
-// Whether `body` means what the model's serialised `wanted` says; the field order may differ. Fills `texts` if not.
+// Returns whether `body` and `wanted` encode the same message, ignoring field order. If not, prints both into `texts`.
 template <class Message>
-bool same(const std::string& body, const std::string& wanted, std::string& texts) {
+bool same_message(const std::string& body, const std::string& wanted, std::string& texts) {
   Message message;
   if (message.ParseFromString(body) && message.SerializeAsString() == wanted) return true;
   texts = fmt::format("answer\n  {}\nthe model says\n  {}", text_of<Message>(body), text_of<Message>(wanted));
@@ -48,13 +48,13 @@ bool is_empty_range(const Step& step) {
 bool same_reply(CommandKind kind, const std::string& body, const std::string& wanted, std::string& texts) {
   switch (kind) {
     case CommandKind::kPut:
-      return same<etcdserverpb::PutResponse>(body, wanted, texts);
+      return same_message<etcdserverpb::PutResponse>(body, wanted, texts);
     case CommandKind::kDeleteRange:
-      return same<etcdserverpb::DeleteRangeResponse>(body, wanted, texts);
+      return same_message<etcdserverpb::DeleteRangeResponse>(body, wanted, texts);
     case CommandKind::kTxn:
-      return same<etcdserverpb::TxnResponse>(body, wanted, texts);
+      return same_message<etcdserverpb::TxnResponse>(body, wanted, texts);
     case CommandKind::kLeaseGrant:
-      return same<etcdserverpb::LeaseGrantResponse>(body, wanted, texts);
+      return same_message<etcdserverpb::LeaseGrantResponse>(body, wanted, texts);
     default:
       texts = "a body where none belongs";
       return body == wanted;
@@ -63,7 +63,7 @@ bool same_reply(CommandKind kind, const std::string& body, const std::string& wa
 
 }  // namespace
 
-std::optional<SharedBytes> command_of(const Step& step, ErrorId& refused) {
+std::optional<SharedBytes> encode_step(const Step& step, ErrorId& refused) {
   refused = ErrorId::kNone;
   std::string body;
   switch (step.header.kind) {
@@ -120,7 +120,7 @@ std::optional<SharedBytes> command_of(const Step& step, ErrorId& refused) {
 
 namespace {
 
-// What decoding an internal command refuses before any state is looked at.
+// Returns the error that decoding the step's internal command should give, if any.
 std::string internal_shape_error(const Step& step) {
   std::set<std::string> puts;
   for (const model::Operation& operation : step.operations) {
@@ -142,7 +142,7 @@ std::string internal_shape_error(const Step& step) {
 
 }  // namespace
 
-model::Answer Comparison::apply_to_model(const Step& step, int* failed_guard) {
+model::Response Comparison::apply_to_model(const Step& step, int* failed_guard) {
   const CommandHeader& header = step.header;
   if (header.kind == CommandKind::kLeaseGrant) {
     etcdserverpb::LeaseGrantRequest request;
@@ -158,7 +158,7 @@ model::Answer Comparison::apply_to_model(const Step& step, int* failed_guard) {
       return {error, ""};
     }
   }
-  model::Answer answer;
+  model::Response answer;
   switch (header.kind) {
     case CommandKind::kPut: {
       etcdserverpb::PutRequest request;
@@ -216,8 +216,8 @@ std::optional<std::string> Comparison::run(const Step& step) {
       return run_command(step);
     case Step::Kind::kRange:
       return run_range(step);
-    case Step::Kind::kLook:
-      return look(model_);
+    case Step::Kind::kCompareState:
+      return compare_state(model_);
     case Step::Kind::kWatch:
       return watch(step);
     case Step::Kind::kBackground:
@@ -232,15 +232,15 @@ std::optional<std::string> Comparison::run(const Step& step) {
 std::optional<std::string> Comparison::run_command(const Step& step) {
   ++answers;
   ErrorId refused = ErrorId::kNone;
-  std::optional<SharedBytes> command = command_of(step, refused);
+  std::optional<SharedBytes> command = encode_step(step, refused);
   if (!command) {
-    // Never proposed: the model must refuse it for the same reason, whatever the state. Its state must not change.
+    // The request failed validation. The model must reject it with the same error and without changing its state.
     ++errors;
     Step bare = step;
     bare.header.session = {};
     bare.header.term = {};
     int64_t revision = model_.revision;
-    model::Answer expected = apply_to_model(bare, nullptr);
+    model::Response expected = apply_to_model(bare, nullptr);
     if (expected.error != error_text(refused)) {
       return fmt::format("refused with '{}', the model says '{}'", error_text(refused), expected.error);
     }
@@ -251,7 +251,7 @@ std::optional<std::string> Comparison::run_command(const Step& step) {
   std::optional<model::Model> before;
   if (step.units != 0) before = model_;
   int failed_guard = 0;
-  model::Answer expected = apply_to_model(step, &failed_guard);
+  model::Response expected = apply_to_model(step, &failed_guard);
   uint32_t units = step.units != 0 ? step.units : kSliceUnits;
   bool done = implementation_->apply(LogIndex(index_), Term(step.entry_term), *command, units);
   int slices = 0;
@@ -259,7 +259,7 @@ std::optional<std::string> Comparison::run_command(const Step& step) {
     ++slices;
     if (before && slices % 8 == 1 && slices < 24) {
       const model::Model& seen = implementation_->tables().is_committed() ? model_ : *before;
-      if (auto difference = look(seen)) return "between slices: " + *difference;
+      if (auto difference = compare_state(seen)) return "between slices: " + *difference;
       (void)implementation_->run_background(3);
     }
     done = implementation_->run_slice(units);
@@ -278,14 +278,14 @@ std::optional<std::string> Comparison::run_command(const Step& step) {
   std::string texts;
   if (!same_reply(step.header.kind, reply.body, expected.body, texts)) return texts;
   if (reply.error == ErrorId::kNone) count(step);
-  return look_at_open_watches();
+  return check_open_watches();
 }
 
 std::optional<std::string> Comparison::run_range(const Step& step) {
   ++answers;
   etcdserverpb::RangeRequest request;
   request.ParseFromString(step.request);
-  model::Answer expected = model_.range(request);
+  model::Response expected = model_.range(request);
   std::string storage;
   ByteView bytes;
   std::string body;
@@ -308,13 +308,13 @@ std::optional<std::string> Comparison::run_range(const Step& step) {
     return std::nullopt;
   }
   std::string texts;
-  if (!same<etcdserverpb::RangeResponse>(body, expected.body, texts)) return texts;
+  if (!same_message<etcdserverpb::RangeResponse>(body, expected.body, texts)) return texts;
   count(step);
   return std::nullopt;
 }
 
-// Everything that can be looked at without a command.
-std::optional<std::string> Comparison::look(const model::Model& model) {
+// Compares all readable state with the model.
+std::optional<std::string> Comparison::compare_state(const model::Model& model) {
   if (implementation_->revision().value() != model.revision) {
     return fmt::format("revision {}, the model says {}", implementation_->revision(), model.revision);
   }
@@ -325,7 +325,7 @@ std::optional<std::string> Comparison::look(const model::Model& model) {
   RangeRequest request{.key = all.key(), .range_end = all.range_end()};
   if (implementation_->range(request, body) != ErrorId::kNone) return "range of everything refused";
   std::string texts;
-  if (!same<etcdserverpb::RangeResponse>(body, model.range(all).body, texts)) return "all keys: " + texts;
+  if (!same_message<etcdserverpb::RangeResponse>(body, model.range(all).body, texts)) return "all keys: " + texts;
   std::string oldest;
   request = {.key = "lock/",
              .range_end = "lock0",
@@ -338,7 +338,8 @@ std::optional<std::string> Comparison::look(const model::Model& model) {
   all.set_limit(1);
   all.set_sort_order(etcdserverpb::RangeRequest::ASCEND);
   all.set_sort_target(etcdserverpb::RangeRequest::CREATE);
-  if (!same<etcdserverpb::RangeResponse>(oldest, model.range(all).body, texts)) return "first by create: " + texts;
+  if (!same_message<etcdserverpb::RangeResponse>(oldest, model.range(all).body, texts))
+    return "first by create: " + texts;
 
   std::vector<LeaseInfo> leases = implementation_->leases(LeaseId(INT64_MIN), SIZE_MAX);
   if (leases.size() != model.leases.size()) {
@@ -375,7 +376,7 @@ std::optional<std::string> Comparison::look(const model::Model& model) {
       return fmt::format("record {} differs in content", name);
     }
   }
-  if (!implementation_->store().tree().is_sound()) return "the tree is not sound";
+  if (!implementation_->store().tree().check_invariants()) return "the tree is not sound";
   return std::nullopt;
 }
 
@@ -411,7 +412,7 @@ std::optional<std::string> Comparison::watch(const Step& step) {
         if (event.kv().mod_revision() < last) return "events out of order";
         got.push_back(event);
       }
-      // A revision's events are in one response: the next one is above.
+      // A revision is never split across responses, so the next response must start at a later revision.
       if (message.events_size() > 0) last = message.events(message.events_size() - 1).kv().mod_revision() + 1;
     }
     if (!worked && implementation_->watches().behind() == 0) break;
@@ -448,11 +449,11 @@ std::optional<std::string> Comparison::open_watch(const Step& step) {
   if (response.revision.value() != model_.revision) return "watch created at another revision";
   if (message.canceled()) return std::nullopt;
   int64_t before = std::max(step.from - 1, model_.revision);
-  open_watches_.push_back({.step = step, .told_through = before, .stream = std::move(stream)});
+  open_watches_.push_back({.step = step, .checked_through = before, .stream = std::move(stream)});
   return std::nullopt;
 }
 
-std::optional<std::string> Comparison::look_at_open_watches() {
+std::optional<std::string> Comparison::check_open_watches() {
   if (open_watches_.empty()) return std::nullopt;
   std::vector<std::vector<mvccpb::Event>> got(open_watches_.size());
   bool worked = true;
@@ -476,14 +477,14 @@ std::optional<std::string> Comparison::look_at_open_watches() {
   }
   for (size_t i = 0; i < open_watches_.size(); ++i) {
     OpenWatch& open = open_watches_[i];
-    if (model_.revision <= open.told_through) {
+    if (model_.revision <= open.checked_through) {
       if (!got[i].empty()) return "events of a watch that nothing happened to";
       continue;
     }
-    std::vector<mvccpb::Event> wanted = model_.watch(open.step.key, open.step.range_end, open.told_through + 1,
+    std::vector<mvccpb::Event> wanted = model_.watch(open.step.key, open.step.range_end, open.checked_through + 1,
                                                      open.step.with_previous, open.step.no_put, open.step.no_delete);
     if (auto difference = different_events(got[i], wanted)) return describe(open.step) + ": " + *difference;
-    open.told_through = model_.revision;
+    open.checked_through = model_.revision;
     open.events += static_cast<int64_t>(got[i].size());
   }
   return std::nullopt;
@@ -508,15 +509,15 @@ std::optional<std::string> Comparison::reload() {
   }
   Status status = loader.finish();
   if (!status) return "snapshot refused: " + status.error().message;
-  // Streams end with the state they are of.
+  // Streams must not outlive their keyspace.
   while (!open_watches_.empty()) close_watch(0);
-  // The reader still stands on the old one; it ends first.
+  // The old keyspace is kept below, because the snapshot reader still refers to it.
   if (fresh->digest() != implementation_->digest()) return "the digest differs after a reload";
   if (fresh->applied() != implementation_->applied()) return "the index differs after a reload";
-  retired_ = std::move(implementation_);
+  previous_keyspace_ = std::move(implementation_);
   implementation_ = std::move(fresh);
   succeeded["reload"] += 1;
-  return look(model_);
+  return compare_state(model_);
 }
 
 void Comparison::count_range_kind(const std::string& what, const std::string& key, const std::string& range_end) {

@@ -1,4 +1,4 @@
-#include "keyspace/scripts.h"
+#include "keyspace/testing/scripts.h"
 
 #include <fmt/format.h>
 
@@ -57,7 +57,7 @@ std::string describe(const Step& step) {
       break;
     case Step::Kind::kRange:
       return "range " + text_of<etcdserverpb::RangeRequest>(step.request);
-    case Step::Kind::kLook:
+    case Step::Kind::kCompareState:
       return "look";
     case Step::Kind::kWatch:
       return fmt::format("watch {} {} from {}{}{}{}", quoted(step.key), quoted(step.range_end), step.from,
@@ -88,7 +88,7 @@ std::string describe(const Step& step) {
   return text;
 }
 
-std::string ScriptWriter::key() {
+std::string ScriptGenerator::key() {
   static const std::string kPrefixes[] = {"a/", "ab/", "lock/", "lock/x/", "a-rather-long-prefix-of-keys/", ""};
   std::string key = kPrefixes[draw_(6)];
   uint64_t shape = draw_(20);
@@ -98,7 +98,7 @@ std::string ScriptWriter::key() {
   return key + fmt::format("{:x}", draw_(12));
 }
 
-void ScriptWriter::range_of(std::string& begin, std::string& range_end) {
+void ScriptGenerator::random_range(std::string& begin, std::string& range_end) {
   begin = key();
   range_end.clear();
   switch (draw_(8)) {
@@ -126,31 +126,31 @@ void ScriptWriter::range_of(std::string& begin, std::string& range_end) {
       break;
     default:
       range_end = key();
-      break;  // may be reversed
+      break;  // the end may sort before the start
   }
 }
 
-std::string ScriptWriter::value() {
+std::string ScriptGenerator::value() {
   if (chance(1, 10)) return "";
   if (chance(1, 2)) return fmt::format("v{}", draw_(5));
-  // One draw a statement: the order of two in one expression is the compiler's choice.
+  // Draw in separate statements, because the evaluation order within an expression is unspecified.
   uint64_t size = draw_(40);
   char letter = static_cast<char>('a' + draw_(26));
   return std::string(size, letter);
 }
 
-int64_t ScriptWriter::lease() {
+int64_t ScriptGenerator::lease() {
   return static_cast<int64_t>(draw_(9)) - 1;
 }
 
-int64_t ScriptWriter::existing_lease(const model::Model& model) {
+int64_t ScriptGenerator::existing_lease(const model::Model& model) {
   if (model.leases.empty() || chance(1, 20)) return lease();
   auto at = model.leases.begin();
   std::advance(at, static_cast<ptrdiff_t>(draw_(model.leases.size())));
   return at->first;
 }
 
-int64_t ScriptWriter::revision(const model::Model& model) {
+int64_t ScriptGenerator::revision(const model::Model& model) {
   int64_t low = std::max<int64_t>(model.compacted, model.revision - 200);
   if (chance(1, 30)) low = std::max<int64_t>(0, model.compacted - 2);
   int64_t high = model.revision + (chance(1, 30) ? 2 : 0);
@@ -158,7 +158,7 @@ int64_t ScriptWriter::revision(const model::Model& model) {
   return low + static_cast<int64_t>(draw_(static_cast<uint64_t>(high - low) + 1));
 }
 
-std::string ScriptWriter::existing_key(const model::Model& model) {
+std::string ScriptGenerator::existing_key(const model::Model& model) {
   if (model.keys.empty() || chance(1, 20)) return key();
   auto at = model.keys.begin();
   std::advance(at, static_cast<ptrdiff_t>(draw_(model.keys.size())));
@@ -168,10 +168,10 @@ std::string ScriptWriter::existing_key(const model::Model& model) {
   return key();
 }
 
-void ScriptWriter::fill(etcdserverpb::RangeRequest* request, const model::Model& model) {
+void ScriptGenerator::fill(etcdserverpb::RangeRequest* request, const model::Model& model) {
   std::string begin;
   std::string range_end;
-  range_of(begin, range_end);
+  random_range(begin, range_end);
   request->set_key(begin);
   request->set_range_end(range_end);
   if (chance(1, 300)) request->clear_key();
@@ -193,7 +193,7 @@ void ScriptWriter::fill(etcdserverpb::RangeRequest* request, const model::Model&
   if (chance(1, 6)) request->set_max_create_revision(revision(model));
 }
 
-void ScriptWriter::fill(etcdserverpb::PutRequest* request, const model::Model& model) {
+void ScriptGenerator::fill(etcdserverpb::PutRequest* request, const model::Model& model) {
   request->set_key(chance(1, 3) ? existing_key(model) : key());
   request->set_value(value());
   if (chance(1, 3)) request->set_lease(existing_lease(model));
@@ -211,11 +211,11 @@ void ScriptWriter::fill(etcdserverpb::PutRequest* request, const model::Model& m
   if (chance(1, 300)) request->clear_key();
 }
 
-void ScriptWriter::fill(etcdserverpb::DeleteRangeRequest* request) {
+void ScriptGenerator::fill(etcdserverpb::DeleteRangeRequest* request) {
   std::string begin;
   std::string range_end;
-  range_of(begin, range_end);
-  // Ranges that empty everything are rare, or nothing would ever stand.
+  random_range(begin, range_end);
+  // Keep range deletes rare, or the keyspace would be empty most of the time.
   if (!range_end.empty() && !chance(1, 7)) range_end.clear();
   request->set_key(begin);
   request->set_range_end(range_end);
@@ -223,11 +223,11 @@ void ScriptWriter::fill(etcdserverpb::DeleteRangeRequest* request) {
   if (chance(1, 2)) request->set_prev_kv(true);
 }
 
-void ScriptWriter::fill(etcdserverpb::Compare* compare, const model::Model& model) {
+void ScriptGenerator::fill(etcdserverpb::Compare* compare, const model::Model& model) {
   std::string begin;
   std::string range_end;
   if (chance(1, 4)) {
-    range_of(begin, range_end);
+    random_range(begin, range_end);
   } else {
     begin = existing_key(model);
   }
@@ -242,7 +242,7 @@ void ScriptWriter::fill(etcdserverpb::Compare* compare, const model::Model& mode
   const model::Version* now = nullptr;
   auto found = model.keys.find(begin);
   if (found != model.keys.end() && !found->second.back().deleted && chance(2, 3)) now = &found->second.back();
-  // What makes "greater" and "less" hold about as often as "equal".
+  // This offset makes "greater" and "less" succeed about as often as "equal".
   int64_t off = 0;
   if (compare->result() == etcdserverpb::Compare::GREATER) off = -1;
   if (compare->result() == etcdserverpb::Compare::LESS) off = 1;
@@ -269,7 +269,7 @@ void ScriptWriter::fill(etcdserverpb::Compare* compare, const model::Model& mode
   }
 }
 
-void ScriptWriter::fill(etcdserverpb::TxnRequest* request, const model::Model& model, int depth) {
+void ScriptGenerator::fill(etcdserverpb::TxnRequest* request, const model::Model& model, int depth) {
   for (uint64_t i = draw_(3); i > 0; --i) fill(request->add_compare(), model);
   for (int branch = 0; branch < 2; ++branch) {
     for (uint64_t i = draw_(5); i > 0; --i) {
@@ -301,7 +301,7 @@ void ScriptWriter::fill(etcdserverpb::TxnRequest* request, const model::Model& m
   }
 }
 
-void ScriptWriter::fill_internal(Step& step, const model::Model& model) {
+void ScriptGenerator::fill_internal(Step& step, const model::Model& model) {
   auto record_name = [this] { return fmt::format("r{}", draw_(6)); };
   for (uint64_t i = draw_(3); i > 0; --i) {
     model::Guard& guard = step.guards.emplace_back();
@@ -344,7 +344,7 @@ void ScriptWriter::fill_internal(Step& step, const model::Model& model) {
         if (chance(1, 2)) operation.lease = existing_lease(model);
         break;
       case model::Operation::kDelete:
-        range_of(operation.key, operation.range_end);
+        random_range(operation.key, operation.range_end);
         if (!operation.range_end.empty() && !chance(1, 12)) operation.range_end.clear();
         break;
       case model::Operation::kRecordPut:
@@ -367,7 +367,7 @@ void ScriptWriter::fill_internal(Step& step, const model::Model& model) {
   }
 }
 
-Step ScriptWriter::next(const model::Model& model) {
+Step ScriptGenerator::next(const model::Model& model) {
   Step step;
   uint64_t what = draw_(200);
   if (what < 60) {
@@ -378,12 +378,12 @@ Step ScriptWriter::next(const model::Model& model) {
     return step;
   }
   if (what < 62) {
-    step.kind = Step::Kind::kLook;
+    step.kind = Step::Kind::kCompareState;
     return step;
   }
   if (what < 66) {
     step.kind = Step::Kind::kWatch;
-    range_of(step.key, step.range_end);
+    random_range(step.key, step.range_end);
     switch (draw_(3)) {
       case 0:
         step.from = std::max<int64_t>(1, revision(model));
@@ -441,7 +441,7 @@ Step ScriptWriter::next(const model::Model& model) {
     request.set_ttl(static_cast<int64_t>(draw_(1000)));
     if (chance(1, 100)) request.set_ttl(9'000'000'001);
     int64_t id = 1 + static_cast<int64_t>(draw_(8));
-    // Mostly ids that are free: refusals are tested enough by the rest.
+    // Prefer unused lease ids. The remaining collisions are enough to test the error.
     for (int tries = 0; tries < 6 && model.leases.contains(id); ++tries) id = 1 + static_cast<int64_t>(draw_(16));
     request.set_id(id);
     header.lease = LeaseId(id);

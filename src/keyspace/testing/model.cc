@@ -1,8 +1,10 @@
-#include "keyspace/model.h"
+#include "keyspace/testing/model.h"
 
 #include <algorithm>
 #include <functional>
 #include <list>
+
+#include "keyspace/testing/model_validation.h"
 
 namespace conclave::keyspace::model {
 namespace {
@@ -12,33 +14,22 @@ using etcdserverpb::RangeRequest;
 using etcdserverpb::RequestOp;
 using etcdserverpb::TxnRequest;
 
-const char* const kEmptyKey = "etcdserver: key is not provided";
-const char* const kKeyNotFound = "etcdserver: key not found";
-const char* const kTooMany = "etcdserver: too many operations in txn request";
-const char* const kDuplicate = "etcdserver: duplicate key given in txn request";
 const char* const kCompacted = "etcdserver: mvcc: required revision has been compacted";
-const char* const kFuture = "etcdserver: mvcc: required revision is a future revision";
+const char* const kFutureRevision = "etcdserver: mvcc: required revision is a future revision";
 const char* const kLeaseNotFound = "etcdserver: requested lease not found";
 const char* const kLeaseExists = "etcdserver: lease already exists";
-const char* const kInvalidSort = "etcdserver: invalid sort option";
 
-Answer refuse(const std::string& error) {
+Response refuse(const std::string& error) {
   return {error, ""};
 }
 
 template <class Message>
-Answer answer(Message message) {
+Response answer(Message message) {
   message.clear_header();
   return {"", message.SerializeAsString()};
 }
 
 }  // namespace
-
-bool Model::in_range(const std::string& candidate, const std::string& key, const std::string& range_end) const {
-  if (range_end.empty()) return candidate == key;
-  if (range_end == std::string(1, '\0')) return candidate >= key;
-  return candidate >= key && candidate < range_end;
-}
 
 const Version* Model::at(const std::string& key, int64_t revision_wanted) const {
   auto found = keys.find(key);
@@ -61,7 +52,7 @@ std::vector<std::string> Model::live_keys(const std::string& key, const std::str
   return live;
 }
 
-void Model::message(const std::string& key, const Version& version, mvccpb::KeyValue* out) const {
+void Model::to_key_value(const std::string& key, const Version& version, mvccpb::KeyValue* out) const {
   out->set_key(key);
   out->set_mod_revision(version.mod);
   if (version.deleted) return;
@@ -84,117 +75,6 @@ void Model::remove(const std::string& key) {
   write(key, version);
 }
 
-// Validation.
-
-std::string Model::check(const RangeRequest& request) const {
-  if (request.key().empty()) return kEmptyKey;
-  if (!RangeRequest::SortOrder_IsValid(request.sort_order())) return kInvalidSort;
-  if (!RangeRequest::SortTarget_IsValid(request.sort_target())) return kInvalidSort;
-  return "";
-}
-
-std::string Model::check(const etcdserverpb::PutRequest& request) const {
-  if (request.key().empty()) return kEmptyKey;
-  if (request.ignore_value() && !request.value().empty()) return "etcdserver: value is provided";
-  if (request.ignore_lease() && request.lease() != 0) return "etcdserver: lease is provided";
-  return "";
-}
-
-std::string Model::check(const etcdserverpb::DeleteRangeRequest& request) const {
-  return request.key().empty() ? kEmptyKey : "";
-}
-
-std::string Model::check_operation(const RequestOp& operation, int budget) const {
-  if (operation.has_request_range()) return check(operation.request_range());
-  if (operation.has_request_put()) return check(operation.request_put());
-  if (operation.has_request_delete_range()) return check(operation.request_delete_range());
-  if (operation.has_request_txn()) return check(operation.request_txn(), budget);
-  return kKeyNotFound;
-}
-
-std::string Model::check(const TxnRequest& request, int budget) const {
-  int largest = std::max({request.compare_size(), request.success_size(), request.failure_size()});
-  if (largest > budget) return kTooMany;
-  for (const Compare& compare : request.compare()) {
-    if (compare.key().empty()) return kEmptyKey;
-  }
-  for (const RequestOp& operation : request.success()) {
-    std::string error = check_operation(operation, budget - largest);
-    if (!error.empty()) return error;
-  }
-  for (const RequestOp& operation : request.failure()) {
-    std::string error = check_operation(operation, budget - largest);
-    if (!error.empty()) return error;
-  }
-  return "";
-}
-
-bool Model::has_unknown_compare(const TxnRequest& request) const {
-  for (const Compare& compare : request.compare()) {
-    if (!Compare::CompareResult_IsValid(compare.result())) return true;
-    if (!Compare::CompareTarget_IsValid(compare.target())) return true;
-  }
-  for (const auto* operations : {&request.success(), &request.failure()}) {
-    for (const RequestOp& operation : *operations) {
-      if (operation.has_request_txn() && has_unknown_compare(operation.request_txn())) return true;
-    }
-  }
-  return false;
-}
-
-bool Model::has_unknown_sort(const TxnRequest& request) const {
-  for (const auto* operations : {&request.success(), &request.failure()}) {
-    for (const RequestOp& operation : *operations) {
-      if (operation.has_request_txn() && has_unknown_sort(operation.request_txn())) return true;
-      if (operation.has_request_range()) {
-        const RangeRequest& range = operation.request_range();
-        if (!RangeRequest::SortOrder_IsValid(range.sort_order())) return true;
-        if (!RangeRequest::SortTarget_IsValid(range.sort_target())) return true;
-      }
-    }
-  }
-  return false;
-}
-
-// A nested transaction's puts are held against the deletes of this level and of the nested ones before it; this level's
-// puts against everything. Its two branches exclude each other.
-bool Model::conflicts(const google::protobuf::RepeatedPtrField<RequestOp>& operations, Written* written) const {
-  auto deleted = [&](const std::string& key) {
-    for (const auto& [begin, end] : written->deletes) {
-      if (in_range(key, begin, end)) return true;
-    }
-    return false;
-  };
-  for (const RequestOp& operation : operations) {
-    if (operation.has_request_delete_range()) {
-      written->deletes.emplace_back(operation.request_delete_range().key(),
-                                    operation.request_delete_range().range_end());
-    }
-  }
-  for (const RequestOp& operation : operations) {
-    if (!operation.has_request_txn()) continue;
-    Written then;
-    Written otherwise;
-    if (conflicts(operation.request_txn().success(), &then)) return true;
-    if (conflicts(operation.request_txn().failure(), &otherwise)) return true;
-    std::set<std::string> both = then.puts;
-    both.insert(otherwise.puts.begin(), otherwise.puts.end());
-    for (const std::string& key : both) {
-      if (deleted(key) || written->puts.contains(key)) return true;
-    }
-    written->puts.insert(both.begin(), both.end());
-    for (const Written* branch : {&then, &otherwise}) {
-      written->deletes.insert(written->deletes.end(), branch->deletes.begin(), branch->deletes.end());
-    }
-  }
-  for (const RequestOp& operation : operations) {
-    if (!operation.has_request_put()) continue;
-    const std::string& key = operation.request_put().key();
-    if (deleted(key) || !written->puts.insert(key).second) return true;
-  }
-  return false;
-}
-
 std::string Model::check_state(const etcdserverpb::PutRequest& request) const {
   if (request.lease() != 0 && !leases.contains(request.lease())) return kLeaseNotFound;
   if ((request.ignore_value() || request.ignore_lease()) && at(request.key(), revision) == nullptr) return kKeyNotFound;
@@ -202,7 +82,7 @@ std::string Model::check_state(const etcdserverpb::PutRequest& request) const {
 }
 
 std::string Model::check_state(const RangeRequest& request) const {
-  if (request.revision() > revision) return kFuture;
+  if (request.revision() > revision) return kFutureRevision;
   if (request.revision() > 0 && request.revision() < compacted) return kCompacted;
   return "";
 }
@@ -214,14 +94,14 @@ void Model::run(const RangeRequest& request, int64_t newest, etcdserverpb::Range
   std::vector<std::string> live = live_keys(request.key(), request.range_end(), when);
   response->set_count(static_cast<int64_t>(live.size()));
   if (request.count_only()) return;
-  std::list<mvccpb::KeyValue> found;  // its sort is stable: equal ones keep the order of keys
+  std::list<mvccpb::KeyValue> found;  // std::list sorts stably, so ties stay in key order
   for (const std::string& key : live) {
     const Version* version = at(key, when);
     if (request.max_mod_revision() != 0 && version->mod > request.max_mod_revision()) continue;
     if (request.min_mod_revision() != 0 && version->mod < request.min_mod_revision()) continue;
     if (request.max_create_revision() != 0 && version->create > request.max_create_revision()) continue;
     if (request.min_create_revision() != 0 && version->create < request.min_create_revision()) continue;
-    message(key, *version, &found.emplace_back());
+    to_key_value(key, *version, &found.emplace_back());
   }
   std::function<bool(const mvccpb::KeyValue&, const mvccpb::KeyValue&)> less;
   switch (request.sort_target()) {
@@ -268,19 +148,19 @@ void Model::run(const etcdserverpb::PutRequest& request, etcdserverpb::PutRespon
   version.version = before != nullptr ? before->version + 1 : 1;
   version.value = request.ignore_value() ? before->value : request.value();
   version.lease = request.ignore_lease() ? before->lease : request.lease();
-  if (request.prev_kv() && before != nullptr) message(request.key(), *before, response->mutable_prev_kv());
+  if (request.prev_kv() && before != nullptr) to_key_value(request.key(), *before, response->mutable_prev_kv());
   write(request.key(), version);
 }
 
 void Model::run(const etcdserverpb::DeleteRangeRequest& request, etcdserverpb::DeleteRangeResponse* response) {
   for (const std::string& key : live_keys(request.key(), request.range_end(), revision + 1)) {
     response->set_deleted(response->deleted() + 1);
-    if (request.prev_kv()) message(key, *at(key, revision + 1), response->add_prev_kvs());
+    if (request.prev_kv()) to_key_value(key, *at(key, revision + 1), response->add_prev_kvs());
     remove(key);
   }
 }
 
-Answer Model::range(const RangeRequest& request) const {
+Response Model::range(const RangeRequest& request) const {
   std::string error = check(request);
   if (error.empty()) error = check_state(request);
   if (!error.empty()) return refuse(error);
@@ -289,7 +169,7 @@ Answer Model::range(const RangeRequest& request) const {
   return answer(response);
 }
 
-Answer Model::put(const etcdserverpb::PutRequest& request) {
+Response Model::put(const etcdserverpb::PutRequest& request) {
   std::string error = check(request);
   if (error.empty()) error = check_state(request);
   if (!error.empty()) return refuse(error);
@@ -299,7 +179,7 @@ Answer Model::put(const etcdserverpb::PutRequest& request) {
   return answer(response);
 }
 
-Answer Model::delete_range(const etcdserverpb::DeleteRangeRequest& request) {
+Response Model::delete_range(const etcdserverpb::DeleteRangeRequest& request) {
   std::string error = check(request);
   if (!error.empty()) return refuse(error);
   etcdserverpb::DeleteRangeResponse response;
@@ -355,13 +235,13 @@ bool Model::holds(const Compare& compare) const {
   return std::all_of(live.begin(), live.end(), [&](const std::string& key) { return matches(at(key, revision)); });
 }
 
-Model::Path Model::decide(const TxnRequest& request) const {
+Model::Path Model::choose_branches(const TxnRequest& request) const {
   Path path;
   path.succeeded = std::all_of(request.compare().begin(), request.compare().end(),
                                [this](const Compare& compare) { return holds(compare); });
   const auto& operations = path.succeeded ? request.success() : request.failure();
   for (int i = 0; i < operations.size(); ++i) {
-    if (operations[i].has_request_txn()) path.nested[i] = decide(operations[i].request_txn());
+    if (operations[i].has_request_txn()) path.nested[i] = choose_branches(operations[i].request_txn());
   }
   return path;
 }
@@ -402,15 +282,10 @@ void Model::run_path(const TxnRequest& request, const Path& path, etcdserverpb::
   }
 }
 
-Answer Model::txn(const TxnRequest& request) {
-  if (has_unknown_compare(request)) return refuse("UNKNOWN_ENUM_VALUE");
-  if (has_unknown_sort(request)) return refuse(kInvalidSort);
-  std::string error = check(request, 128);
+Response Model::txn(const TxnRequest& request) {
+  std::string error = check(request);
   if (!error.empty()) return refuse(error);
-  Written success;
-  Written failure;
-  if (conflicts(request.success(), &success) || conflicts(request.failure(), &failure)) return refuse(kDuplicate);
-  Path path = decide(request);
+  Path path = choose_branches(request);
   error = check_path(request, path);
   if (!error.empty()) return refuse(error);
   etcdserverpb::TxnResponse response;
@@ -419,9 +294,9 @@ Answer Model::txn(const TxnRequest& request) {
   return answer(response);
 }
 
-Answer Model::compact(const etcdserverpb::CompactionRequest& request) {
+Response Model::compact(const etcdserverpb::CompactionRequest& request) {
   if (request.revision() <= compacted) return refuse(kCompacted);
-  if (request.revision() > revision) return refuse(kFuture);
+  if (request.revision() > revision) return refuse(kFutureRevision);
   compacted = request.revision();
   return answer(etcdserverpb::CompactionResponse());
 }
@@ -444,7 +319,7 @@ void Model::end_lease(int64_t id) {
   leases.erase(id);
 }
 
-Answer Model::grant(int64_t id, int64_t ttl_ms) {
+Response Model::grant(int64_t id, int64_t ttl_ms) {
   if (leases.contains(id)) return refuse(kLeaseExists);
   leases[id] = ttl_ms;
   etcdserverpb::LeaseGrantResponse response;
@@ -453,14 +328,14 @@ Answer Model::grant(int64_t id, int64_t ttl_ms) {
   return answer(response);
 }
 
-Answer Model::revoke(int64_t id) {
+Response Model::revoke(int64_t id) {
   if (!leases.contains(id)) return refuse(kLeaseNotFound);
   end_lease(id);
   commit();
   return answer(etcdserverpb::LeaseRevokeResponse());
 }
 
-Answer Model::expire(const std::vector<int64_t>& ids) {
+Response Model::expire(const std::vector<int64_t>& ids) {
   for (int64_t id : ids) {
     if (leases.contains(id)) (void)revoke(id);
   }
@@ -469,11 +344,11 @@ Answer Model::expire(const std::vector<int64_t>& ids) {
 
 // Sessions, records, internal commands.
 
-Answer Model::open_session(uint64_t id, int64_t lease, int64_t ttl_ms, const std::string& secret_hash) {
+Response Model::open_session(uint64_t id, int64_t lease, int64_t ttl_ms, const std::string& secret_hash) {
   auto known = sessions.find(id);
   if (known != sessions.end()) {
     bool same = known->second.secret_hash == secret_hash && known->second.lease == lease;
-    return same ? Answer{} : refuse("SESSION_EXISTS");
+    return same ? Response{} : refuse("SESSION_EXISTS");
   }
   if (leases.contains(lease)) return refuse(kLeaseExists);
   leases[lease] = ttl_ms;
@@ -499,8 +374,8 @@ void Model::after_session_command(const SessionHeader& header, bool succeeded) {
   session->second.highest = std::max(session->second.highest, header.sequence);
 }
 
-Answer Model::internal(const std::vector<Guard>& guards, const std::vector<Operation>& operations, uint64_t index,
-                       int* failed_guard) {
+Response Model::internal(const std::vector<Guard>& guards, const std::vector<Operation>& operations, uint64_t index,
+                         int* failed_guard) {
   for (size_t i = 0; i < guards.size(); ++i) {
     const Guard& guard = guards[i];
     bool met = false;
@@ -528,26 +403,26 @@ Answer Model::internal(const std::vector<Guard>& guards, const std::vector<Opera
       return refuse("GUARD_FAILED");
     }
   }
-  std::set<int64_t> standing;
-  for (const auto& [id, lease] : leases) standing.insert(id);
-  std::set<int64_t> used = standing;
+  std::set<int64_t> live_leases;
+  for (const auto& [id, lease] : leases) live_leases.insert(id);
+  std::set<int64_t> used = live_leases;
   for (const Operation& operation : operations) {
-    bool stands = standing.contains(operation.lease);
+    bool exists = live_leases.contains(operation.lease);
     switch (operation.kind) {
       case Operation::kPut:
-        if (operation.lease != 0 && !stands) return refuse(kLeaseNotFound);
+        if (operation.lease != 0 && !exists) return refuse(kLeaseNotFound);
         if (operation.ignore_value && at(operation.key, revision) == nullptr) return refuse(kKeyNotFound);
         break;
       case Operation::kRecordPut:
-        if (operation.lease != 0 && !stands) return refuse(kLeaseNotFound);
+        if (operation.lease != 0 && !exists) return refuse(kLeaseNotFound);
         break;
       case Operation::kGrant:
         if (!used.insert(operation.lease).second) return refuse(kLeaseExists);
-        standing.insert(operation.lease);
+        live_leases.insert(operation.lease);
         break;
       case Operation::kRevoke:
-        if (!stands) return refuse(kLeaseNotFound);
-        standing.erase(operation.lease);
+        if (!exists) return refuse(kLeaseNotFound);
+        live_leases.erase(operation.lease);
         break;
       case Operation::kDelete:
       case Operation::kRecordDelete:
@@ -597,11 +472,11 @@ std::vector<mvccpb::Event> Model::watch(const std::string& key, const std::strin
     if (event.version.deleted ? no_delete : no_put) continue;
     mvccpb::Event& sent = out.emplace_back();
     sent.set_type(event.version.deleted ? mvccpb::Event::DELETE : mvccpb::Event::PUT);
-    message(event.key, event.version, sent.mutable_kv());
+    to_key_value(event.key, event.version, sent.mutable_kv());
     bool created = !event.version.deleted && event.version.create == event.revision;
     const Version* before = at(event.key, event.revision - 1);
     if (with_previous && !created && before != nullptr && event.revision - 1 >= compacted) {
-      message(event.key, *before, sent.mutable_prev_kv());
+      to_key_value(event.key, *before, sent.mutable_prev_kv());
     }
   }
   return out;

@@ -1,6 +1,6 @@
-// The keyspace again, written from the API's facts to be obviously right and nothing else: ordered maps, whole
-// histories, linear searches, protobuf messages in and out. The implementation is held against it by model_test and by
-// the differential fuzzer. Shares no code with it.
+// A reference model of the keyspace, written for obvious correctness: ordered maps, complete histories, linear searches
+// and protobuf messages. model_test and the differential fuzzer compare the implementation with it. The two share no
+// code.
 #pragma once
 
 #include <cstdint>
@@ -30,7 +30,7 @@ struct Event {
 };
 
 // An error's text, or a response message without header.
-struct Answer {
+struct Response {
   std::string error;
   std::string body;
 };
@@ -77,65 +77,53 @@ class Model {
   int64_t revision = 1;
   int64_t compacted = -1;
   std::map<std::string, std::vector<Version>> keys;  // oldest first, never pruned
-  std::vector<Event> events;                         // all there ever were
-  std::map<int64_t, int64_t> leases;                 // and their TTL in milliseconds
+  std::vector<Event> events;                         // the complete history
+  std::map<int64_t, int64_t> leases;                 // maps a lease id to its TTL in milliseconds
   std::map<uint64_t, Session> sessions;
   std::map<std::string, Record> records;
 
-  Answer range(const etcdserverpb::RangeRequest& request) const;
-  Answer put(const etcdserverpb::PutRequest& request);
-  Answer delete_range(const etcdserverpb::DeleteRangeRequest& request);
-  Answer txn(const etcdserverpb::TxnRequest& request);
-  Answer compact(const etcdserverpb::CompactionRequest& request);
-  Answer grant(int64_t id, int64_t ttl_ms);
-  Answer revoke(int64_t id);
-  // Each in a revision of its own; unknown ones are passed over.
-  Answer expire(const std::vector<int64_t>& ids);
+  Response range(const etcdserverpb::RangeRequest& request) const;
+  Response put(const etcdserverpb::PutRequest& request);
+  Response delete_range(const etcdserverpb::DeleteRangeRequest& request);
+  Response txn(const etcdserverpb::TxnRequest& request);
+  Response compact(const etcdserverpb::CompactionRequest& request);
+  Response grant(int64_t id, int64_t ttl_ms);
+  Response revoke(int64_t id);
+  // Revokes each lease in its own revision and skips unknown ones.
+  Response expire(const std::vector<int64_t>& ids);
   std::vector<std::string> lease_keys(int64_t id) const;
-  Answer open_session(uint64_t id, int64_t lease, int64_t ttl_ms, const std::string& secret_hash);
-  Answer internal(const std::vector<Guard>& guards, const std::vector<Operation>& operations, uint64_t index,
-                  int* failed_guard);
+  Response open_session(uint64_t id, int64_t lease, int64_t ttl_ms, const std::string& secret_hash);
+  Response internal(const std::vector<Guard>& guards, const std::vector<Operation>& operations, uint64_t index,
+                    int* failed_guard);
 
-  // Around a command of a session: an error that stops it, or nothing; then what its outcome means for the session.
+  // Call these around a command that belongs to a session. The first returns an error that rejects the command, or "".
+  // The second records the outcome.
   std::string before_session_command(const SessionHeader& header) const;
   void after_session_command(const SessionHeader& header, bool succeeded);
 
-  // Events at or after `revision` of keys in the range, with the previous version where there is one to tell.
+  // Returns the events in the key range from revision `from` on.
   std::vector<mvccpb::Event> watch(const std::string& key, const std::string& range_end, int64_t from,
                                    bool with_previous, bool no_put, bool no_delete) const;
 
  private:
   const Version* at(const std::string& key, int64_t revision) const;
   std::vector<std::string> live_keys(const std::string& key, const std::string& range_end, int64_t revision) const;
-  bool in_range(const std::string& candidate, const std::string& key, const std::string& range_end) const;
-  void message(const std::string& key, const Version& version, mvccpb::KeyValue* out) const;
+  void to_key_value(const std::string& key, const Version& version, mvccpb::KeyValue* out) const;
   void write(const std::string& key, Version version);
   void remove(const std::string& key);
   bool holds(const etcdserverpb::Compare& compare) const;
   void end_lease(int64_t id);
 
-  std::string check(const etcdserverpb::RangeRequest& request) const;
-  std::string check(const etcdserverpb::PutRequest& request) const;
-  std::string check(const etcdserverpb::DeleteRangeRequest& request) const;
-  std::string check(const etcdserverpb::TxnRequest& request, int budget) const;
-  std::string check_operation(const etcdserverpb::RequestOp& operation, int budget) const;
-  bool has_unknown_compare(const etcdserverpb::TxnRequest& request) const;
-  bool has_unknown_sort(const etcdserverpb::TxnRequest& request) const;
-  struct Written {
-    std::set<std::string> puts;
-    std::vector<std::pair<std::string, std::string>> deletes;
-  };
-  bool conflicts(const google::protobuf::RepeatedPtrField<etcdserverpb::RequestOp>& operations, Written* written) const;
   std::string check_state(const etcdserverpb::PutRequest& request) const;
   std::string check_state(const etcdserverpb::RangeRequest& request) const;
 
-  // The chosen path, decided before anything is written.
+  // The branches that a transaction and its nested transactions take, decided before anything is written.
   struct Path {
     bool succeeded = false;
     std::map<int, Path> nested;
   };
-  Path decide(const etcdserverpb::TxnRequest& request) const;
-  // Of the chosen path, in its order.
+  Path choose_branches(const etcdserverpb::TxnRequest& request) const;
+  // Returns the first error among the operations of the chosen branches, or "".
   std::string check_path(const etcdserverpb::TxnRequest& request, const Path& path) const;
   void run_path(const etcdserverpb::TxnRequest& request, const Path& path, etcdserverpb::TxnResponse* response);
 
@@ -143,7 +131,7 @@ class Model {
   void run(const etcdserverpb::PutRequest& request, etcdserverpb::PutResponse* response);
   void run(const etcdserverpb::DeleteRangeRequest& request, etcdserverpb::DeleteRangeResponse* response);
 
-  // While a command writes: its revision is revision + 1 and `written` says whether it has written yet.
+  // Whether the current command has written anything. Its writes have revision `revision + 1`.
   bool written_ = false;
   [[nodiscard]] int64_t inner_revision() const { return written_ ? revision + 1 : revision; }
   void commit() {
