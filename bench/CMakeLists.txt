@@ -1,4 +1,4 @@
-# Not under a sanitizer: figures would say nothing, and bench_raft counts allocations with operators of its own.
+# Benchmarks are not built with sanitizers, which distort timings and conflict with bench_raft's operator new.
 if(CONCLAVE_SANITIZE)
   return()
 endif()
@@ -16,7 +16,7 @@ if(TARGET conclave_layers)
   conclave_binary(bench_locks SOURCES bench_locks.cc DEPENDS conclave_layers)
 endif()
 
-# Which worker gets which item of a pool.
+# The assignment of pool items to workers.
 if(TARGET conclave_layers)
   conclave_binary(bench_planner SOURCES bench_planner.cc DEPENDS conclave_layers CLI11::CLI11)
 endif()
@@ -47,12 +47,12 @@ if(TARGET conclave_net AND TARGET conclave_proto)
     DEPENDS conclave_net conclave_env conclave_proto conclave_allocator CLI11::CLI11)
 endif()
 
-# Idle connections at a real server, in memory.
+# The memory that idle connections use in a real server.
 if(TARGET conclave_net AND TARGET conclave_proto)
   conclave_binary(bench_connections SOURCES bench_connections.cc DEPENDS conclave_net conclave_proto CLI11::CLI11)
 endif()
 
-# The same calls beside gRPC C++, which is nothing but the other side of this benchmark: left out where it is not
+# Compares unary calls with gRPC C++. The benchmark is skipped if that library is not
 # installed.
 find_library(GRPCXX grpc++)
 find_program(GRPC_CPP_PLUGIN grpc_cpp_plugin)
@@ -60,7 +60,7 @@ if(TARGET conclave_net AND GRPCXX AND GRPC_CPP_PLUGIN)
   find_package(Protobuf REQUIRED)
   find_library(GRPC grpc REQUIRED)
   find_library(GPR gpr REQUIRED)
-  find_library(ABSL_SYNCHRONIZATION absl_synchronization REQUIRED)  # of gRPC's headers
+  find_library(ABSL_SYNCHRONIZATION absl_synchronization REQUIRED)  # needed by gRPC's headers
   set(bench_gen ${CMAKE_BINARY_DIR}/gen/bench)
   file(MAKE_DIRECTORY ${bench_gen})
   set(bench_gen_sources ${bench_gen}/grpc_echo.pb.cc ${bench_gen}/grpc_echo.grpc.pb.cc)

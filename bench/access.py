@@ -76,7 +76,7 @@ def log_in(server: cluster.Server, user: str, times: int = 1) -> int:
 
 def enable_access_control(servers: cluster.Cluster, more_users: list[str]) -> None:
     keys = {"key": base64.b64encode(b"bench/").decode(), "range_end": base64.b64encode(b"bench0").decode()}
-    # Not through the server whose logins are measured, so that it has never seen these passwords.
+    # Use another server than the one whose logins are measured, which must not have cached these passwords.
     with connect(servers.servers[-1]) as connection:
         for user in (USER, *more_users):
             ask(connection, "/v3/auth/user/add", {"name": user, "password": PASSWORD})
@@ -98,7 +98,7 @@ def counted(servers: cluster.Cluster, pattern: str) -> int:
 
 
 def cpu_seconds(servers: cluster.Cluster) -> float:
-    """By the clocks that clock_getcpuclockid(3) names. The ticks in /proc are too coarse for a difference of 3 %."""
+    """Reads the clocks of clock_getcpuclockid(3), because the ticks in /proc are too coarse for a 3 % difference."""
     return sum(time.clock_gettime(~server.pid << 3 | 2) for server in servers.servers)
 
 

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""What it costs a client that reads when a session with very many keys on its lease is attached again and again.
+"""Measures read latency while a session with very many keys on its lease is attached repeatedly.
 
 attachments.py [--keys 300000] [--rounds 9] [--seconds 2] [--conclave BINARY]
 

@@ -1,6 +1,5 @@
-// What an idle connection costs a real server in memory: each speaks TLS (with a certificate of its own, without one,
-// or not at all, to tell the parts apart), holds one watch of a key that nobody writes, and stays. Resident memory of
-// the server's process, grown from one such connection to all of them.
+// Measures a real server's resident memory per idle connection, with plaintext, TLS and mutual TLS. Each connection
+// holds one watch on a key that is not written.
 #include <poll.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
@@ -31,18 +30,18 @@ using namespace std::chrono_literals;
 
 constexpr std::string_view kWatchPath = "/etcdserverpb.Watch/Watch";
 constexpr std::string_view kPutPath = "/etcdserverpb.KV/Put";
-// Handshakes under way: a server closes the oldest beyond a thousand.
+// Limits concurrent handshakes, because a server closes the oldest once it has a thousand.
 constexpr size_t kOpeningMax = 100;
-constexpr Duration kPatience = 300s;
-// For what the server frees a little later.
+constexpr Duration kTimeout = 300s;
+// Gives the server time to free temporary memory.
 constexpr Duration kSettling = 2s;
 
-[[noreturn]] void give_up(const std::string& what) {
+[[noreturn]] void fatal(const std::string& what) {
   fmt::print(stderr, "bench_connections: {}\n", what);
   std::_Exit(1);
 }
 
-// Goes with its contents.
+// A temporary directory that the destructor removes with its contents.
 class Directory {
  public:
   Directory() {
@@ -93,7 +92,7 @@ Certificates issue(Directory& directory) {
                      .ca = ca}};
 }
 
-// `conclave start`, alone, with a directory of its own. Ends with this.
+// A single `conclave start` process, which the destructor stops.
 class Conclave {
  public:
   Conclave(const std::string& binary, const Directory& directory, const net::TlsFiles* tls)
@@ -106,7 +105,7 @@ class Conclave {
     for (std::string line; std::getline(status, line);) {
       if (line.starts_with("VmRSS:")) return std::strtod(line.c_str() + 6, nullptr);
     }
-    give_up("the server has ended");
+    fatal("the server has ended");
   }
 
  private:
@@ -129,15 +128,15 @@ class Conclave {
     ::execv(binary.c_str(), arguments.data());
     std::_Exit(127);
   }
-  // "ready client=HOST:PORT ...", its first line.
+  // Parses the server's first output line, "ready client=HOST:PORT ...".
   void read_port(int from) {
     std::string line;
     while (line.find('\n') == std::string::npos) {
       pollfd waiting{.fd = from, .events = POLLIN, .revents = 0};
       std::array<char, 256> piece;
-      if (::poll(&waiting, 1, 30'000) != 1) give_up("the server does not become ready");
+      if (::poll(&waiting, 1, 30'000) != 1) fatal("the server does not become ready");
       const ssize_t got = ::read(from, piece.data(), piece.size());
-      if (got <= 0) give_up("the server does not start");
+      if (got <= 0) fatal("the server does not start");
       line.append(piece.data(), static_cast<size_t>(got));
     }
     const size_t at = line.find("client=127.0.0.1:");
@@ -159,7 +158,7 @@ class Watchers {
   // A server that has just begun refuses calls for some milliseconds.
   void await_server() {
     const std::unique_ptr<net::Channel> channel = net::Channel::make(loop_, "127.0.0.1", port_, tls_);
-    const net::TimerId limit = loop_.call_at(loop_.now() + 30s, [] { give_up("the server does not serve"); });
+    const net::TimerId limit = loop_.call_at(loop_.now() + 30s, [] { fatal("the server does not serve"); });
     std::function<void()> ask = [&] {
       etcdserverpb::PutRequest request;
       request.set_key("first");
@@ -173,11 +172,11 @@ class Watchers {
     loop_.cancel(limit);
   }
 
-  // Until so many stand; then for a little while more.
+  // Opens connections until there are `count`, then waits for memory use to settle.
   void grow(size_t count) {
     goal_ = count;
     const net::TimerId limit = loop_.call_at(
-        loop_.now() + kPatience, [this] { give_up(fmt::format("{} of {} connections stand", standing_, goal_)); });
+        loop_.now() + kTimeout, [this] { fatal(fmt::format("{} of {} connections stand", established_, goal_)); });
     loop_.post([this] { open_more(); });
     loop_.run();
     loop_.cancel(limit);
@@ -185,15 +184,15 @@ class Watchers {
     loop_.run();
   }
 
-  // A put to the last one's key: it must hear of it, or nothing was measured.
+  // Verifies that the watches work by writing the last watcher's key.
   void check() {
     etcdserverpb::PutRequest request;
     request.set_key(key(all_.size() - 1));
     checking_ = true;
-    const net::TimerId limit = loop_.call_at(loop_.now() + 30s, [] { give_up("a watcher does not hear of a put"); });
+    const net::TimerId limit = loop_.call_at(loop_.now() + 30s, [] { fatal("a watcher does not hear of a put"); });
     all_.front()->channel->call(kPutPath, request.SerializeAsString(), 30s,
                                 [](const net::GrpcStatus& status, ByteView) {
-                                  if (!status.ok()) give_up("put: " + status.message);
+                                  if (!status.ok()) fatal("put: " + status.message);
                                 });
     loop_.run();
     loop_.cancel(limit);
@@ -208,7 +207,7 @@ class Watchers {
   static std::string key(size_t number) { return fmt::format("idle/{:06}", number); }
 
   void open_more() {
-    while (all_.size() < goal_ && all_.size() - standing_ < kOpeningMax) open();
+    while (all_.size() < goal_ && all_.size() - established_ < kOpeningMax) open();
   }
 
   void open() {
@@ -220,7 +219,7 @@ class Watchers {
     watcher.watch = watcher.channel->open(
         kWatchPath,
         {.on_message = [this, number](ByteView message) { on_message(number, message); },
-         .on_finished = [](const net::GrpcStatus& status) { give_up("a watch has ended: " + status.message); }});
+         .on_finished = [](const net::GrpcStatus& status) { fatal("a watch has ended: " + status.message); }});
     watcher.watch->send(request.SerializeAsString());
   }
 
@@ -228,9 +227,9 @@ class Watchers {
     etcdserverpb::WatchResponse response;
     ASSERT(response.ParseFromString(std::string(message)));
     if (response.created()) {
-      ++standing_;
+      ++established_;
       open_more();
-      if (standing_ == goal_) loop_.stop();
+      if (established_ == goal_) loop_.stop();
     } else if (checking_ && number + 1 == all_.size() && response.events_size() == 1) {
       loop_.stop();
     }
@@ -240,7 +239,7 @@ class Watchers {
   const uint16_t port_;
   const std::shared_ptr<const net::TlsContext> tls_;
   std::vector<std::unique_ptr<Watcher>> all_;
-  size_t standing_ = 0;
+  size_t established_ = 0;
   size_t goal_ = 0;
   bool checking_ = false;
 };
@@ -289,14 +288,14 @@ int run(int argc, char** argv) {
   app.add_option("--conclave", binary, "the binary of the server");
   CLI11_PARSE(app, argc, argv);
 
-  // Inherited by the server.
+  // Raise the descriptor limit, which the server inherits.
   rlimit limit{};
   ASSERT(::getrlimit(RLIMIT_NOFILE, &limit) == 0);
   limit.rlim_cur = limit.rlim_max;
   ASSERT(::setrlimit(RLIMIT_NOFILE, &limit) == 0);
-  // What the server keeps back beside connections.
+  // The server reserves some descriptors for other uses.
   if (limit.rlim_cur < connections + 512) {
-    give_up(fmt::format("{} descriptors are too few for {} connections", limit.rlim_cur, connections));
+    fatal(fmt::format("{} descriptors are too few for {} connections", limit.rlim_cur, connections));
   }
 
   fmt::print("{:>12} {:>12} {:>14} {:>14} {:>16}\n", "connections", "", "MiB before", "MiB after", "KiB each");

@@ -1,8 +1,8 @@
-// What no replicated store on this machine can be faster than: three processes that take the puts of `conclave bench
-// kv`, frame them, send them to each other, write and sync them, and answer what two of them have. Sockets, framing and
-// disk calls are Conclave's own; there is no leader, no order among the three, no key and no memory of anything.
+// An upper bound on the speed of any replicated store on this machine. Three processes accept the puts of `conclave
+// bench kv`, send them to each other, sync them, and respond once two have them. They use Conclave's sockets, framing
+// and disk calls, but have no leader, no ordering and no state.
 //
-//   bench_floor --data DIRECTORY    says `ready ENDPOINTS PIDS` and serves until it is ended
+// `bench_floor --data DIRECTORY` prints `ready ENDPOINTS PIDS` and serves until it is killed.
 #include <sys/mman.h>
 
 #include <atomic>
@@ -30,22 +30,22 @@ namespace {
 
 constexpr size_t kServers = 3;
 constexpr uint64_t kFileBytes = uint64_t{64} << 20;
-// What Conclave's log has beside the bytes of a request: who asked, its place, its size.
+// The per-entry overhead of Conclave's log: origin, position and size.
 constexpr size_t kEntryHeadBytes = 32;
-constexpr char kAppend = 'a';  // u64: the number of the last put in it; then the puts
-constexpr char kHave = 'h';    // u64: the number of the last put that is durable here
+constexpr char kAppend = 'a';       // u64: the number of the last put in it; then the puts
+constexpr char kAcknowledge = 'h';  // u64: the number of the last put that is durable here
 
-// What the processes tell each other before there are links.
+// Shared memory through which the processes exchange their ports.
 struct Shared {
   std::array<std::atomic<uint16_t>, kServers> client_ports;
   std::array<std::atomic<uint16_t>, kServers> peer_ports;
   std::atomic<size_t> ready;
 };
 
-// One file of zeros, written over and over: what came since the last write goes in one.
+// Overwrites one preallocated file cyclically. Everything queued since the last write goes into the next one.
 class DiskThread {
  public:
-  // `written` is told on the loop's thread up to which number all is durable.
+  // `written` is called on the loop's thread with the number of the last durable write.
   DiskThread(const std::string& directory, net::Loop& loop, std::function<void(uint64_t)> written)
       : loop_(loop), written_(std::move(written)) {
     std::filesystem::create_directories(directory);
@@ -63,7 +63,7 @@ class DiskThread {
     thread_ = std::thread([this] { run(); });
   }
 
-  // The number of what is written next.
+  // Returns the number of the next write.
   [[nodiscard]] uint64_t next() const { return next_; }
   void add(ByteView bytes) { turn_.append(bytes); }
   void submit() {
@@ -80,7 +80,7 @@ class DiskThread {
   }
 
  private:
-  // As the log does: past the cache or through it, whichever this disk takes sooner.
+  // Chooses direct or buffered I/O, whichever is faster on this disk, as the real log does.
   std::unique_ptr<env::File> fastest() {
     env::PosixClock clock;
     std::unique_ptr<env::File> best;
@@ -133,8 +133,8 @@ class DiskThread {
   uint64_t next_ = 1;
   std::mutex mutex_;
   std::condition_variable wake_;
-  std::string waiting_;  // under mutex_
-  uint64_t last_ = 0;    // under mutex_
+  std::string waiting_;  // guarded by mutex_
+  uint64_t last_ = 0;    // guarded by mutex_
   std::thread thread_;
 };
 
@@ -177,12 +177,12 @@ class FloorServer final : public net::Service, public env::NetworkReceiver {
   void on_frame(NodeId from, ByteView frame) override {
     ASSERT(frame.size() >= 9);
     const auto last = load_le<uint64_t>(frame.data() + 1);
-    if (frame.front() == kHave) {
+    if (frame.front() == kAcknowledge) {
       durable_[from.value() - 1] = last;
       return answer();
     }
     disk_.add(frame.substr(9));
-    written_then_.push_back({.after = disk_.next(), .owner = from, .last = last});
+    pending_acks_.push_back({.after = disk_.next(), .owner = from, .last = last});
   }
   void on_link_up(NodeId) override {
     if (++links_up_ == kServers - 1) ++shared_.ready;
@@ -210,7 +210,7 @@ class FloorServer final : public net::Service, public env::NetworkReceiver {
     net::ServerCall& call_;
     uint64_t number_ = 0;
   };
-  // Something to be done once the disk has written up to `after`.
+  // An acknowledgement to send once write number `after` is durable.
   struct Written {
     uint64_t after;
     NodeId owner;
@@ -224,29 +224,30 @@ class FloorServer final : public net::Service, public env::NetworkReceiver {
     return frame.append(bytes);
   }
 
-  // What came in one turn goes as one.
+  // Sends the puts of this event loop iteration as one batch.
   void replicate() {
     for (size_t i = 0; i < kServers; ++i) {
       if (i != self_) links_->send(id_of(i), env::Lane::kConsensus, frame_of(kAppend, taken_, batch_));
     }
     disk_.add(batch_);
-    written_then_.push_back({.after = disk_.next(), .owner = id_of(self_), .last = taken_});
+    pending_acks_.push_back({.after = disk_.next(), .owner = id_of(self_), .last = taken_});
     batch_.clear();
   }
 
   void on_written(uint64_t number) {
     std::array<uint64_t, kServers> have{};
-    for (; !written_then_.empty() && written_then_.front().after <= number; written_then_.pop_front()) {
-      have[written_then_.front().owner.value() - 1] = written_then_.front().last;
+    for (; !pending_acks_.empty() && pending_acks_.front().after <= number; pending_acks_.pop_front()) {
+      have[pending_acks_.front().owner.value() - 1] = pending_acks_.front().last;
     }
     for (size_t i = 0; i < kServers; ++i) {
-      if (have[i] != 0 && i != self_) links_->send(id_of(i), env::Lane::kConsensus, frame_of(kHave, have[i], {}));
+      if (have[i] != 0 && i != self_)
+        links_->send(id_of(i), env::Lane::kConsensus, frame_of(kAcknowledge, have[i], {}));
     }
     durable_[self_] = std::max(durable_[self_], have[self_]);
     answer();
   }
 
-  // What two of three have.
+  // Responds to the puts that are durable on two of the three servers.
   void answer() {
     std::array<uint64_t, kServers> sorted = durable_;
     std::ranges::sort(sorted);
@@ -269,12 +270,12 @@ class FloorServer final : public net::Service, public env::NetworkReceiver {
   net::Loop loop_{clock_};
   std::unique_ptr<net::PeerLinks> links_;
   size_t links_up_ = 0;
-  std::string batch_;  // of this turn
+  std::string batch_;  // the puts of the current loop iteration
   uint64_t taken_ = 0;
   uint64_t answered_ = 0;
-  std::deque<net::ServerCall*> calls_;  // from answered_ on; null: nobody waits any more
+  std::deque<net::ServerCall*> calls_;  // the unanswered calls in order; null if cancelled
   std::array<uint64_t, kServers> durable_{};
-  std::deque<Written> written_then_;
+  std::deque<Written> pending_acks_;
   DiskThread disk_;
 };
 
@@ -301,7 +302,7 @@ int run(int argc, char** argv) {
   }
   fmt::print("ready {} {}\n", endpoints, pids);
   std::fflush(stdout);
-  ::pause();  // they end with this process
+  ::pause();  // the servers exit with this process
   return 0;
 }
 

@@ -1,6 +1,5 @@
-// How fast those who watch a group hear of it: of all members joining at once, and of one that is gone. Sessions by the
-// client library; watchers are bare streams that read no more than the number, so that this process is not what is
-// measured.
+// Measures how quickly group watchers learn that all members have joined and that one has left. Members use the client
+// library. Watchers are raw streams that parse only the view number, so that this process is not the bottleneck.
 #include <algorithm>
 #include <atomic>
 #include <mutex>
@@ -29,14 +28,14 @@ constexpr size_t kThreads = 16;
 
 // ---- Watchers ----
 
-// Their streams, spread over the servers, on a thread of their own.
+// Watch streams spread over the servers, run on a separate thread.
 class Watchers {
  public:
-  Watchers(const std::vector<net::Endpoint>& endpoints, size_t count) : told_(count) {
+  Watchers(const std::vector<net::Endpoint>& endpoints, size_t count) : received_views_(count) {
     v1::WatchGroup request;
     request.set_group(std::string(kGroup));
     loop_.post([this, endpoints, bytes = request.SerializeAsString()] {
-      for (size_t i = 0; i < told_.size(); ++i) {
+      for (size_t i = 0; i < received_views_.size(); ++i) {
         if (i % kStreamsOfChannel == 0) {
           const net::Endpoint& to = endpoints[i / kStreamsOfChannel % endpoints.size()];
           channels_.push_back(net::Channel::make(loop_, to.host, to.port, to.tls));
@@ -64,20 +63,20 @@ class Watchers {
 
   void forget() {
     const std::lock_guard lock(mutex_);
-    for (auto& told : told_) told.clear();
+    for (auto& told : received_views_) told.clear();
   }
-  // When each was told of this number or a later one, in order; waits until all were.
-  [[nodiscard]] std::vector<Instant> told_of(int64_t number) {
+  // Waits until every watcher has received view `number` or later, and returns the sorted arrival times.
+  [[nodiscard]] std::vector<Instant> wait_for_view(int64_t number) {
     while (true) {
       std::vector<Instant> times;
       {
         const std::lock_guard lock(mutex_);
-        for (const auto& told : told_) {
+        for (const auto& told : received_views_) {
           const auto first = std::ranges::find_if(told, [number](const auto& each) { return each.first >= number; });
           if (first != told.end()) times.push_back(first->second);
         }
       }
-      if (times.size() == told_.size()) {
+      if (times.size() == received_views_.size()) {
         std::ranges::sort(times);
         return times;
       }
@@ -86,7 +85,7 @@ class Watchers {
   }
 
  private:
-  // The number is the first field.
+  // Parses only the view number, which is the first field.
   void on_message(size_t watcher, ByteView message) {
     int64_t number = 0;
     for (size_t at = 1; at < message.size(); ++at) {
@@ -94,7 +93,7 @@ class Watchers {
       if ((message[at] & 0x80) == 0) break;
     }
     const std::lock_guard lock(mutex_);
-    told_[watcher].emplace_back(number, clock_.now());
+    received_views_[watcher].emplace_back(number, clock_.now());
   }
 
   env::PosixClock clock_;
@@ -102,7 +101,7 @@ class Watchers {
   std::vector<std::unique_ptr<net::Channel>> channels_;
   std::vector<std::unique_ptr<net::ClientCall>> calls_;
   std::mutex mutex_;
-  std::vector<std::vector<std::pair<int64_t, Instant>>> told_;  // under the mutex
+  std::vector<std::vector<std::pair<int64_t, Instant>>> received_views_;  // guarded by mutex_
   std::thread thread_;
 };
 
@@ -149,7 +148,7 @@ int run(const std::string& servers, size_t members, size_t watchers, size_t roun
   std::vector<double> joins;
   std::vector<double> ends;
   for (size_t round = 0; round < rounds; ++round) {
-    (void)watching.told_of(1);
+    (void)watching.wait_for_view(1);
     watching.forget();
     std::vector<std::optional<client::Membership>> memberships(members);
     std::atomic<size_t> left{members};
@@ -167,13 +166,13 @@ int run(const std::string& servers, size_t members, size_t watchers, size_t roun
     const double joined = milliseconds_between(begin, clock.now());
     auto view = clients[0].view_group(std::string(kGroup));
     ASSERT(view && view->members.size() == members);
-    joins.push_back(milliseconds_between(begin, watching.told_of(view->number).back()));
+    joins.push_back(milliseconds_between(begin, watching.wait_for_view(view->number).back()));
 
-    // One is ended as if its time were over.
+    // Kill one session, which has the same effect as its expiry.
     const size_t victim = round;
     const Instant killed = clock.now();
     ASSERT(clients[0].kill_session(sessions[victim]->id()));
-    const std::vector<Instant> told = watching.told_of(view->number + 1);
+    const std::vector<Instant> told = watching.wait_for_view(view->number + 1);
     ends.push_back(milliseconds_between(killed, told[told.size() * 99 / 100]));
     fmt::print(
         "{} members joined in {:.0f} ms, all watchers told after {:.0f} ms; of one that ended 99 % after {:.1f} ms\n",
@@ -185,7 +184,7 @@ int run(const std::string& servers, size_t members, size_t watchers, size_t roun
     sessions[victim].emplace(std::move(*again));
     view = clients[0].view_group(std::string(kGroup));
     ASSERT(view);
-    (void)watching.told_of(view->number);
+    (void)watching.wait_for_view(view->number);
   }
   fmt::print("medians of {}: all joined and told {:.0f} ms, one that ended {:.1f} ms\n", rounds, median(joins),
              median(ends));

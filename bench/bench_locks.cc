@@ -1,6 +1,5 @@
-// What waiting for a lock costs a server: how long a release takes until the next owner is told, with 10, 1,000 and
-// 100,000 sessions in line for one name, how many of them it wakes, and what a waiter takes of memory. One thread, the
-// keyspace and the layer alone: no log, network or encoding.
+// Measures lock handover with 10, 1,000 and 100,000 waiting sessions: the time from release to the next grant, the
+// number of sessions woken, and the memory per waiter. It runs only the keyspace and the session layer, on one thread.
 #include <algorithm>
 #include <chrono>
 #include <cstdio>
@@ -25,19 +24,19 @@ size_t memory_in_use() {
   return info.uordblks + info.hblkhd;
 }
 
-struct Line {
+struct HandoverResult {
   size_t waiters = 0;
   double hand_over_us = 0;  // median
   double hand_over_p99_us = 0;
-  double woken = 0;          // responses a release leads to, besides its own
-  double waiter_bytes = 0;   // what an acquire that waits adds: claim, record of it, and who is to be told
+  double woken = 0;          // responses caused by a release, excluding its own
+  double waiter_bytes = 0;   // the memory of a waiting acquire: its claim, record and pending response
   double session_bytes = 0;  // an idle session with its lease
 };
 
 class Bench {
  public:
-  Line run(size_t waiters) {
-    Line line{.waiters = waiters};
+  HandoverResult run(size_t waiters) {
+    HandoverResult line{.waiters = waiters};
     const size_t before = memory_in_use();
     for (size_t i = 0; i <= waiters; ++i) open(static_cast<int64_t>(i) + 1);
     world_.sent.clear();
@@ -50,7 +49,7 @@ class Bench {
     std::vector<double> times;
     uint64_t sequence = 2;
     size_t told = 0;
-    // Who let go stands in line again, so that there are as many all the time.
+    // The releasing session queues again, so the number of waiters stays constant.
     for (size_t i = 0; i < kHandOvers; ++i) {
       const int64_t owner = static_cast<int64_t>(i % (waiters + 1)) + 1;
       if (i > 0 && owner == 1) sequence += 2;
@@ -120,7 +119,7 @@ int main(int argc, char** argv) {
   std::string lines;
   double few = 0;
   for (const size_t waiters : {size_t{10}, size_t{1000}, size_t{100'000}}) {
-    const conclave::layers::Line line = conclave::layers::Bench().run(waiters);
+    const conclave::layers::HandoverResult line = conclave::layers::Bench().run(waiters);
     if (few == 0) few = line.hand_over_us;
     fmt::print(
         "{:>7} waiters: hand-over {:.2f} us (p99 {:.2f}), {:.2f} of that with 10; {:.2f} woken by a release; "

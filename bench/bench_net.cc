@@ -104,7 +104,7 @@ int run(int argc, char** argv) {
   std::vector<std::vector<Figures>> figures(shapes.size());
   for (int round = 0; round < rounds; ++round) {
     for (size_t i = 0; i < shapes.size(); ++i) {
-      // One call at a time waits for the scheduler, not for us: fewer of them tell as much.
+      // Sequential calls are dominated by scheduling latency, so fewer of them suffice.
       figures[i].push_back(measure(shapes[i], shapes[i].connections * shapes[i].streams == 1 ? calls / 10 : calls));
     }
   }

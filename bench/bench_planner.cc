@@ -1,7 +1,6 @@
-// What the planner of a pool costs its server (layers/planner.h): a million items on ten thousand workers are made,
-// given out, a worker is lost, one comes and one is drained, while workers give back at once what they are asked for.
-// In CPU time, which other processes do not disturb. A turn is what the server does in one: it looks at 256 items that
-// changed, or decides one command of 128.
+// Measures the CPU time of the pool planner (layers/planner.h). It assigns a million items to 10,000 workers, then
+// loses, adds and drains a worker. Workers return items immediately. In one event loop turn, the server processes 256
+// changed items or plans one command of 128 steps.
 #include <ctime>
 
 #include <algorithm>
@@ -22,7 +21,7 @@ using conclave::LeaseId;
 using conclave::Revision;
 using conclave::layers::Planner;
 
-constexpr size_t kLooksPerTurn = 256;
+constexpr size_t kChangesPerTurn = 256;
 constexpr size_t kStepsPerTurn = 128;
 
 double cpu_ms() {
@@ -31,7 +30,7 @@ double cpu_ms() {
   return static_cast<double>(now.tv_sec) * 1e3 + static_cast<double>(now.tv_nsec) / 1e6;
 }
 
-// The state, which does what the planner decides.
+// A fake pool state that applies the planner's decisions.
 class World {
  public:
   World(size_t items, size_t workers) : planner_({.items_max = items}), owners_(items) {
@@ -49,7 +48,7 @@ class World {
     for (size_t i = 0; i < names_.size(); ++i) changed_.push_back(i);
     settle();
   }
-  // Its session expires: all it had is free.
+  // Expires a worker's session, which frees all its items.
   void lose_worker(size_t number) {
     turn([&] { planner_.remove_worker(fmt::format("worker-{}", number)); });
     for (size_t i = 0; i < owners_.size(); ++i) {
@@ -59,13 +58,13 @@ class World {
     }
     settle();
   }
-  // Until nothing follows any more. The steps that moved an item.
+  // Runs the planner until it is idle and returns the number of items moved.
   size_t settle() {
     const size_t asked_before = asked_;
     while (true) {
       while (!changed_.empty()) {
         turn([&] {
-          for (size_t left = kLooksPerTurn; left > 0 && !changed_.empty(); --left) {
+          for (size_t left = kChangesPerTurn; left > 0 && !changed_.empty(); --left) {
             look(changed_.front());
             changed_.pop_front();
           }
@@ -74,7 +73,7 @@ class World {
       std::vector<Planner::Step> steps;
       turn([&] { steps = planner_.take_steps(now_, kStepsPerTurn); });
       if (steps.empty()) return asked_ - asked_before;
-      for (const Planner::Step& step : steps) obey(step);
+      for (const Planner::Step& step : steps) apply_step(step);
     }
   }
   [[nodiscard]] size_t items_of(size_t number) const {
@@ -103,7 +102,7 @@ class World {
     planner_.set_item(now_, names_[item], Revision(1), owner, Planner::Cause::kUsual);
   }
   // A worker that is asked for an item gives it back at once.
-  void obey(const Planner::Step& step) {
+  void apply_step(const Planner::Step& step) {
     const auto item = static_cast<size_t>(std::stoul(std::string(step.item.substr(step.item.find('-') + 1))));
     if (step.kind == Planner::Step::Kind::kGrant) {
       owners_[item] = {.token = ++revision_, .lease = step.worker->lease.value()};
@@ -143,7 +142,7 @@ int main(int argc, char** argv) {
 
   double place_ms = 0;
   for (size_t worker = 0; worker < 9; ++worker) {
-    // The search for what it had is the benchmark's own.
+    // Subtract the time that the benchmark itself takes to find the worker's items.
     const double before = cpu_ms();
     (void)world.items_of(worker);
     const double own = cpu_ms() - before;

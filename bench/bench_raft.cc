@@ -1,6 +1,6 @@
-// Entries per second through three cores on one thread: what consensus itself costs, without disk, network or encoding.
-// Writes are durable at once and messages arrive at once; every entry is proposed, written by all three, acknowledged,
-// committed and known to be committed everywhere. Also counts what a step in steady state allocates: nothing.
+// Measures the cost of consensus alone, with three Raft instances on one thread and no disk, network or encoding. Each
+// entry is followed until all three know that it is committed. The benchmark also counts allocations per step, which
+// should be zero in steady state.
 #include <algorithm>
 #include <chrono>
 #include <cstdio>
@@ -18,13 +18,13 @@
 
 namespace {
 
-// Counted only inside Raft::step.
+// Allocations are counted only inside Raft::step.
 bool counting = false;
 uint64_t allocations = 0;
 
 }  // namespace
 
-// Not inlined: g++ 12 would otherwise see malloc behind one and free behind the other and call it a mismatch.
+// If these operators were inlined, g++ 12 would warn about mismatched new and free.
 __attribute__((noinline)) void* operator new(size_t size) {
   if (counting) ++allocations;
   if (void* memory = std::malloc(size)) return memory;
@@ -43,9 +43,9 @@ namespace {
 constexpr size_t kServers = 3;
 constexpr uint64_t kCompactEvery = 1 << 16;
 
-class Trio {
+class ThreeNodeCluster {
  public:
-  Trio() {
+  ThreeNodeCluster() {
     std::vector<NodeId> ids;
     for (uint64_t id = 1; id <= kServers; ++id) ids.emplace_back(id);
     const Membership membership = Membership::of_voters(ids);
@@ -69,7 +69,7 @@ class Trio {
     }
   }
 
-  // Proposes `count` entries at once, as a driver does with all that arrived, and runs until all have committed them.
+  // Proposes the commands as one batch and runs until all servers have committed them.
   void commit(const std::vector<SharedBytes>& commands) {
     step(0, Propose{.commands = commands});
     settle();
@@ -97,8 +97,7 @@ class Trio {
       const size_t to = outgoing.message.header.to.value() - 1;
       if (const auto* append = std::get_if<AppendRequest>(&outgoing.message.body);
           append != nullptr && !append->entries.empty()) {
-        // Points into the sender's log, which stands still until the sender's next step: delivered now, nothing is
-        // copied.
+        // The entries point into the sender's log and are valid until its next step. Deliver them now to avoid a copy.
         step(to, Receive{.message = outgoing.message});
       } else {
         inbox_[to].push_back(outgoing.message);
@@ -147,7 +146,7 @@ struct Figure {
   double steps_per_entry = 0;
 };
 
-Figure measure(Trio& trio, size_t depth, size_t entries) {
+Figure measure(ThreeNodeCluster& trio, size_t depth, size_t entries) {
   std::vector<SharedBytes> commands;
   commands.reserve(depth);
   for (size_t i = 0; i < depth; ++i) commands.push_back(SharedBytes::copy_of(std::string(64, 'v')));
@@ -176,8 +175,8 @@ int run(bool json) {
   fmt::print("{:>8} {:>14} {:>14} {:>12} {:>12}\n", "depth", "ns/entry", "entries/s", "steps/entry", "alloc/step");
   Figure deepest;
   for (const auto& [depth, entries] : {std::pair<size_t, size_t>{1, 100'000}, {16, 400'000}, {256, 1'000'000}}) {
-    Trio trio;
-    measure(trio, depth, 2 * kCompactEvery);  // memory grows to its size
+    ThreeNodeCluster trio;
+    measure(trio, depth, 2 * kCompactEvery);  // warm up until the buffers stop growing
     std::vector<Figure> figures;
     figures.reserve(kRounds);
     for (size_t round = 0; round < kRounds; ++round) figures.push_back(measure(trio, depth, entries));

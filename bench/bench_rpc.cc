@@ -1,6 +1,6 @@
-// CPU of a unary call at the server, system calls included, beside the same echo served by gRPC C++: each server a
-// process of its own, under the same load from here, in alternating rounds. gRPC's servers are written in three ways;
-// the one that costs it least at a shape is what we are compared with there.
+// Compares the server's CPU time per unary call, including system calls, with gRPC C++. Each server is a separate
+// process under the same load, in alternating rounds. For each load shape, the baseline is the cheapest of gRPC's three
+// server APIs.
 #include <algorithm>
 #include <array>
 #include <ctime>
@@ -19,7 +19,7 @@ namespace conclave::bench {
 namespace {
 
 constexpr std::string_view kPath = "/conclave.bench.Echo/Call";
-// A Blob of 98 bytes, as the request of a small put is.
+// A Blob message of 98 bytes, the size of a small put.
 const std::string kRequest = std::string("\x0a\x62", 2) + std::string(98, 'r');
 
 using Listening = std::function<void(uint16_t port)>;
@@ -36,7 +36,7 @@ using Listening = std::function<void(uint16_t port)>;
   std::_Exit(0);
 }
 
-// One of the contenders.
+// One of the echo servers being compared.
 class EchoProcess {
  public:
   explicit EchoProcess(const std::function<void(const Listening&)>& serve)
@@ -47,7 +47,7 @@ class EchoProcess {
     ASSERT(::clock_getcpuclockid(process_.pid(), &clock_) == 0);
   }
   [[nodiscard]] uint16_t port() const { return port_; }
-  // Of all its threads, user and system.
+  // Returns the user and system time of all the server's threads.
   [[nodiscard]] double cpu_microseconds() const {
     timespec time{};
     ASSERT(::clock_gettime(clock_, &time) == 0);
@@ -96,19 +96,20 @@ int run(int argc, char** argv) {
     contenders.push_back({.name = name, .server = std::make_unique<EchoProcess>(serve)});
   };
   add("conclave", [](const Listening& listening) { serve_echo(listening); });
-  add("gRPC async", [](const Listening& listening) { serve_grpc_echo(GrpcWay::kAsync, listening); });
-  add("gRPC callback", [](const Listening& listening) { serve_grpc_echo(GrpcWay::kCallback, listening); });
-  add("gRPC sync", [](const Listening& listening) { serve_grpc_echo(GrpcWay::kSync, listening); });
+  add("gRPC async", [](const Listening& listening) { serve_grpc_echo(GrpcServerApi::kAsync, listening); });
+  add("gRPC callback", [](const Listening& listening) { serve_grpc_echo(GrpcServerApi::kCallback, listening); });
+  add("gRPC sync", [](const Listening& listening) { serve_grpc_echo(GrpcServerApi::kSync, listening); });
 
   const std::array<Shape, 3> shapes = {{{"c1", 1, 1}, {"c8x8", 8, 8}, {"c64", 64, 1}}};
   std::string line;
   fmt::print("{:>14} {:>14} {:>14} {:>12}\n", "conns x str", "", "server us/call", "calls/s");
   for (const Shape& shape : shapes) {
-    // By contender, then by round. One call at a time waits for the scheduler: fewer of them tell as much.
+    // Indexed by server, then by round. Sequential calls are dominated by scheduling latency, so fewer of them are
+    // made.
     std::vector<std::vector<Figures>> figures(contenders.size());
     for (int round = 0; round < rounds; ++round) {
       for (size_t i = 0; i < contenders.size(); ++i) {
-        // Who is first changes from round to round.
+        // Rotate the order of the servers in each round.
         const size_t turn = (i + static_cast<size_t>(round)) % contenders.size();
         figures[turn].push_back(measure(*contenders[turn].server, shape, shape.connections == 1 ? calls / 4 : calls));
       }

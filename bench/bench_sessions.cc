@@ -1,6 +1,5 @@
-// Many live sessions: opens them over streams of their own connections, keeps them alive, and watches that each is
-// renewed in time, by the sending of its stream's newest answered keep-alive. One thread. `--in-memory` is another
-// thing: what a session takes in the replicated state alone, in this process.
+// Opens many sessions on real servers, with one connection per stream, keeps them alive, and checks that each is
+// renewed within its TTL. With `--in-memory`, it instead measures a session's size in the replicated state.
 #include <algorithm>
 #include <chrono>
 #include <cstdio>
@@ -29,13 +28,13 @@ using std::chrono::seconds;
 
 constexpr std::string_view kPath = "/conclave.v1.Sessions/Session";
 constexpr std::string_view kSecret = "0123456789abcdef";
-// Opens of one stream without an answer.
+// The maximum number of open requests in flight per stream.
 constexpr size_t kOpeningMax = 16;
 
 struct Options {
   std::vector<std::string> endpoints;
   size_t streams = 1000;
-  size_t sessions = 1000;  // of each
+  size_t sessions = 1000;  // per stream
   int64_t ttl_s = 30;
   int64_t seconds = 180;
 };
@@ -43,13 +42,13 @@ struct Options {
 struct Totals {
   size_t opened = 0;
   size_t failed_opens = 0;
-  uint64_t keep_alives = 0;  // of sessions
+  uint64_t keep_alives = 0;  // counted per session
   uint64_t failed = 0;
   uint64_t gone = 0;
-  uint64_t moved = 0;  // handed over by a server that lagged
+  uint64_t moved = 0;  // sessions that a lagging server asked to move
   uint64_t streams_lost = 0;
   Duration answer_max{};
-  Duration age_max{};  // of the trust in a stream's sessions, when it was renewed: below the TTL, or it came too late
+  Duration age_max{};  // the longest time between renewals, which must stay below the TTL
 };
 
 class Holder {
@@ -92,7 +91,7 @@ class Holder {
   }
 
  private:
-  // Where it was: there is no other for its stream.
+  // Reattaches a session on the same stream, since the benchmark does not fail over.
   void attach(int64_t session) {
     v1::SessionRequest request;
     request.set_session(session);
@@ -105,20 +104,20 @@ class Holder {
     ASSERT(response.ParseFromArray(message.data(), static_cast<int>(message.size())));
     if (response.has_kept()) {
       if (response.kept().id() != id_) return;
-      const Instant before = trusted_since_ == Instant() ? first_open_ : trusted_since_;
+      const Instant before = last_renewal_sent_ == Instant() ? first_open_ : last_renewal_sent_;
       totals_.age_max = std::max(totals_.age_max, loop_.now() - before);
       totals_.answer_max = std::max(totals_.answer_max, loop_.now() - sent_at_);
       totals_.keep_alives += options_.sessions;
       totals_.failed += static_cast<uint64_t>(response.kept().failed_size());
       totals_.gone += static_cast<uint64_t>(response.kept().gone_size());
-      trusted_since_ = sent_at_;
+      last_renewal_sent_ = sent_at_;
       return;
     }
     if (response.has_opened()) {
       ++answered_;
       ++totals_.opened;
     } else if (response.has_error()) {
-      // Not done for now: asked again at the end.
+      // Failed opens are retried at the end.
       ++answered_;
       ++totals_.failed_opens;
       if (totals_.failed_opens < 5) fmt::print(stderr, "not opened: {}\n", response.error().reason());
@@ -128,7 +127,7 @@ class Holder {
       if (moved) attach(response.session());
     }
     open_more();
-    // The first are old when the last are opened.
+    // Renew at once, because the first sessions have aged while the rest were opened.
     if (is_open() && timer_ == 0) hold_after(milliseconds(1));
   }
 
@@ -141,7 +140,7 @@ class Holder {
   size_t asked_ = 0;
   size_t answered_ = 0;
   Instant first_open_{};
-  Instant trusted_since_{};
+  Instant last_renewal_sent_{};
   Instant sent_at_{};
   uint64_t id_ = 0;
   uint64_t incarnation_ = 1;
@@ -167,7 +166,7 @@ int run(const Options& options, bool json) {
   double opening = 0;
   bool holding = false;
   Instant end_at = kNever;
-  // A stream opens when an earlier one is done: those that are open are renewed meanwhile.
+  // Start further streams as earlier ones finish opening. Open sessions are renewed meanwhile.
   size_t next = 0;
   const std::function<void()> step = [&] {
     size_t opening_now = 0;

@@ -1,6 +1,5 @@
-// What the log costs over what the disk costs: rounds of the log and of a bare loop that makes the same writes and
-// syncs, in turns, and the medians of the ratios of each round. Absolute figures of a shared machine say little; ratios
-// of neighbours in time do.
+// Measures the log's overhead over a bare loop that makes the same writes and syncs. The two alternate, and the result
+// is the median ratio, because absolute times on a shared machine are unreliable.
 #include <sys/resource.h>
 #include <time.h>
 #include <unistd.h>
@@ -58,7 +57,7 @@ int64_t thread_cpu_nanoseconds() {
   return int64_t{now.tv_sec} * 1'000'000'000 + now.tv_nsec;
 }
 
-// Takes writes and keeps nothing: what is left is the processor's work.
+// Discards all writes, so that only CPU time is measured.
 class NullFile final : public env::File {
  public:
   Status read(uint64_t, std::span<char> into) override {
@@ -99,10 +98,10 @@ struct Bench {
   WriteGauge gauge;
   WriteSequence sequence;
   std::vector<Ticket> tickets;
-  // What entries hold, each bytes of its own, and somebody keeps: in a server consensus does, for its log.
+  // Distinct entry payloads. They are kept alive here, as Raft's log does in a server.
   static constexpr size_t kContents = 256;
   std::vector<SharedBytes> contents;
-  // The bare loop's file, written before as a recycled segment is.
+  // The bare loop's file. It is prewritten, like a recycled segment.
   std::unique_ptr<env::File> bare;
   uint64_t bare_at = 0;
   env::AlignedBuffer bytes{size_t{1} << 20};
@@ -151,8 +150,7 @@ struct Bench {
     if (next_index > 10'000) batch.release(kGroup, LogIndex(next_index - 10'000));
   }
 
-  // What a server does with so many entries outstanding: each pushed in a batch of its own, all in one durable write;
-  // nanoseconds.
+  // Pushes each entry in its own batch and makes all durable with one write, as a server does. Returns nanoseconds.
   int64_t write_log(std::vector<Batch>& batches) {
     for (Batch& batch : batches) fill(batch, 1, 64);
     release(batches.back());
@@ -167,7 +165,7 @@ struct Bench {
 
   int64_t write_bare(uint64_t size) {
     if (bare_at + size > kSegmentBytes) bare_at = 0;
-    // Fresh bytes each time, as anybody's are who has something to write: the device reads them from this core's cache.
+    // Refill the buffer each time, so that it is in the CPU cache as real data would be.
     std::fill_n(bytes.data(), size, static_cast<char>('a' + bare_at / kBlockBytes % 26));
     const Instant before = clock.now();
     must(bare->write_durable(bare_at, ByteView(bytes.data(), size)));
@@ -186,7 +184,7 @@ struct Ratios {
 };
 
 Ratios compare(Bench& bench, uint64_t outstanding, int rounds, int writes) {
-  // The bytes a batch of this size takes: the bare loop writes the same.
+  // Find the size of such a batch, so that the bare loop writes the same number of bytes.
   Batch batch;
   bench.fill(batch, outstanding, 64);
   const uint64_t size = [&] {
@@ -210,7 +208,7 @@ Ratios compare(Bench& bench, uint64_t outstanding, int rounds, int writes) {
     std::vector<int64_t> bare_times;
     int64_t log_sum = 0;
     int64_t bare_sum = 0;
-    // In turns within a round too: a slow moment of the host hits both.
+    // Alternate within a round too, so that a slow moment of the host affects both sides.
     for (int i = 0; i < writes; i += 20) {
       for (int k = 0; k < 20; ++k) {
         log_times.push_back(bench.write_log(batches));

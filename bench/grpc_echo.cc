@@ -1,5 +1,5 @@
-// Messages are passed on as the bytes they are, where gRPC has a form for that: what is compared is the calls, not
-// protobuf. The sync form has none and parses its one field.
+// Messages are echoed as raw bytes where gRPC allows it, to keep protobuf out of the comparison. The synchronous API
+// does not, so it parses the one field.
 #include "bench/grpc_echo.h"
 
 #include <memory>
@@ -14,12 +14,12 @@
 namespace conclave::bench {
 namespace {
 
-// Calls waited for at once; those that arrive meanwhile wait in gRPC.
+// The number of calls accepted concurrently. gRPC queues any others.
 constexpr size_t kAsyncCalls = 256;
 
 using AsyncEcho = Echo::WithRawMethod_Call<Echo::Service>;
 
-// One call after the other: waited for, answered, and again.
+// Repeatedly accepts one call and responds to it.
 class AsyncCall {
  public:
   AsyncCall(AsyncEcho& service, grpc::ServerCompletionQueue& queue) : service_(service), queue_(queue) { wait(); }
@@ -110,9 +110,9 @@ std::unique_ptr<grpc::Server> start(grpc::ServerBuilder& builder, const std::fun
 
 }  // namespace
 
-void serve_grpc_echo(GrpcWay way, const std::function<void(uint16_t port)>& listening) {
-  if (way == GrpcWay::kAsync) serve_async(listening);
-  if (way == GrpcWay::kCallback) {
+void serve_grpc_echo(GrpcServerApi way, const std::function<void(uint16_t port)>& listening) {
+  if (way == GrpcServerApi::kAsync) serve_async(listening);
+  if (way == GrpcServerApi::kCallback) {
     CallbackEcho service;
     serve(service, listening);
   }

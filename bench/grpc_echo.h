@@ -1,4 +1,4 @@
-// The other side of bench_rpc: the same echo served by gRPC C++, in each of its three ways.
+// The baseline for bench_rpc: an echo service implemented with each of gRPC C++'s three server APIs.
 #pragma once
 
 #include <cstdint>
@@ -6,13 +6,13 @@
 
 namespace conclave::bench {
 
-enum class GrpcWay : uint8_t {
+enum class GrpcServerApi : uint8_t {
   kAsync,     // a completion queue and one thread that serves it
-  kCallback,  // gRPC's own threads
-  kSync,      // gRPC's own threads, one for each call under way
+  kCallback,  // callbacks on gRPC's threads
+  kSync,      // blocking handlers, with one thread per call in flight
 };
 
-// Never returns. `listening` is told the port, which is a free one of 127.0.0.1.
-[[noreturn]] void serve_grpc_echo(GrpcWay way, const std::function<void(uint16_t port)>& listening);
+// Serves forever on a free port of 127.0.0.1, which is passed to `listening`.
+[[noreturn]] void serve_grpc_echo(GrpcServerApi way, const std::function<void(uint16_t port)>& listening);
 
 }  // namespace conclave::bench

@@ -1,5 +1,4 @@
-// What the benchmarks over loopback share: a server that echoes, calls that follow each other on some connections, a
-// server in a process of its own, and the median of some rounds.
+// Helpers for the loopback benchmarks: an echo service, a load generator, a server subprocess and medians.
 #pragma once
 
 #include <fcntl.h>
@@ -39,7 +38,7 @@ class EchoCall final : public net::CallHandler {
   std::string text_;
 };
 
-// Whatever is called.
+// Echoes every call, whatever its method.
 class EchoService final : public net::Service {
  public:
   std::unique_ptr<net::CallHandler> open(net::ServerCall& call) override { return std::make_unique<EchoCall>(call); }
@@ -52,7 +51,7 @@ struct Shape {
   size_t streams;
 };
 
-// Unary calls of one shape to an echo, from this thread.
+// Sends unary calls to an echo server from the current thread.
 class EchoLoad {
  public:
   EchoLoad(uint16_t port, const Shape& shape, std::string path, std::string request)
@@ -62,9 +61,9 @@ class EchoLoad {
       channels_.push_back(net::Channel::make(loop_, "127.0.0.1", port));
     }
   }
-  // A tenth of what will be measured, and at least one of each stream.
+  // Warms up with a tenth of `calls`, and at least one call per stream.
   void warm(size_t calls) { (void)run(std::max(calls / 10, shape_.connections * shape_.streams)); }
-  // The time it took.
+  // Makes the calls and returns the elapsed time.
   Duration run(size_t calls) {
     started_ = done_ = 0;
     goal_ = calls;
@@ -100,10 +99,10 @@ class EchoLoad {
   size_t goal_ = 0;
 };
 
-// A process that serves, and ends with this or with its parent. Forked: before this process has threads.
+// A forked server that ends with this object or with the parent process. Create it before starting any threads.
 class ServerProcess {
  public:
-  // `serve` has the end of a pipe to tell what it listens on, and does not return.
+  // `serve` writes its listening address to the given pipe and never returns.
   explicit ServerProcess(const std::function<void(int to_parent)>& serve) {
     std::array<int, 2> pipe{};
     ASSERT(::pipe2(pipe.data(), O_CLOEXEC) == 0);
@@ -125,7 +124,7 @@ class ServerProcess {
     ::waitpid(pid_, nullptr, 0);
   }
   [[nodiscard]] pid_t pid() const { return pid_; }
-  // Where it tells.
+  // Returns the read end of the pipe from the server.
   [[nodiscard]] int from() const { return from_; }
 
  private:

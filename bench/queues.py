@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Tasks a second on three servers, beside puts and beside a long queue; and the next task after the leader was killed.
+"""Measures queue throughput on three servers against puts and with a long backlog, and the delay after a leader kill.
 
 Every round starts a new cluster, because a long queue stays behind. Figures are medians over the rounds.
 """

@@ -20,19 +20,19 @@ endif()
 # Users, roles and tokens.
 conclave_fuzz(fuzz_access SOURCES fuzz_access.cc DEPENDS conclave_access)
 
-# Sessions, and what layers keep.
+# Sessions and the system records of the layers.
 if(TARGET conclave_layers AND TARGET conclave_node)
   conclave_fuzz(fuzz_layers_sessions SOURCES fuzz_layers_sessions.cc DEPENDS conclave_layers conclave_node)
 endif()
 
-# Whatever comes over a socket.
+# Network protocols.
 if(TARGET conclave_net)
   foreach(target fuzz_net_http1 fuzz_net_gzip fuzz_net_grpc_framing fuzz_net_peer_link fuzz_net_http2)
     conclave_fuzz(${target} SOURCES ${target}.cc DEPENDS conclave_net)
   endforeach()
 endif()
 
-# Between servers, beside consensus; and JSON from clients.
+# Frames between servers other than Raft messages, and JSON from clients.
 if(TARGET conclave_server)
   conclave_fuzz(fuzz_node_frame SOURCES fuzz_node_frame.cc DEPENDS conclave_node)
   conclave_fuzz(fuzz_server_frame SOURCES fuzz_server_frame.cc DEPENDS conclave_server)

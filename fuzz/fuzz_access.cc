@@ -1,5 +1,5 @@
-// The decoders of access control: whatever is read means the same when it is written and read again, and no input is a
-// token of a key that never signed one.
+// Fuzzes the access control decoders. Decoded values must survive a round trip, and no input may pass as a signed
+// token.
 #include <cstdint>
 
 #include "access/passwords.h"

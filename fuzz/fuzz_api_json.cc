@@ -1,6 +1,5 @@
-// A request as JSON: a line with its path, behind /v3/ where it does not begin with a slash, and the body. One server,
-// which takes each as if it were its first. Whatever is said, there is one answer, or a stream of lines, and each of
-// them is JSON's by its look.
+// Fuzzes the JSON gateway. The input is a line with the path (relative to /v3/ unless it starts with a slash), then the
+// body. Every request must get one response or a stream of lines, each of which looks like JSON.
 #include <cstdint>
 #include <memory>
 

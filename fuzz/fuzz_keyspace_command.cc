@@ -1,5 +1,5 @@
-// Commands and requests from hostile bytes: the header's decoder, our own bodies, and the strict parsers, which must
-// agree with protobuf on everything they take.
+// Fuzzes the command decoders and the strict request parsers, which must agree with protobuf on all input that they
+// accept.
 #include <cstddef>
 #include <cstdint>
 #include <cstdlib>
@@ -21,7 +21,7 @@ void require(bool condition) {
   if (!condition) std::abort();
 }
 
-// What goes into the log is stable: normalised once, it normalises to itself.
+// Checks that normalisation is idempotent.
 void check_normalise(CommandKind kind, ByteView bytes) {
   std::string storage;
   ByteView canonical;

@@ -1,4 +1,4 @@
-// The implementation against the model, on scripts drawn from the fuzzer's bytes.
+// Compares the keyspace with the reference model on scripts generated from the fuzzer's input.
 #include <cstddef>
 #include <cstdint>
 #include <cstdio>
@@ -14,7 +14,7 @@
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   using namespace conclave::keyspace;
   size_t at = 0;
-  // Two bytes a draw; past the end everything is zero, and the script ends with the bytes.
+  // Each draw consumes two bytes, or zeros past the end. The script ends with the input.
   ScriptGenerator writer([&](uint64_t bound) -> uint64_t {
     uint64_t value = 0;
     for (int i = 0; i < 2; ++i) value = value << 8 | (at < size ? data[at] : 0), ++at;

@@ -1,4 +1,4 @@
-// A snapshot from hostile bytes: refused or loaded, never more memory than the bytes justify; what loads is sound.
+// Fuzzes the snapshot loader. Memory use must be proportional to the input, and a loaded keyspace must be consistent.
 #include <cstddef>
 #include <cstdint>
 #include <cstdlib>
@@ -12,7 +12,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   ByteView bytes(reinterpret_cast<const char*>(data), size);
   Keyspace keyspace;
   SnapshotLoader loader(keyspace);
-  // Cut in two, at a place the bytes choose.
+  // Feed the input in two chunks, split at a position taken from its last byte.
   size_t cut = size == 0 ? 0 : data[size - 1] % size;
   if (!loader.feed(bytes.substr(0, cut)) || !loader.feed(bytes.substr(cut)) || !loader.finish()) return 0;
   if (!keyspace.store().tree().check_invariants()) std::abort();

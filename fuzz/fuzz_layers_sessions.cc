@@ -1,7 +1,6 @@
-// Sessions under hostile clients: any requests in any order on two streams, entries that are applied early, late or
-// never, losses of streams and of the state. Whatever they say, nothing is broken within; and the decoders of what
-// layers keep as records. The input: for each step a byte that says what happens, and for a request a sized message
-// behind it.
+// Fuzzes the session layer and its record decoders. It sends arbitrary requests on two streams, applies entries early,
+// late or never, and drops streams and state. No internal invariant may break. Each step of the input is an action
+// byte, followed for a request by a length-prefixed message.
 #include <cstddef>
 #include <cstdint>
 #include <cstdlib>

@@ -1,5 +1,5 @@
-// A stream's bytes, cut into pieces: the messages are the same however they are cut, and what is queued for sending
-// comes out as those bytes. Also the texts of headers.
+// Fuzzes gRPC framing and header parsing. The messages must not depend on how the input is split, and must encode back
+// to the same bytes.
 #include <cstdint>
 #include <string>
 #include <vector>

@@ -1,5 +1,5 @@
-// A compressed message from a client: never more comes out than was allowed, the limit alone decides whether it is too
-// large, and what is cut is not taken for whole.
+// Fuzzes gzip decompression. The output must respect the size limit, only the limit may make a message too large, and
+// truncated input must be rejected.
 #include <cstdint>
 #include <string>
 

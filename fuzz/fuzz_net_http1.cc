@@ -1,6 +1,5 @@
-// Bytes from an HTTP/1.1 client: what is read as a request reads the same from a prefix that ends with it, and no
-// prefix of it is a request or refused. A body in chunks is the same however its bytes are cut. Whatever the request
-// says of where it comes from is judged.
+// Fuzzes the HTTP/1.1 parser and the origin check. A request must parse the same without trailing bytes, and every
+// shorter prefix must be incomplete. A chunked body must not depend on how the input is split.
 #include <cstdint>
 
 #include "base/assert.h"

@@ -1,6 +1,5 @@
-// Bytes from an HTTP/2 client behind its preface, into the server's side of a connection, in pieces, with a service
-// that echoes, waits or refuses. Nothing may crash; every call and every plain request that was opened ends, and its
-// handler with it.
+// Feeds the input in pieces to an HTTP/2 server connection after the preface. The service echoes, waits or rejects.
+// Every opened call or request must end and destroy its handler.
 #include <cstdint>
 #include <functional>
 #include <memory>
@@ -19,7 +18,7 @@ using namespace conclave::net;  // NOLINT(google-build-using-namespace)
 
 int handlers = 0;
 
-class StillClock final : public env::Clock {
+class FixedClock final : public env::Clock {
  public:
   [[nodiscard]] Instant now() override { return Instant(std::chrono::seconds(1)); }
   [[nodiscard]] int64_t wall_milliseconds() override { return 0; }
@@ -52,7 +51,7 @@ class Handler final : public CallHandler {
   bool over_ = false;
 };
 
-// Of a plain request: answers in pieces, at once or never.
+// Handles a non-gRPC request by responding in pieces, at once or never.
 class PlainHandler final : public HttpHandler {
  public:
   PlainHandler(const HttpRequest& request, HttpAnswer& answer) : answer_(answer) {
@@ -97,7 +96,7 @@ class Echo final : public Service {
       answer({.status = 200 + static_cast<int>(request.body.size() % 400), .body = request.body, .allow = "X"});
     }
   }
-  // Some after their client has gone.
+  // Sends the deferred responses, possibly after their client has disconnected.
   void answer_late() {
     for (const auto& answer : std::exchange(late_, {})) answer({.body = "late"});
   }
@@ -117,7 +116,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   if (size == 0) return 0;
   const size_t piece = 1 + data[0];
   ByteView bytes(reinterpret_cast<const char*>(data) + 1, size - 1);
-  StillClock clock;
+  FixedClock clock;
   Loop loop(clock);
   Echo service;
   Host host;
@@ -131,7 +130,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   while (!bytes.empty() && !protocol->is_over()) {
     protocol->on_bytes(bytes.substr(0, piece));
     bytes.remove_prefix(std::min(piece, bytes.size()));
-    // Plain requests are served in turns of their own.
+    // Non-gRPC requests are served in separate event loop iterations.
     loop.post([&loop] { loop.stop(); });
     loop.run();
     out.clear();

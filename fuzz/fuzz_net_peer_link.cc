@@ -1,5 +1,5 @@
-// A link's bytes from a peer, cut into pieces: hello and frames are the same however they are cut, and encode to the
-// same bytes again.
+// Fuzzes the peer link decoder. The hello and the frames must not depend on how the input is split, and must encode
+// back to the same bytes.
 #include <cstdint>
 #include <string>
 #include <vector>
@@ -13,7 +13,7 @@ using namespace conclave;       // NOLINT(google-build-using-namespace)
 using namespace conclave::net;  // NOLINT(google-build-using-namespace)
 
 struct Read {
-  std::vector<std::string> frames;  // as they would be sent
+  std::vector<std::string> frames;  // re-encoded
   PeerFrameReader::Next end = PeerFrameReader::Next::kMore;
 };
 

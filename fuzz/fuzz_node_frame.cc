@@ -1,4 +1,4 @@
-// A frame between replicas, beside those of consensus: what is read encodes to the same bytes' meaning again.
+// Fuzzes the decoder of non-Raft frames between replicas. A decoded frame must survive a round trip.
 #include <cstdint>
 
 #include "base/assert.h"

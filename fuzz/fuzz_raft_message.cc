@@ -1,4 +1,5 @@
-// Bytes from a peer: decoded, encoded again to the same bytes, and given to a core, which must stay sound.
+// Fuzzes Raft messages. A decoded message must encode to the same bytes and must not break the invariants of its
+// receiver.
 #include <cstdlib>
 
 #include "base/assert.h"

@@ -1,6 +1,5 @@
-// What servers tell each other before a cluster has begun, or of its members: pieces of the input, each its length and
-// then so many bytes, as frames for one server's bootstrap, for what it hears of the others' generation and condition,
-// and as introductions and whereabouts, which encode to the same again.
+// Fuzzes the frames that servers exchange for bootstrap, health and address discovery. The input is a series of
+// length-prefixed frames. Each is passed to the handlers and decoders, and decoded values must survive a round trip.
 #include <cstdint>
 
 #include "base/assert.h"

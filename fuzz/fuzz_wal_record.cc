@@ -1,5 +1,5 @@
-// Record headers, heads, floors: decoders of bytes whose checksum may be right by an attacker's or an accident's work.
-// The input's first byte says which; checksums are made right, so that what lies behind them is reached.
+// Fuzzes the decoders of log records. The first byte selects the decoder. Checksums are fixed up so that the input
+// reaches the code behind them.
 #include <cstdint>
 #include <string>
 

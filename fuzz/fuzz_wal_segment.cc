@@ -1,5 +1,4 @@
-// A whole segment file, scanned and replayed. By the first byte the sectors' checksums and the heads' are made right or
-// left as they come.
+// Scans and replays the input as a segment file. The first byte selects whether its checksums are fixed up.
 #include <cstdint>
 #include <string>
 

@@ -1,4 +1,4 @@
-// Snapshot headers, blocks and footers; checksums made right by the first byte.
+// Fuzzes snapshot headers, blocks and footers. The first byte selects whether checksums are fixed up.
 #include <cstdint>
 #include <string>
 

@@ -1,6 +1,6 @@
-// What the normal build links in place of libFuzzer: runs the target once for each file of a directory. A corpus that
-// is empty tests nothing and fails. So does an input for which more memory is held than in proportion to its size:
-// counts that an input only claims are not to be trusted with it.
+// Replaces libFuzzer in normal builds and runs the target once on each file of a directory. It fails on an empty
+// corpus, and on an input whose memory use is out of proportion to its size, which means that a decoder trusted a
+// count.
 #include <malloc.h>
 
 #include <algorithm>
@@ -16,13 +16,13 @@
 
 namespace {
 
-// What any input may take: buffers of fixed size, a block of a snapshot, a keyspace or a connection that is empty.
+// The allowance for any input, which covers fixed buffers, a snapshot block, and an empty keyspace or connection.
 constexpr size_t kFixedBytes = size_t{8} << 20;
-// For each byte of the input. A lost record of 40 bytes is an entry and a hole of together some 200, in containers that
-// double as they grow.
+// The allowance per input byte. A lost log record of 40 bytes takes about 200 in memory, in containers that grow by
+// doubling.
 constexpr size_t kBytesPerByte = 64;
 
-// One thread.
+// The replay is single-threaded, so these need no synchronization.
 size_t held = 0;
 size_t held_max = 0;
 
@@ -41,8 +41,8 @@ size_t held_max = 0;
 
 }  // namespace
 
-// The forms for arrays and those that do not throw end in these two. Not under ThreadSanitizer, whose own do not let
-// themselves be replaced: there nothing is counted.
+// The array and nothrow forms call these operators. ThreadSanitizer does not allow replacing them, so memory is not
+// counted there.
 #if defined(__has_feature)
 #if __has_feature(thread_sanitizer)
 #define CONCLAVE_COUNTS_NOTHING

@@ -5,18 +5,18 @@ if(NOT CONCLAVE_COMMIT)
 endif()
 
 conclave_library(conclave_sim
-  SOURCES atlas.cc clock.cc decisions.cc disk.cc faults.cc inode.cc nemesis.cc network.cc partitions.cc range.cc runner.cc
+  SOURCES fault_overlay.cc clock.cc decisions.cc disk.cc faults.cc inode.cc nemesis.cc network.cc partitions.cc range.cc runner.cc
     scheduler.cc shrink.cc swarm.cc world.cc world_suite.cc
   DEPENDS conclave_base conclave_env)
 set_source_files_properties(range.cc PROPERTIES COMPILE_DEFINITIONS CONCLAVE_COMMIT="${CONCLAVE_COMMIT}")
 
-# The consensus core in the world: servers, clients, checkers.
+# The raft suites: Raft alone, with its clients and checkers.
 conclave_library(conclave_sim_raft
   SOURCES hostile.cc log_sector.cc membership_changes.cc minimal_log.cc raft_check.cc raft_cluster.cc raft_graphs_suite.cc raft_history.cc raft_knobs.cc
     raft_server.cc raft_suite.cc register_machine.cc snapshot_store.cc
   DEPENDS conclave_sim conclave_raft)
 
-# Whole servers below the wire.
+# The suites that run full servers without their network front end.
 conclave_library(conclave_sim_node
   SOURCES candidate_check.cc claim_history.cc group_check.cc group_watcher.cc leader_check.cc lease_lateness.cc lock_check.cc lock_clients.cc node_check.cc
     node_cluster.cc node_server.cc node_suite.cc operator_check.cc pool_check.cc pool_worker.cc queue_check.cc queue_worker.cc layers_check.cc layers_suite.cc session_call.cc
@@ -41,12 +41,12 @@ conclave_test(sim_node_test
     operator_check_test.cc layers_check_test.cc
   DEPENDS conclave_sim_node)
 
-# The command itself: exit codes, and a file that --shrink wrote and --replay reads.
+# Tests the command line: exit codes, --shrink and --replay.
 add_test(NAME simulate.command
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/simulate_test.sh $<TARGET_FILE:simulate> ${CMAKE_CURRENT_BINARY_DIR})
 set_tests_properties(simulate.command PROPERTIES TIMEOUT 300)
 
-# One thread each, so sanitizers need no more than a sample to see all of the code; --coverage needs the whole range.
+# Runs are single-threaded, so a few seeds suffice under sanitizers. --coverage needs the full range.
 if(CONCLAVE_SANITIZE)
   set(raft_range --seeds 1-10 --seconds 30)
   set(node_range --seeds 1-20 --seconds 30)
@@ -67,27 +67,27 @@ else()
   set(graphs_range)
 endif()
 
-# Seeds of the consensus core: fresh ones, some twice, every one that ever failed, and every graph.
+# Raft alone: a range of seeds, a determinism check, the regression corpus and every connectivity graph.
 add_test(NAME simulate.raft COMMAND simulate raft ${raft_range} --jobs 2)
 add_test(NAME simulate.raft.twice COMMAND simulate raft --seeds 1-4 --seconds 30 --twice --jobs 2)
 add_test(NAME simulate.raft.hostile COMMAND simulate raft-hostile ${hostile_range} --jobs 2)
 add_test(NAME simulate.raft.corpus
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/corpus_test.sh $<TARGET_FILE:simulate> raft ${CMAKE_CURRENT_SOURCE_DIR}/corpus/raft.txt)
 add_test(NAME simulate.raft.graphs COMMAND simulate raft-graphs ${graphs_range} --jobs 2)
-# Whole servers: fresh seeds, some twice, every one that ever failed.
+# Full servers.
 add_test(NAME simulate.node COMMAND simulate node ${node_range} --jobs 2)
-# One replica's disk damaged at random places, all else sound: whole again by itself.
+# One replica's disk is damaged at random, and the replica must repair itself.
 add_test(NAME simulate.node.damage COMMAND simulate node-damage ${damage_range} --jobs 2)
-# One disk full while leaders change, members removed, all ended at once: writes go on.
+# Writes must continue with a full disk, during member removal and during shutdown.
 add_test(NAME simulate.node.upkeep COMMAND simulate node-upkeep --jobs 2)
-# Nothing disturbs it: leases end in time, as seen by those who hold them.
+# Without faults, leases must expire on time as seen by their holders.
 add_test(NAME simulate.node.calm COMMAND simulate node --seeds 1-2 --seconds 60 --set calm=1 --jobs 2)
 add_test(NAME simulate.node.twice COMMAND simulate node --seeds 1-6 --seconds 30 --twice --jobs 2)
 add_test(NAME simulate.node.corpus
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/corpus_test.sh $<TARGET_FILE:simulate> node ${CMAKE_CURRENT_SOURCE_DIR}/corpus/node.txt)
-# Sessions, locks and elections, with their clients: the same.
+# Sessions, locks and elections with their clients.
 add_test(NAME simulate.layers COMMAND simulate layers ${layers_range} --jobs 2)
-# What may be held by several at once, and who is there: more of it, by themselves.
+# Variants of the layers suite that focus on one feature each.
 add_test(NAME simulate.locks COMMAND simulate locks ${focus_range} --jobs 2)
 add_test(NAME simulate.groups COMMAND simulate groups ${focus_range} --jobs 2)
 add_test(NAME simulate.pools COMMAND simulate pools ${focus_range} --jobs 2)
@@ -99,7 +99,7 @@ add_test(NAME simulate.layers.corpus
 # Access control: the whole API against an oracle, while the rules change.
 add_test(NAME simulate.access COMMAND simulate access ${access_range} --jobs 2)
 add_test(NAME simulate.access.twice COMMAND simulate access --seeds 1-2 --seconds 15 --twice --jobs 2)
-# Where no server reaches a quorum nobody can lead: demanding a leader there must fail.
+# A negative control: requiring a leader in graphs without a connected quorum must fail.
 add_test(NAME simulate.raft.graphs.can_fail COMMAND simulate raft-graphs --seeds 1-8 --set demand-always=1)
 # One seed that must fail, and be reported.
 add_test(NAME simulate.canary COMMAND simulate canary --seeds 1-2 --seconds 10)
@@ -108,5 +108,5 @@ set_tests_properties(simulate.node simulate.node.damage simulate.node.upkeep sim
   simulate.access simulate.access.twice
   PROPERTIES TIMEOUT 900 PROCESSORS 2)
 
-# A disk for enumerating crashes; by itself, so that tests of small rooms need nothing else of the simulator.
+# A separate library, so that crash tests need not link the rest of the simulator.
 conclave_library(conclave_trace_disk SOURCES trace_disk.cc DEPENDS conclave_base conclave_env)

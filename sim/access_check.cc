@@ -18,23 +18,24 @@ AccessCheck::AccessCheck(NodeCheck& check, RunResult& result) : check_(check), r
   check.add_observer(*this);
 }
 
-std::span<const AccessCheck::Version> AccessCheck::since(LogIndex index) const {
+std::span<const AccessCheck::Version> AccessCheck::versions_since(LogIndex index) const {
   return {std::prev(std::ranges::upper_bound(history_, index, {}, &Version::index)), history_.end()};
 }
 
-const AccessCheck::Owner* AccessCheck::other_owner(const Caller& caller, int64_t session) const {
+const AccessCheck::Owner* AccessCheck::foreign_owner(const Caller& caller, int64_t session) const {
   if (session == 0 || !rules().enabled || rules().is_root(caller)) return nullptr;
   const auto owner = owners_.find(keyspace::session_user_key(SessionId(static_cast<uint64_t>(session))));
   const AccessRules::User* user = rules().user_of(caller);
   return owner == owners_.end() || (user != nullptr && user->id == owner->second.user) ? nullptr : &owner->second;
 }
 
-bool AccessCheck::allows(const Caller& caller, const Needs& needs) const {
-  // An adoption is no change of the rules. It justifies a refusal, but a server that has not applied it yet may still
-  // serve another user who knows the secret and has the right to the keys.
-  if (const Owner* owner = other_owner(caller, needs.session); owner != nullptr && !owner->has_adopted) return false;
-  Needs all = needs;
-  for (const auto& [key, lease] : lease_of_) {
+bool AccessCheck::allows(const Caller& caller, const RequiredPermissions& needs) const {
+  // Adopting a session does not change the rules. It justifies denying another user, but a server that has not applied
+  // it yet may still serve a user who knows the session's secret and may access the keys.
+  if (const Owner* owner = foreign_owner(caller, needs.session); owner != nullptr && !owner->adopted_session)
+    return false;
+  RequiredPermissions all = needs;
+  for (const auto& [key, lease] : lease_by_key_) {
     if (std::ranges::count(needs.leases_read, lease) > 0) all.reads.push_back({.key = key});
     if (std::ranges::count(needs.leases_written, lease) > 0) all.writes.push_back({.key = key});
   }
@@ -42,11 +43,11 @@ bool AccessCheck::allows(const Caller& caller, const Needs& needs) const {
 }
 
 void AccessCheck::violate(const Call& call, std::string_view what) {
-  check_.violate(
-      fmt::format("{} with {} {}. It needs {}, and began at index {} on server {}, which was at {}. "
-                  "The rules at index {}, unchanged since {}: {}",
-                  call.request.path, describe(call.request.caller), what, describe(call.request.needs), call.begun,
-                  call.server, call.begun_at_server, index_, history_.back().index, describe(rules())));
+  check_.violate(fmt::format(
+      "{} with {} {}. It needs {}, and began at index {} on server {}, which was at {}. "
+      "The rules at index {}, unchanged since {}: {}",
+      call.request.path, describe(call.request.caller), what, describe(call.request.needs), call.start_index,
+      call.server, call.server_start_index, index_, history_.back().index, describe(rules())));
 }
 
 // --- Calls.
@@ -58,33 +59,33 @@ std::string AccessCheck::entry_name(const keyspace::CommandHeader& header, const
 
 std::shared_ptr<AccessCheck::Call> AccessCheck::begin(AccessRequest request, NodeId server, LogIndex applied) {
   auto call = std::make_shared<Call>(
-      Call{.request = std::move(request), .server = server, .begun = index_, .begun_at_server = applied});
+      Call{.request = std::move(request), .server = server, .start_index = index_, .server_start_index = applied});
   if (!call->request.entry.empty()) {
-    std::shared_ptr<Call>& writer = writers_[{server, call->request.entry}];
+    std::shared_ptr<Call>& writer = write_calls_[{server, call->request.entry}];
     if (writer != nullptr && writer->outcome == AccessOutcome::kUnknown) return nullptr;
     writer = call;
   }
-  open_.push_back(call);
+  open_calls_.push_back(call);
   return call;
 }
 
-void AccessCheck::sample(Call& call) const {
+void AccessCheck::evaluate_against_current_state(Call& call) const {
   (allows(call.request.caller, call.request.needs) ? call.was_allowed : call.was_forbidden) = true;
-  if (other_owner(call.request.caller, call.request.needs.session) != nullptr) call.was_forbidden = true;
+  if (foreign_owner(call.request.caller, call.request.needs.session) != nullptr) call.was_forbidden = true;
 }
 
 void AccessCheck::end(const std::shared_ptr<Call>& call, AccessOutcome outcome) {
-  if (std::erase(open_, call) == 0) return;
+  if (std::erase(open_calls_, call) == 0) return;
   const AccessRequest& request = call->request;
   call->outcome = outcome;
-  sample(*call);
+  evaluate_against_current_state(*call);
   if (request.is_serializable) {
-    for (const Version& version : since(call->begun_at_server)) {
+    for (const Version& version : versions_since(call->server_start_index)) {
       if (version.rules.allows(request.caller, request.needs)) call->was_allowed = true;
     }
   }
   const std::string method =
-      request.is_made ? "changes of the rules" : request.path.substr(request.path.rfind('.') + 1);
+      request.is_reflected_in ? "changes of the rules" : request.path.substr(request.path.rfind('.') + 1);
   if (outcome == AccessOutcome::kRefused) {
     ++result_.counts["refused: " + method];
     if (!call->was_forbidden) violate(*call, "was refused, although every state during the call allowed it");
@@ -93,24 +94,25 @@ void AccessCheck::end(const std::shared_ptr<Call>& call, AccessOutcome outcome) 
     ++result_.counts[rules().enabled ? "allowed: " + method : "allowed while access control was disabled"];
     if (!call->was_allowed) violate(*call, "succeeded, although no state during the call allowed it");
     if (!request.entry.empty() && !call->took_effect) violate(*call, "succeeded without an entry");
-    if (request.is_made && std::ranges::none_of(since(call->begun), request.is_made, &Version::rules)) {
+    if (request.is_reflected_in &&
+        std::ranges::none_of(versions_since(call->start_index), request.is_reflected_in, &Version::rules)) {
       violate(*call, "succeeded, but the rules never showed the change");
     }
   }
 }
 
-void AccessCheck::note_watched(const Call& watch, int64_t revision, LogIndex applied) {
+void AccessCheck::check_watch_event(const Call& watch, int64_t revision, LogIndex applied) {
   ++result_.counts["events judged"];
-  const auto entry = index_of_.find(revision);
-  if (entry == index_of_.end()) {
+  const auto entry = index_by_revision_.find(revision);
+  if (entry == index_by_revision_.end()) {
     violate(watch, "got an event that is not in the history");
     return;
   }
-  // A stream outlives its token, but not the user for whom the token was valid while the stream was open.
+  // A stream stays authorized after its token becomes invalid, but not after its user is deleted.
   Caller caller = watch.request.caller;
   std::optional<uint64_t> user_id;
-  const LogIndex first = since(entry->second).front().index;
-  for (const Version& version : since(watch.begun_at_server)) {
+  const LogIndex first = versions_since(entry->second).front().index;
+  for (const Version& version : versions_since(watch.server_start_index)) {
     if (version.index > applied) break;
     if (const AccessRules::User* user = version.rules.find(caller.token_user)) {
       if (user->generation == caller.token_generation) user_id = user->id;
@@ -124,7 +126,7 @@ void AccessCheck::note_watched(const Call& watch, int64_t revision, LogIndex app
 std::optional<uint64_t> AccessCheck::note_login(const Call& call, const std::string& name,
                                                 const std::string& password) {
   std::set<uint64_t> generations;
-  for (const Version& version : since(call.begun)) {
+  for (const Version& version : versions_since(call.start_index)) {
     const AccessRules::User* user = version.rules.find(name);
     if (user != nullptr && user->password == password) generations.insert(user->generation);
   }
@@ -134,24 +136,24 @@ std::optional<uint64_t> AccessCheck::note_login(const Call& call, const std::str
   return *generations.begin();
 }
 
-// --- The history.
+// --- Committed entries
 
-void AccessCheck::on_command(const NodeCheck::Commanded& command) {
-  // All that is known here is still the state right before the entry.
-  for (const std::shared_ptr<Call>& call : open_) sample(*call);
-  judge_entry(command);
+void AccessCheck::on_command(const NodeCheck::AppliedCommand& command) {
+  // The oracle still holds the state from just before this entry.
+  for (const std::shared_ptr<Call>& call : open_calls_) evaluate_against_current_state(*call);
+  check_entry(command);
   index_ = command.index;
-  for (const NodeCheck::RecordChange& change : command.records) take_record(change, command.header.kind);
+  for (const NodeCheck::RecordChange& change : command.records) apply_record_change(change, command.header.kind);
   if (history_.back().index != index_) return;
   if (NodeServer::is_verbose()) std::fputs(fmt::format("rules at {}: {}\n", index_, describe(rules())).c_str(), stderr);
   if (rules_changed_) rules_changed_();
 }
 
-void AccessCheck::judge_entry(const NodeCheck::Commanded& command) {
+void AccessCheck::check_entry(const NodeCheck::AppliedCommand& command) {
   const CommandKind kind = command.header.kind;
   if (command.error == keyspace::ErrorId::kAuthOldRevision) ++result_.counts["entries stopped at apply"];
-  const auto writer = writers_.find({command.header.origin, entry_name(command.header, command.body)});
-  if (writer == writers_.end()) {
+  const auto writer = write_calls_.find({command.header.origin, entry_name(command.header, command.body)});
+  if (writer == write_calls_.end()) {
     if (kind == CommandKind::kPut || kind == CommandKind::kDeleteRange || kind == CommandKind::kTxn) {
       check_.violate(fmt::format("entry {} is a write that no client asked for", command.index));
     }
@@ -171,11 +173,11 @@ void AccessCheck::judge_entry(const NodeCheck::Commanded& command) {
 }
 
 void AccessCheck::on_event(int64_t revision, const NodeCheck::Event& event) {
-  index_of_[revision] = index_;
+  index_by_revision_[revision] = index_;
   if (event.lease.is_set()) {
-    lease_of_[event.key] = event.lease.value();
+    lease_by_key_[event.key] = event.lease.value();
   } else {
-    lease_of_.erase(event.key);
+    lease_by_key_.erase(event.key);
   }
 }
 
@@ -184,23 +186,23 @@ AccessRules& AccessCheck::next_rules() {
   return history_.back().rules;
 }
 
-void AccessCheck::take_record(const NodeCheck::RecordChange& change, CommandKind kind) {
+void AccessCheck::apply_record_change(const NodeCheck::RecordChange& change, CommandKind kind) {
   if (change.key == access::kStateRecord) {
     access::State state;
     ASSERT(access::decode(change.value, state));
     next_rules().enabled = state.enabled;
   } else if (change.key.starts_with(access::kRoleRecords)) {
-    take_role(change.key.substr(access::kRoleRecords.size()), change);
+    apply_role_change(change.key.substr(access::kRoleRecords.size()), change);
   } else if (change.key.starts_with(access::kUserRecords)) {
-    take_user(change.key.substr(access::kUserRecords.size()), change);
+    apply_user_change(change.key.substr(access::kUserRecords.size()), change);
   } else if (change.key.starts_with(keyspace::kSessionUserRecords) && change.is_put) {
     const Owner owner{.user = keyspace::decode_number_record(change.value),
-                      .has_adopted = kind != CommandKind::kSessionOpen};
+                      .adopted_session = kind != CommandKind::kSessionOpen};
     if (!owners_.emplace(change.key, owner).second) check_.violate(change.key + " was given a second user");
   }
 }
 
-void AccessCheck::take_role(const std::string& name, const NodeCheck::RecordChange& change) {
+void AccessCheck::apply_role_change(const std::string& name, const NodeCheck::RecordChange& change) {
   AccessRules& next = next_rules();
   next.roles.erase(name);
   if (!change.is_put) {
@@ -218,7 +220,7 @@ void AccessCheck::take_role(const std::string& name, const NodeCheck::RecordChan
   }
 }
 
-void AccessCheck::take_user(const std::string& name, const NodeCheck::RecordChange& change) {
+void AccessCheck::apply_user_change(const std::string& name, const NodeCheck::RecordChange& change) {
   if (!change.is_put) {
     next_rules().users.erase(name);
     return;

@@ -28,18 +28,18 @@ struct AccessRequest {
   std::string path;
   std::string message;
   Caller caller;
-  Needs needs;
-  // Set if the request is a write whose entry is judged: what AccessCheck::entry_name() makes of that entry.
+  RequiredPermissions needs;
+  // For a write whose log entry is checked, the AccessCheck::entry_name() of that entry.
   std::string entry;
   bool is_serializable = false;
-  // Set on a change of the rules: whether the rules show it.
-  std::function<bool(const AccessRules&)> is_made;
+  // For a request that changes the rules, returns whether the given rules reflect the change.
+  std::function<bool(const AccessRules&)> is_reflected_in;
 };
 
 enum class AccessOutcome : uint8_t {
   kAllowed,
-  kRefused,  // by access control
-  kFailed,   // for another reason, and without effect
+  kRefused,  // denied by access control
+  kFailed,   // failed for another reason, without effect
   kUnknown,
 };
 
@@ -48,9 +48,9 @@ class AccessCheck final : public NodeCheck::Observer {
   struct Call {
     AccessRequest request;
     NodeId server;
-    // How far the log was applied when the call began: by any server, and by the one that was called.
-    LogIndex begun;
-    LogIndex begun_at_server;
+    // The applied index when the call began: the highest of any server, and that of the called server.
+    LogIndex start_index;
+    LogIndex server_start_index;
     // Whether some state since then allowed the call, and whether some state forbade it.
     bool was_allowed = false;
     bool was_forbidden = false;
@@ -61,12 +61,12 @@ class AccessCheck final : public NodeCheck::Observer {
 
   AccessCheck(NodeCheck& check, RunResult& result);
 
-  // --- The newest state. References to rules are good until the next entry.
+  // --- The current state. References to rules are valid until the next entry is applied.
   [[nodiscard]] const AccessRules& rules() const { return history_.back().rules; }
-  [[nodiscard]] const AccessRules& rules_at(LogIndex index) const { return since(index).front().rules; }
-  [[nodiscard]] int64_t revision() const { return index_of_.empty() ? 1 : index_of_.rbegin()->first; }
-  [[nodiscard]] bool allows(const Caller& caller, const Needs& needs) const;
-  // The callback runs inside a server's turn, so it must only schedule.
+  [[nodiscard]] const AccessRules& rules_at(LogIndex index) const { return versions_since(index).front().rules; }
+  [[nodiscard]] int64_t revision() const { return index_by_revision_.empty() ? 1 : index_by_revision_.rbegin()->first; }
+  [[nodiscard]] bool allows(const Caller& caller, const RequiredPermissions& needs) const;
+  // The callback runs while a server applies an entry, so it must only schedule work for later.
   void on_rules_changed(std::function<void()> callback) { rules_changed_ = std::move(callback); }
 
   // --- Calls.
@@ -76,7 +76,7 @@ class AccessCheck final : public NodeCheck::Observer {
   [[nodiscard]] std::shared_ptr<Call> begin(AccessRequest request, NodeId server, LogIndex applied);
   void end(const std::shared_ptr<Call>& call, AccessOutcome outcome);
   // The server sent an event of a watch when it had applied the log up to `applied`.
-  void note_watched(const Call& watch, int64_t revision, LogIndex applied);
+  void check_watch_event(const Call& watch, int64_t revision, LogIndex applied);
   // The operator is about to give a user this password.
   void note_password(const std::string& password) { passwords_.push_back(password); }
   // A login succeeded. Returns the generation of its token, unless that changed during the call.
@@ -84,31 +84,31 @@ class AccessCheck final : public NodeCheck::Observer {
                                                    const std::string& password);
 
   // --- NodeCheck::Observer.
-  void on_command(const NodeCheck::Commanded& command) override;
+  void on_command(const NodeCheck::AppliedCommand& command) override;
   void on_event(int64_t revision, const NodeCheck::Event& event) override;
   void on_lease_ended(LeaseId, bool) override {}
 
  private:
   struct Version {
-    LogIndex index;  // of the entry that made it
+    LogIndex index;  // the log entry that produced these rules
     AccessRules rules;
   };
   struct Owner {
     uint64_t user = 0;
-    bool has_adopted = false;  // the session was opened without a user
+    bool adopted_session = false;  // the session was opened without a user
   };
 
-  // Null unless the session belongs to somebody for whom the caller cannot act.
-  [[nodiscard]] const Owner* other_owner(const Caller& caller, int64_t session) const;
+  // Returns the session's owner if the caller may not act for that user, and null otherwise.
+  [[nodiscard]] const Owner* foreign_owner(const Caller& caller, int64_t session) const;
   // The version in force at this index, and all later ones.
-  [[nodiscard]] std::span<const Version> since(LogIndex index) const;
-  void sample(Call& call) const;
-  void judge_entry(const NodeCheck::Commanded& command);
-  // The rules that the current entry makes.
+  [[nodiscard]] std::span<const Version> versions_since(LogIndex index) const;
+  void evaluate_against_current_state(Call& call) const;
+  void check_entry(const NodeCheck::AppliedCommand& command);
+  // Returns the version of the rules that the current entry produces.
   [[nodiscard]] AccessRules& next_rules();
-  void take_record(const NodeCheck::RecordChange& change, keyspace::CommandKind kind);
-  void take_role(const std::string& name, const NodeCheck::RecordChange& change);
-  void take_user(const std::string& name, const NodeCheck::RecordChange& change);
+  void apply_record_change(const NodeCheck::RecordChange& change, keyspace::CommandKind kind);
+  void apply_role_change(const std::string& name, const NodeCheck::RecordChange& change);
+  void apply_user_change(const std::string& name, const NodeCheck::RecordChange& change);
   void violate(const Call& call, std::string_view what);
 
   NodeCheck& check_;
@@ -116,14 +116,14 @@ class AccessCheck final : public NodeCheck::Observer {
   std::function<void()> rules_changed_;
   LogIndex index_;
   std::vector<Version> history_;
-  std::map<int64_t, LogIndex> index_of_;     // by revision
-  std::map<std::string, int64_t> lease_of_;  // by key
+  std::map<int64_t, LogIndex> index_by_revision_;  // maps a revision to its log index
+  std::map<std::string, int64_t> lease_by_key_;    // maps a key to its lease
   std::map<std::string, access::User> user_records_;
   std::map<std::string, uint64_t> role_ids_;
-  std::map<std::string, Owner> owners_;  // by the key of the session's record
+  std::map<std::string, Owner> owners_;  // keyed by the session's record key
   std::vector<std::string> passwords_;
-  std::vector<std::shared_ptr<Call>> open_;
-  std::map<std::pair<NodeId, std::string>, std::shared_ptr<Call>> writers_;  // by server and name of the entry
+  std::vector<std::shared_ptr<Call>> open_calls_;
+  std::map<std::pair<NodeId, std::string>, std::shared_ptr<Call>> write_calls_;  // keyed by server and entry_name()
 };
 
 }  // namespace conclave::sim

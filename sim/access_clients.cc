@@ -14,9 +14,9 @@ using Answer = AccessCluster::Answer;
 
 constexpr const char* kSecret = "the secret of every session";
 constexpr uint64_t kOperationsPerSession = 8;
-constexpr size_t kChangesOpenMax = 4;
+constexpr size_t kPendingChangesMax = 4;
 // How many requests are drawn in search of one that the old and the new rules judge differently.
-constexpr int kProbesDrawn = 32;
+constexpr int kProbeAttempts = 32;
 
 void identify(v1::SessionIdentity& identity, int64_t session, uint64_t sequence) {
   identity.set_session(session);
@@ -36,10 +36,10 @@ AccessClients::AccessClients(AccessCluster& cluster)
 
 void AccessClients::start() {
   oracle_.on_rules_changed([this] { cluster_.after({}, [this] { probe_lagging_servers(); }); });
-  repeat(milliseconds(55), &AccessClients::operate);
+  repeat(milliseconds(55), &AccessClients::run_operator_action);
   repeat(seconds(10), &AccessClients::transfer);
   repeat(milliseconds(100), &AccessClients::renew_token);
-  repeat(milliseconds(7), &AccessClients::use_keys);
+  repeat(milliseconds(7), &AccessClients::send_key_request);
   repeat(milliseconds(150), &AccessClients::grant_lease);
   repeat(milliseconds(100), &AccessClients::watch);
   repeat(milliseconds(300), &AccessClients::open_session);
@@ -59,19 +59,19 @@ Caller AccessClients::draw_caller(const std::string& user) {
   const std::vector<Caller>& tokens = tokens_[user];
   const uint64_t percent = random_.below(100);
   if (percent < 2) return {};
-  if (percent < 5) return {.shown = {.certificate = random_.coin() ? user : "root", .is_member = true}};
-  if (percent < 8) return {.shown = {.certificate = "root"}};
-  if (percent < 40 || tokens.empty()) return {.shown = {.certificate = user}};
+  if (percent < 5) return {.credentials = {.certificate = random_.coin() ? user : "root", .is_member = true}};
+  if (percent < 8) return {.credentials = {.certificate = "root"}};
+  if (percent < 40 || tokens.empty()) return {.credentials = {.certificate = user}};
   Caller caller = percent < 45 ? tokens[random_.below(tokens.size())] : tokens.back();
   if (percent >= 98) {
     // The last characters are spared, because an encoding may leave some of their bits unused.
-    char& character = caller.shown.token[random_.below(caller.shown.token.size() - 3)];
+    char& character = caller.credentials.token[random_.below(caller.credentials.token.size() - 3)];
     character = character == '0' ? '1' : '0';
     caller.token_user.clear();
   }
-  caller.shown.as_bearer = random_.chance(1, 4);
-  // A token decides, good or bad, even if a certificate comes with it.
-  if (random_.chance(1, 4)) caller.shown.certificate = "root";
+  caller.credentials.as_bearer = random_.chance(1, 4);
+  // A token, valid or not, takes precedence over a certificate.
+  if (random_.chance(1, 4)) caller.credentials.certificate = "root";
   return caller;
 }
 
@@ -90,39 +90,42 @@ void AccessClients::log_in(size_t node, const std::string& name, const std::stri
   etcdserverpb::AuthenticateRequest message;
   message.set_name(name);
   message.set_password(password);
-  AccessRequest request{
-      .path = "/etcdserverpb.Auth/Authenticate", .message = message.SerializeAsString(), .needs = {.nothing = true}};
+  AccessRequest request{.path = "/etcdserverpb.Auth/Authenticate",
+                        .message = message.SerializeAsString(),
+                        .needs = {.allows_anonymous = true}};
   cluster_.call(node, std::move(request), [this, name, password](const Answer& answer) {
     etcdserverpb::AuthenticateResponse response;
     if (answer.outcome != AccessOutcome::kAllowed || !response.ParseFromString(answer.message)) return;
     if (const auto generation = oracle_.note_login(*answer.call, name, password)) {
       tokens_[name].push_back(
-          {.shown = {.token = response.token()}, .token_user = name, .token_generation = *generation});
+          {.credentials = {.token = response.token()}, .token_user = name, .token_generation = *generation});
     }
   });
 }
 
 // --- The rules, keys and leases.
 
-void AccessClients::operate() {
-  if (changes_open_ >= kChangesOpenMax) return;
+void AccessClients::run_operator_action() {
+  if (pending_changes_ >= kPendingChangesMax) return;
   AccessRequest request = operator_.draw();
-  if (random_.coin()) request.caller = random_.chance(1, 4) ? draw_caller() : Caller{.shown = {.certificate = "root"}};
-  ++changes_open_;
-  cluster_.call(std::move(request), [this](const Answer&) { --changes_open_; });
+  if (random_.coin())
+    request.caller = random_.chance(1, 4) ? draw_caller() : Caller{.credentials = {.certificate = "root"}};
+  ++pending_changes_;
+  cluster_.call(std::move(request), [this](const Answer&) { --pending_changes_; });
 }
 
-void AccessClients::use_keys() {
+void AccessClients::send_key_request() {
   AccessRequest request = requests_.draw(draw_caller());
   const size_t node = cluster_.pick_server();
   if (!request.needs.leases_written.empty() && random_.chance(1, 4)) {
-    cluster_.call(node, requests_.put_on_lease({.shown = {.is_local = true}}, request.needs.leases_written.front()));
+    cluster_.call(node,
+                  requests_.put_on_lease({.credentials = {.is_local = true}}, request.needs.leases_written.front()));
   }
   cluster_.call(node, std::move(request));
 }
 
 void AccessClients::grant_lease() {
-  const int64_t lease = ++leases_;
+  const int64_t lease = ++last_lease_id_;
   cluster_.call(AccessRequests::grant(draw_caller(), lease), [this, lease](const Answer& answer) {
     if (answer.outcome == AccessOutcome::kAllowed) requests_.add_lease(lease);
   });
@@ -137,7 +140,7 @@ void AccessClients::probe_lagging_servers() {
     if (!cluster_.is_up(node)) continue;
     const AccessRules& old = oracle_.rules_at(cluster_.applied(node));
     if (&old == &oracle_.rules()) continue;
-    for (int drawn = 0; drawn < kProbesDrawn; ++drawn) {
+    for (int drawn = 0; drawn < kProbeAttempts; ++drawn) {
       const Caller caller = draw_caller();
       const bool watches = random_.chance(1, 8);
       AccessRequest request = watches ? requests_.watch(caller) : requests_.draw(caller);
@@ -156,7 +159,7 @@ void AccessClients::probe_lagging_servers() {
 // --- Sessions. Each takes and releases a few locks, and is then left to expire.
 
 void AccessClients::open_session() {
-  const Session session{.id = ++leases_, .user = draw_user(random_)};
+  const Session session{.id = ++last_lease_id_, .user = draw_user(random_)};
   v1::OpenSession message;
   message.set_session(session.id);
   message.set_secret(kSecret);
@@ -179,7 +182,7 @@ void AccessClients::acquire(Session session) {
     request.needs = {.reads = {keys_below(name)}, .writes = {keys_below(name)}};
     if (oracle_.allows(request.caller, request.needs)) break;
   }
-  // A lock of its own below the folder is always free.
+  // Use a lock name that is unique to this session, so that the lock is always free.
   name += fmt::format("/lock{}", session.id);
   request.needs = {.reads = {keys_below(name)}, .writes = {keys_below(name)}, .session = session.id};
   v1::AcquireRequest message;
@@ -190,7 +193,7 @@ void AccessClients::acquire(Session session) {
   request.entry = AccessCheck::entry_name(
       {.session = SessionId(static_cast<uint64_t>(session.id)), .sequence = session.sequence}, {});
   cluster_.call(std::move(request), [this, session, name](const Answer& answer) {
-    // A call that is given up is withdrawn by its server, which the oracle does not follow.
+    // Stop here, because the server withdraws a cancelled call and the oracle does not model that.
     if (answer.outcome == AccessOutcome::kUnknown) return;
     v1::LocksHeld held;
     const int64_t token = held.ParseFromString(answer.message) && held.claims_size() == 1 ? held.claims(0).token() : 0;
@@ -212,7 +215,7 @@ void AccessClients::release(Session session, const std::string& name, int64_t to
   AccessRequest request{.path = "/conclave.v1.Locks/Release",
                         .message = message.SerializeAsString(),
                         .caller = random_.coin() ? draw_caller(session.user) : draw_caller(),
-                        .needs = {.nothing = true}};
+                        .needs = {.allows_anonymous = true}};
   const bool has_right = oracle_.allows(request.caller, {.writes = {keys_below(name)}});
   cluster_.call(std::move(request), [this, session, has_right](const Answer& answer) {
     if (answer.outcome != AccessOutcome::kAllowed) return;
@@ -221,33 +224,34 @@ void AccessClients::release(Session session, const std::string& name, int64_t to
   });
 }
 
-// --- The end.
+// --- Liveness phase
 
-void AccessClients::begin_liveness() {
+void AccessClients::begin_liveness_phase() {
   has_stopped_ = true;
   for (size_t node = 0; node < cluster_.size(); ++node) {
-    unproven_.insert(node);
-    prove_live(node);
+    servers_awaiting_liveness_.insert(node);
+    check_server_liveness(node);
   }
 }
 
-void AccessClients::prove_live(size_t node) {
+void AccessClients::check_server_liveness(size_t node) {
   const std::vector<Caller>& tokens = tokens_["root"];
   const Caller caller = tokens.empty() ? Caller() : tokens.back();
   cluster_.call(node, requests_.put_on_lease(caller, 0), [this, node](const Answer& answer) {
     if (answer.outcome == AccessOutcome::kAllowed) {
-      unproven_.erase(node);
+      servers_awaiting_liveness_.erase(node);
       return;
     }
     const AccessRules::User* root = oracle_.rules().find("root");
     if (answer.outcome == AccessOutcome::kRefused && root != nullptr) log_in(node, "root", root->password);
-    cluster_.after(milliseconds(200), [this, node] { prove_live(node); });
+    cluster_.after(milliseconds(200), [this, node] { check_server_liveness(node); });
   });
 }
 
-std::string AccessClients::why_not_done() const {
-  if (unproven_.empty()) return {};
-  return fmt::format("root cannot log in and write through server {}", SimNetwork::id_of(*unproven_.begin()));
+std::string AccessClients::describe_pending_work() const {
+  if (servers_awaiting_liveness_.empty()) return {};
+  return fmt::format("root cannot log in and write through server {}",
+                     SimNetwork::id_of(*servers_awaiting_liveness_.begin()));
 }
 
 }  // namespace conclave::sim

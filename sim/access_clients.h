@@ -1,6 +1,6 @@
-// AccessClients: the load of suite access. Calls arrive at random times whatever became of earlier ones, with every
-// kind of credentials. Two races are too narrow to be met by chance, so the clients provoke them: a call to a server
-// that has not yet applied a change of the rules, and a key put on a lease just ahead of a write that names the lease.
+// The workload of the access suite. Calls arrive at random times, without waiting for earlier ones, and use every kind
+// of credentials. The clients provoke two races that are too narrow to occur by chance: calling a server that has not
+// yet applied a rule change, and attaching a key to a lease just before a write that names the lease.
 #pragma once
 
 #include <map>
@@ -19,8 +19,8 @@ class AccessClients {
   explicit AccessClients(AccessCluster& cluster);
   void start();
   // The load stops. From now on root must be able to log in and to write through every server.
-  void begin_liveness();
-  [[nodiscard]] std::string why_not_done() const;
+  void begin_liveness_phase();
+  [[nodiscard]] std::string describe_pending_work() const;
 
  private:
   struct Session {
@@ -33,11 +33,11 @@ class AccessClients {
   [[nodiscard]] Caller draw_caller(const std::string& user);
   [[nodiscard]] Caller draw_caller() { return draw_caller(draw_user(random_)); }
 
-  void operate();
+  void run_operator_action();
   void transfer() { cluster_.transfer_leadership(); }
   void renew_token();
   void log_in(size_t node, const std::string& name, const std::string& password);
-  void use_keys();
+  void send_key_request();
   void grant_lease();
   void watch();
   void probe_lagging_servers();
@@ -46,19 +46,19 @@ class AccessClients {
   void acquire(Session session);
   void release(Session session, const std::string& name, int64_t token);
 
-  void prove_live(size_t node);
+  void check_server_liveness(size_t node);
 
   AccessCluster& cluster_;
   AccessCheck& oracle_;
   Random random_;
   AccessRequests requests_;
   AccessOperator operator_;
-  std::map<std::string, std::vector<Caller>> tokens_;  // by user, oldest first
-  std::map<std::string, std::string> last_passwords_;  // by user
-  int64_t leases_ = 0;                                 // sessions take their numbers from here too
-  size_t changes_open_ = 0;
+  std::map<std::string, std::vector<Caller>> tokens_;  // each user's tokens, oldest first
+  std::map<std::string, std::string> last_passwords_;  // keyed by user name
+  int64_t last_lease_id_ = 0;                          // the last id used for a lease or a session
+  size_t pending_changes_ = 0;
   bool has_stopped_ = false;
-  std::set<size_t> unproven_;
+  std::set<size_t> servers_awaiting_liveness_;
 };
 
 }  // namespace conclave::sim

@@ -11,7 +11,7 @@ namespace {
 using keyspace::ErrorId;
 
 constexpr Duration kCallTimeout = std::chrono::milliseconds(1500);
-constexpr Duration kConnectFailure = std::chrono::milliseconds(20);
+constexpr Duration kConnectFailureDelay = std::chrono::milliseconds(20);
 
 AccessOutcome outcome_of(const net::GrpcStatus& status) {
   if (status.ok()) return AccessOutcome::kAllowed;
@@ -42,13 +42,7 @@ AccessCluster::~AccessCluster() {
 }
 
 void AccessCluster::install() {
-  std::vector<NodeId> voters(size());
-  for (size_t node = 0; node < size(); ++node) voters[node] = SimNetwork::id_of(node);
-  for (size_t node = 0; node < size(); ++node) {
-    NodeServer::lay_out(world_, check_, knobs_, node, Membership::of_voters(voters));
-  }
-  world_.run_for(std::chrono::seconds(2));
-  world_.start_all();
+  NodeServer::install_cluster(world_, check_, knobs_);
 }
 
 void AccessCluster::on_start(size_t node) {
@@ -94,9 +88,9 @@ std::shared_ptr<AccessCheck::Call> AccessCluster::begin(size_t node, AccessReque
 }
 
 void AccessCluster::send(size_t node, const AccessRequest& request, ServiceCall callbacks, Duration time) {
-  const uint64_t id = ++calls_;
+  const uint64_t id = ++call_counter_;
   callbacks.path = request.path;
-  callbacks.credentials = request.caller.shown;
+  callbacks.credentials = request.caller.credentials;
   // Calls come from many addresses, so that a wrong password delays few of the logins after it.
   callbacks.address = fmt::format("client{}:1", id % 16);
   ServiceHost* service = servers_[node]->service();
@@ -122,7 +116,7 @@ void AccessCluster::call(size_t node, AccessRequest request, Done done) {
     if (pending->done) pending->done(pending->answer);
   };
   const std::shared_ptr<AccessCheck::Call> call = pending->answer.call;
-  after(call == nullptr ? kConnectFailure : kCallTimeout, [end] { end(AccessOutcome::kUnknown); });
+  after(call == nullptr ? kConnectFailureDelay : kCallTimeout, [end] { end(AccessOutcome::kUnknown); });
   if (call == nullptr) return;
   ++result_.operations_attempted;
   ServiceCall callbacks;
@@ -130,7 +124,7 @@ void AccessCluster::call(size_t node, AccessRequest request, Done done) {
   callbacks.on_finish = [call, end](const net::GrpcStatus& status) {
     if (NodeServer::is_verbose()) {
       const std::string line = fmt::format("{} on server {} from index {} with {} needs {} -> {}\n", call->request.path,
-                                           call->server, call->begun, describe(call->request.caller),
+                                           call->server, call->start_index, describe(call->request.caller),
                                            describe(call->request.needs), status.ok() ? "ok" : status.message);
       std::fputs(line.c_str(), stderr);
     }
@@ -145,7 +139,7 @@ void AccessCluster::watch(size_t node, AccessRequest request, Duration time) {
   after(time, [this, watch] { oracle_.end(watch, AccessOutcome::kUnknown); });
   ServiceCall callbacks;
   callbacks.on_message = [this, watch](const std::string& message, LogIndex applied) {
-    take_watch_response(watch, message, applied);
+    handle_watch_response(watch, message, applied);
   };
   callbacks.on_finish = [this, watch](const net::GrpcStatus& status) {
     if (watch->outcome == AccessOutcome::kAllowed) count("watches ended by their server");
@@ -154,14 +148,15 @@ void AccessCluster::watch(size_t node, AccessRequest request, Duration time) {
   send(node, watch->request, std::move(callbacks), time);
 }
 
-void AccessCluster::take_watch_response(const std::shared_ptr<AccessCheck::Call>& watch, const std::string& message,
-                                        LogIndex applied) {
+void AccessCluster::handle_watch_response(const std::shared_ptr<AccessCheck::Call>& watch, const std::string& message,
+                                          LogIndex applied) {
   etcdserverpb::WatchResponse response;
   if (!response.ParseFromString(message)) check_.violate("a watch response cannot be parsed");
   if (response.created()) {
     oracle_.end(watch, outcome_of({.code = response.canceled() ? 1U : 0U, .message = response.cancel_reason()}));
   }
-  for (const mvccpb::Event& event : response.events()) oracle_.note_watched(*watch, event.kv().mod_revision(), applied);
+  for (const mvccpb::Event& event : response.events())
+    oracle_.check_watch_event(*watch, event.kv().mod_revision(), applied);
 }
 
 }  // namespace conclave::sim

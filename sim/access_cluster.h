@@ -1,4 +1,4 @@
-// AccessCluster: the servers of one run of suite access, and the way to them. The oracle sees every call made here.
+// The servers of one run of the access suite. All calls go through this class, which reports them to the oracle.
 #pragma once
 
 #include <functional>
@@ -23,7 +23,7 @@ class AccessCluster final : public Host {
   AccessCluster(World& world, const NodeKnobs& knobs, RunResult& result);
   ~AccessCluster() override;
 
-  // Lays out every disk and starts every machine. Simulated time passes.
+  // Initializes every disk and starts every machine. This advances simulated time.
   void install();
   void on_start(size_t node) override;
   void on_stop(size_t node) override;
@@ -37,7 +37,7 @@ class AccessCluster final : public Host {
     world_.scheduler().schedule(world_.now() + time, std::move(callback));
   }
 
-  // Whether the server can take a call at this instant. applied() may be asked only then.
+  // Returns whether the server can accept a call now. applied() requires this.
   [[nodiscard]] bool is_up(size_t node);
   [[nodiscard]] LogIndex applied(size_t node) { return servers_[node]->replica()->keyspace().applied(); }
   // Prefers a server that knows a leader.
@@ -53,10 +53,10 @@ class AccessCluster final : public Host {
  private:
   // Returns null if the request cannot be sent.
   [[nodiscard]] std::shared_ptr<AccessCheck::Call> begin(size_t node, AccessRequest request);
-  // Opens the call, sends its only message, and plans its cancellation.
+  // Opens the call, sends its only message, and schedules its cancellation.
   void send(size_t node, const AccessRequest& request, ServiceCall callbacks, Duration time);
-  void take_watch_response(const std::shared_ptr<AccessCheck::Call>& watch, const std::string& message,
-                           LogIndex applied);
+  void handle_watch_response(const std::shared_ptr<AccessCheck::Call>& watch, const std::string& message,
+                             LogIndex applied);
 
   World& world_;
   const NodeKnobs knobs_;
@@ -66,7 +66,7 @@ class AccessCluster final : public Host {
   Random random_;
   std::vector<Boot> boots_;
   std::vector<std::unique_ptr<NodeServer>> servers_;
-  uint64_t calls_ = 0;
+  uint64_t call_counter_ = 0;
 };
 
 }  // namespace conclave::sim

@@ -12,12 +12,12 @@ namespace {
 
 // `method` is a whole path, or the name of a method of etcd's Auth service.
 AccessRequest change(const std::string& method, const google::protobuf::MessageLite& message,
-                     std::function<bool(const AccessRules&)> is_made) {
+                     std::function<bool(const AccessRules&)> is_reflected_in) {
   return {.path = method.starts_with('/') ? method : "/etcdserverpb.Auth/" + method,
           .message = message.SerializeAsString(),
-          .caller = {.shown = {.is_local = true}},
+          .caller = {.credentials = {.is_local = true}},
           .needs = {.root = true},
-          .is_made = std::move(is_made)};
+          .is_reflected_in = std::move(is_reflected_in)};
 }
 
 bool has_password(const AccessRules& rules, const std::string& name, const std::string& password) {
@@ -43,7 +43,7 @@ std::string AccessOperator::draw_role() {
 }
 
 std::string AccessOperator::next_password() {
-  std::string password = fmt::format("password{}", ++passwords_);
+  std::string password = fmt::format("password{}", ++password_counter_);
   oracle_.note_password(password);
   return password;
 }

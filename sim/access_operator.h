@@ -1,5 +1,5 @@
-// AccessOperator: draws the changes of users, roles and permissions in suite access. It looks at the oracle's rules to
-// keep them useful: access control is mostly enabled, and most users have some rights but not all.
+// Generates random changes to users, roles and permissions for the access suite. It reads the oracle's rules to keep
+// the test effective: access control is usually enabled, and most users have some rights but not all.
 #pragma once
 
 #include <string>
@@ -9,13 +9,13 @@
 
 namespace conclave::sim {
 
-// One of the few names that users have; never root.
+// Returns a random user name from a small set that excludes root.
 [[nodiscard]] std::string draw_user(Random& random);
 
 class AccessOperator {
  public:
   AccessOperator(AccessCheck& oracle, Random random) : oracle_(oracle), random_(random) {}
-  // The request comes through the local socket, unless its caller is replaced.
+  // Returns a random change. By default the request is sent through the local socket.
   [[nodiscard]] AccessRequest draw();
 
  private:
@@ -29,7 +29,7 @@ class AccessOperator {
 
   AccessCheck& oracle_;
   Random random_;
-  uint64_t passwords_ = 0;
+  uint64_t password_counter_ = 0;
 };
 
 }  // namespace conclave::sim

@@ -47,7 +47,7 @@ KeySpan draw_span(Random& random) {
       return {.key = one};
     case 2:
       return {.key = one, .end = std::string(1, '\0')};
-    case 3:  // this half of a folder and the next are adjacent
+    case 3:  // this case and the next give adjacent halves of a folder
       return {.key = folder + "/", .end = folder + "/k2"};
     case 4:
       return {.key = folder + "/k2", .end = folder + "0"};
@@ -58,12 +58,12 @@ KeySpan draw_span(Random& random) {
   }
 }
 
-KeySpan AccessRequests::draw_keys(AccessRequest& request, Use use) {
-  const auto list = use == Use::kRead ? &Needs::reads : &Needs::writes;
+KeySpan AccessRequests::draw_keys(AccessRequest& request, KeyAccess use) {
+  const auto list = use == KeyAccess::kRead ? &RequiredPermissions::reads : &RequiredPermissions::writes;
   KeySpan span;
   for (int attempts = random_.chance(1, 4) ? 1 : 8; attempts > 0; --attempts) {
-    span = use == Use::kPut ? KeySpan{.key = draw_key(random_)} : draw_span(random_);
-    Needs needs;
+    span = use == KeyAccess::kPut ? KeySpan{.key = draw_key(random_)} : draw_span(random_);
+    RequiredPermissions needs;
     (needs.*list).push_back(span);
     if (oracle_.rules().allows(request.caller, needs)) break;
   }
@@ -76,14 +76,14 @@ int64_t AccessRequests::draw_lease() {
 }
 
 void AccessRequests::fill(AccessRequest& request, etcdserverpb::RangeRequest& range) {
-  set_keys(range, draw_keys(request, Use::kRead));
+  set_keys(range, draw_keys(request, KeyAccess::kRead));
   range.set_serializable(request.is_serializable);
 }
 
 void AccessRequests::fill(AccessRequest& request, etcdserverpb::PutRequest& put) {
-  const KeySpan span = draw_keys(request, Use::kPut);
+  const KeySpan span = draw_keys(request, KeyAccess::kPut);
   put.set_key(span.key);
-  put.set_value(std::to_string(++values_));
+  put.set_value(std::to_string(++value_counter_));
   put.set_prev_kv(random_.chance(1, 3));
   if (put.prev_kv()) request.needs.reads.push_back(span);
   if (leases_.empty() || random_.coin()) return;
@@ -92,7 +92,7 @@ void AccessRequests::fill(AccessRequest& request, etcdserverpb::PutRequest& put)
 }
 
 void AccessRequests::fill(AccessRequest& request, etcdserverpb::DeleteRangeRequest& erase) {
-  const KeySpan span = draw_keys(request, Use::kDelete);
+  const KeySpan span = draw_keys(request, KeyAccess::kDelete);
   set_keys(erase, span);
   erase.set_prev_kv(random_.coin());
   if (erase.prev_kv()) request.needs.reads.push_back(span);
@@ -101,7 +101,7 @@ void AccessRequests::fill(AccessRequest& request, etcdserverpb::DeleteRangeReque
 void AccessRequests::fill(AccessRequest& request, etcdserverpb::TxnRequest& txn, int depth) {
   if (random_.coin()) {
     etcdserverpb::Compare& compare = *txn.add_compare();
-    set_keys(compare, draw_keys(request, Use::kRead));
+    set_keys(compare, draw_keys(request, KeyAccess::kRead));
     compare.set_target(etcdserverpb::Compare::MOD);
     compare.set_result(random_.coin() ? etcdserverpb::Compare::LESS : etcdserverpb::Compare::GREATER);
     compare.set_mod_revision(oracle_.revision());
@@ -181,7 +181,7 @@ AccessRequest AccessRequests::draw(const Caller& caller) {
 AccessRequest AccessRequests::watch(const Caller& caller) {
   AccessRequest request{.path = "/etcdserverpb.Watch/Watch", .caller = caller, .is_serializable = true};
   etcdserverpb::WatchRequest message;
-  set_keys(*message.mutable_create_request(), draw_keys(request, Use::kRead));
+  set_keys(*message.mutable_create_request(), draw_keys(request, KeyAccess::kRead));
   if (random_.coin())
     message.mutable_create_request()->set_start_revision(std::max<int64_t>(1, oracle_.revision() - 10));
   request.message = message.SerializeAsString();
@@ -191,8 +191,8 @@ AccessRequest AccessRequests::watch(const Caller& caller) {
 AccessRequest AccessRequests::put_on_lease(const Caller& caller, int64_t lease) {
   AccessRequest request{.path = "/etcdserverpb.KV/Put", .caller = caller, .needs = {.leases_written = {lease}}};
   etcdserverpb::PutRequest put;
-  put.set_key(draw_keys(request, Use::kPut).key);
-  put.set_value(std::to_string(++values_));
+  put.set_key(draw_keys(request, KeyAccess::kPut).key);
+  put.set_value(std::to_string(++value_counter_));
   put.set_lease(lease);
   set_write(request, CommandKind::kPut, put);
   return request;

@@ -1,6 +1,6 @@
-// AccessRequests: draws the requests of etcd's API for suite access, each with what it needs. Most parts of a request
-// are drawn so that its caller may do them. A forbidden request then usually lacks a single right, and any one check
-// that the product forgets lets it through.
+// Generates random etcd requests for the access suite, each with the permissions it requires. Most parts of a request
+// are chosen so that the caller may do them. A forbidden request thus usually lacks just one right, so a single missing
+// check in the server lets it through.
 #pragma once
 
 #include <cstdint>
@@ -20,7 +20,7 @@ class TxnRequest;
 
 namespace conclave::sim {
 
-// Keys lie in a few folders, whose names are also those of the locks.
+// Returns one of a few key prefixes ("folders"), which also serve as lock names.
 [[nodiscard]] std::string draw_folder(Random& random);
 [[nodiscard]] KeySpan keys_below(const std::string& folder);
 // One key, part of a folder, a folder, several folders, or everything from a key on.
@@ -30,19 +30,19 @@ class AccessRequests {
  public:
   AccessRequests(const AccessCheck& oracle, Random random) : oracle_(oracle), random_(random) {}
 
-  // Any unary request about keys or leases.
+  // Returns a random unary request on keys or leases.
   [[nodiscard]] AccessRequest draw(const Caller& caller);
   [[nodiscard]] AccessRequest watch(const Caller& caller);
   [[nodiscard]] AccessRequest put_on_lease(const Caller& caller, int64_t lease);
   [[nodiscard]] static AccessRequest grant(const Caller& caller, int64_t lease);
-  // Later requests name the newest of these leases.
+  // Registers a lease. Later requests use the most recently registered leases.
   void add_lease(int64_t lease) { leases_.push_back(lease); }
 
  private:
-  enum class Use : uint8_t { kRead, kPut, kDelete };
+  enum class KeyAccess : uint8_t { kRead, kPut, kDelete };
 
-  // These add what they draw to the needs of the request.
-  [[nodiscard]] KeySpan draw_keys(AccessRequest& request, Use use);
+  // These generate part of a request and add the permissions that it requires to `request`.
+  [[nodiscard]] KeySpan draw_keys(AccessRequest& request, KeyAccess use);
   void fill(AccessRequest& request, etcdserverpb::RangeRequest& range);
   void fill(AccessRequest& request, etcdserverpb::PutRequest& put);
   void fill(AccessRequest& request, etcdserverpb::DeleteRangeRequest& erase);
@@ -58,7 +58,7 @@ class AccessRequests {
   const AccessCheck& oracle_;
   Random random_;
   std::vector<int64_t> leases_;
-  uint64_t values_ = 0;
+  uint64_t value_counter_ = 0;
 };
 
 }  // namespace conclave::sim

@@ -5,7 +5,7 @@
 namespace conclave::sim {
 namespace {
 
-// The first key of a gap is either the first of the span or the first behind a permission, so only those are tried.
+// An uncovered gap starts either at the start of the span or at the end of a permission, so only those keys are tested.
 bool covers(const std::vector<KeySpan>& permitted, const KeySpan& span) {
   std::vector<std::string> candidates{span.key};
   for (const KeySpan& each : permitted) candidates.push_back(each.end.empty() ? each.key + '\0' : each.end);
@@ -32,18 +32,19 @@ const AccessRules::User* AccessRules::find(const std::string& name) const {
 }
 
 const AccessRules::User* AccessRules::user_of(const Caller& caller) const {
-  if (caller.shown.token.empty()) return caller.shown.is_member ? nullptr : find(caller.shown.certificate);
+  if (caller.credentials.token.empty())
+    return caller.credentials.is_member ? nullptr : find(caller.credentials.certificate);
   const User* user = find(caller.token_user);
   return user != nullptr && user->generation == caller.token_generation ? user : nullptr;
 }
 
 bool AccessRules::is_root(const Caller& caller) const {
   const User* user = user_of(caller);
-  return caller.shown.is_local || (user != nullptr && user->roles.contains("root"));
+  return caller.credentials.is_local || (user != nullptr && user->roles.contains("root"));
 }
 
-bool AccessRules::allows(const Caller& caller, const Needs& needs) const {
-  if (!enabled || needs.nothing || is_root(caller)) return true;
+bool AccessRules::allows(const Caller& caller, const RequiredPermissions& needs) const {
+  if (!enabled || needs.allows_anonymous || is_root(caller)) return true;
   const User* user = user_of(caller);
   if (user == nullptr || needs.root) return false;
   std::vector<KeySpan> readable;
@@ -60,15 +61,16 @@ bool AccessRules::allows(const Caller& caller, const Needs& needs) const {
 }
 
 std::string describe(const Caller& caller) {
-  if (caller.shown.is_local) return "the local socket";
+  if (caller.credentials.is_local) return "the local socket";
   if (!caller.token_user.empty()) return fmt::format("a token of {}#{}", caller.token_user, caller.token_generation);
-  if (!caller.shown.token.empty()) return "a forged token";
-  if (caller.shown.certificate.empty()) return "no credentials";
-  return fmt::format("a {}certificate of {}", caller.shown.is_member ? "member's " : "", caller.shown.certificate);
+  if (!caller.credentials.token.empty()) return "a forged token";
+  if (caller.credentials.certificate.empty()) return "no credentials";
+  return fmt::format("a {}certificate of {}", caller.credentials.is_member ? "member's " : "",
+                     caller.credentials.certificate);
 }
 
-std::string describe(const Needs& needs) {
-  std::string text = needs.nothing ? "nothing" : needs.root ? "root" : "a user";
+std::string describe(const RequiredPermissions& needs) {
+  std::string text = needs.allows_anonymous ? "nothing" : needs.root ? "root" : "a user";
   for (const KeySpan& span : needs.reads) text += ", read " + text_of(span);
   for (const KeySpan& span : needs.writes) text += ", write " + text_of(span);
   for (const int64_t lease : needs.leases_read) text += fmt::format(", read lease {}", lease);

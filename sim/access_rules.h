@@ -21,22 +21,22 @@ struct KeySpan {
 };
 
 struct Caller {
-  Credentials shown;
+  Credentials credentials;
   // The user that the token was issued to; empty if it is forged.
   std::string token_user;
   uint64_t token_generation = 0;
 };
 
-// What a call needs beyond a valid user.
-struct Needs {
+// The permissions that a call requires in addition to a valid user.
+struct RequiredPermissions {
   std::vector<KeySpan> reads;
   std::vector<KeySpan> writes;
-  // The right to all keys that are on these leases.
+  // The caller needs read or write access to all keys attached to these leases.
   std::vector<int64_t> leases_read;
   std::vector<int64_t> leases_written;
-  int64_t session = 0;  // the caller must be its user, if it has one
+  int64_t session = 0;  // if this session has a user, the caller must be that user
   bool root = false;
-  bool nothing = false;  // not even a user
+  bool allows_anonymous = false;  // the call is allowed without authentication
 };
 
 struct AccessRules {
@@ -63,11 +63,11 @@ struct AccessRules {
   [[nodiscard]] const User* user_of(const Caller& caller) const;
   [[nodiscard]] bool is_root(const Caller& caller) const;
   // Ignores leases and sessions, which the rules do not know.
-  [[nodiscard]] bool allows(const Caller& caller, const Needs& needs) const;
+  [[nodiscard]] bool allows(const Caller& caller, const RequiredPermissions& needs) const;
 };
 
 [[nodiscard]] std::string describe(const Caller& caller);
-[[nodiscard]] std::string describe(const Needs& needs);
+[[nodiscard]] std::string describe(const RequiredPermissions& needs);
 [[nodiscard]] std::string describe(const AccessRules& rules);
 
 }  // namespace conclave::sim

@@ -11,9 +11,10 @@ namespace {
 
 NodeKnobs draw_access_knobs(const SwarmParameters& parameters) {
   NodeKnobs knobs = draw_node_knobs(parameters);
-  knobs.whole_service = true;
-  knobs.newer_build_from_boot = 1;
-  // With the smallest queues most calls would be turned away before access control has a say.
+  knobs.runs_full_api = true;
+  knobs.spare.assign(parameters.nodes, false);
+  knobs.upgrade_at_boot = 1;
+  // With the smallest queues, most calls would be rejected before they reach access control.
   knobs.replica.writes_pending_max = std::max<size_t>(knobs.replica.writes_pending_max, 32);
   knobs.replica.reads_pending_max = std::max<size_t>(knobs.replica.reads_pending_max, 32);
   knobs.replica.raft.uncommitted_bytes_max = std::max<size_t>(knobs.replica.raft.uncommitted_bytes_max, 8192);
@@ -23,7 +24,7 @@ NodeKnobs draw_access_knobs(const SwarmParameters& parameters) {
 
 // The nemesis seldom keeps a server down for so long that it learns the rules from a snapshot, so each run does it
 // once.
-void plan_absence(World& world, Duration time) {
+void schedule_outage(World& world, Duration time) {
   const size_t node = world.parameters().seed % world.size();
   world.scheduler().schedule(world.now() + time / 2, [&world, node] {
     if (world.is_running(node)) world.request_crash(node, CrashMode::kPowerLoss, std::chrono::seconds(4));
@@ -35,7 +36,7 @@ RunResult run_access(RunContext& context) {
       .nodes_min = 3, .nodes_max = 5, .allowed = SwarmLimits::everything().allowed, .unbounded_percent = 0};
   const bool calm = context.setting("calm", 0) != 0;
   const SwarmParameters parameters =
-      calm ? calm_swarm(context.seed, context.setting("nodes", 3)) : draw_swarm(context.seed, limits);
+      calm ? fault_free_parameters(context.seed, context.setting("nodes", 3)) : draw_swarm(context.seed, limits);
   RunResult result;
   result.parameters = describe(parameters);
   NodeServer::set_verbose(context.verbose);
@@ -45,20 +46,20 @@ RunResult run_access(RunContext& context) {
   Nemesis nemesis(world);
   cluster.install();
   clients.start();
-  if (!calm) plan_absence(world, context.time);
+  if (!calm) schedule_outage(world, context.time);
   const TwoPhases phases{
       .safety = context.time,
       .liveness_max = std::chrono::seconds(300),
       .violation = [&] { return cluster.check().violation(); },
-      .on_healed = [&](const std::vector<bool>&) { clients.begin_liveness(); },
-      .has_converged = [&] { return clients.why_not_done().empty(); },
-      .excuse = [&] { return clients.why_not_done(); },
-      .choose_core = [&] { return std::vector<bool>(world.size(), true); },
-      .is_over = [&] { return cluster.check().has_silent_loss(); },
+      .on_healed = [&](const std::vector<bool>&) { clients.begin_liveness_phase(); },
+      .has_converged = [&] { return clients.describe_pending_work().empty(); },
+      .describe_stall = [&] { return clients.describe_pending_work(); },
+      .choose_machines_to_heal = [&] { return std::vector<bool>(world.size(), true); },
+      .should_stop_early = [&] { return cluster.check().has_silent_loss(); },
   };
   run_two_phases(world, nemesis, phases, result);
-  result.loaded = std::min(result.simulated, context.time);
-  // Servers are counted when they stop.
+  result.time_under_load = std::min(result.simulated, context.time);
+  // Stop all servers, because their counters are collected when they stop.
   for (size_t node = 0; node < world.size(); ++node) world.crash(node, CrashMode::kPowerLoss);
   return result;
 }

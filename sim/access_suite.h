@@ -1,4 +1,4 @@
-// The suite of access control: simulate access.
+// Registers the access control suite, `simulate access`.
 #pragma once
 
 namespace conclave::sim {

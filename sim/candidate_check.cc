@@ -11,9 +11,10 @@
 namespace conclave::sim {
 namespace {
 
-// Of a command that elects: the revision up to which nobody else came to stand in line for the name. Nothing: it does
-// not elect this session, or binds it behind others.
-std::optional<int64_t> elects(const NodeCheck::Commanded& command, const std::string& name, int64_t session) {
+// If the command elects this session, returns the revision at which it read the claims. Returns nullopt otherwise, or
+// if it only queues the session behind other claims.
+std::optional<int64_t> election_read_revision(const NodeCheck::AppliedCommand& command, const std::string& name,
+                                              int64_t session) {
   keyspace::InternalCommand body;
   if (command.header.kind != keyspace::CommandKind::kInternal ||
       keyspace::decode(command.body, body) != keyspace::ErrorId::kNone) {
@@ -25,18 +26,18 @@ std::optional<int64_t> elects(const NodeCheck::Commanded& command, const std::st
   for (const keyspace::InternalOperation& operation : body.operations) {
     puts = puts || (operation.kind == keyspace::InternalOperation::Kind::kPut && operation.key == key);
   }
-  std::optional<int64_t> looked_at;
+  std::optional<int64_t> read_revision;
   for (const keyspace::Guard& guard : body.guards) {
     const bool is_of_line = guard.kind == keyspace::Guard::Kind::kCompare && guard.compare.key == prefix &&
                             guard.compare.result == keyspace::CompareResult::kLess;
-    if (is_of_line) looked_at = guard.compare.expected_number() - 1;
+    if (is_of_line) read_revision = guard.compare.expected_number() - 1;
   }
-  return puts ? looked_at : std::nullopt;
+  return puts ? read_revision : std::nullopt;
 }
 
 }  // namespace
 
-void CandidateCheck::on_command(const NodeCheck::Commanded& command, int64_t revision, bool is_transfer) {
+void CandidateCheck::on_command(const NodeCheck::AppliedCommand& command, int64_t revision, bool is_transfer) {
   ++commands_;
   for (const NodeCheck::RecordChange& change : command.records) {
     std::string name;
@@ -45,20 +46,21 @@ void CandidateCheck::on_command(const NodeCheck::Commanded& command, int64_t rev
     const auto session = static_cast<int64_t>(id.value());
     layers::CandidateRecord record;
     if (!change.is_put) {
-      const std::optional<int64_t> looked_at = elects(command, name, session);
-      if (looked_at && !is_transfer) check_elected(name, session, *looked_at);
+      const std::optional<int64_t> read_revision = election_read_revision(command, name, session);
+      if (read_revision && !is_transfer) check_elected(name, session, *read_revision);
       const auto was = candidates_[name].extract(session);
-      if (!was.empty()) was_[{name, session}] = was.mapped();
+      if (!was.empty()) former_candidates_[{name, session}] = was.mapped();
     } else if (layers::decode(change.value, record)) {
-      // Whoever looks at this revision may not see it: a campaign changes no keys, a return from the line does.
+      // An election that read this same revision may miss the candidate, because a campaign does not advance the
+      // revision.
       Candidate candidate{.priority = record.priority, .since = commands_, .revision = revision};
       if (record.since != LogIndex()) {
-        // It was bound, and comes back as what it was.
-        const Candidate& was = was_[{name, session}];
-        ++returned_;
+        // A queued claim became a candidacy again, and must keep its original age and priority.
+        const Candidate& was = former_candidates_[{name, session}];
+        ++restored_candidacies_;
         candidate.since = was.since;
         if (was.priority != record.priority) {
-          check_.violate(fmt::format("candidate {:x} of {} comes back from the line with priority {}, and had {}",
+          check_.violate(fmt::format("candidate {:x} of {} was restored with priority {}, but originally had {}",
                                      session, name, record.priority, was.priority));
         }
       }
@@ -69,17 +71,17 @@ void CandidateCheck::on_command(const NodeCheck::Commanded& command, int64_t rev
   }
 }
 
-void CandidateCheck::check_elected(const std::string& name, int64_t session, int64_t looked_at) {
+void CandidateCheck::check_elected(const std::string& name, int64_t session, int64_t read_revision) {
   ++elections_;
   const std::map<int64_t, Candidate>& all = candidates_[name];
   const auto elected = all.find(session);
   if (elected == all.end()) {
-    check_.violate(fmt::format("session {:x} was elected for {}, and was no candidate", session, name));
+    check_.violate(fmt::format("session {:x} was elected for {} without being a candidate", session, name));
     return;
   }
   const Candidate& best = elected->second;
   for (const auto& [other, candidate] : all) {
-    if (other == session || candidate.revision >= looked_at) continue;
+    if (other == session || candidate.revision >= read_revision) continue;
     const bool is_better =
         candidate.priority != best.priority ? candidate.priority > best.priority : candidate.since < best.since;
     if (!is_better) {

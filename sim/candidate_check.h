@@ -1,8 +1,8 @@
-// CandidateCheck: who is elected, held against the one history. Where nobody stands in line, or who led goes and nobody
-// else does, the best candidate gets the claim: by priority, then by age. The command of an election says up to which
-// revision it was looked who stands in line; who was a candidate before that revision and is one yet was looked at.
+// Checks that elections choose the best candidate, by priority and then by age. An election command records the
+// revision at which the candidates were read, and every remaining candidate from before that revision must have been
+// considered.
 //
-// It says nothing of who is bound behind others, of whom a leader named, and of who came since the look.
+// The check does not cover claims queued behind other claims, successors named by the leader, or later candidates.
 #pragma once
 
 #include <cstdint>
@@ -18,31 +18,31 @@ class CandidateCheck {
  public:
   explicit CandidateCheck(NodeCheck& check) : check_(check) {}
 
-  // `revision`: of the state before it. `is_transfer`: whoever leads named the next.
-  void on_command(const NodeCheck::Commanded& command, int64_t revision, bool is_transfer);
+  // `revision` is the revision before the command. `is_transfer` means that the leader named its successor.
+  void on_command(const NodeCheck::AppliedCommand& command, int64_t revision, bool is_transfer);
 
-  // Elections, and candidates who were passed over by right.
+  // These count the elections, and the candidates that were correctly passed over.
   [[nodiscard]] uint64_t elections() const { return elections_; }
   [[nodiscard]] uint64_t passed_over() const { return passed_over_; }
-  // Who was bound behind others and became a candidate again.
-  [[nodiscard]] uint64_t returned() const { return returned_; }
+  // Returns how often a queued claim was turned back into a candidacy.
+  [[nodiscard]] uint64_t restored_candidacies() const { return restored_candidacies_; }
 
  private:
   struct Candidate {
     int32_t priority = 0;
-    uint64_t since = 0;    // the command that made it one
-    int64_t revision = 0;  // of the state with its record
+    uint64_t since = 0;    // the ordinal of the command that created the candidacy
+    int64_t revision = 0;  // the revision when the candidate's record was written
   };
 
-  void check_elected(const std::string& name, int64_t session, int64_t looked_at);
+  void check_elected(const std::string& name, int64_t session, int64_t read_revision);
 
   NodeCheck& check_;
-  std::map<std::string, std::map<int64_t, Candidate>> candidates_;  // by name and session
-  std::map<std::pair<std::string, int64_t>, Candidate> was_;        // what it was when its record went
+  std::map<std::string, std::map<int64_t, Candidate>> candidates_;          // keyed by election name, then session
+  std::map<std::pair<std::string, int64_t>, Candidate> former_candidates_;  // candidates whose record was deleted
   uint64_t commands_ = 0;
   uint64_t elections_ = 0;
   uint64_t passed_over_ = 0;
-  uint64_t returned_ = 0;
+  uint64_t restored_candidacies_ = 0;
 };
 
 }  // namespace conclave::sim

@@ -1,5 +1,4 @@
-// The checker of elections finds whoever is elected although a better one waits, and says nothing where the promise
-// ends.
+// Tests that CandidateCheck reports the election of a worse candidate, and accepts the cases that are not guaranteed.
 #include "sim/candidate_check.h"
 
 #include <gtest/gtest.h>
@@ -24,12 +23,12 @@ class CandidateCheckTest : public testing::Test {
                                         .is_put = true}}},
                           revision, false);
   }
-  // What a command erases, and from which look it elects; zero: from none.
-  void elect(int64_t session, int64_t looked_at, bool is_transfer = false) {
+  // Elects `session` based on a read at revision `read_revision`, or without such a read if that is zero.
+  void elect(int64_t session, int64_t read_revision, bool is_transfer = false) {
     const std::string prefix = layers::claim_prefix("e");
     layers::CommandBuilder command;
-    if (looked_at != 0) {
-      command.if_none_created_after(prefix, layers::claim_prefix_end(prefix), Revision(looked_at));
+    if (read_revision != 0) {
+      command.if_none_created_after(prefix, layers::claim_prefix_end(prefix), Revision(read_revision));
     }
     command.put(ClaimHistory::key_of("e", session), "", LeaseId(session));
     erase(session, command.build(), is_transfer);
@@ -41,7 +40,9 @@ class CandidateCheckTest : public testing::Test {
                            .records = {{.key = record_of(session)}}},
                           20, is_transfer);
   }
-  [[nodiscard]] bool finds(const std::string& what) const { return check.violation().find(what) != std::string::npos; }
+  [[nodiscard]] bool reports_violation(const std::string& what) const {
+    return check.violation().find(what) != std::string::npos;
+  }
 
   NodeCheck check{NodeCheck::Options{}};
   CandidateCheck candidates{check};
@@ -59,35 +60,37 @@ TEST_F(CandidateCheckTest, TheBestAndThenTheOldestIsElected) {
   EXPECT_EQ(candidates.passed_over(), 3U);
 }
 
-TEST_F(CandidateCheckTest, ALowerPriorityBeforeAHigherOneIsFound) {
+TEST_F(CandidateCheckTest, DetectsALowerPriorityBeforeAHigherOne) {
   campaign(10, 1, 5);
   campaign(11, 2, 6);
   elect(10, 7);
-  EXPECT_TRUE(finds("session a with priority 1 was elected for e, and session b with 2 was a candidate too"))
+  EXPECT_TRUE(
+      reports_violation("session a with priority 1 was elected for e, and session b with 2 was a candidate too"))
       << check.violation();
 }
 
-TEST_F(CandidateCheckTest, AYoungerOneBeforeAnOlderOneIsFound) {
+TEST_F(CandidateCheckTest, DetectsAYoungerOneBeforeAnOlderOne) {
   campaign(10, 1, 5);
   campaign(11, 1, 5);
   elect(11, 6);
-  EXPECT_TRUE(finds("session b with priority 1 was elected for e, and session a with 1 was a candidate before it"))
+  EXPECT_TRUE(
+      reports_violation("session b with priority 1 was elected for e, and session a with 1 was a candidate before it"))
       << check.violation();
 }
 
-TEST_F(CandidateCheckTest, WhoIsNoCandidateIsFound) {
+TEST_F(CandidateCheckTest, DetectsElectionOfNonCandidate) {
   elect(10, 7);
-  EXPECT_TRUE(finds("session a was elected for e, and was no candidate")) << check.violation();
+  EXPECT_TRUE(reports_violation("session a was elected for e without being a candidate")) << check.violation();
 }
 
-TEST_F(CandidateCheckTest, WhoCameSinceTheLookMayBePassedOver) {
+TEST_F(CandidateCheckTest, LateCandidateMayBePassedOver) {
   campaign(10, 1, 5);
   campaign(11, 2, 7);
   elect(10, 7);
   EXPECT_EQ(check.violation(), "");
 }
 
-TEST_F(CandidateCheckTest, WhoIsNoCandidateAnyMoreMayBePassedOver) {
+TEST_F(CandidateCheckTest, FormerCandidateMayBePassedOver) {
   campaign(10, 1, 5);
   campaign(11, 2, 6);
   erase(11, layers::CommandBuilder().build());
@@ -95,7 +98,7 @@ TEST_F(CandidateCheckTest, WhoIsNoCandidateAnyMoreMayBePassedOver) {
   EXPECT_EQ(check.violation(), "");
 }
 
-TEST_F(CandidateCheckTest, WhoIsBoundOrNamedMayBeAnyone) {
+TEST_F(CandidateCheckTest, QueuedClaimsAndTransfersIgnorePriority) {
   campaign(10, 1, 5);
   campaign(11, 1, 5);
   campaign(12, 2, 6);
@@ -105,7 +108,7 @@ TEST_F(CandidateCheckTest, WhoIsBoundOrNamedMayBeAnyone) {
   EXPECT_EQ(candidates.elections(), 0U);
 }
 
-TEST_F(CandidateCheckTest, WhoWasBoundComesBackAsWhatItWas) {
+TEST_F(CandidateCheckTest, RestoredCandidateKeepsAgeAndPriority) {
   const auto comes_back = [&](int64_t session, int32_t priority) {
     candidates.on_command(
         {.changed = true,
@@ -120,15 +123,16 @@ TEST_F(CandidateCheckTest, WhoWasBoundComesBackAsWhatItWas) {
   comes_back(10, 1);
   elect(10, 9);
   EXPECT_EQ(check.violation(), "") << "the older of the two";
-  EXPECT_EQ(candidates.returned(), 1U);
+  EXPECT_EQ(candidates.restored_candidacies(), 1U);
   EXPECT_EQ(candidates.passed_over(), 1U);
   comes_back(10, 2);
-  EXPECT_TRUE(finds("candidate a of e comes back from the line with priority 2, and had 1")) << check.violation();
+  EXPECT_TRUE(reports_violation("candidate a of e was restored with priority 2, but originally had 1"))
+      << check.violation();
 }
 
-TEST_F(CandidateCheckTest, ARecordThatCannotBeReadIsFound) {
+TEST_F(CandidateCheckTest, DetectsARecordThatCannotBeRead) {
   candidates.on_command({.changed = true, .records = {{.key = record_of(10), .value = "?", .is_put = true}}}, 5, false);
-  EXPECT_TRUE(finds("the record of candidate a of e cannot be read")) << check.violation();
+  EXPECT_TRUE(reports_violation("the record of candidate a of e cannot be read")) << check.violation();
 }
 
 }  // namespace

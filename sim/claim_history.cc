@@ -19,7 +19,7 @@ std::string ClaimHistory::key_of(const std::string& name, int64_t session) {
 
 int64_t ClaimHistory::session_of(const std::string& key) {
   int64_t session = 0;
-  const char* begin = key.data() + (key.rfind('/') + 1);  // without a slash, all of it
+  const char* begin = key.data() + (key.rfind('/') + 1);  // the whole key if it has no slash
   const char* end = key.data() + key.size();
   const auto parsed = std::from_chars(begin, end, session, 16);
   return parsed.ec == std::errc() && parsed.ptr == end ? session : 0;
@@ -27,7 +27,7 @@ int64_t ClaimHistory::session_of(const std::string& key) {
 
 namespace {
 
-uint32_t at_once_in(const std::string& value) {
+uint32_t parse_max_holders(const std::string& value) {
   uint32_t number = 1;
   if (value.size() > 1 && value.front() == '\0') {
     std::from_chars(value.data() + 1, value.data() + value.size(), number);
@@ -37,9 +37,9 @@ uint32_t at_once_in(const std::string& value) {
 
 }  // namespace
 
-uint32_t ClaimHistory::at_once_of(const std::string& key) const {
-  const auto lives = lives_.find(key);
-  return lives == lives_.end() ? 1 : lives->second.back().at_once;
+uint32_t ClaimHistory::max_holders_of(const std::string& key) const {
+  const auto lives = lifetimes_.find(key);
+  return lives == lifetimes_.end() ? 1 : lives->second.back().at_once;
 }
 
 bool ClaimHistory::holds_at(const std::string& key, int64_t revision) const {
@@ -48,8 +48,9 @@ bool ClaimHistory::holds_at(const std::string& key, int64_t revision) const {
   if (owner_at(name, revision).key == key) return true;
   std::vector<std::tuple<int64_t, std::string, uint32_t>> line;
   for (const std::string& one : names_.at(name).keys) {
-    for (const Life& life : lives_.at(one)) {
-      if (life.created <= revision && revision < life.deleted) line.emplace_back(life.created, one, life.at_once);
+    for (const ClaimLifetime& incarnation : lifetimes_.at(one)) {
+      if (incarnation.created <= revision && revision < incarnation.deleted)
+        line.emplace_back(incarnation.created, one, incarnation.at_once);
     }
   }
   std::ranges::sort(line);
@@ -68,11 +69,11 @@ void ClaimHistory::on_event(int64_t revision, const NodeCheck::Event& event) {
   const std::string of = name_of(event.key);
   if (of.empty()) return;
   Name& name = names_[of];
-  std::vector<Life>& lives = lives_[event.key];
+  std::vector<ClaimLifetime>& lives = lifetimes_[event.key];
   const bool stands = !lives.empty() && lives.back().deleted == INT64_MAX;
   if (event.is_put) {
     if (!stands) {
-      lives.push_back({.created = revision, .at_once = at_once_in(event.value)});
+      lives.push_back({.created = revision, .at_once = parse_max_holders(event.value)});
       name.keys.insert(event.key);
       name.claims.emplace(revision, event.key);
       keys_[session_of(event.key)].insert(event.key);
@@ -87,10 +88,10 @@ void ClaimHistory::on_event(int64_t revision, const NodeCheck::Event& event) {
   Owner owner{.since = revision};
   if (!name.claims.empty()) {
     const auto& [token, key] = *name.claims.begin();
-    const Life& life = lives_[key].back();
-    owner = {.since = revision, .token = token, .key = key, .mod = life.mod, .value = life.value};
+    const ClaimLifetime& incarnation = lifetimes_[key].back();
+    owner = {.since = revision, .token = token, .key = key, .mod = incarnation.mod, .value = incarnation.value};
   }
-  // A revision changes a name once, whatever its events were.
+  // Record at most one change of owner per revision.
   if (name.owners.back().since == revision) name.owners.pop_back();
   const Owner& before = name.owners.back();
   if (before.token != owner.token || before.key != owner.key || before.mod != owner.mod) {
@@ -110,17 +111,17 @@ ClaimHistory::Owner ClaimHistory::owner_at(const std::string& name, int64_t revi
 }
 
 int64_t ClaimHistory::token_at(const std::string& key, int64_t revision) const {
-  const auto lives = lives_.find(key);
-  if (lives == lives_.end()) return 0;
-  for (const Life& life : lives->second) {
-    if (life.created <= revision && revision < life.deleted) return life.created;
+  const auto lives = lifetimes_.find(key);
+  if (lives == lifetimes_.end()) return 0;
+  for (const ClaimLifetime& incarnation : lives->second) {
+    if (incarnation.created <= revision && revision < incarnation.deleted) return incarnation.created;
   }
   return 0;
 }
 
 LeaseId ClaimHistory::lease_of(const std::string& key) const {
-  const auto lives = lives_.find(key);
-  return lives == lives_.end() ? LeaseId() : lives->second.back().lease;
+  const auto lives = lifetimes_.find(key);
+  return lives == lifetimes_.end() ? LeaseId() : lives->second.back().lease;
 }
 
 std::vector<std::string> ClaimHistory::keys_at(int64_t session, int64_t revision) const {

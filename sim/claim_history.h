@@ -1,5 +1,5 @@
-// ClaimHistory: who owned which name at each revision, as the one history of a run has it: a name's owner is the oldest
-// of the keys directly below it (NAME/CLAIM; `orders` and `orders/42` are two names). It only remembers.
+// Records who owned each lock or election at every revision. A claim is a key NAME/SESSION, and the oldest claim
+// directly below NAME owns it (`orders` and `orders/42` are different names). This class checks nothing itself.
 #pragma once
 
 #include <cstdint>
@@ -15,44 +15,43 @@ namespace conclave::sim {
 
 class ClaimHistory {
  public:
-  // From `since` on, until the next.
+  // The owner of a name from revision `since` until the next Owner entry.
   struct Owner {
     int64_t since = 0;
-    int64_t token = 0;  // zero: nobody
+    int64_t token = 0;  // zero if the name has no owner
     std::string key;
-    int64_t mod = 0;  // when the value was written
+    int64_t mod = 0;  // the revision that wrote the value
     std::string value;
   };
 
-  // Empty: the key is no claim.
+  // Returns the name that `key` claims, or "" if the key is not a claim.
   [[nodiscard]] static std::string name_of(const std::string& key);
   [[nodiscard]] static std::string key_of(const std::string& name, int64_t session);
-  // Zero: none.
+  // Returns the session id in a claim's key, or zero if there is none.
   [[nodiscard]] static int64_t session_of(const std::string& key);
 
   void on_event(int64_t revision, const NodeCheck::Event& event);
 
-  // Whether the claim held its name at that revision: in the order of tokens the i-th does, if neither it nor any
-  // before it lets less than i hold the name at once.
+  // Returns whether the claim held its lock at `revision`. The i-th claim in token order holds it if that claim and all
+  // earlier ones allow at least i holders.
   [[nodiscard]] bool holds_at(const std::string& key, int64_t revision) const;
-  // How many it lets, as it was put first.
-  [[nodiscard]] uint32_t at_once_of(const std::string& key) const;
+  // Returns the number of concurrent holders that the claim allowed when it was created.
+  [[nodiscard]] uint32_t max_holders_of(const std::string& key) const;
 
   [[nodiscard]] Owner owner_at(const std::string& name, int64_t revision) const;
-  // All there ever were, vacancies included; the first is the vacancy before everything.
+  // Returns all owners in order, including vacancies. The first entry is the initial vacancy.
   [[nodiscard]] const std::vector<Owner>& owners(const std::string& name) const;
-  // The create revision of the claim as it stood at that revision, or stands now; zero: it did not.
+  // These return the claim's create revision at `revision` or now, or zero if the claim does not exist then.
   [[nodiscard]] int64_t token_at(const std::string& key, int64_t revision) const;
   [[nodiscard]] int64_t token_of(const std::string& key) const { return token_at(key, INT64_MAX - 1); }
-  // The lease it hangs on.
   [[nodiscard]] LeaseId lease_of(const std::string& key) const;
-  // Those of a session that stood at that revision.
+  // Returns the keys of the session's claims that existed at `revision`.
   [[nodiscard]] std::vector<std::string> keys_at(int64_t session, int64_t revision) const;
   [[nodiscard]] int64_t revision() const { return revision_; }
 
  private:
-  // It stood from `created` until before `deleted`.
-  struct Life {
+  // The claim existed during the revisions [created, deleted).
+  struct ClaimLifetime {
     int64_t created = 0;
     int64_t deleted = INT64_MAX;
     int64_t mod = 0;
@@ -61,14 +60,14 @@ class ClaimHistory {
     uint32_t at_once = 1;
   };
   struct Name {
-    std::set<std::string> keys;                        // that ever were
-    std::set<std::pair<int64_t, std::string>> claims;  // that stand, by token; of equal tokens by key
+    std::set<std::string> keys;                        // all claim keys that ever existed
+    std::set<std::pair<int64_t, std::string>> claims;  // the current claims as (token, key)
     std::vector<Owner> owners = {{}};
   };
 
   std::map<std::string, Name> names_;
-  std::map<std::string, std::vector<Life>> lives_;  // by key
-  std::map<int64_t, std::set<std::string>> keys_;   // that a session ever claimed
+  std::map<std::string, std::vector<ClaimLifetime>> lifetimes_;  // keyed by claim key
+  std::map<int64_t, std::set<std::string>> keys_;                // all claim keys that each session ever had
   int64_t revision_ = 1;
 };
 

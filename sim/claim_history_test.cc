@@ -50,13 +50,13 @@ TEST(ClaimHistoryTest, AHandoverInOneRevisionIsNoVacancy) {
   ASSERT_EQ(claims.owners("a").size(), 3U);
   EXPECT_EQ(claims.owners("a")[2].token, 8);
   EXPECT_EQ(claims.owners("a")[2].value, "y");
-  // And one that comes to nothing is no change.
+  // A claim that is created and deleted in one revision does not change the owner.
   put(claims, 9, "a/c");
   remove(claims, 9, "a/c");
   EXPECT_EQ(claims.owners("a").size(), 3U);
 }
 
-TEST(ClaimHistoryTest, APutOfWhatStandsKeepsTheToken) {
+TEST(ClaimHistoryTest, OverwritingAClaimKeepsItsToken) {
   ClaimHistory claims;
   put(claims, 5, "a/e", "x", 14);
   put(claims, 6, "a/e", "x", 77);

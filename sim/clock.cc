@@ -5,9 +5,9 @@
 namespace conclave::sim {
 namespace {
 
-__extension__ using Wide = __int128;
+__extension__ using Int128 = __int128;
 constexpr int64_t kMillion = 1'000'000;
-// 2026-01-01T00:00:00Z: a wall clock must show something believable.
+// The wall clock starts at a plausible date, 2026-01-01T00:00:00Z.
 constexpr int64_t kWallStartMilliseconds = 1'767'225'600'000;
 
 }  // namespace
@@ -17,19 +17,19 @@ NodeClock::NodeClock(const Scheduler& scheduler, Instant zero, int32_t drift_ppm
   ASSERT(drift_ppm > -kMillion);
 }
 
-Instant NodeClock::to_local(Instant at) const {
-  const Wide passed = (at - base_true_).count();
+Instant NodeClock::to_local_time(Instant at) const {
+  const Int128 passed = (at - base_true_).count();
   ASSERT(passed >= 0);
   return base_local_ + Duration(static_cast<int64_t>(passed * (kMillion + drift_ppm_) / kMillion));
 }
 
-Instant NodeClock::to_true(Instant local) const {
+Instant NodeClock::to_true_time(Instant local) const {
   if (local == kNever) return kNever;
   if (local <= base_local_) return base_true_;
-  const Wide wanted = (local - base_local_).count();
-  const Wide rate = kMillion + drift_ppm_;
-  // Rounded up: to_local rounds down, so this is the first instant that shows `wanted`.
-  const Wide passed = (wanted * kMillion + rate - 1) / rate;
+  const Int128 wanted = (local - base_local_).count();
+  const Int128 rate = kMillion + drift_ppm_;
+  // Rounded up: to_local_time rounds down, so this is the first instant that shows `wanted`.
+  const Int128 passed = (wanted * kMillion + rate - 1) / rate;
   if (passed >= (kNever - base_true_).count()) return kNever;
   return base_true_ + Duration(static_cast<int64_t>(passed));
 }
@@ -40,7 +40,7 @@ int64_t NodeClock::wall_milliseconds() {
 
 void NodeClock::set_drift(int32_t drift_ppm) {
   ASSERT(drift_ppm > -kMillion);
-  base_local_ = to_local(scheduler_.now());
+  base_local_ = to_local_time(scheduler_.now());
   base_true_ = scheduler_.now();
   drift_ppm_ = drift_ppm;
 }

@@ -1,5 +1,5 @@
-// NodeClock: what one machine believes the time is. Runs too fast or too slow against true (the scheduler's) time,
-// starts at a zero of its own, and its wall clock jumps without touching the monotonic one.
+// The clock of one simulated machine. It drifts relative to true (scheduler) time and has its own epoch. Its wall clock
+// can jump without affecting the monotonic clock.
 #pragma once
 
 #include <cstdint>
@@ -9,27 +9,27 @@
 
 namespace conclave::sim {
 
-// What the product promises to bear: clocks of two machines part by at most one per cent.
+// Conclave tolerates clock rates that differ by up to 1% between two machines.
 inline constexpr int32_t kDriftBoundPpm = 10'000;
 
 class NodeClock final : public env::Clock {
  public:
-  // `zero`: what the clock shows now. `drift_ppm`: parts per million too fast (or, negative, too slow).
+  // `zero` is the initial reading. The clock runs fast by `drift_ppm` parts per million, or slow if that is negative.
   NodeClock(const Scheduler& scheduler, Instant zero, int32_t drift_ppm);
 
-  Instant now() override { return to_local(scheduler_.now()); }
+  Instant now() override { return to_local_time(scheduler_.now()); }
   int64_t wall_milliseconds() override;
 
-  // What the clock shows, or will show at this rate, at a true instant not before the last change of rate.
-  [[nodiscard]] Instant to_local(Instant at) const;
-  // The first true instant at which the clock shows `local` or more: a deadline scheduled there is never early. kNever
-  // stays kNever; what has passed is in the past.
-  [[nodiscard]] Instant to_true(Instant local) const;
+  // Converts true time to this clock's time at the current rate. `at` must not precede the last set_drift().
+  [[nodiscard]] Instant to_local_time(Instant at) const;
+  // Returns the first true instant at which the clock reads at least `local`, so a timer set for it never fires early.
+  // kNever maps to kNever, and a past reading maps to a past instant.
+  [[nodiscard]] Instant to_true_time(Instant local) const;
 
-  // From now on; what the clock shows does not jump.
+  // Changes the rate from now on, without making the clock jump.
   void set_drift(int32_t drift_ppm);
   [[nodiscard]] int32_t drift_ppm() const { return drift_ppm_; }
-  // The machine was started anew: the monotonic clock shows `zero`. Only while no process runs on it.
+  // Resets the monotonic clock to `zero` after a reboot. No process may be running on the machine.
   void restart(Instant zero);
   void jump_wall(Duration by) { wall_offset_ += by; }
 

@@ -15,9 +15,9 @@ TEST(NodeClock, ADeadlineIsNeverEarlyAndNotANanosecondLate) {
     NodeClock clock(scheduler, Instant(Duration(12345)), drift);
     scheduler.run_until(scheduler.now() + Duration(static_cast<int64_t>(random.below(1'000'000'000))));
     const Instant deadline = clock.now() + Duration(static_cast<int64_t>(1 + random.below(10'000'000'000)));
-    const Instant at = clock.to_true(deadline);
-    ASSERT_GE(clock.to_local(at), deadline) << drift;
-    ASSERT_LT(clock.to_local(at - Duration(1)), deadline) << drift;
+    const Instant at = clock.to_true_time(deadline);
+    ASSERT_GE(clock.to_local_time(at), deadline) << drift;
+    ASSERT_LT(clock.to_local_time(at - Duration(1)), deadline) << drift;
   }
 }
 
@@ -30,7 +30,7 @@ TEST(NodeClock, DriftsFromItsOwnZeroWithoutJumps) {
   EXPECT_EQ(clock.now(), Instant(std::chrono::hours(5)) + std::chrono::seconds(101));
   scheduler.run_until(scheduler.now() + std::chrono::seconds(100));
   EXPECT_EQ(clock.now(), Instant(std::chrono::hours(5)) + std::chrono::seconds(200));
-  EXPECT_EQ(clock.to_true(kNever), kNever);
+  EXPECT_EQ(clock.to_true_time(kNever), kNever);
 }
 
 TEST(NodeClock, TheWallClockJumpsAloneAndARestartHasANewZero) {

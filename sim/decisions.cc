@@ -8,7 +8,7 @@
 namespace conclave::sim {
 namespace {
 
-__extension__ using Wide = unsigned __int128;
+__extension__ using Uint128 = unsigned __int128;
 
 // The finaliser of splitmix64: neighbouring inputs give unrelated outputs.
 uint64_t mix(uint64_t x) {
@@ -18,12 +18,12 @@ uint64_t mix(uint64_t x) {
   return x ^ (x >> 31);
 }
 
-// Uniform in [0, bound) out of one word. The bias is below bound / 2^64 and of no consequence here.
+// Maps a random word to [0, bound). The bias is below bound / 2^64 and does not matter here.
 uint64_t scale(uint64_t word, uint64_t bound) {
-  return static_cast<uint64_t>((Wide{word} * bound) >> 64);
+  return static_cast<uint64_t>((Uint128{word} * bound) >> 64);
 }
 
-// Separate the draws, their details and the plain choices of one stream.
+// These salts make decide(), detail() and choose() independent on the same stream.
 constexpr uint64_t kDetailDomain = 0x6c62272e07bb0142ULL;
 constexpr uint64_t kChoiceDomain = 0x27d4eb2f165667c5ULL;
 
@@ -65,7 +65,7 @@ std::string to_text(const Replay& replay) {
   return text;
 }
 
-Result<Replay> replay_of_text(std::string_view text) {
+Result<Replay> parse_replay(std::string_view text) {
   Replay replay;
   size_t number = 0;
   bool opened = false;
@@ -98,9 +98,9 @@ Result<Replay> replay_of_text(std::string_view text) {
       good = next_word(line).empty() && parse_number(second, decision.target) && parse_number(third, decision.ordinal);
       replay.decisions.push_back(std::move(decision));
     }
-    if (!good) return fail(ErrorCode::kMalformed, "line {} is no line of a file of decisions", number);
+    if (!good) return fail(ErrorCode::kMalformed, "line {} is not valid in a replay file", number);
   }
-  if (!opened) return fail(ErrorCode::kMalformed, "not a file of decisions");
+  if (!opened) return fail(ErrorCode::kMalformed, "not a replay file");
   return replay;
 }
 
@@ -108,9 +108,9 @@ void Decisions::set_replay(const Replay& replay) {
   ASSERT(streams_.empty());
   mode_ = replay.mode;
   for (const Decision& decision : replay.decisions) {
-    listed_[{decision.site, decision.target}].push_back(decision.ordinal);
+    replay_ordinals_[{decision.site, decision.target}].push_back(decision.ordinal);
   }
-  for (auto& [key, ordinals] : listed_) std::ranges::sort(ordinals);
+  for (auto& [key, ordinals] : replay_ordinals_) std::ranges::sort(ordinals);
 }
 
 uint64_t Decisions::key_of(std::string_view site, uint64_t target) const {
@@ -127,7 +127,7 @@ Decisions::Stream Decisions::stream(FaultKind kind, std::string_view site, uint6
   }
   const auto stream = static_cast<Stream>(streams_.size());
   StreamState state{.site = name.first, .target = target, .kind = kind, .key = key_of(site, target)};
-  if (auto it = listed_.find(name); it != listed_.end()) state.listed = &it->second;
+  if (auto it = replay_ordinals_.find(name); it != replay_ordinals_.end()) state.listed = &it->second;
   streams_.push_back(std::move(state));
   by_name_.emplace(std::move(name), stream);
   return stream;
@@ -136,7 +136,7 @@ Decisions::Stream Decisions::stream(FaultKind kind, std::string_view site, uint6
 bool Decisions::decide(Stream stream, uint64_t numerator, uint64_t denominator) {
   StreamState& state = streams_[static_cast<size_t>(stream)];
   const uint64_t ordinal = state.draws++;
-  // A draw that cannot fire still takes its ordinal: the others keep theirs.
+  // A draw that cannot fire still uses up its ordinal, so that later draws are unaffected.
   if (stopped_ || numerator == 0 || !enabled_[state.kind]) return false;
   if (scale(mix(state.key + mix(ordinal)), denominator) >= numerator) return false;
   if (mode_ != ReplayMode::kAll) {

@@ -1,11 +1,10 @@
-// Decisions: every fault of a run is drawn here, so that a failing run can be replayed with fewer of them.
+// Decisions makes every random fault decision of a run, so that a failing run can be replayed with fewer faults.
 //
-// A stream is a place where faults are drawn (a site, for a target such as a node or a link). The n-th draw of a stream
-// depends only on (seed, site, target, n): suppressing one decision shifts no other. Those that fire are recorded. A
-// run can be replayed keeping only a list of them (what is not on the list does not happen), which is what the shrinker
-// does.
+// A stream is one source of faults: a site in the code plus a target such as a node or link. Its n-th draw depends only
+// on (seed, site, target, n), so suppressing one decision changes no other. Decisions that fire are recorded, and the
+// shrinker replays the run with subsets of them.
 //
-// Two levels: a kind of fault is on or off for the whole run (enable), then each draw fires or not (decide).
+// enable() turns a kind of fault on for the whole run; decide() then determines whether each draw fires.
 #pragma once
 
 #include <cstdint>
@@ -23,7 +22,7 @@
 
 namespace conclave::sim {
 
-// One decision that fired. Its name is (site, target, ordinal); when it fired is for people.
+// A decision that fired, identified by (site, target, ordinal). The time is for display only.
 struct Decision {
   std::string site;
   uint64_t target = 0;
@@ -35,12 +34,12 @@ struct Decision {
 };
 
 enum class ReplayMode : uint8_t {
-  kAll,       // what is drawn happens
+  kAll,       // every decision that fires takes effect
   kKeepOnly,  // only the decisions listed happen
   kSuppress,  // the decisions listed do not happen
 };
 
-// How a run's decisions are taken; what a file of decisions holds.
+// The content of a replay file: which run to repeat, and which of its decisions to keep or suppress.
 struct Replay {
   std::string suite;
   uint64_t seed = 0;
@@ -51,8 +50,8 @@ struct Replay {
 
 // The text form: a line for each field, then a line "site target ordinal" for each decision; '#' starts a comment.
 [[nodiscard]] std::string to_text(const Replay& replay);
-// kMalformed with the line that is wrong.
-[[nodiscard]] Result<Replay> replay_of_text(std::string_view text);
+// Fails with kMalformed and names the offending line.
+[[nodiscard]] Result<Replay> parse_replay(std::string_view text);
 
 class Decisions {
  public:
@@ -62,39 +61,40 @@ class Decisions {
   Decisions(const Decisions&) = delete;
   Decisions& operator=(const Decisions&) = delete;
 
-  // Before the first stream is made.
+  // Must be called before the first stream is created.
   void set_replay(const Replay& replay);
-  // Stamps the decisions recorded; the instant must outlive this. Null: unstamped.
+  // Sets the source of timestamps for recorded decisions. It may be null, and otherwise must outlive this object.
   void set_clock(const Instant* now) { now_ = now; }
-  // Off unless enabled.
+  // All kinds of fault are disabled by default.
   void enable(const FaultSet& kinds) { enabled_ = kinds; }
   void enable(FaultKind kind, bool on = true) { enabled_[kind] = on; }
   [[nodiscard]] bool is_enabled(FaultKind kind) const { return enabled_[kind]; }
-  // From now on nothing fires: the second phase of a run.
+  // Stops all faults, for the liveness phase of a run.
   void stop() { stopped_ = true; }
   [[nodiscard]] bool is_stopped() const { return stopped_; }
 
-  // The same site and target give the same stream. Site: letters, digits, '-', '.'.
+  // Returns the stream for a site and target, creating it if needed. `site` may contain letters, digits, '-' and '.'.
   Stream stream(FaultKind kind, std::string_view site, uint64_t target = 0);
 
-  // True `numerator` times in `denominator`, if the kind is on and the replay lets it. Counts the kind.
+  // Returns true with probability numerator / denominator and counts the fault, provided that its kind is enabled and
+  // the replay allows it.
   bool decide(Stream stream, uint64_t numerator, uint64_t denominator);
-  // A generator for the particulars of the stream's latest decision: which sector, how long. Belongs to that decision
-  // alone.
+  // Returns a generator for the details of the stream's latest decision, such as a sector or a duration. Using it
+  // affects no other decision.
   [[nodiscard]] Random detail(Stream stream) const;
-  // Chance that is no fault (the usual delay of a link): never suppressed, not recorded.
+  // These draw random values that are not faults, such as normal link delays. They are never recorded or suppressed.
   uint64_t choose(Stream stream, uint64_t bound);
   Duration exponential(Stream stream, Duration mean);
 
-  // A generator for what is not drawn here at all (a workload, a node's own randomness).
+  // Returns an independent generator, for example for a workload or a node.
   [[nodiscard]] Random generator(std::string_view site, uint64_t target = 0) const;
 
-  // A fault that is a consequence and was not drawn.
+  // Counts a fault that resulted from another event instead of being drawn.
   void count(FaultKind kind, uint64_t times = 1) { counters_[kind] += times; }
-  // A decision fired and met nothing it could strike: not counted as a fault, though still listed.
+  // Uncounts a fault that fired but found no target. The decision stays recorded.
   void had_no_effect(FaultKind kind) { --counters_[kind]; }
   [[nodiscard]] const FaultCounters& counters() const { return counters_; }
-  // In the order they fired.
+  // Returns the decisions that fired, in order.
   [[nodiscard]] std::vector<Decision> fired() const;
   [[nodiscard]] size_t fired_count() const { return records_.size(); }
 
@@ -106,7 +106,7 @@ class Decisions {
     uint64_t key;
     uint64_t draws = 0;
     uint64_t choices = 0;
-    const std::vector<uint64_t>* listed = nullptr;  // ordinals the replay names, sorted
+    const std::vector<uint64_t>* listed = nullptr;  // the ordinals listed in the replay, sorted
   };
   struct Record {
     Stream stream;
@@ -123,7 +123,7 @@ class Decisions {
   FaultSet enabled_;
   FaultCounters counters_;
   ReplayMode mode_ = ReplayMode::kAll;
-  std::map<Key, std::vector<uint64_t>> listed_;
+  std::map<Key, std::vector<uint64_t>> replay_ordinals_;
   std::map<Key, Stream> by_name_;
   std::vector<StreamState> streams_;
   std::vector<Record> records_;

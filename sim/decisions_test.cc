@@ -11,7 +11,7 @@ namespace {
 
 using Stream = Decisions::Stream;
 
-// Draws from two sites in turn; what fires and its details as text.
+// Draws alternately from two streams and returns a trace of the decisions that fired.
 std::string draw(Decisions& decisions, int draws = 200) {
   decisions.enable(FaultKind::kMessageLost);
   decisions.enable(FaultKind::kKill);
@@ -25,7 +25,7 @@ std::string draw(Decisions& decisions, int draws = 200) {
   return trace;
 }
 
-TEST(Decisions, TheSameSeedGivesTheSameAndAnotherGivesOther) {
+TEST(Decisions, DecisionsDependOnlyOnTheSeed) {
   Decisions first(1);
   Decisions second(1);
   Decisions third(2);
@@ -52,7 +52,7 @@ TEST(Decisions, SuppressingOneShiftsNoOther) {
   ASSERT_GT(fired.size(), 3U);
   Decisions second(9);
   second.set_replay({.mode = ReplayMode::kSuppress, .decisions = {fired[1]}});
-  // The second word of the trace is gone, all others stand.
+  // Only the second decision is missing from the trace.
   const size_t begin = trace.find(' ') + 1;
   trace.erase(begin, trace.find(' ', begin) + 1 - begin);
   EXPECT_EQ(draw(second), trace);
@@ -83,13 +83,13 @@ TEST(Decisions, ChoicesAreUniformEnoughAndNotRecorded) {
   EXPECT_EQ(decisions.fired_count(), 0U);
 }
 
-TEST(Replay, TextGoesBothWaysAndNonsenseIsRefused) {
+TEST(Replay, ReplayTextRoundTripsAndRejectsGarbage) {
   const Replay replay{.suite = "raft",
                       .seed = 77,
                       .seconds = 60,
                       .mode = ReplayMode::kSuppress,
                       .decisions = {{"net.lost", 102, 5, Instant(Duration(9))}, {"nemesis.kill", 0, 0}}};
-  const Result<Replay> read = replay_of_text(to_text(replay));
+  const Result<Replay> read = parse_replay(to_text(replay));
   ASSERT_TRUE(read) << read.error().message;
   EXPECT_EQ(read->suite, "raft");
   EXPECT_EQ(read->seed, 77U);
@@ -99,7 +99,7 @@ TEST(Replay, TextGoesBothWaysAndNonsenseIsRefused) {
   for (const char* text : {"", "hello 1\n", "conclave-decisions 2\n", "conclave-decisions 1\nseed x\n",
                            "conclave-decisions 1\nmode some\n", "conclave-decisions 1\nnet.lost 1\n",
                            "conclave-decisions 1\nnet.lost 1 2 3\n", "conclave-decisions 1\nnet.lost 1 -2\n"}) {
-    const Result<Replay> refused = replay_of_text(text);
+    const Result<Replay> refused = parse_replay(text);
     ASSERT_FALSE(refused) << text;
     EXPECT_EQ(refused.error().code, ErrorCode::kMalformed);
   }

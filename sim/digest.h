@@ -1,5 +1,5 @@
-// Digest: one number for everything that happened in a run, in order. Two runs that differ in one event, or in the
-// order of two, end with different digests; g++ and clang, -O0 and -O2 must agree. Not cryptographic.
+// A running hash of all events of a run. Runs that differ in an event or in event order get different digests. The
+// result must not depend on the compiler or optimization level. It is not cryptographic.
 #pragma once
 
 #include <bit>
@@ -14,7 +14,7 @@ class Digest {
  public:
   void add(uint64_t word) { state_ = std::rotl((state_ ^ word) * 0x9fb21c651e98df25ULL, 29) + 0xd1b54a32d192ed03ULL; }
   void add(Instant at) { add(static_cast<uint64_t>(to_nanoseconds(at))); }
-  // The length is part of it: "ab","c" is not "a","bc".
+  // The length is hashed too, so that "ab","c" differs from "a","bc".
   void add_bytes(ByteView bytes) {
     add(bytes.size());
     while (bytes.size() >= 8) {
@@ -25,7 +25,7 @@ class Digest {
     if (!bytes.empty()) std::memcpy(&tail, bytes.data(), bytes.size());
     if (!bytes.empty()) add(tail);
   }
-  // The number so far; may be asked at any time and changes nothing.
+  // Returns the digest of everything added so far.
   [[nodiscard]] uint64_t value() const {
     uint64_t x = state_;
     x = (x ^ (x >> 30)) * 0xbf58476d1ce4e5b9ULL;
@@ -34,7 +34,7 @@ class Digest {
   }
 
  private:
-  uint64_t state_ = 0x243f6a8885a308d3ULL;  // fraction of pi: any start but zero
+  uint64_t state_ = 0x243f6a8885a308d3ULL;  // digits of pi; any nonzero seed would do
 };
 
 }  // namespace conclave::sim

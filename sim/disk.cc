@@ -14,11 +14,11 @@ std::string_view parent_of(std::string_view path) {
   return slash == std::string_view::npos ? std::string_view() : path.substr(0, slash);
 }
 
-// Draws the fate of unsynced operations: mostly an even chance each, often all, none or a prefix, since those are the
-// states real machines leave most.
-class RandomCrash final : public CrashChooser {
+// Chooses randomly which unsynced operations survive. Usually each has an even chance, but often all, none or a prefix
+// survive, as is most common on real machines.
+class RandomCrashChooser final : public CrashChooser {
  public:
-  RandomCrash(Decisions& decisions, Decisions::Stream torn, uint64_t torn_per_million, Random random)
+  RandomCrashChooser(Decisions& decisions, Decisions::Stream torn, uint64_t torn_per_million, Random random)
       : decisions_(decisions),
         torn_(torn),
         torn_per_million_(torn_per_million),
@@ -43,18 +43,17 @@ class RandomCrash final : public CrashChooser {
   uint64_t style_;
 };
 
-class KeepNothing final : public CrashChooser {
+class KeepNothingChooser final : public CrashChooser {
  public:
   size_t prefix(size_t) override { return 0; }
   bool keep_sector() override { return false; }
   size_t torn_bytes() override { return 0; }
 };
 
-// Gives every sequence of choices, one a pass: the last that can grow grows, those after it start again.
-class EveryCrash final : public CrashChooser {
+// Enumerates all sequences of choices like an odometer, one per call to next().
+class ExhaustiveCrashChooser final : public CrashChooser {
  public:
-  // All operations are considered: which sectors stay is chosen one by one, which covers the prefixes. For sizes and
-  // names the prefix is the choice.
+  // The prefix matters for sizes and names. Sectors are also chosen individually, by keep_sector().
   size_t prefix(size_t count) override { return choose(count + 1); }
   bool keep_sector() override { return choose(2) == 1; }
   size_t torn_bytes() override { return 0; }
@@ -81,11 +80,15 @@ class EveryCrash final : public CrashChooser {
 
 }  // namespace
 
-// An open file. Dead once the life of the process that opened it is over.
+// An open file. It becomes invalid when the process that opened it ends.
 class SimDisk::Handle final : public env::File {
  public:
   Handle(SimDisk& disk, std::shared_ptr<Inode> inode, std::string path, env::OpenOptions options)
-      : disk_(disk), inode_(std::move(inode)), path_(std::move(path)), options_(options), life_(disk.life_) {}
+      : disk_(disk),
+        inode_(std::move(inode)),
+        path_(std::move(path)),
+        options_(options),
+        incarnation_(disk.incarnation_) {}
 
   Status read(uint64_t offset, std::span<char> into) override {
     ASSIGN_OR_RETURN(const Call call, begin(false));
@@ -96,10 +99,10 @@ class SimDisk::Handle final : public env::File {
     if (into.empty()) return {};
     const uint64_t first = offset / kSectorBytes;
     const uint64_t last = (offset + into.size() - 1) / kSectorBytes;
-    latent_faults(first, last);
+    inject_latent_faults(first, last);
     std::memcpy(into.data(), inode_->cache() + offset, into.size());
-    if (disk_.faults_visible_ && !inode_->atlas().empty()) {
-      for (const SectorFault& fault : inode_->atlas().between(first, last + 1)) {
+    if (disk_.faults_visible_ && !inode_->fault_overlay().empty()) {
+      for (const SectorFault& fault : inode_->fault_overlay().between(first, last + 1)) {
         if (inode_->is_pending(fault.sector)) continue;  // the cache has newer bytes
         if (fault.kind == FaultKind::kUnreadableSector) {
           return fail(ErrorCode::kUnreadable, "read {}: sector {} unreadable", path_, fault.sector);
@@ -123,7 +126,7 @@ class SimDisk::Handle final : public env::File {
     ASSIGN_OR_RETURN(const Call call, begin(true));
     RETURN_IF_ERROR(put(call, offset, bytes));
     disk_.end(call, disk_.options_.write_mean, bytes.size());
-    if (call.dies) return crashed();
+    if (call.crashes) return crashed();
     return {};
   }
 
@@ -150,45 +153,45 @@ class SimDisk::Handle final : public env::File {
   Status resize(uint64_t bytes) override {
     ASSIGN_OR_RETURN(const Call call, begin(true));
     if (options_.mode == env::OpenMode::kRead) return fail(ErrorCode::kInvalidArgument, "resize {}: read only", path_);
-    RETURN_IF_ERROR(room(call, bytes));
+    RETURN_IF_ERROR(check_space(call, bytes));
     disk_.trace(2, inode_->id(), bytes);
     if (bytes != inode_->size()) inode_->resize(call.begins, bytes);
     disk_.end(call, disk_.options_.write_mean, 0);
-    if (call.dies) return crashed();
+    if (call.crashes) return crashed();
     return {};
   }
 
  private:
   [[nodiscard]] Status alive() const {
-    if (disk_.crashed_ || life_ != disk_.life_) return crashed();
+    if (disk_.crashed_ || incarnation_ != disk_.incarnation_) return crashed();
     return {};
   }
 
   Result<Call> begin(bool mutates) {
     RETURN_IF_ERROR(alive());
     ASSIGN_OR_RETURN(const Call call, disk_.begin(mutates));
-    inode_->settle(disk_.scheduler_.now());
+    inode_->apply_completed_syncs(disk_.scheduler_.now());
     return call;
   }
 
   // An error if the file may not grow to `bytes`.
-  Status room(const Call& call, uint64_t bytes) {
+  Status check_space(const Call& call, uint64_t bytes) {
     if (bytes <= inode_->size()) return {};
     const uint64_t used = disk_.used_bytes();
     if (bytes - inode_->size() <= disk_.options_.capacity_bytes - std::min(used, disk_.options_.capacity_bytes))
       return {};
     disk_.end(call, disk_.options_.write_mean, 0);
-    if (call.dies) return crashed();
+    if (call.crashes) return crashed();
     return fail(ErrorCode::kNoSpace, "write {}: no space", path_);
   }
 
   Status put(const Call& call, uint64_t offset, ByteView bytes) {
     if (options_.mode == env::OpenMode::kRead) return fail(ErrorCode::kInvalidArgument, "write {}: read only", path_);
-    RETURN_IF_ERROR(room(call, offset + bytes.size()));
+    RETURN_IF_ERROR(check_space(call, offset + bytes.size()));
     disk_.trace(1, inode_->id() ^ (offset << 16), crc32c(bytes));
     if (bytes.empty()) return {};
     if (disk_.draw(FaultKind::kWriteError, disk_.streams_.write_error)) {
-      // A part may have arrived.
+      // A failed write may still have written a prefix of its bytes.
       const uint64_t part = disk_.decisions_.detail(disk_.streams_.write_error).below(bytes.size() + 1);
       inode_->write(call.begins, offset, bytes.substr(0, part), {});
       disk_.end(call, disk_.options_.write_mean, bytes.size());
@@ -207,7 +210,7 @@ class SimDisk::Handle final : public env::File {
       fault.sector = first + detail.below(sectors);
       const uint64_t end = std::max(inode_->size(), offset + bytes.size());
       fault.other = detail.below((end + kSectorBytes - 1) / kSectorBytes);
-      // Its own place would be no fault, and the rest of this write would cover it again.
+      // A target inside this same write would be overwritten, so treat the fault as a lost write.
       if (fault.other >= first && fault.other < first + sectors) fault.kind = FaultKind::kStaleSector;
       disk_.ever_damaged_ = true;
     }
@@ -218,9 +221,10 @@ class SimDisk::Handle final : public env::File {
   Status flush(const Call& call, uint64_t bytes) {
     disk_.trace(3, inode_->id(), bytes);
     disk_.end(call, disk_.options_.sync_mean, bytes);
-    if (call.dies) return crashed();
+    if (call.crashes) return crashed();
     if (disk_.draw(FaultKind::kSyncError, disk_.streams_.sync_error)) {
-      RandomCrash chooser(disk_.decisions_, disk_.streams_.torn, 0, disk_.decisions_.detail(disk_.streams_.sync_error));
+      RandomCrashChooser chooser(disk_.decisions_, disk_.streams_.torn, 0,
+                                 disk_.decisions_.detail(disk_.streams_.sync_error));
       inode_->drop_unsynced(call.begins, chooser);
       return fail(ErrorCode::kIo, "sync {}: input/output error", path_);
     }
@@ -230,8 +234,8 @@ class SimDisk::Handle final : public env::File {
     return {};
   }
 
-  // Damage found by reading: it was there already, nobody had looked.
-  void latent_faults(uint64_t first, uint64_t last) {
+  // Injects latent damage into the sectors being read, as if it had been there all along.
+  void inject_latent_faults(uint64_t first, uint64_t last) {
     if (disk_.draw(FaultKind::kCorruptSector, disk_.streams_.corrupt)) {
       Random detail = disk_.decisions_.detail(disk_.streams_.corrupt);
       disk_.corrupt(path_, first + detail.below(last - first + 1), detail);
@@ -252,21 +256,23 @@ class SimDisk::Handle final : public env::File {
   std::shared_ptr<Inode> inode_;
   std::string path_;
   env::OpenOptions options_;
-  uint64_t life_;
+  uint64_t incarnation_;
 };
 
 class SimDisk::Lock final : public env::DirectoryLock {
  public:
-  explicit Lock(SimDisk& disk) : disk_(disk), life_(disk.life_) { disk_.lock_life_ = life_; }
+  explicit Lock(SimDisk& disk) : disk_(disk), incarnation_(disk.incarnation_) {
+    disk_.lock_incarnation_ = incarnation_;
+  }
   ~Lock() override {
-    if (disk_.lock_life_ == life_) disk_.lock_life_ = 0;
+    if (disk_.lock_incarnation_ == incarnation_) disk_.lock_incarnation_ = 0;
   }
   Lock(const Lock&) = delete;
   Lock& operator=(const Lock&) = delete;
 
  private:
   SimDisk& disk_;
-  uint64_t life_;
+  uint64_t incarnation_;
 };
 
 SimDisk::SimDisk(const Scheduler& scheduler, Decisions& decisions, uint64_t target, const DiskOptions& options,
@@ -287,7 +293,7 @@ SimDisk::SimDisk(const Scheduler& scheduler, Decisions& decisions, uint64_t targ
   };
 }
 
-// --- Calls.
+// --- env::Disk calls
 
 std::unexpected<Error> SimDisk::crashed() {
   return fail(ErrorCode::kCrashed, "the machine lost power");
@@ -306,14 +312,14 @@ void SimDisk::trace(uint64_t what, uint64_t first, uint64_t second) {
 
 Result<SimDisk::Call> SimDisk::begin(bool mutates) {
   if (crashed_) return crashed();
-  settle_names(tree_, scheduler_.now());
+  apply_synced_names(tree_, scheduler_.now());
   Call call{.begins = std::max(scheduler_.now(), busy_until_)};
   if (!mutates) return call;
   ++mutations_;
   if (crash_countdown_ == UINT64_MAX) return call;
   if (crash_countdown_-- > 0) return call;
   crash_countdown_ = UINT64_MAX;
-  call.dies = true;
+  call.crashes = true;
   crashed_ = crashed_in_call_ = true;
   crashed_at_ = call.begins;
   REACHED(sim_crash_in_disk_call);
@@ -350,7 +356,7 @@ Result<std::unique_ptr<env::File>> SimDisk::open(std::string_view path, env::Ope
   end(call, options_.write_mean, 0);
   std::shared_ptr<Inode> inode = find(path);
   if (options.mode != env::OpenMode::kCreate) {
-    if (inode == nullptr) return fail(ErrorCode::kNotFound, "open {}: not there", path);
+    if (inode == nullptr) return fail(ErrorCode::kNotFound, "open {}: no such file", path);
     return std::make_unique<Handle>(*this, std::move(inode), std::string(path), options);
   }
   if (inode != nullptr || is_directory(path)) return fail(ErrorCode::kAlreadyExists, "open {}: exists", path);
@@ -360,7 +366,7 @@ Result<std::unique_ptr<env::File>> SimDisk::open(std::string_view path, env::Ope
   inode = std::make_shared<Inode>(next_inode_++);
   tree_.operations.push_back({call.begins, NameChange::kCreate, std::string(path), {}, inode});
   apply(tree_.operations.back(), tree_.cached);
-  if (call.dies) return crashed();
+  if (call.crashes) return crashed();
   return std::make_unique<Handle>(*this, std::move(inode), std::string(path), options);
 }
 
@@ -369,7 +375,8 @@ Status SimDisk::rename(std::string_view from, std::string_view to) {
   end(call, options_.write_mean, 0);
   if (is_directory(from) || is_directory(to)) return fail(ErrorCode::kInvalidArgument, "rename {}: a directory", from);
   std::shared_ptr<Inode> inode = find(from);
-  if (inode == nullptr || !is_directory(parent_of(to))) return fail(ErrorCode::kNotFound, "rename {}: not there", from);
+  if (inode == nullptr || !is_directory(parent_of(to)))
+    return fail(ErrorCode::kNotFound, "rename {}: no such file", from);
   trace(5, crc32c(from), crc32c(to));
   if (auto lost = missing_.find(to); lost != missing_.end()) missing_.erase(lost);
   if (from != to) {
@@ -377,7 +384,7 @@ Status SimDisk::rename(std::string_view from, std::string_view to) {
         {call.begins, NameChange::kRename, std::string(to), std::string(from), std::move(inode)});
     apply(tree_.operations.back(), tree_.cached);
   }
-  if (call.dies) return crashed();
+  if (call.crashes) return crashed();
   return {};
 }
 
@@ -386,11 +393,11 @@ Status SimDisk::remove(std::string_view path) {
   end(call, options_.write_mean, 0);
   std::shared_ptr<Inode> inode = find(path);
   if (inode == nullptr && is_directory(path)) return fail(ErrorCode::kInvalidArgument, "remove {}: a directory", path);
-  if (inode == nullptr) return fail(ErrorCode::kNotFound, "remove {}: not there", path);
+  if (inode == nullptr) return fail(ErrorCode::kNotFound, "remove {}: no such file", path);
   trace(6, crc32c(path), 0);
   tree_.operations.push_back({call.begins, NameChange::kRemove, std::string(path), {}, std::move(inode)});
   apply(tree_.operations.back(), tree_.cached);
-  if (call.dies) return crashed();
+  if (call.crashes) return crashed();
   return {};
 }
 
@@ -402,7 +409,7 @@ Status SimDisk::create_directory(std::string_view path) {
   trace(7, crc32c(path), 0);
   tree_.operations.push_back({call.begins, NameChange::kCreate, std::string(path), {}, nullptr});
   apply(tree_.operations.back(), tree_.cached);
-  if (call.dies) return crashed();
+  if (call.crashes) return crashed();
   return {};
 }
 
@@ -411,14 +418,14 @@ Status SimDisk::sync_directory(std::string_view path) {
   if (!is_directory(path)) return fail(ErrorCode::kNotFound, "fsync {}: no such directory", path);
   trace(8, crc32c(path), 0);
   end(call, options_.sync_mean, 0);
-  if (call.dies) return crashed();
+  if (call.crashes) return crashed();
   if (draw(FaultKind::kSyncError, streams_.sync_error))
     return fail(ErrorCode::kIo, "fsync {}: input/output error", path);
   for (size_t i = 0; i < tree_.operations.size(); ++i) {
     NameOperation& operation = tree_.operations[i];
     if (parent_of(operation.path) != path) continue;
     operation.durable_at = std::min(operation.durable_at, busy_until_);
-    // What happened to the same file before it is durable with it: names of one file keep their order.
+    // Name changes of one file become durable in order, so the earlier ones are now durable too.
     if (operation.inode == nullptr) continue;
     for (size_t k = 0; k < i; ++k) {
       NameOperation& before = tree_.operations[k];
@@ -443,7 +450,7 @@ Result<std::vector<std::string>> SimDisk::list(std::string_view path) {
 
 Result<std::unique_ptr<env::DirectoryLock>> SimDisk::lock() {
   if (crashed_) return crashed();
-  if (lock_life_ == life_) return fail(ErrorCode::kLocked, "the data directory is in use");
+  if (lock_incarnation_ == incarnation_) return fail(ErrorCode::kLocked, "the data directory is in use");
   return std::make_unique<Lock>(*this);
 }
 
@@ -461,7 +468,7 @@ uint64_t SimDisk::used_bytes() const {
   return used;
 }
 
-// --- Names.
+// --- Directory entries
 
 void SimDisk::apply(const NameOperation& operation, Names& names) {
   switch (operation.change) {
@@ -481,7 +488,7 @@ void SimDisk::apply(const NameOperation& operation, Names& names) {
   }
 }
 
-void SimDisk::settle_names(Tree& tree, Instant now) {
+void SimDisk::apply_synced_names(Tree& tree, Instant now) {
   std::erase_if(tree.operations, [&](const NameOperation& operation) {
     if (operation.durable_at > now) return false;
     apply(operation, tree.durable);
@@ -489,10 +496,10 @@ void SimDisk::settle_names(Tree& tree, Instant now) {
   });
 }
 
-uint64_t SimDisk::lose_names(Tree& tree, Instant at, CrashChooser& chooser) {
-  settle_names(tree, at);
+uint64_t SimDisk::drop_unsynced_names(Tree& tree, Instant at, CrashChooser& chooser) {
+  apply_synced_names(tree, at);
   std::erase_if(tree.operations, [at](const NameOperation& operation) { return operation.begins > at; });
-  // For each file, in the order of its first change, how many of its changes stay. A directory is its own "file".
+  // Choose for each file or directory how many of its name changes survive.
   const auto same = [](const NameOperation& a, const NameOperation& b) {
     return a.inode == b.inode && (a.inode != nullptr || a.path == b.path);
   };
@@ -517,7 +524,7 @@ uint64_t SimDisk::lose_names(Tree& tree, Instant at, CrashChooser& chooser) {
       ++lost;
     }
   }
-  // A file whose directory did not survive is nowhere. A directory's name sorts before those in it.
+  // Drop the files whose directory did not survive. One pass suffices, because a directory sorts before its contents.
   for (auto it = tree.durable.begin(); it != tree.durable.end();) {
     const std::string_view parent = parent_of(it->first);
     it = parent.empty() || tree.durable.contains(parent) ? std::next(it) : tree.durable.erase(it);
@@ -546,7 +553,7 @@ Inode::CrashLosses SimDisk::lose_power(Tree& tree, Instant at, CrashChooser& cho
     losses.sectors_lost += lost.sectors_lost;
     losses.sectors_torn += lost.sectors_torn;
   }
-  names_lost = lose_names(tree, at, chooser);
+  names_lost = drop_unsynced_names(tree, at, chooser);
   return losses;
 }
 
@@ -563,7 +570,7 @@ SimDisk::Tree SimDisk::copy_of(const Tree& tree) {
   return copy;
 }
 
-// --- Life and death.
+// --- Crash and restart
 
 void SimDisk::crash_after(uint64_t calls) {
   crash_countdown_ = calls;
@@ -572,9 +579,9 @@ void SimDisk::crash_after(uint64_t calls) {
 void SimDisk::crash(CrashMode mode) {
   const Instant at = crashed_in_call_ ? std::max(crashed_at_, scheduler_.now()) : scheduler_.now();
   if (mode == CrashMode::kPowerLoss) {
-    // Chance, not a fault: which legal state it is. That something was lost is counted.
-    RandomCrash chooser(decisions_, streams_.torn, options_.per_million[FaultKind::kTornWrite],
-                        Random(decisions_.choose(streams_.crash, UINT64_MAX)));
+    // Losing unsynced data is legal, so it is a random choice and not a fault decision. The losses are still counted.
+    RandomCrashChooser chooser(decisions_, streams_.torn, options_.per_million[FaultKind::kTornWrite],
+                               Random(decisions_.choose(streams_.crash, UINT64_MAX)));
     uint64_t names_lost = 0;
     const Inode::CrashLosses losses = lose_power(tree_, at, chooser, names_lost);
     if (losses.sectors_lost > 0) decisions_.count(FaultKind::kUnsyncedLost);
@@ -583,7 +590,7 @@ void SimDisk::crash(CrashMode mode) {
     trace(9, losses.sectors_lost, names_lost);
   } else {
     for (const std::shared_ptr<Inode>& inode : inodes_of(tree_)) inode->lose_process(at);
-    settle_names(tree_, at);
+    apply_synced_names(tree_, at);
     const size_t begun = tree_.operations.size();
     std::erase_if(tree_.operations, [at](const NameOperation& operation) { return operation.begins > at; });
     if (tree_.operations.size() != begun) {
@@ -595,8 +602,8 @@ void SimDisk::crash(CrashMode mode) {
   crashed_ = true;
   crashed_in_call_ = false;
   crash_countdown_ = UINT64_MAX;
-  ++life_;
-  lock_life_ = 0;
+  ++incarnation_;
+  lock_incarnation_ = 0;
 }
 
 void SimDisk::restart() {
@@ -606,14 +613,14 @@ void SimDisk::restart() {
   busy_until_ = scheduler_.now();
 }
 
-// --- Faults imposed.
+// --- Fault injection
 
 void SimDisk::slow_until(Instant until, uint64_t factor) {
   slow_until_ = until;
   slow_factor_ = factor;
 }
 
-void SimDisk::heal_episodes() {
+void SimDisk::clear_transient_faults() {
   hung_until_ = slow_until_ = Instant{};
   crash_countdown_ = UINT64_MAX;
 }
@@ -621,10 +628,10 @@ void SimDisk::heal_episodes() {
 bool SimDisk::corrupt(std::string_view path, uint64_t sector, Random& random) {
   const std::shared_ptr<Inode> inode = find(path);
   if (inode == nullptr) return false;
-  inode->settle(scheduler_.now());
+  inode->apply_completed_syncs(scheduler_.now());
   if (sector * kSectorBytes >= inode->platter_size()) return false;
   SectorFault fault{.sector = sector, .kind = FaultKind::kCorruptSector, .content = inode->visible(sector)};
-  // One bit, a few, or the whole sector: checksums differ in which of these they find. Only bytes the file has.
+  // Corrupt one bit, a few bits or the whole sector, since checksums differ in what they detect. Stay within the file.
   const uint64_t bytes = std::min<uint64_t>(kSectorBytes, inode->platter_size() - sector * kSectorBytes);
   const uint64_t style = random.below(3);
   const uint64_t flips = style == 0 ? 1 : style == 1 ? 2 + random.below(7) : bytes;
@@ -636,7 +643,7 @@ bool SimDisk::corrupt(std::string_view path, uint64_t sector, Random& random) {
   if (std::memcmp(fault.content.data(), inode->platter() + sector * kSectorBytes, bytes) == 0) {
     fault.content[0] = static_cast<char>(static_cast<unsigned char>(fault.content[0]) ^ 1U);
   }
-  inode->atlas().put(fault);
+  inode->fault_overlay().put(fault);
   ever_damaged_ = true;
   return true;
 }
@@ -644,19 +651,19 @@ bool SimDisk::corrupt(std::string_view path, uint64_t sector, Random& random) {
 bool SimDisk::make_unreadable(std::string_view path, uint64_t sector) {
   const std::shared_ptr<Inode> inode = find(path);
   if (inode == nullptr) return false;
-  inode->settle(scheduler_.now());
+  inode->apply_completed_syncs(scheduler_.now());
   if (sector * kSectorBytes >= inode->platter_size()) return false;
-  inode->atlas().put({.sector = sector, .kind = FaultKind::kUnreadableSector});
+  inode->fault_overlay().put({.sector = sector, .kind = FaultKind::kUnreadableSector});
   ever_damaged_ = true;
   return true;
 }
 
 size_t SimDisk::damage_random(FaultKind kind, size_t count, Random& random) {
-  std::vector<std::pair<std::string, uint64_t>> files;  // with sectors on the platter
+  std::vector<std::pair<std::string, uint64_t>> files;  // the files that have durable sectors
   uint64_t sectors = 0;
   for (const auto& [name, entry] : tree_.cached) {
     if (entry.inode == nullptr || missing_.contains(name)) continue;
-    entry.inode->settle(scheduler_.now());
+    entry.inode->apply_completed_syncs(scheduler_.now());
     if (entry.inode->platter_size() == 0) continue;
     files.emplace_back(name, (entry.inode->platter_size() + kSectorBytes - 1) / kSectorBytes);
     sectors += files.back().second;
@@ -674,7 +681,7 @@ size_t SimDisk::damage_random(FaultKind kind, size_t count, Random& random) {
       const std::shared_ptr<Inode> inode = find(path);
       const SectorFault fault{.sector = place, .kind = kind, .content = inode->visible(random.below(size))};
       if (std::memcmp(fault.content.data(), inode->platter() + place * kSectorBytes, kSectorBytes) == 0) continue;
-      inode->atlas().put(fault);
+      inode->fault_overlay().put(fault);
       ever_damaged_ = true;
       ++damaged;
     } else {
@@ -716,25 +723,25 @@ bool SimDisk::roll_back(const DiskImage& image) {
   return true;
 }
 
-// --- What is true.
+// --- Inspection for checkers
 
 std::vector<DamagedRange> SimDisk::damage() const {
   std::vector<DamagedRange> ranges;
   for (const auto& [name, entry] : tree_.cached) {
     if (entry.inode == nullptr) continue;
     Inode& inode = *entry.inode;
-    inode.settle(scheduler_.now());
+    inode.apply_completed_syncs(scheduler_.now());
     if (missing_.contains(name)) {
       ranges.push_back({name, 0, inode.size(), FaultKind::kMissingFile, inode.is_acknowledged(0)});
       continue;
     }
-    for (const SectorFault& fault : inode.atlas().all()) {
+    for (const SectorFault& fault : inode.fault_overlay().all()) {
       if (inode.is_pending(fault.sector)) continue;
       const bool acknowledged = inode.is_acknowledged(fault.sector);
       const uint64_t offset = fault.sector * kSectorBytes;
       if (offset >= inode.size()) continue;
       const uint64_t bytes = std::min<uint64_t>(kSectorBytes, inode.size() - offset);
-      // A replacement equal to the truth harms nobody.
+      // A fault whose content equals the original bytes is not damage.
       if (fault.kind != FaultKind::kUnreadableSector &&
           std::memcmp(fault.content.data(), inode.platter() + offset, bytes) == 0) {
         continue;
@@ -758,7 +765,8 @@ bool SimDisk::is_damaged(std::string_view path, uint64_t offset, uint64_t bytes)
 
 Status SimDisk::truth(std::string_view path, uint64_t offset, std::span<char> into) const {
   const auto it = tree_.cached.find(path);
-  if (it == tree_.cached.end() || it->second.inode == nullptr) return fail(ErrorCode::kNotFound, "{}: not there", path);
+  if (it == tree_.cached.end() || it->second.inode == nullptr)
+    return fail(ErrorCode::kNotFound, "{}: no such file", path);
   const Inode& inode = *it->second.inode;
   if (offset > inode.size() || into.size() > inode.size() - offset)
     return fail(ErrorCode::kOutOfRange, "{}: past the end", path);
@@ -766,24 +774,25 @@ Status SimDisk::truth(std::string_view path, uint64_t offset, std::span<char> in
   return {};
 }
 
-Result<uint64_t> SimDisk::true_size(std::string_view path) const {
+Result<uint64_t> SimDisk::pristine_size(std::string_view path) const {
   const auto it = tree_.cached.find(path);
-  if (it == tree_.cached.end() || it->second.inode == nullptr) return fail(ErrorCode::kNotFound, "{}: not there", path);
+  if (it == tree_.cached.end() || it->second.inode == nullptr)
+    return fail(ErrorCode::kNotFound, "{}: no such file", path);
   return it->second.inode->size();
 }
 
 bool SimDisk::was_acknowledged(std::string_view path, uint64_t sector) const {
   const auto it = tree_.cached.find(path);
   if (it == tree_.cached.end() || it->second.inode == nullptr) return false;
-  it->second.inode->settle(scheduler_.now());
+  it->second.inode->apply_completed_syncs(scheduler_.now());
   return it->second.inode->is_acknowledged(sector);
 }
 
-// --- States.
+// --- Crash states
 
 DiskImage SimDisk::durable_image() const {
   Tree copy = copy_of(tree_);
-  KeepNothing nothing;
+  KeepNothingChooser nothing;
   uint64_t names_lost = 0;
   lose_power(copy, scheduler_.now(), nothing, names_lost);
   DiskImage image;
@@ -793,7 +802,7 @@ DiskImage SimDisk::durable_image() const {
 }
 
 bool SimDisk::for_each_crash_state(size_t choices_max, const std::function<void(const DiskImage&)>& visit) const {
-  EveryCrash chooser;
+  ExhaustiveCrashChooser chooser;
   std::set<std::string> seen;
   for (size_t tried = 0; tried < choices_max; ++tried) {
     Tree copy = copy_of(tree_);

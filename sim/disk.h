@@ -1,18 +1,17 @@
-// SimDisk: one machine's data directory in the simulated world, an env::Disk with a past.
+// SimDisk is an env::Disk that simulates one machine's data directory.
 //
-// Time. A call returns at once and says how long it takes: calls queue one behind another, busy_until() is when the
-// last made is done. What a sync promises holds only once that instant has passed: a loss of power before it treats the
-// write as unsynced, and calls that had not begun never were. A harness makes its calls, then schedules the completion
-// at busy_until().
+// Time: calls return immediately but take simulated time, one after another, until busy_until(). A sync is durable only
+// once that time has passed. An earlier power loss treats the write as unsynced and discards calls that had not begun.
+// A harness makes its calls and schedules their completion at busy_until().
 //
-// Loss of power. Sectors written and not synced: any subset stays (changes of a file's size: a prefix). Names made,
-// renamed or removed and not synced: for each file any prefix of what happened to its name. No sector is half new and
-// half old unless the torn fault says so. Death of the process alone keeps the cache.
+// Power loss: any subset of the unsynced sectors survives, and for each file a prefix of its unsynced size changes and
+// of its name changes. Sectors are atomic unless a torn write is injected. If only the process dies, the page cache
+// survives.
 //
-// Faults are drawn from Decisions with the rates of DiskOptions, or imposed by calls (at rest). Damage to acknowledged
-// bytes stands in an overlay (atlas.h): truth() gives the bytes of a sound disk, damage() what reads wrong.
+// Faults are drawn from Decisions at the rates in DiskOptions, or injected by explicit calls. Damage is kept in an
+// overlay (fault_overlay.h): read_pristine() returns the undamaged bytes and damage() lists the damaged ranges.
 //
-// Renaming a directory is not supported (kInvalidArgument): nobody needs it.
+// Renaming a directory is not supported and fails with kInvalidArgument.
 #pragma once
 
 #include <functional>
@@ -25,24 +24,24 @@
 #include <vector>
 
 #include "env/disk.h"
-#include "sim/atlas.h"
 #include "sim/decisions.h"
 #include "sim/digest.h"
+#include "sim/fault_overlay.h"
 #include "sim/inode.h"
 #include "sim/scheduler.h"
 
 namespace conclave::sim {
 
 struct DiskOptions {
-  // Mean times, exponential; a call also takes time for its bytes.
+  // Mean latencies, exponentially distributed. A call also takes time in proportion to its size.
   Duration read_mean = std::chrono::microseconds(50);
   Duration write_mean = std::chrono::microseconds(10);
   Duration sync_mean = std::chrono::microseconds(500);
   uint64_t bytes_per_microsecond = 200;
   uint64_t capacity_bytes = uint64_t{1} << 30;
-  // Chance per call, out of a million; 0 never. Read: kMisdirectedRead, kUnreadableSector, kCorruptSector. Write:
-  // kStaleSector, kMisdirectedWrite, kWriteError. Sync: kSyncError, kLyingSync. Loss of power: kTornWrite. Others:
-  // unused.
+  // Fault probabilities per call, in millionths. Reads use kMisdirectedRead, kUnreadableSector and kCorruptSector.
+  // Writes use kStaleSector, kMisdirectedWrite and kWriteError. Syncs use kSyncError and kLyingSync. A power loss uses
+  // kTornWrite.
   PerFault<uint32_t> per_million;
 };
 
@@ -51,20 +50,20 @@ enum class CrashMode : uint8_t {
   kProcessKilled,
 };
 
-// What is durable on a disk at one moment: a deep copy, for rolling a disk back and for enumerating crashes.
+// A deep copy of a disk's durable content, used to roll a disk back and to enumerate crash states.
 class DiskImage {
  public:
   DiskImage() = default;
-  [[nodiscard]] std::vector<std::string> paths() const;  // of files, sorted
+  [[nodiscard]] std::vector<std::string> paths() const;  // the sorted paths of all files
   [[nodiscard]] bool has(std::string_view path) const;
-  [[nodiscard]] std::string content(std::string_view path) const;  // of a file that is there; pristine
-  // Equal names and contents, as one text: for comparing and counting states.
+  [[nodiscard]] std::string content(std::string_view path) const;  // the undamaged bytes; the file must exist
+  // Returns a string that is equal for images with equal names and contents.
   [[nodiscard]] std::string fingerprint() const;
 
  private:
   friend class SimDisk;
   struct Name {
-    std::shared_ptr<Inode> inode;  // null: a directory
+    std::shared_ptr<Inode> inode;  // null for a directory
   };
   std::map<std::string, Name, std::less<>> names_;
   uint64_t disk_ = 0;
@@ -74,12 +73,11 @@ enum class WholeDiskFault : uint8_t { kNone, kLost, kRolledBack };
 
 class SimDisk final : public env::Disk {
  public:
-  // `target` names the disk in decisions. The digest may be null.
+  // `target` identifies the disk in fault decisions. `digest` may be null.
   SimDisk(const Scheduler& scheduler, Decisions& decisions, uint64_t target, const DiskOptions& options,
           Digest* digest = nullptr);
 
-  // --- What the product calls. After a crash all of it gives kCrashed until restart(); handles opened before stay
-  // dead.
+  // --- env::Disk. After a crash, all calls fail with kCrashed until restart(). Old file handles fail forever.
   Result<std::unique_ptr<env::File>> open(std::string_view path, env::OpenOptions options) override;
   Status rename(std::string_view from, std::string_view to) override;
   Status remove(std::string_view path) override;
@@ -89,78 +87,72 @@ class SimDisk final : public env::Disk {
   Result<std::unique_ptr<env::DirectoryLock>> lock() override;
   Result<uint64_t> free_bytes() override;
 
-  // --- Time.
-  // When the calls made so far are done.
+  // Returns the time at which all calls made so far complete.
   [[nodiscard]] Instant busy_until() const { return busy_until_; }
-  // From now until then; zero if they are.
+  // Returns the time left until busy_until(), or zero if the disk is idle.
   [[nodiscard]] Duration elapsed() const;
 
-  // --- Life and death.
-  // The process ends now, or, where crash_after() fired, at the instant of that call.
+  // Crashes the process or machine now, or, if crash_after() fired, as of the time of the interrupted call.
   void crash(CrashMode mode);
-  // A new process may use the disk. Busy time of the old one is forgotten.
+  // Makes the disk available to a new process, which does not wait for the old process's calls.
   void restart();
-  // The call that changes something after `calls` more such calls dies in the middle: it and all later give kCrashed.
-  // Then the owner calls crash(). Calls that change: write, write_durable, sync, resize, open with kCreate, rename,
-  // remove, create_directory, sync_directory.
+  // Lets `calls` more mutating calls succeed and interrupts the next. That call and all later ones fail with kCrashed,
+  // and the owner must then call crash(). The mutating calls are write, write_durable, sync, resize, open with kCreate,
+  // rename, remove, create_directory and sync_directory.
   void crash_after(uint64_t calls);
   [[nodiscard]] bool is_crashed() const { return crashed_; }
-  // Where crash_after() fired: true once, until crash().
+  // Returns true between crash_after() firing and the following crash().
   [[nodiscard]] bool has_crashed_in_call() const { return crashed_in_call_; }
-  // Calls that change something, so far.
+  // Returns the number of mutating calls so far.
   [[nodiscard]] uint64_t mutations() const { return mutations_; }
 
-  // --- Faults imposed.
-  // Flips bits of one sector. False if the file has no such sector.
+  // Flips bits in one sector. Returns false if the file has no such sector.
   bool corrupt(std::string_view path, uint64_t sector, Random& random);
   bool make_unreadable(std::string_view path, uint64_t sector);
-  // Damages up to `count` random sectors of random files with `kind` (kCorruptSector, kUnreadableSector, or
-  // kStaleSector: another sector's content in its place). How many were.
+  // Damages up to `count` random sectors and returns how many. `kind` is kCorruptSector, kUnreadableSector or
+  // kStaleSector, which substitutes another sector's content.
   size_t damage_random(FaultKind kind, size_t count, Random& random);
-  // The file's name is gone, also after loss of power. False if there is none.
+  // Makes a file disappear permanently. Returns false if it does not exist.
   bool lose_file(std::string_view path);
-  // Everything is gone; capacity and rates stay. Only while crashed or not in use.
+  // Erases all content but keeps the capacity and fault rates. The disk must be crashed or unused.
   void lose_all();
-  // A new, sound disk in its place, empty. Only while crashed or not in use.
+  // Replaces the disk with an empty, undamaged one. The disk must be crashed or unused.
   void replace();
-  // The whole directory as it was. Only while crashed or not in use. False if the image is of the disk before this one.
+  // Restores the disk to `image`. Returns false if the image predates replace(). The disk must be crashed or unused.
   bool roll_back(const DiskImage& image);
-  // Calls made until `until` are done only after it.
+  // Delays the completion of all calls until `until`.
   void hang_until(Instant until) { hung_until_ = until; }
   // Calls begun until `until` take `factor` times as long.
   void slow_until(Instant until, uint64_t factor);
-  // Growth beyond is kNoSpace; what is there stays.
+  // Writes that would grow the disk beyond `bytes` fail with kNoSpace. Existing data is kept.
   void set_capacity(uint64_t bytes) { options_.capacity_bytes = bytes; }
   [[nodiscard]] uint64_t capacity() const { return options_.capacity_bytes; }
   [[nodiscard]] uint64_t used_bytes() const;
-  // Rates from now on.
+  // Returns the fault rates, which the caller may change.
   PerFault<uint32_t>& per_million() { return options_.per_million; }
-  // Nothing hangs or is slow any more and no crash_after() waits; damage stays, calls already made end when they said.
-  void heal_episodes();
+  // Ends hangs and slowdowns and cancels crash_after(). Existing damage and calls in flight are unaffected.
+  void clear_transient_faults();
 
-  // --- The atlas: what is true.
-  // Switches damage off and on again: off, reads give pristine bytes and missing files are there.
+  // While faults are invisible, reads return undamaged bytes and lost files reappear.
   void set_faults_visible(bool visible) { faults_visible_ = visible; }
-  // Sectors of named files that are on the platter and do not read as they should, in order of path and place;
-  // neighbours of one kind joined. Missing files count whole. What was overwritten in the cache since reads well, until
-  // it is lost.
+  // Returns the damaged ranges, sorted by path and offset, with adjacent ranges of one kind merged. A lost file counts
+  // in full. A sector with an unsynced overwrite reads correctly until that write is lost.
   [[nodiscard]] std::vector<DamagedRange> damage() const;
   [[nodiscard]] bool is_damaged(std::string_view path, uint64_t offset, uint64_t bytes) const;
-  // Pristine bytes of the cache's view. kNotFound, kOutOfRange.
+  // Reads the undamaged bytes, including unsynced writes. Fails with kNotFound or kOutOfRange.
   [[nodiscard]] Status truth(std::string_view path, uint64_t offset, std::span<char> into) const;
-  [[nodiscard]] Result<uint64_t> true_size(std::string_view path) const;
+  [[nodiscard]] Result<uint64_t> pristine_size(std::string_view path) const;
   // Whether a sync that covered this sector was ever reported as done (and the time it takes had passed).
   [[nodiscard]] bool was_acknowledged(std::string_view path, uint64_t sector) const;
-  // Whether acknowledged bytes may be gone without a trace in damage().
+  // Returns whether the whole disk was lost or rolled back, which damage() does not report.
   [[nodiscard]] WholeDiskFault whole_disk_fault() const { return whole_disk_fault_; }
-  // True after any fault that may take or change acknowledged bytes struck this disk.
+  // Returns whether this disk ever suffered a fault that can lose or change acknowledged bytes.
   [[nodiscard]] bool was_ever_damaged() const { return ever_damaged_; }
 
-  // --- States.
-  // What a loss of power now would leave if nothing unsynced stayed.
+  // Returns the content that would survive a power loss that drops everything unsynced.
   [[nodiscard]] DiskImage durable_image() const;
-  // Every state a loss of power now may leave (torn sectors aside), each once, in a fixed order. False if there are
-  // more than `choices_max` ways to choose: then the states of those tried so far were given.
+  // Visits each state that a power loss now could leave, except torn sectors, once and in a fixed order. Stops and
+  // returns false after `choices_max` combinations.
   bool for_each_crash_state(size_t choices_max, const std::function<void(const DiskImage&)>& visit) const;
 
  private:
@@ -171,35 +163,35 @@ class SimDisk final : public env::Disk {
   struct NameOperation {
     Instant begins;
     NameChange change;
-    std::string path;  // of a rename: the new name
+    std::string path;  // for a rename, the new name
     std::string from;
-    std::shared_ptr<Inode> inode;  // null: a directory
+    std::shared_ptr<Inode> inode;  // null for a directory
     Instant durable_at = kNever;
   };
-  // Names and what happened to them, apart from the disk, so that a crash can be tried on a copy.
+  // The directory tree and its unsynced changes. It is a separate struct so that a crash can be simulated on a copy.
   struct Tree {
     Names cached;
     Names durable;
     std::vector<NameOperation> operations;
   };
 
-  // Opens a call: its time, whether it changes something. On error the call is over.
+  // A disk call in progress, from begin() to end(). If begin() fails, do not call end().
   struct Call {
     Instant begins;
-    bool dies = false;  // crash_after: carry out, then give kCrashed
+    bool crashes = false;  // set by crash_after(): perform the call, then return kCrashed
   };
   Result<Call> begin(bool mutates);
   void end(const Call& call, Duration mean, uint64_t bytes);
   static std::unexpected<Error> crashed();
   [[nodiscard]] bool draw(FaultKind kind, Decisions::Stream stream);
-  void settle();
+  void apply_completed_syncs();
   [[nodiscard]] std::shared_ptr<Inode> find(std::string_view path) const;
   [[nodiscard]] bool is_directory(std::string_view path) const;
   void trace(uint64_t what, uint64_t first, uint64_t second);
 
   static void apply(const NameOperation& operation, Names& names);
-  static void settle_names(Tree& tree, Instant now);
-  static uint64_t lose_names(Tree& tree, Instant at, CrashChooser& chooser);
+  static void apply_synced_names(Tree& tree, Instant now);
+  static uint64_t drop_unsynced_names(Tree& tree, Instant at, CrashChooser& chooser);
   static Inode::CrashLosses lose_power(Tree& tree, Instant at, CrashChooser& chooser, uint64_t& names_lost);
   static Tree copy_of(const Tree& tree);
   static std::vector<std::shared_ptr<Inode>> inodes_of(const Tree& tree);
@@ -229,9 +221,9 @@ class SimDisk final : public env::Disk {
   bool crashed_ = false;
   bool crashed_in_call_ = false;
   Instant crashed_at_{};
-  uint64_t disk_ = 0;  // counts replacements
-  uint64_t life_ = 1;  // handles of another life are dead
-  uint64_t lock_life_ = 0;
+  uint64_t disk_ = 0;         // incremented by replace()
+  uint64_t incarnation_ = 1;  // handles opened in an earlier incarnation are invalid
+  uint64_t lock_incarnation_ = 0;
 };
 
 }  // namespace conclave::sim

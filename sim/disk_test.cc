@@ -15,8 +15,8 @@ std::string sectors(size_t count, char fill) {
   return std::string(count * kSectorBytes, fill);
 }
 
-// "abbb" as "a1b3": what a test prints stays short.
-std::string brief(ByteView bytes) {
+// Run-length encodes bytes ("abbb" becomes "a1b3") to keep test output short.
+std::string run_length_encode(ByteView bytes) {
   std::string text;
   for (size_t i = 0; i < bytes.size();) {
     const size_t end = std::min(bytes.find_first_not_of(bytes[i], i), bytes.size());
@@ -25,15 +25,15 @@ std::string brief(ByteView bytes) {
   }
   return text;
 }
-std::set<std::string> briefs(const std::set<std::string>& all) {
+std::set<std::string> run_length_encode_all(const std::set<std::string>& all) {
   std::set<std::string> set;
-  for (const std::string& each : all) set.insert(brief(each));
+  for (const std::string& each : all) set.insert(run_length_encode(each));
   return set;
 }
 
 std::set<std::string> states(std::initializer_list<std::string> all) {
   std::set<std::string> set;
-  for (const std::string& each : all) set.insert(each == "absent" ? each : brief(each));
+  for (const std::string& each : all) set.insert(each == "absent" ? each : run_length_encode(each));
   return set;
 }
 
@@ -58,12 +58,12 @@ class SimDiskTest : public testing::Test {
     auto file = create(path);
     EXPECT_TRUE(file->write_durable(0, bytes));
     EXPECT_TRUE(disk_.sync_directory(""));
-    pass();
+    wait_for_disk();
     return file;
   }
-  void pass() { scheduler_.run_until(disk_.busy_until()); }
-  void always(FaultKind kind) { disk_.per_million()[kind] = 1'000'000; }
-  void never(FaultKind kind) { disk_.per_million()[kind] = 0; }
+  void wait_for_disk() { scheduler_.run_until(disk_.busy_until()); }
+  void always_inject(FaultKind kind) { disk_.per_million()[kind] = 1'000'000; }
+  void never_inject(FaultKind kind) { disk_.per_million()[kind] = 0; }
   void lose_power() {
     disk_.crash(CrashMode::kPowerLoss);
     disk_.restart();
@@ -80,7 +80,7 @@ class SimDiskTest : public testing::Test {
   std::set<std::string> crash_states(std::string_view path) {
     std::set<std::string> states;
     EXPECT_TRUE(disk_.for_each_crash_state(100'000, [&](const DiskImage& image) {
-      states.insert(image.has(path) ? brief(image.content(path)) : "absent");
+      states.insert(image.has(path) ? run_length_encode(image.content(path)) : "absent");
     }));
     return states;
   }
@@ -125,7 +125,7 @@ TEST_F(SimDiskTest, TheLockEndsWithItsHolderOrItsProcess) {
   lose_power();
   auto third = disk_.lock();
   EXPECT_TRUE(third);
-  again->reset();  // of a dead process: must not free what the living one holds
+  again->reset();  // releasing a dead process's lock must not release the new process's lock
   EXPECT_EQ(disk_.lock().error().code, ErrorCode::kLocked);
 }
 
@@ -133,14 +133,14 @@ TEST_F(SimDiskTest, UnsyncedSectorsKeepAnySubsetAndNeverTear) {
   auto file = durable("f", sectors(3, 'a'));
   ASSERT_TRUE(file->write(0, sectors(2, 'b')));
   ASSERT_TRUE(file->write(kSectorBytes, sectors(1, 'c')));
-  pass();
+  wait_for_disk();
   std::set<std::string> expected;
   for (char first : {'a', 'b'}) {
     for (char second : {'a', 'b', 'c'}) expected.insert(sectors(1, first) + sectors(1, second) + sectors(1, 'a'));
   }
-  EXPECT_EQ(crash_states("f"), briefs(expected));
+  EXPECT_EQ(crash_states("f"), run_length_encode_all(expected));
   ASSERT_TRUE(file->sync());
-  pass();
+  wait_for_disk();
   EXPECT_EQ(crash_states("f"), states({sectors(1, 'b') + sectors(1, 'c') + sectors(1, 'a')}));
 }
 
@@ -149,31 +149,31 @@ TEST_F(SimDiskTest, ASyncHoldsOnlyOnceItsTimeHasPassed) {
   ASSERT_TRUE(file->write_durable(0, sectors(1, 'b')));
   EXPECT_GT(disk_.elapsed(), Duration(0));
   EXPECT_EQ(crash_states("f"), states({sectors(1, 'a'), sectors(1, 'b')}));
-  // A call that has not begun when power is lost never was.
+  // A call that has not begun when power is lost has no effect.
   ASSERT_TRUE(file->write_durable(0, sectors(1, 'c')));
   EXPECT_EQ(crash_states("f"), states({sectors(1, 'a'), sectors(1, 'b')}));
   EXPECT_FALSE(disk_.is_damaged("f", 0, 512));
-  pass();
+  wait_for_disk();
   EXPECT_EQ(disk_.elapsed(), Duration(0));
   EXPECT_EQ(crash_states("f"), states({sectors(1, 'c')}));
 }
 
-TEST_F(SimDiskTest, SizesKeepAPrefixAndWritesNeverOutliveALostCut) {
+TEST_F(SimDiskTest, WritesDoNotSurviveALostTruncation) {
   auto file = durable("f", sectors(2, 'a'));
   ASSERT_TRUE(file->resize(0));
   ASSERT_TRUE(file->write(0, sectors(1, 'b')));
-  pass();
-  // Uncut; cut; cut and grown, with or without the write: never the write over the uncut file.
+  wait_for_disk();
+  // The write may survive only if the truncation before it does.
   EXPECT_EQ(crash_states("f"), states({sectors(2, 'a'), "", sectors(1, '\0'), sectors(1, 'b')}));
 }
 
 TEST_F(SimDiskTest, NamesAreDurableOnlyWithTheirDirectory) {
   auto file = create("new");
   ASSERT_TRUE(file->write_durable(0, "bytes"));
-  pass();
+  wait_for_disk();
   EXPECT_EQ(crash_states("new"), states({"absent", "bytes"}));
   ASSERT_TRUE(disk_.sync_directory(""));
-  pass();
+  wait_for_disk();
   EXPECT_EQ(crash_states("new"), states({"bytes"}));
   ASSERT_TRUE(disk_.rename("new", "name"));
   std::set<std::string> lists;
@@ -182,11 +182,11 @@ TEST_F(SimDiskTest, NamesAreDurableOnlyWithTheirDirectory) {
     for (const std::string& path : image.paths()) list += path + " ";
     lists.insert(list);
   }));
-  EXPECT_EQ(lists, std::set<std::string>({"new ", "name "}));  // never both, never none
+  EXPECT_EQ(lists, std::set<std::string>({"new ", "name "}));  // exactly one of the two names survives
   ASSERT_TRUE(disk_.remove("name"));
   EXPECT_EQ(crash_states("name"), states({"absent", "bytes"}));
   ASSERT_TRUE(disk_.sync_directory(""));
-  pass();
+  wait_for_disk();
   EXPECT_EQ(disk_.durable_image().paths(), std::vector<std::string>());
 }
 
@@ -195,10 +195,10 @@ TEST_F(SimDiskTest, AFileInADirectoryThatWasLostIsLostWithIt) {
   auto file = create("d/f");
   ASSERT_TRUE(file->write_durable(0, "x"));
   ASSERT_TRUE(disk_.sync_directory("d"));
-  pass();
+  wait_for_disk();
   EXPECT_EQ(crash_states("d/f"), states({"absent", "x"}));
   ASSERT_TRUE(disk_.sync_directory(""));
-  pass();
+  wait_for_disk();
   EXPECT_TRUE(disk_.durable_image().has("d"));
 }
 
@@ -206,7 +206,7 @@ TEST_F(SimDiskTest, ReplacingByRenameIsAtomic) {
   durable("f", "old");
   auto file = create("f.new");
   ASSERT_TRUE(file->write_durable(0, "new"));
-  pass();
+  wait_for_disk();
   ASSERT_TRUE(disk_.rename("f.new", "f"));
   EXPECT_EQ(crash_states("f"), states({"old", "new"}));
 }
@@ -220,49 +220,49 @@ TEST_F(SimDiskTest, ARealLossOfPowerLeavesOneOfTheStatesListed) {
     auto file = durable("f", sectors(3, 'a'));
     ASSERT_TRUE(file->write(0, sectors(1, 'b')));
     ASSERT_TRUE(file->write(1024, sectors(2, 'c')));
-    pass();
+    wait_for_disk();
     const std::set<std::string> listed = crash_states("f");
     lose_power();
-    const std::string found = brief(read_all("f"));
+    const std::string found = run_length_encode(read_all("f"));
     EXPECT_TRUE(listed.contains(found)) << found;
     seen.insert(found);
     EXPECT_TRUE(disk_.damage().empty());
   }
-  EXPECT_GE(seen.size(), 6U);  // none, all and several between
+  EXPECT_GE(seen.size(), 6U);  // no sectors, all sectors, and several subsets
 }
 
 TEST_F(SimDiskTest, TheDeathOfAProcessKeepsTheCacheButNotCallsToCome) {
   auto file = durable("f", sectors(1, 'a'));
   ASSERT_TRUE(file->write(0, sectors(1, 'b')));
-  pass();
+  wait_for_disk();
   ASSERT_TRUE(file->sync());
   ASSERT_TRUE(file->write(0, sectors(1, 'c')));
   disk_.crash(CrashMode::kProcessKilled);
   EXPECT_EQ(file->read(0, {}).error().code, ErrorCode::kCrashed);
   EXPECT_EQ(disk_.list("").error().code, ErrorCode::kCrashed);
   disk_.restart();
-  EXPECT_EQ(file->sync().error().code, ErrorCode::kCrashed);  // a handle of another life
+  EXPECT_EQ(file->sync().error().code, ErrorCode::kCrashed);  // the handle predates the restart
   EXPECT_EQ(read_all("f"), sectors(1, 'b'));
 }
 
 TEST_F(SimDiskTest, ASyncOfTheNextProcessDoesNotWaitForOneThatHangs) {
-  // 1. The disk hangs, a process syncs and is killed. 2. The hang ends early for the next process, which syncs as well.
-  // 3. Power is lost before the first sync would have been done: what the second promised is there.
+  // A process is killed while its sync hangs. The next process syncs successfully, and power fails before the first
+  // sync would have completed. The data of the second sync must survive.
   auto file = durable("f", sectors(2, 'a'));
   disk_.hang_until(scheduler_.now() + seconds(10));
   ASSERT_TRUE(file->write_durable(0, sectors(1, 'b')));
   ASSERT_TRUE(file->sync());
   disk_.crash(CrashMode::kProcessKilled);
-  disk_.heal_episodes();
+  disk_.clear_transient_faults();
   disk_.restart();
   file = open("f");
   ASSERT_TRUE(file->write_durable(512, sectors(1, 'c')));
-  pass();
+  wait_for_disk();
   lose_power();
-  EXPECT_EQ(brief(read_all("f")), brief(sectors(1, 'b') + sectors(1, 'c')));
+  EXPECT_EQ(run_length_encode(read_all("f")), run_length_encode(sectors(1, 'b') + sectors(1, 'c')));
 }
 
-TEST_F(SimDiskTest, CrashAfterEndsTheCallThatComesThen) {
+TEST_F(SimDiskTest, CrashAfterInterruptsTheChosenCall) {
   auto file = durable("f", sectors(1, 'a'));
   disk_.crash_after(1);
   EXPECT_TRUE(file->write(0, sectors(1, 'b')));
@@ -277,7 +277,7 @@ TEST_F(SimDiskTest, CrashAfterEndsTheCallThatComesThen) {
   EXPECT_TRUE(found == sectors(1, 'a') || found == sectors(1, 'b'));
 }
 
-TEST_F(SimDiskTest, CorruptionIsInTheAtlasAndCanBeSwitchedOff) {
+TEST_F(SimDiskTest, CorruptionIsListedAndCanBeSwitchedOff) {
   auto file = durable("f", sectors(4, 'a'));
   Random random(1);
   ASSERT_TRUE(disk_.corrupt("f", 2, random));
@@ -294,10 +294,10 @@ TEST_F(SimDiskTest, CorruptionIsInTheAtlasAndCanBeSwitchedOff) {
   disk_.set_faults_visible(false);
   EXPECT_EQ(read(*file, 1024, 512), sectors(1, 'a'));
   disk_.set_faults_visible(true);
-  // Written over, it is whole again, and stays so once durable.
+  // Overwriting the sector repairs it.
   ASSERT_TRUE(file->write_durable(1024, sectors(1, 'z')));
   EXPECT_EQ(read(*file, 1024, 512), sectors(1, 'z'));
-  pass();
+  wait_for_disk();
   EXPECT_TRUE(disk_.damage().empty());
   lose_power();
   EXPECT_EQ(read_all("f"), sectors(2, 'a') + sectors(1, 'z') + sectors(1, 'a'));
@@ -314,10 +314,10 @@ TEST_F(SimDiskTest, UnreadableSectorsFailTheReadThatMeetsThem) {
 
 TEST_F(SimDiskTest, ALostWriteLeavesTheOldContent) {
   auto file = durable("f", sectors(1, 'a'));
-  always(FaultKind::kStaleSector);
+  always_inject(FaultKind::kStaleSector);
   ASSERT_TRUE(file->write_durable(0, sectors(1, 'b')));
-  never(FaultKind::kStaleSector);
-  pass();
+  never_inject(FaultKind::kStaleSector);
+  wait_for_disk();
   EXPECT_EQ(disk_.damage(), (std::vector<DamagedRange>{{"f", 0, 512, FaultKind::kStaleSector, true}}));
   EXPECT_EQ(read(*file, 0, 512), sectors(1, 'a'));
   std::string truth(512, '?');
@@ -327,10 +327,10 @@ TEST_F(SimDiskTest, ALostWriteLeavesTheOldContent) {
 
 TEST_F(SimDiskTest, AMisdirectedWriteDamagesTwoPlaces) {
   auto file = durable("f", sectors(16, 'a'));
-  always(FaultKind::kMisdirectedWrite);
+  always_inject(FaultKind::kMisdirectedWrite);
   ASSERT_TRUE(file->write_durable(0, sectors(1, 'b')));
-  never(FaultKind::kMisdirectedWrite);
-  pass();
+  never_inject(FaultKind::kMisdirectedWrite);
+  wait_for_disk();
   const std::vector<DamagedRange> damage = disk_.damage();
   EXPECT_EQ(read(*file, 0, 512), sectors(1, 'a'));
   ASSERT_EQ(damage.size(), 2U);
@@ -342,25 +342,25 @@ TEST_F(SimDiskTest, AMisdirectedReadGivesOtherBytesOnce) {
   std::string content;
   for (char c = 'a'; c < 'q'; ++c) content += sectors(1, c);
   auto file = durable("f", content);
-  always(FaultKind::kMisdirectedRead);
+  always_inject(FaultKind::kMisdirectedRead);
   bool wrong = false;
   for (int i = 0; i < 5; ++i) wrong = wrong || read(*file, 0, 512) != sectors(1, 'a');
   EXPECT_TRUE(wrong);
-  never(FaultKind::kMisdirectedRead);
+  never_inject(FaultKind::kMisdirectedRead);
   EXPECT_EQ(read(*file, 0, 512), sectors(1, 'a'));
   EXPECT_TRUE(disk_.damage().empty());
 }
 
 TEST_F(SimDiskTest, ALyingSyncIsBelievedUntilPowerIsLost) {
   auto file = durable("f", sectors(4, 'a'));
-  always(FaultKind::kLyingSync);
+  always_inject(FaultKind::kLyingSync);
   ASSERT_TRUE(file->write_durable(0, sectors(4, 'b')));
-  never(FaultKind::kLyingSync);
-  pass();
+  never_inject(FaultKind::kLyingSync);
+  wait_for_disk();
   EXPECT_TRUE(disk_.damage().empty());
-  EXPECT_EQ(disk_.durable_image().content("f"), sectors(4, 'b'));  // pristine: what was promised
+  EXPECT_EQ(disk_.durable_image().content("f"), sectors(4, 'b'));  // the image holds the acknowledged bytes
   lose_power();
-  // What is lost, and only that, is in the atlas; the truth is what was promised.
+  // Exactly the lost sectors are reported as damaged.
   const std::string found = read_all("f");
   for (size_t sector = 0; sector < 4; ++sector) {
     EXPECT_EQ(disk_.is_damaged("f", sector * 512, 512), found[sector * 512] == 'a') << sector;
@@ -373,29 +373,30 @@ TEST_F(SimDiskTest, ALyingSyncIsBelievedUntilPowerIsLost) {
 TEST_F(SimDiskTest, AfterAFailedSyncTheNextSucceedsAndMeansNothing) {
   auto file = durable("f", sectors(8, 'a'));
   ASSERT_TRUE(file->write(0, sectors(8, 'b')));
-  always(FaultKind::kSyncError);
+  always_inject(FaultKind::kSyncError);
   EXPECT_EQ(file->sync().error().code, ErrorCode::kIo);
-  never(FaultKind::kSyncError);
+  never_inject(FaultKind::kSyncError);
   EXPECT_TRUE(file->sync());
-  pass();
-  EXPECT_EQ(read(*file, 0, 8 * 512), sectors(8, 'b'));  // the cache still shows it
+  wait_for_disk();
+  EXPECT_EQ(read(*file, 0, 8 * 512), sectors(8, 'b'));  // the data is still in the page cache
   const std::string durable_bytes = disk_.durable_image().content("f");
   lose_power();
   EXPECT_EQ(read_all("f"), durable_bytes);
-  EXPECT_TRUE(disk_.damage().empty());  // never promised: no fault excuses who trusted the second sync
+  EXPECT_TRUE(disk_.damage().empty());  // the data was never acknowledged, so its loss is not damage
 }
 
-// Seed 1000214 of suite node: a manifest of the time to come stood on the disk of a server that had been killed before.
+// Regression test for seed 1000214 of the node suite, where a failed sync changed the disk although its process had
+// been killed before the call began.
 TEST_F(SimDiskTest, ASyncThatWasNeverBegunCannotFail) {
   for (const CrashMode mode : {CrashMode::kProcessKilled, CrashMode::kPowerLoss}) {
     const std::string name = mode == CrashMode::kProcessKilled ? "p" : "q";
     auto file = durable(name, sectors(8, 'a'));
-    // The one before takes its time, so the next begins later than now.
+    // Keep the disk busy, so that the following calls begin in the future.
     ASSERT_TRUE(disk_.sync_directory(""));
     ASSERT_TRUE(file->write(0, sectors(8, 'b')));
-    always(FaultKind::kSyncError);
+    always_inject(FaultKind::kSyncError);
     for (int i = 0; i < 3; ++i) EXPECT_EQ(file->sync().error().code, ErrorCode::kIo);
-    never(FaultKind::kSyncError);
+    never_inject(FaultKind::kSyncError);
     disk_.crash(mode);
     disk_.restart();
     EXPECT_EQ(read_all(name), sectors(8, 'a'));
@@ -403,7 +404,7 @@ TEST_F(SimDiskTest, ASyncThatWasNeverBegunCannotFail) {
 }
 
 TEST_F(SimDiskTest, ATornSectorIsHalfNewAndOnlyWithTheFault) {
-  always(FaultKind::kTornWrite);
+  always_inject(FaultKind::kTornWrite);
   bool torn = false;
   for (int round = 0; round < 40 && !torn; ++round) {
     if (round > 0) {
@@ -441,21 +442,21 @@ TEST_F(SimDiskTest, HungAndSlowDisksTakeTheirTime) {
   ASSERT_TRUE(file->write_durable(0, sectors(1, 'b')));
   EXPECT_GE(disk_.busy_until(), until);
   EXPECT_LT(disk_.busy_until(), until + milliseconds(100));
-  pass();
+  wait_for_disk();
   disk_.slow_until(scheduler_.now() + seconds(100), 1000);
   for (int i = 0; i < 10; ++i) ASSERT_TRUE(file->write_durable(0, sectors(1, 'c')));
   EXPECT_GT(disk_.elapsed(), milliseconds(500));
-  disk_.heal_episodes();
-  pass();
+  disk_.clear_transient_faults();
+  wait_for_disk();
   ASSERT_TRUE(file->write_durable(0, sectors(1, 'd')));
   EXPECT_LT(disk_.elapsed(), milliseconds(50));
 }
 
 TEST_F(SimDiskTest, WriteErrorsLeaveAPart) {
   auto file = durable("f", sectors(4, 'a'));
-  always(FaultKind::kWriteError);
+  always_inject(FaultKind::kWriteError);
   EXPECT_EQ(file->write(0, sectors(4, 'b')).error().code, ErrorCode::kIo);
-  never(FaultKind::kWriteError);
+  never_inject(FaultKind::kWriteError);
   const std::string found = read(*file, 0, 4 * 512);
   const size_t split = std::min(found.find('a'), found.size());
   EXPECT_EQ(found, std::string(split, 'b') + std::string(found.size() - split, 'a'));
@@ -465,8 +466,8 @@ TEST_F(SimDiskTest, MissingLostAndRolledBack) {
   auto file = durable("f", "one");
   const DiskImage image = disk_.durable_image();
   ASSERT_TRUE(file->write_durable(0, "two"));
-  pass();
-  EXPECT_EQ(image.content("f"), "one");  // a deep copy
+  wait_for_disk();
+  EXPECT_EQ(image.content("f"), "one");  // the image is unaffected by later writes
   ASSERT_TRUE(disk_.lose_file("f"));
   EXPECT_EQ(disk_.open("f", {}).error().code, ErrorCode::kNotFound);
   EXPECT_TRUE(disk_.list("").value().empty());
@@ -509,11 +510,11 @@ TEST_F(SimDiskTest, RandomDamageStaysWithinFilesAndIsAllListed) {
 TEST_F(SimDiskTest, AcknowledgedIsWhatASyncCovered) {
   auto file = create("f");
   ASSERT_TRUE(file->write(0, sectors(2, 'a')));
-  pass();
+  wait_for_disk();
   EXPECT_FALSE(disk_.was_acknowledged("f", 0));
   ASSERT_TRUE(file->sync());
-  EXPECT_FALSE(disk_.was_acknowledged("f", 0));  // its time has not passed
-  pass();
+  EXPECT_FALSE(disk_.was_acknowledged("f", 0));  // the sync has not completed yet
+  wait_for_disk();
   EXPECT_TRUE(disk_.was_acknowledged("f", 1));
   EXPECT_FALSE(disk_.was_acknowledged("f", 2));
 }

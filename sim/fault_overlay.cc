@@ -1,10 +1,10 @@
-#include "sim/atlas.h"
+#include "sim/fault_overlay.h"
 
 #include <algorithm>
 
 namespace conclave::sim {
 
-void FaultAtlas::put(const SectorFault& fault) {
+void FaultOverlay::put(const SectorFault& fault) {
   auto it = std::ranges::lower_bound(faults_, fault.sector, {}, &SectorFault::sector);
   if (it != faults_.end() && it->sector == fault.sector) {
     *it = fault;
@@ -13,21 +13,21 @@ void FaultAtlas::put(const SectorFault& fault) {
   }
 }
 
-void FaultAtlas::clear(uint64_t sector) {
+void FaultOverlay::clear(uint64_t sector) {
   auto it = std::ranges::lower_bound(faults_, sector, {}, &SectorFault::sector);
   if (it != faults_.end() && it->sector == sector) faults_.erase(it);
 }
 
-void FaultAtlas::clear_from(uint64_t sector) {
+void FaultOverlay::clear_from(uint64_t sector) {
   faults_.erase(std::ranges::lower_bound(faults_, sector, {}, &SectorFault::sector), faults_.end());
 }
 
-const SectorFault* FaultAtlas::find(uint64_t sector) const {
+const SectorFault* FaultOverlay::find(uint64_t sector) const {
   auto it = std::ranges::lower_bound(faults_, sector, {}, &SectorFault::sector);
   return it != faults_.end() && it->sector == sector ? &*it : nullptr;
 }
 
-std::span<const SectorFault> FaultAtlas::between(uint64_t first, uint64_t last) const {
+std::span<const SectorFault> FaultOverlay::between(uint64_t first, uint64_t last) const {
   auto low = std::ranges::lower_bound(faults_, first, {}, &SectorFault::sector);
   auto high = std::ranges::lower_bound(faults_, last, {}, &SectorFault::sector);
   return {low, high};

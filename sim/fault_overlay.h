@@ -1,7 +1,6 @@
-// FaultAtlas: what is wrong with the sectors of one file, as an overlay over pristine bytes. The bytes a sound disk
-// would give stay where they are; a damaged sector has a replacement here. So a fault can be switched off, a checker
-// can ask what the truth is, and the simulator knows whether a good copy is left anywhere and never demands the
-// impossible.
+// FaultOverlay records the damaged sectors of one file on top of its undamaged bytes. Because the original bytes are
+// kept, a fault can be switched off, a checker can read the true content, and the simulator knows whether a good copy
+// remains.
 #pragma once
 
 #include <array>
@@ -21,10 +20,10 @@ using Sector = std::array<char, kSectorBytes>;
 struct SectorFault {
   uint64_t sector = 0;
   FaultKind kind = FaultKind::kCorruptSector;
-  Sector content{};  // what a read gives; unused for kUnreadableSector
+  Sector content{};  // the bytes that a read returns; unused for kUnreadableSector
 };
 
-// A stretch of one file that does not read as it should.
+// A byte range of one file that reads incorrectly.
 struct DamagedRange {
   std::string path;
   uint64_t offset = 0;
@@ -34,19 +33,19 @@ struct DamagedRange {
   friend bool operator==(const DamagedRange&, const DamagedRange&) = default;
 };
 
-class FaultAtlas {
+class FaultOverlay {
  public:
-  // One fault a sector: a later one takes the place of an earlier one.
+  // Adds a fault, replacing any earlier fault of the same sector.
   void put(const SectorFault& fault);
   void clear(uint64_t sector);
-  // Of all sectors from `sector` on: the file was cut.
+  // Removes the faults from `sector` on, after the file was truncated.
   void clear_from(uint64_t sector);
   void clear_all() { faults_.clear(); }
   [[nodiscard]] bool empty() const { return faults_.empty(); }
   [[nodiscard]] const SectorFault* find(uint64_t sector) const;
   // Sorted by sector.
   [[nodiscard]] const std::vector<SectorFault>& all() const { return faults_; }
-  // Those with first <= sector < last.
+  // Returns the faults of the sectors in [first, last).
   [[nodiscard]] std::span<const SectorFault> between(uint64_t first, uint64_t last) const;
 
  private:

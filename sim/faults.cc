@@ -96,7 +96,7 @@ std::string_view to_string(FaultKind kind) {
   UNREACHABLE();
 }
 
-std::optional<FaultKind> fault_kind_of(std::string_view name) {
+std::optional<FaultKind> parse_fault_kind(std::string_view name) {
   for (size_t i = 0; i < kFaultKinds; ++i) {
     const auto kind = static_cast<FaultKind>(i);
     if (to_string(kind) == name) return kind;

@@ -1,5 +1,5 @@
-// The names of everything that can go wrong in the simulated world, and how often it did. A kind stands here once; the
-// row of the fault catalogue it answers to is beside it. What a kind does is in disk.h, network.h and nemesis.h.
+// The kinds of fault that the simulator injects, and counters for them. The ids in the comments refer to
+// docs/internals/faults.md. The faults are implemented in disk.h, network.h and nemesis.h.
 #pragma once
 
 #include <array>
@@ -12,65 +12,65 @@ namespace conclave::sim {
 
 enum class FaultKind : uint8_t {
   // Network.
-  kMessageLost,       // N1
-  kMessageDelayed,    // N1: held back far longer than the link's usual delay
-  kMessageReplayed,   // N1: delivered again, soon or long after
-  kMessageReordered,  // N1: overtakes its lane
-  kMessageCorrupted,  // N8: bytes changed in flight; the checksum drops it
-  kQueueFull,         // N6: a bounded queue dropped a frame
-  kLinkClogged,       // N1: one direction stands still for a while, nothing lost
-  kSwizzle,           // N5: many links clogged one by one, released in random order
-  kLinkCut,           // N3: one direction cut
-  kLinkFlapping,      // N6
-  kLinkHalfOpen,      // N6: one direction swallows everything and nobody is told
-  kLinkBreakHidden,   // a link broke and this end was not told
-  kPartition,         // N2: two sides
-  kPartitionPartial,  // N4: two groups cut off from each other, the rest reaches both
-  kPartitionBridge,   // N4: two groups joined by one node
-  kPartitionRing,     // N4: each node reaches only its neighbours
-  kIsolation,         // N2, N3: one node cut off, in both directions or in one
+  kMessageLost,       // the message is dropped (N1)
+  kMessageDelayed,    // the message takes far longer than the link's usual delay (N1)
+  kMessageReplayed,   // the message is delivered twice, possibly much later (N1)
+  kMessageReordered,  // later messages overtake this one (N1)
+  kMessageCorrupted,  // bytes change in flight, and the checksum rejects the message (N8)
+  kQueueFull,         // a full queue drops a frame (N6)
+  kLinkClogged,       // one direction stalls for a while without losing anything (N1)
+  kSwizzle,           // many links stall one by one and recover in random order (N5)
+  kLinkCut,           // one direction of a link is cut (N3)
+  kLinkFlapping,      // a link goes down and up repeatedly (N6)
+  kLinkHalfOpen,      // one direction silently drops everything (N6)
+  kLinkBreakHidden,   // a link breaks and one end is not notified
+  kPartition,         // the nodes are split into two sides (N2)
+  kPartitionPartial,  // two groups are cut off from each other, but other nodes reach both (N4)
+  kPartitionBridge,   // two groups are connected only through one node (N4)
+  kPartitionRing,     // each node reaches only its neighbours (N4)
+  kIsolation,         // one node is cut off in one or both directions (N2, N3)
   // Process.
-  kKill,             // P1: the process ends, the page cache stays
-  kPowerLoss,        // P5, one machine
-  kPowerLossAll,     // P5
-  kCrashInDiskCall,  // P2: power lost in the middle of a sequence of disk calls
-  kFreeze,           // P3, C3
+  kKill,             // the process dies, but the page cache survives (P1)
+  kPowerLoss,        // one machine loses power (P5)
+  kPowerLossAll,     // all machines lose power at once (P5)
+  kCrashInDiskCall,  // power fails in the middle of a sequence of disk calls (P2)
+  kFreeze,           // the process is suspended for a while (P3, C3)
   // Clock.
-  kDrift,             // C2, inside the declared bound
-  kDriftBeyondBound,  // C2
-  kWallJump,          // C1
+  kDrift,             // the clock drifts within the supported bound (C2)
+  kDriftBeyondBound,  // the clock drifts by more than the supported bound (C2)
+  kWallJump,          // the wall clock jumps (C1)
   // Disk.
-  kUnsyncedLost,      // a crash dropped sectors nobody had synced
-  kNameLost,          // a crash dropped a name nobody had synced
-  kTornWrite,         // D1: one sector half written
-  kCorruptSector,     // D2, D3, D4
-  kStaleSector,       // D6: a lost write, the old content stays
-  kMisdirectedWrite,  // D5
-  kMisdirectedRead,   // D5
-  kUnreadableSector,  // D7
-  kWriteError,        // D7
-  kSyncError,         // D8: the dirty pages are dropped, the next sync succeeds
-  kNoSpace,           // D9
-  kSlowDisk,          // D10, D11
-  kHungDisk,          // D11
-  kLyingSync,         // D6: reported durable, lost at the next loss of power
-  kMissingFile,       // D14
-  kLostDisk,          // D12
-  kRolledBackDisk,    // D13
+  kUnsyncedLost,      // a crash drops unsynced sectors
+  kNameLost,          // a crash drops an unsynced directory entry
+  kTornWrite,         // a sector is only partly written (D1)
+  kCorruptSector,     // bits flip in a stored sector (D2, D3, D4)
+  kStaleSector,       // a write is lost, and the old content remains (D6)
+  kMisdirectedWrite,  // a write lands in the wrong sector (D5)
+  kMisdirectedRead,   // a read returns the wrong sector (D5)
+  kUnreadableSector,  // reading a sector fails with an I/O error (D7)
+  kWriteError,        // a write fails with an I/O error (D7)
+  kSyncError,         // a sync fails and drops the dirty pages; the next sync succeeds (D8)
+  kNoSpace,           // the disk is full (D9)
+  kSlowDisk,          // disk calls take much longer than usual (D10, D11)
+  kHungDisk,          // disk calls do not complete for a while (D11)
+  kLyingSync,         // a sync reports success, but a power loss can still drop the data (D6)
+  kMissingFile,       // a file disappears (D14)
+  kLostDisk,          // the machine restarts with an empty disk (D12)
+  kRolledBackDisk,    // the disk reverts to an earlier state (D13)
   kCount,
 };
 
 inline constexpr size_t kFaultKinds = static_cast<size_t>(FaultKind::kCount);
 
-// The kind's fixed name, as printed and as written in files of decisions.
+// Returns the stable name used in reports and replay files.
 [[nodiscard]] std::string_view to_string(FaultKind kind);
-[[nodiscard]] std::optional<FaultKind> fault_kind_of(std::string_view name);
+[[nodiscard]] std::optional<FaultKind> parse_fault_kind(std::string_view name);
 
-// True for kinds after which acknowledged bytes of a machine may be gone or wrong. In the bounded regime only a
-// minority of the machines suffers these (swarm.h).
+// Returns whether this kind of fault can lose or change acknowledged data. If SwarmParameters::bounded is set, such
+// faults hit only a minority of the machines.
 [[nodiscard]] bool destroys_durable_data(FaultKind kind);
 
-// One flag or one number per kind.
+// An array indexed by FaultKind.
 template <class T>
 class PerFault {
  public:

@@ -43,10 +43,10 @@ void GroupCheck::on_event(int64_t revision, const NodeCheck::Event& event) {
   }
 }
 
-// What a session does to a member's key.
+// Checks that the current command's session may change this member key from lease `before` to lease `now`.
 void GroupCheck::check_allowed(const std::string& key, int64_t before, int64_t now) {
-  const auto session = static_cast<int64_t>(by_.session.value());
-  const auto found = operations_.find({session, by_.sequence});
+  const auto session = static_cast<int64_t>(command_header_.session.value());
+  const auto found = operations_.find({session, command_header_.sequence});
   if (session == 0 || found == operations_.end()) return;
   const v1::SessionRequest& request = found->second;
   const bool throws_out = before != 0 && before != session;
@@ -67,8 +67,8 @@ void GroupCheck::note_request(int64_t session, const v1::SessionRequest& request
 void GroupCheck::note_lost(int64_t session, const std::string& member_name) {
   const std::optional<v1::Membership> membership = client::membership_in(member_name);
   if (lease_of(membership->group(), membership->member()) != session) return;
-  check_.violate(fmt::format("session {:x} was told that it is {} of {} no more, and is", session, membership->member(),
-                             membership->group()));
+  check_.violate(fmt::format("session {:x} was told that it is no longer {} of {}, but it still is", session,
+                             membership->member(), membership->group()));
 }
 
 int64_t GroupCheck::lease_of(const std::string& group, const std::string& member) const {
@@ -91,8 +91,8 @@ GroupCheck::Members GroupCheck::members_at(const std::string& group, int64_t num
   return members;
 }
 
-void GroupCheck::note_told(Watcher& watcher, const v1::GroupChange& change) {
-  ++told_;
+void GroupCheck::note_received(Watcher& watcher, const v1::GroupChange& change) {
+  ++changes_delivered_;
   const int64_t before = watcher.number;
   if (change.whole()) {
     watcher.members.clear();
@@ -101,7 +101,7 @@ void GroupCheck::note_told(Watcher& watcher, const v1::GroupChange& change) {
       check_.violate(
           fmt::format("a watcher of {} at number {} was told of {}", watcher.group, before, change.number()));
     }
-    // Each change since, and no other.
+    // The update must contain exactly the changes since the watcher's previous view.
     std::multiset<std::tuple<int64_t, char, std::string>> happened;
     for (const Change& one : changes_[watcher.group]) {
       if (one.revision > before && one.revision <= change.number()) happened.emplace(one.revision, one.what, one.name);
@@ -125,14 +125,13 @@ void GroupCheck::note_told(Watcher& watcher, const v1::GroupChange& change) {
   if (change.more()) return;
   watcher.number = change.number();
   if (watcher.members != members_at(watcher.group, watcher.number)) {
-    check_.violate(
-        fmt::format("a watcher of {} has other members at number {} than there were", watcher.group, watcher.number));
+    check_.violate(fmt::format("a watcher of {} has the wrong members at view {}", watcher.group, watcher.number));
   }
 }
 
-std::string GroupCheck::why_behind(const Watcher& watcher) const {
+std::string GroupCheck::describe_lag(const Watcher& watcher) const {
   if (watcher.number != 0 && watcher.members == members_at(watcher.group, INT64_MAX)) return {};
-  return fmt::format("a watcher of {} is at number {} and has not seen the last of it", watcher.group, watcher.number);
+  return fmt::format("a watcher of {} is at number {} and has not caught up", watcher.group, watcher.number);
 }
 
 }  // namespace conclave::sim

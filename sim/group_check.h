@@ -1,9 +1,8 @@
-// GroupCheck: what must hold of groups. It follows the members in the one history, and judges what watchers are told
-// (with one number all have the same members; numbers grow; each change is told, in order, unless the whole comes
-// again) and what sessions change: who was replaced changes nothing any more, and who waits for a name throws nobody
-// out.
+// Checks group membership against the committed history. Watchers at the same view number must see the same members,
+// view numbers must increase, and every change must be delivered in order unless the full list is resent. A replaced
+// member must not change anything, and a join that waits for a name must not evict its holder.
 //
-// Groups are names that begin with "group"; members are the keys directly below them that hang on a lease.
+// Group names begin with "group". The members are the leased keys directly below the name.
 #pragma once
 
 #include <cstdint>
@@ -26,33 +25,33 @@ class GroupCheck final : public NodeCheck::Observer {
   };
   using Members = std::map<std::string, Member>;
 
-  // `check` outlives the run, and is told to tell this.
+  // Registers itself as an observer of `check`, which must outlive the run.
   explicit GroupCheck(NodeCheck& check) : check_(check) { check.add_observer(*this); }
 
-  void on_command(const NodeCheck::Commanded& command) override { by_ = command.header; }
+  void on_command(const NodeCheck::AppliedCommand& command) override { command_header_ = command.header; }
   void on_event(int64_t revision, const NodeCheck::Event& event) override;
   void on_lease_ended(LeaseId, bool) override {}
 
   void note_request(int64_t session, const v1::SessionRequest& request);
-  // It is told that it is a member no more, by the name that session_core.h has for it.
+  // Records that the session was notified of losing a membership. `member_name` is in SessionCore's format.
   void note_lost(int64_t session, const std::string& member_name);
 
   // ---- Watchers ----
   struct Watcher {
     std::string group;
-    int64_t number = 0;  // zero: it knows nothing
+    int64_t number = 0;  // the last view number received, or zero
     Members members;
-    bool is_partial = false;  // parts of the whole are still to come
+    bool is_partial = false;  // more parts of the full member list are to come
   };
-  // It takes what it is told.
-  void note_told(Watcher& watcher, const v1::GroupChange& change);
+  // Checks a change that a watcher received and applies it to `watcher`.
+  void note_received(Watcher& watcher, const v1::GroupChange& change);
 
   [[nodiscard]] int64_t lease_of(const std::string& group, const std::string& member) const;
-  // Empty: it has seen all there is.
-  [[nodiscard]] std::string why_behind(const Watcher& watcher) const;
+  // Describes what the watcher has not seen yet, or returns "" if it is up to date.
+  [[nodiscard]] std::string describe_lag(const Watcher& watcher) const;
   [[nodiscard]] uint64_t joins() const { return joins_; }
   [[nodiscard]] uint64_t replacements() const { return replacements_; }
-  [[nodiscard]] uint64_t told() const { return told_; }
+  [[nodiscard]] uint64_t changes_delivered() const { return changes_delivered_; }
 
  private:
   struct Change {
@@ -65,13 +64,13 @@ class GroupCheck final : public NodeCheck::Observer {
   [[nodiscard]] Members members_at(const std::string& group, int64_t number) const;
 
   NodeCheck& check_;
-  keyspace::CommandHeader by_;
-  std::map<std::string, std::vector<Change>> changes_;                     // by group
-  std::map<std::string, int64_t> leases_;                                  // of keys that stand
-  std::map<std::pair<int64_t, uint64_t>, v1::SessionRequest> operations_;  // by session and sequence
+  keyspace::CommandHeader command_header_;
+  std::map<std::string, std::vector<Change>> changes_;                     // keyed by group name
+  std::map<std::string, int64_t> leases_;                                  // the lease of each existing member key
+  std::map<std::pair<int64_t, uint64_t>, v1::SessionRequest> operations_;  // keyed by (session, sequence)
   uint64_t joins_ = 0;
   uint64_t replacements_ = 0;
-  uint64_t told_ = 0;
+  uint64_t changes_delivered_ = 0;
 };
 
 }  // namespace conclave::sim

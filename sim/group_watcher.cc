@@ -11,13 +11,13 @@ using std::chrono::microseconds;
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-constexpr Duration kTroubleMean = seconds(3);
+constexpr Duration kMeanFaultInterval = seconds(3);
 
 }  // namespace
 
-void GroupCall::to_client(std::function<void()> step) {
-  last_ = std::max(last_, world_.now() + microseconds(50) + random_.exponential(microseconds(300)));
-  world_.scheduler().schedule(last_, [self = shared_from_this(), step = std::move(step)] {
+void GroupCall::send_to_client(std::function<void()> step) {
+  last_arrival_ = std::max(last_arrival_, world_.now() + microseconds(50) + random_.exponential(microseconds(300)));
+  world_.scheduler().schedule(last_arrival_, [self = shared_from_this(), step = std::move(step)] {
     if (self->client_ != nullptr) step();
   });
 }
@@ -25,12 +25,12 @@ void GroupCall::to_client(std::function<void()> step) {
 void GroupCall::send(std::string message) {
   v1::GroupChange change;
   ASSERT(change.ParseFromString(message));
-  to_client([this, change = std::move(change)] { client_->on_group_change(change); });
+  send_to_client([this, change = std::move(change)] { client_->on_group_change(change); });
 }
 
 void GroupCall::finish(const net::GrpcStatus&) {
   is_finished_ = true;
-  to_client([this] { client_->on_group_call_ended(); });
+  send_to_client([this] { client_->on_group_call_ended(); });
 }
 
 void GroupCall::begin(std::unique_ptr<net::CallHandler> handler, const v1::WatchGroup& request) {
@@ -41,11 +41,11 @@ void GroupCall::begin(std::unique_ptr<net::CallHandler> handler, const v1::Watch
 void GroupCall::end() {
   if (handler_ != nullptr && !is_finished_) handler_->on_cancel();
   handler_.reset();
-  if (!std::exchange(is_finished_, true)) to_client([this] { client_->on_group_call_ended(); });
+  if (!std::exchange(is_finished_, true)) send_to_client([this] { client_->on_group_call_ended(); });
 }
 
-void GroupCall::set_read(bool read) {
-  if (std::exchange(is_read_, read) == read || !read || handler_ == nullptr || is_finished_) return;
+void GroupCall::set_client_reading(bool read) {
+  if (std::exchange(is_client_reading_, read) == read || !read || handler_ == nullptr || is_finished_) return;
   handler_->on_drained();
 }
 
@@ -58,12 +58,12 @@ GroupWatcher::~GroupWatcher() {
 
 void GroupWatcher::start() {
   connect();
-  plan_trouble();
+  schedule_fault();
 }
 
-void GroupWatcher::begin_liveness() {
-  is_quiet_ = true;
-  move();
+void GroupWatcher::begin_liveness_phase() {
+  faults_stopped_ = true;
+  switch_server();
 }
 
 void GroupWatcher::connect() {
@@ -71,7 +71,7 @@ void GroupWatcher::connect() {
   world_.scheduler().schedule(world_.now() + random_.exponential(milliseconds(100)), [this] {
     is_connecting_ = false;
     server_ = cluster_.pick_server(server_);
-    // It begins anew, or in the middle of a whole that did not come to its end.
+    // Start over at random, and always if the full member list was only partly received.
     if (state_.is_partial || random_.chance(1, 6)) state_ = {.group = state_.group};
     call_ = std::make_shared<GroupCall>(world_, random_.fork(), *this);
     v1::WatchGroup request;
@@ -82,41 +82,42 @@ void GroupWatcher::connect() {
   });
 }
 
-void GroupWatcher::hang_up() {
+void GroupWatcher::disconnect() {
   if (!call_) return;
   call_->forget_client();
   if (NodeServer* const server = cluster_.server(server_)) server->unwatch_group(call_);
   call_.reset();
 }
 
-void GroupWatcher::move() {
-  hang_up();
+void GroupWatcher::switch_server() {
+  disconnect();
   connect();
 }
 
 void GroupWatcher::on_group_change(const v1::GroupChange& change) {
-  check_.note_told(state_, change);
+  check_.note_received(state_, change);
 }
 
 void GroupWatcher::on_group_call_ended() {
-  hang_up();
+  disconnect();
   connect();
 }
 
-void GroupWatcher::plan_trouble() {
-  world_.scheduler().schedule(world_.now() + random_.exponential(kTroubleMean), [this] {
-    if (is_quiet_) return;
+void GroupWatcher::schedule_fault() {
+  world_.scheduler().schedule(world_.now() + random_.exponential(kMeanFaultInterval), [this] {
+    if (faults_stopped_) return;
     if (random_.coin()) {
-      move();
+      switch_server();
     } else if (call_) {
-      // It does not read for a while.
-      call_->set_read(false);
+      // Stop reading for a while.
+      call_->set_client_reading(false);
       world_.scheduler().schedule(world_.now() + random_.exponential(seconds(1)),
                                   [call = call_, server = server_, this] {
-                                    if (call_ == call && cluster_.server(server) != nullptr) call->set_read(true);
+                                    if (call_ == call && cluster_.server(server) != nullptr)
+                                      call->set_client_reading(true);
                                   });
     }
-    plan_trouble();
+    schedule_fault();
   });
 }
 

@@ -1,6 +1,5 @@
-// GroupWatcher: a simulated client that watches a group by the product's own call (api/groups.h), at one server after
-// the other: from where it was, or from the beginning; sometimes without reading. What it is told is judged by
-// GroupCheck.
+// A simulated client that watches a group through the real API (api/groups.h). It moves between servers, resumes or
+// starts over, and sometimes stops reading. GroupCheck verifies what it receives.
 #pragma once
 
 #include <memory>
@@ -15,14 +14,14 @@ namespace conclave::sim {
 
 class NodeCluster;
 
-// One call, the server's end and the way to the client. Held by the server while that lives.
+// The server side of one Watch call, which forwards messages to the simulated client.
 class GroupCall final : public net::ServerCall, public std::enable_shared_from_this<GroupCall> {
  public:
   class Client {
    public:
     virtual ~Client() = default;
     virtual void on_group_change(const v1::GroupChange& change) = 0;
-    // Nothing comes after it.
+    // This is the last callback of the call.
     virtual void on_group_call_ended() = 0;
   };
   GroupCall(World& world, Random random, Client& client) : world_(world), random_(random), client_(&client) {}
@@ -33,29 +32,29 @@ class GroupCall final : public net::ServerCall, public std::enable_shared_from_t
   [[nodiscard]] Instant deadline() const override { return kNever; }
   void send(std::string message) override;
   void finish(const net::GrpcStatus& status) override;
-  // Full, while its client does not read.
-  [[nodiscard]] size_t queued_bytes() const override { return is_read_ ? 0 : size_t{1} << 30; }
+  // Reports a full send buffer while the client is not reading.
+  [[nodiscard]] size_t queued_bytes() const override { return is_client_reading_ ? 0 : size_t{1} << 30; }
 
-  // ---- The server ----
+  // ---- Called by the server ----
   void begin(std::unique_ptr<net::CallHandler> handler, const v1::WatchGroup& request);
   [[nodiscard]] bool is_finished() const { return is_finished_; }
-  // The server ends, or its client has hung up: the handler is gone afterwards.
+  // Destroys the handler. Called when the server stops or the client disconnects.
   void end();
-  void set_read(bool read);
+  void set_client_reading(bool read);
 
-  // ---- The client ----
+  // ---- Called by the client ----
   void forget_client() { client_ = nullptr; }
 
  private:
-  void to_client(std::function<void()> step);
+  void send_to_client(std::function<void()> step);
 
   World& world_;
   Random random_;
   Client* client_;
   std::unique_ptr<net::CallHandler> handler_;
-  bool is_read_ = true;
+  bool is_client_reading_ = true;
   bool is_finished_ = false;
-  Instant last_{};  // arrival
+  Instant last_arrival_{};  // when the last message reaches the client
 };
 
 class GroupWatcher final : public GroupCall::Client {
@@ -64,18 +63,18 @@ class GroupWatcher final : public GroupCall::Client {
   ~GroupWatcher() override;
 
   void start();
-  void begin_liveness();
-  void move();
+  void begin_liveness_phase();
+  void switch_server();
   [[nodiscard]] size_t server() const { return server_; }
-  [[nodiscard]] std::string why_behind() const { return check_.why_behind(state_); }
+  [[nodiscard]] std::string describe_lag() const { return check_.describe_lag(state_); }
 
   void on_group_change(const v1::GroupChange& change) override;
   void on_group_call_ended() override;
 
  private:
   void connect();
-  void hang_up();
-  void plan_trouble();
+  void disconnect();
+  void schedule_fault();
 
   World& world_;
   NodeCluster& cluster_;
@@ -85,7 +84,7 @@ class GroupWatcher final : public GroupCall::Client {
   size_t server_ = SIZE_MAX;
   std::shared_ptr<GroupCall> call_;
   bool is_connecting_ = false;
-  bool is_quiet_ = false;
+  bool faults_stopped_ = false;
 };
 
 }  // namespace conclave::sim

@@ -6,7 +6,7 @@
 namespace conclave::sim {
 namespace {
 
-uint64_t other_number(uint64_t number, Random& random) {
+uint64_t mutate_number(uint64_t number, Random& random) {
   switch (random.below(6)) {
     case 0:
       return number + 1;
@@ -27,10 +27,10 @@ using Change = std::function<void(Random&)>;
 
 template <class Number>
 void add(std::vector<Change>& changes, Number& number) {
-  changes.push_back([&number](Random& random) { number = Number(other_number(number.value(), random)); });
+  changes.push_back([&number](Random& random) { number = Number(mutate_number(number.value(), random)); });
 }
 void add(std::vector<Change>& changes, uint64_t& number) {
-  changes.push_back([&number](Random& random) { number = other_number(number, random); });
+  changes.push_back([&number](Random& random) { number = mutate_number(number, random); });
 }
 void add(std::vector<Change>& changes, bool& flag) {
   changes.push_back([&flag](Random&) { flag = !flag; });
@@ -50,26 +50,26 @@ void add(std::vector<Change>& changes, Floor& floor) {
 void change_entry(Entry& entry, Random& random) {
   switch (random.below(4)) {
     case 0:
-      entry.index = LogIndex(other_number(entry.index.value(), random));
+      entry.index = LogIndex(mutate_number(entry.index.value(), random));
       return;
     case 1:
-      entry.term = Term(other_number(entry.term.value(), random));
+      entry.term = Term(mutate_number(entry.term.value(), random));
       return;
     case 2:
       entry.type = static_cast<EntryType>(random.below(5));
       return;
     default:
-      // A configuration mostly: its bytes are looked into.
+      // Corrupt the payload. This matters mostly for configuration entries, which Raft parses.
       std::string bytes(entry.payload.view());
       if (!bytes.empty()) bytes[random.below(bytes.size())] = static_cast<char>(random.below(256));
       entry.payload = SharedBytes::copy_of(bytes);
   }
 }
 
-struct Collect {
+struct MutationCollector {
   std::vector<Change>& changes;
-  std::vector<Entry>& entries;  // those of the message, once one of them is changed
-  // One changed, some left out at the end, or all of one other term: as a leader of another log would say.
+  std::vector<Entry>& entries;  // storage for the message's entries once they are altered
+  // Adds a mutation that changes one entry, drops trailing entries, or gives all entries another term.
   void add_entries(raft::EntrySlices& slices) const {
     if (slices.empty()) return;
     changes.push_back([this_entries = &entries, &slices](Random& random) {
@@ -80,7 +80,7 @@ struct Collect {
       if (how == 0) {
         changed.resize(1 + random.below(changed.size()));
       } else if (how == 1) {
-        const Term term(other_number(changed.front().term.value(), random));
+        const Term term(mutate_number(changed.front().term.value(), random));
         for (Entry& entry : changed) entry.term = term;
       } else {
         change_entry(changed[random.below(changed.size())], random);
@@ -159,14 +159,14 @@ struct Collect {
 
 }  // namespace
 
-void make_hostile(raft::Message& message, std::vector<Entry>& entries, Random& random) {
+void mutate_message(raft::Message& message, std::vector<Entry>& entries, Random& random) {
   std::vector<Change> changes;
   add(changes, message.header.term);
   add(changes, message.header.boot);
   add(changes, message.header.to_boot);
   add(changes, message.header.incarnation);
   add(changes, message.header.proven);
-  std::visit(Collect{.changes = changes, .entries = entries}, message.body);
+  std::visit(MutationCollector{.changes = changes, .entries = entries}, message.body);
   const uint64_t count = 1 + random.below(3);
   for (uint64_t i = 0; i < count; ++i) changes[random.below(changes.size())](random);
 }

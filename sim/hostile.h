@@ -1,4 +1,4 @@
-// A peer that holds a server's key and says what no core would say: well-formed messages whose numbers were changed.
+// Simulates a faulty but authenticated peer, which sends well-formed Raft messages with altered fields.
 #pragma once
 
 #include <vector>
@@ -8,8 +8,8 @@
 
 namespace conclave::sim {
 
-// Changes one to three numbers of the message or of its entries, to near or far ones. Changed entries are put into
-// `entries`, which must live as long as the message is used.
-void make_hostile(raft::Message& message, std::vector<Entry>& entries, Random& random);
+// Changes one to three numeric fields of the message or its entries by small or large amounts. Changed entries are
+// stored in `entries`, which must outlive the message.
+void mutate_message(raft::Message& message, std::vector<Entry>& entries, Random& random);
 
 }  // namespace conclave::sim

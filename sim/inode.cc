@@ -37,14 +37,14 @@ void Inode::write(Instant begins, uint64_t offset, ByteView bytes, const WriteFa
 }
 
 void Inode::resize(Instant begins, uint64_t bytes) {
-  const bool is_cut = bytes < cache_size_;
+  const bool is_truncation = bytes < cache_size_;
   set_size(cache_, cache_size_, bytes);
-  operations_.push_back({.begins = begins, .is_resize = true, .is_cut = is_cut, .size = bytes});
+  operations_.push_back({.begins = begins, .is_resize = true, .is_truncation = is_truncation, .size = bytes});
 }
 
 void Inode::sync(Instant completes, bool lie) {
   if (!operations_.empty()) {
-    barriers_.push_back({operations_.size(), completes, lie});
+    pending_syncs_.push_back({operations_.size(), completes, lie});
   } else {
     acknowledged_.assign(sectors_of(platter_size_), true);
   }
@@ -59,7 +59,8 @@ bool Inode::is_pending(uint64_t sector) const {
 
 Sector Inode::visible(uint64_t sector) const {
   Sector content;
-  if (const SectorFault* fault = atlas_.find(sector); fault != nullptr && fault->kind != FaultKind::kUnreadableSector) {
+  if (const SectorFault* fault = fault_overlay_.find(sector);
+      fault != nullptr && fault->kind != FaultKind::kUnreadableSector) {
     return fault->content;
   }
   std::memcpy(content.data(), platter_.data() + sector * kSectorBytes, kSectorBytes);
@@ -68,7 +69,7 @@ Sector Inode::visible(uint64_t sector) const {
 
 void Inode::apply_size(const Operation& operation) {
   set_size(platter_, platter_size_, operation.size);
-  atlas_.clear_from(sectors_of(operation.size));
+  fault_overlay_.clear_from(sectors_of(operation.size));
   const uint64_t sectors = sectors_of(operation.size);
   if (acknowledged_.size() > sectors) acknowledged_.resize(sectors);
 }
@@ -82,31 +83,31 @@ void Inode::put_on_platter(uint64_t sector, const char* content) {
 
 void Inode::apply_sector(const Operation& operation, uint64_t index) {
   const uint64_t sector = operation.first_sector + index;
-  if (sector * kSectorBytes >= platter_size_) return;  // its growth was not kept
+  if (sector * kSectorBytes >= platter_size_) return;  // the resize that added this sector was lost
   const char* content = content_.data() + operation.content + index * kSectorBytes;
   const WriteFault& fault = operation.fault;
   if (fault.kind != FaultKind::kCount && fault.sector == sector) {
     SectorFault stale{.sector = sector, .kind = fault.kind, .content = visible(sector)};
     put_on_platter(sector, content);
-    atlas_.put(stale);
+    fault_overlay_.put(stale);
     if (fault.kind == FaultKind::kMisdirectedWrite && fault.other * kSectorBytes < platter_size_) {
       SectorFault hit{.sector = fault.other, .kind = fault.kind};
       std::memcpy(hit.content.data(), content, kSectorBytes);
-      atlas_.put(hit);
+      fault_overlay_.put(hit);
     }
     return;
   }
   put_on_platter(sector, content);
-  atlas_.clear(sector);
+  fault_overlay_.clear(sector);
 }
 
-void Inode::settle(Instant now) {
-  if (dropped_at_ <= now) before_drop_.reset();
-  if (barriers_.empty()) return;
-  // Not in order of time: a process that died in a call that hangs leaves a barrier later than those of the next
-  // process, and any of them covers all that was written before it.
+void Inode::apply_completed_syncs(Instant now) {
+  if (failed_sync_at_ <= now) before_failed_sync_.reset();
+  if (pending_syncs_.empty()) return;
+  // Barriers are not sorted by time: a hung sync of a dead process can complete after the syncs of its successor. Each
+  // barrier covers everything written before it.
   size_t done = 0;
-  std::erase_if(barriers_, [&](const Barrier& barrier) {
+  std::erase_if(pending_syncs_, [&](const PendingSync& barrier) {
     if (barrier.completes > now) return false;
     if (!barrier.lie) {
       done = std::max(done, barrier.operations);
@@ -123,7 +124,7 @@ void Inode::settle(Instant now) {
     }
     for (uint64_t k = 0; k < operation.sectors; ++k) apply_sector(operation, k);
   }
-  // A sync covers the whole file, what an earlier life left on the platter included.
+  // A sync covers the whole file, including data written by earlier processes.
   if (done > 0) acknowledged_.assign(sectors_of(platter_size_), true);
   erase_front(done);
 }
@@ -131,7 +132,7 @@ void Inode::settle(Instant now) {
 void Inode::erase_front(size_t count) {
   if (count == 0) return;
   operations_.erase(operations_.begin(), operations_.begin() + static_cast<ptrdiff_t>(count));
-  for (Barrier& barrier : barriers_) barrier.operations -= std::min(barrier.operations, count);
+  for (PendingSync& barrier : pending_syncs_) barrier.operations -= std::min(barrier.operations, count);
   size_t first = content_.size();
   for (const Operation& operation : operations_) {
     if (!operation.is_resize) {
@@ -147,13 +148,13 @@ void Inode::erase_front(size_t count) {
 
 void Inode::drop_begun_after(Instant at) {
   while (!operations_.empty() && operations_.back().begins > at) operations_.pop_back();
-  std::erase_if(barriers_, [this](const Barrier& barrier) { return barrier.operations > operations_.size(); });
+  std::erase_if(pending_syncs_, [this](const PendingSync& barrier) { return barrier.operations > operations_.size(); });
 }
 
 Inode::CrashLosses Inode::lose_power(Instant at, CrashChooser& chooser) {
   CrashLosses losses;
-  undo_drop_after(at);
-  settle(at);
+  undo_failed_syncs_after(at);
+  apply_completed_syncs(at);
   drop_begun_after(at);
   const size_t considered = chooser.prefix(operations_.size());
   size_t size_changes = 0;
@@ -163,14 +164,14 @@ Inode::CrashLosses Inode::lose_power(Instant at, CrashChooser& chooser) {
   for (size_t i = 0; i < operations_.size(); ++i) {
     const Operation& operation = operations_[i];
     if (operation.is_resize) {
-      // A lie is about bytes; the file system's own journal of sizes is not lied to.
+      // A lying sync loses only data. Size changes go through the file system's journal and survive.
       if (operation.acknowledged) {
         apply_size(operation);
       } else if (i < considered && sizes_left > 0) {
         --sizes_left;
         apply_size(operation);
       } else {
-        cut_lost = cut_lost || operation.is_cut;
+        cut_lost = cut_lost || operation.is_truncation;
       }
       continue;
     }
@@ -187,63 +188,63 @@ Inode::CrashLosses Inode::lose_power(Instant at, CrashChooser& chooser) {
       }
       if (sector * kSectorBytes >= platter_size_) continue;
       if (operation.acknowledged) {
-        // Pristine is what was promised; what is there is what was there before.
+        // Store the acknowledged bytes as the true content, and overlay the old bytes as a fault.
         const SectorFault stale{.sector = sector, .kind = FaultKind::kLyingSync, .content = visible(sector)};
         put_on_platter(sector, content_.data() + operation.content + k * kSectorBytes);
-        atlas_.put(stale);
+        fault_overlay_.put(stale);
         acknowledged_.resize(std::max<size_t>(acknowledged_.size(), sector + 1));
         acknowledged_[sector] = true;
         ++losses.sectors_lost;
         continue;
       }
       ++losses.sectors_lost;
-      // In a prefix the sector after the last that stayed may be the torn one.
+      // Only operations up to the first one after the surviving prefix can be torn.
       if (i > considered || cut_lost) continue;
       if (const size_t torn = std::min(chooser.torn_bytes(), kSectorBytes); torn > 0) {
         ++losses.sectors_torn;
         SectorFault half{.sector = sector, .kind = FaultKind::kTornWrite, .content = visible(sector)};
         const uint64_t bytes = std::min<uint64_t>(torn, platter_size_ - sector * kSectorBytes);
         std::memcpy(half.content.data(), content_.data() + operation.content + k * kSectorBytes, bytes);
-        atlas_.put(half);
+        fault_overlay_.put(half);
       }
     }
   }
   operations_.clear();
-  barriers_.clear();
+  pending_syncs_.clear();
   content_.clear();
   cache_ = platter_;
   cache_size_ = platter_size_;
   return losses;
 }
 
-// Calls are made at once and take their time afterwards. So what a call did to the platter must be undone if its
-// process turns out to have ended before the call began.
-void Inode::undo_drop_after(Instant at) {
-  while (before_drop_ != nullptr && dropped_at_ > at) {
-    const std::shared_ptr<const Inode> before = before_drop_;
+// Calls take effect immediately but may begin later in simulated time. This undoes the failed syncs that would have
+// begun after the crash at `at`.
+void Inode::undo_failed_syncs_after(Instant at) {
+  while (before_failed_sync_ != nullptr && failed_sync_at_ > at) {
+    const std::shared_ptr<const Inode> before = before_failed_sync_;
     *this = *before;
   }
 }
 
 void Inode::drop_unsynced(Instant begins, CrashChooser& chooser) {
   auto before = std::make_shared<const Inode>(*this);
-  // The cache goes on showing what was written: that is what makes a second sync a lie.
+  // The cache keeps the dropped data, which is why a successful second sync is misleading.
   std::vector<char> shown = cache_;
   const uint64_t shown_size = cache_size_;
   lose_power(Instant::max(), chooser);
-  // The size is the file system's and survives; only pages are dropped.
+  // Only data pages are dropped. The file size survives.
   if (platter_size_ != shown_size) {
-    apply_size({.begins = {}, .is_resize = true, .is_cut = shown_size < platter_size_, .size = shown_size});
+    apply_size({.begins = {}, .is_resize = true, .is_truncation = shown_size < platter_size_, .size = shown_size});
   }
   cache_ = std::move(shown);
   cache_size_ = shown_size;
-  before_drop_ = std::move(before);
-  dropped_at_ = begins;
+  before_failed_sync_ = std::move(before);
+  failed_sync_at_ = begins;
 }
 
 void Inode::lose_process(Instant at) {
-  undo_drop_after(at);
-  settle(at);
+  undo_failed_syncs_after(at);
+  apply_completed_syncs(at);
   if (operations_.empty() || operations_.back().begins <= at) return;
   drop_begun_after(at);
   rebuild_cache();
@@ -262,9 +263,9 @@ void Inode::rebuild_cache() {
   }
 }
 
-void Inode::make_settled() {
+void Inode::mark_all_durable() {
   operations_.clear();
-  barriers_.clear();
+  pending_syncs_.clear();
   content_.clear();
   platter_ = cache_;
   platter_size_ = cache_size_;

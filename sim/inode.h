@@ -1,5 +1,5 @@
-// One simulated file: what the cache shows, what is on the platter, and the operations in between. The parts of SimDisk
-// that are about bytes, without names, time spent or faults drawn. Not used outside the simulated disk.
+// The content of one simulated file: the page cache, the durable bytes (the "platter") and the unsynced operations
+// between them. It is internal to SimDisk, which handles names, timing and fault injection.
 #pragma once
 
 #include <cstddef>
@@ -10,61 +10,61 @@
 
 #include "base/bytes.h"
 #include "base/time.h"
-#include "sim/atlas.h"
+#include "sim/fault_overlay.h"
 
 namespace conclave::sim {
 
-// Decides what a loss of power leaves. choose(n) gives 0..n-1.
+// Chooses which unsynced operations survive a power loss.
 class CrashChooser {
  public:
   virtual ~CrashChooser() = default;
-  // How many of `count` operations in order are considered at all: the rest is gone. 0..count.
+  // Returns how many of `count` ordered operations may survive. The later ones are lost.
   virtual size_t prefix(size_t count) = 0;
-  // Whether one unsynced sector write among those reached the platter.
+  // Returns whether the next unsynced sector write survives.
   virtual bool keep_sector() = 0;
-  // Whether a sector that did not reach it is half written, and how many of its bytes are new: 0 is none.
+  // Returns how many bytes of a lost sector write reached the disk anyway, or 0 if it is not torn.
   virtual size_t torn_bytes() = 0;
 };
 
 // A sector write that goes wrong on its way to the platter.
 struct WriteFault {
-  FaultKind kind = FaultKind::kCount;  // kStaleSector or kMisdirectedWrite; kCount: none
+  FaultKind kind = FaultKind::kCount;  // kStaleSector, kMisdirectedWrite, or kCount for no fault
   uint64_t sector = 0;
-  uint64_t other = 0;  // kMisdirectedWrite: where it went instead
+  uint64_t other = 0;  // for kMisdirectedWrite, the sector that is written instead
 };
 
 class Inode {
  public:
   explicit Inode(uint64_t id) : id_(id) {}
 
-  // Content of the cache.
+  // The file as seen through the page cache.
   [[nodiscard]] uint64_t size() const { return cache_size_; }
   [[nodiscard]] const char* cache() const { return cache_.data(); }
   [[nodiscard]] uint64_t id() const { return id_; }
 
-  // All sizes in bytes; `begins` is when the call that makes it starts.
+  // `begins` is the simulated start time of the disk call.
   void write(Instant begins, uint64_t offset, ByteView bytes, const WriteFault& fault);
   void resize(Instant begins, uint64_t bytes);
-  // All operations so far are on the platter once `completes` has passed. A lie only says so.
+  // Makes all operations so far durable at `completes`. With `lie`, they are only reported as durable.
   void sync(Instant completes, bool lie);
-  // A failed sync, in a call that begins then: the pages count as clean, what reached the platter is up to the chooser,
-  // no later sync covers them.
+  // Simulates a failed sync. `chooser` decides which writes reached the disk. All pages are then marked clean, so a
+  // later sync does not write the rest.
   void drop_unsynced(Instant begins, CrashChooser& chooser);
-  // Carries out what completed by `now`.
-  void settle(Instant now);
+  // Applies the syncs that have completed by `now`.
+  void apply_completed_syncs(Instant now);
 
   struct CrashLosses {
     uint64_t sectors_lost = 0;
     uint64_t sectors_torn = 0;
   };
-  // Loss of power at `at`: operations that begin later never were, completed syncs hold, of the rest any legal subset
-  // stays. Writes keep any subset, changes of size a prefix, and no write survives a cut before it that did not. Cache
-  // is platter afterwards.
+  // Simulates a power loss at `at` and reloads the cache from the platter. Completed syncs hold, and operations that
+  // begin later are discarded. Of the rest, any subset of the writes and a prefix of the resizes survive, but no write
+  // survives if a truncation before it was lost.
   CrashLosses lose_power(Instant at, CrashChooser& chooser);
-  // The process ended at `at`: operations that begin later never were, the cache stays.
+  // Simulates a process crash at `at`. The cache survives, without the operations that begin later.
   void lose_process(Instant at);
-  // Cache and platter are one, all of it acknowledged; for images that are loaded.
-  void make_settled();
+  // Marks the whole content as durable and acknowledged. Used when loading a disk image.
+  void mark_all_durable();
 
   [[nodiscard]] bool has_unsynced() const { return !operations_.empty(); }
   [[nodiscard]] bool is_pending(uint64_t sector) const;
@@ -73,25 +73,25 @@ class Inode {
   [[nodiscard]] bool is_acknowledged(uint64_t sector) const {
     return sector < acknowledged_.size() && acknowledged_[sector];
   }
-  // What the platter gives for a sector, faults included. `sector` is below the platter's size.
+  // Returns a durable sector with its faults applied. The sector must lie within platter_size().
   [[nodiscard]] Sector visible(uint64_t sector) const;
-  FaultAtlas& atlas() { return atlas_; }
-  [[nodiscard]] const FaultAtlas& atlas() const { return atlas_; }
+  FaultOverlay& fault_overlay() { return fault_overlay_; }
+  [[nodiscard]] const FaultOverlay& fault_overlay() const { return fault_overlay_; }
 
  private:
   struct Operation {
     Instant begins;
     bool is_resize = false;
-    bool is_cut = false;
-    bool acknowledged = false;  // a lying sync said it is durable
+    bool is_truncation = false;
+    bool acknowledged = false;  // a lying sync reported this operation as durable
     uint64_t first_sector = 0;
     uint64_t sectors = 0;
-    uint64_t size = 0;   // of a resize
-    size_t content = 0;  // of a write: where its sectors stand in content_
+    uint64_t size = 0;   // for a resize, the new size
+    size_t content = 0;  // for a write, the offset of its sectors in content_
     WriteFault fault{};
   };
-  struct Barrier {
-    size_t operations = 0;  // how many of the list it covers
+  struct PendingSync {
+    size_t operations = 0;  // the number of leading operations that this sync covers
     Instant completes;
     bool lie = false;
   };
@@ -101,23 +101,23 @@ class Inode {
   void put_on_platter(uint64_t sector, const char* content);
   void erase_front(size_t count);
   void drop_begun_after(Instant at);
-  void undo_drop_after(Instant at);
+  void undo_failed_syncs_after(Instant at);
   void rebuild_cache();
   static void set_size(std::vector<char>& image, uint64_t& size, uint64_t wanted);
 
   uint64_t id_;
-  std::vector<char> cache_;  // whole sectors, zeros behind the size
+  std::vector<char> cache_;  // zero-padded to whole sectors
   uint64_t cache_size_ = 0;
   std::vector<char> platter_;
   uint64_t platter_size_ = 0;
   std::vector<Operation> operations_;
   std::string content_;
-  std::vector<Barrier> barriers_;
-  std::vector<bool> acknowledged_;  // per sector: it was once reported durable
-  // As it was before a sync failed, in a call that begins later than now: whoever makes it may end before.
-  std::shared_ptr<const Inode> before_drop_;
-  Instant dropped_at_{};
-  FaultAtlas atlas_;
+  std::vector<PendingSync> pending_syncs_;
+  std::vector<bool> acknowledged_;  // whether each sector was ever reported durable
+  // The state before a failed sync that begins in the future. It is restored if the process crashes before then.
+  std::shared_ptr<const Inode> before_failed_sync_;
+  Instant failed_sync_at_{};
+  FaultOverlay fault_overlay_;
 };
 
 }  // namespace conclave::sim

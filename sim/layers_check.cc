@@ -12,7 +12,7 @@ namespace {
 
 using client::Outcome;
 using keyspace::CommandKind;
-using Kind = LayersCheck::Wish::Kind;
+using Kind = LayersCheck::OperationSpec::Kind;
 
 std::string label(int64_t session) {
   return fmt::format("session {:x}", session);
@@ -20,40 +20,40 @@ std::string label(int64_t session) {
 
 }  // namespace
 
-bool LayersCheck::Operation::is_undone() const {
+bool LayersCheck::Operation::has_failed() const {
   return outcome == Outcome::kRejected || outcome == Outcome::kNotApplied || outcome == Outcome::kCancelled;
 }
 
-bool LayersCheck::Operation::may_act() const {
-  return !is_undone() && outcome != Outcome::kDone;
+bool LayersCheck::Operation::may_take_effect() const {
+  return !has_failed() && outcome != Outcome::kDone;
 }
 
-LayersCheck::LayersCheck(NodeCheck& check, LockCheck& recipes, const Options& options)
+LayersCheck::LayersCheck(NodeCheck& check, LockCheck& etcd_lock_check, const Options& options)
     : check_(check),
-      recipes_(recipes),
+      etcd_lock_check_(etcd_lock_check),
       options_(options),
       leaders_(check, claims_),
       candidates_(check),
       operators_(check) {
   check.add_observer(*this);
-  recipes.set_listener(*this);
+  etcd_lock_check.set_listener(*this);
 }
 
-// --- The history.
+// --- Committed entries
 
-void LayersCheck::on_command(const NodeCheck::Commanded& command) {
+void LayersCheck::on_command(const NodeCheck::AppliedCommand& command) {
   command_ = command;
   revision_before_ = claims_.revision();
   deleted_.clear();
   for (const LeaseId lease : command.leases_started) {
     const auto session = sessions_.find(lease.value());
     if (session == sessions_.end()) continue;
-    // Its opening may arrive twice, and open it anew after it ended: harmless as long as its client does not count on
-    // it.
+    // A duplicate open request may reopen an ended session. That is harmless unless the client had seen the session
+    // open.
     if (session->second.has_ended && session->second.was_opened) {
       check_.violate(fmt::format("{} had ended and was opened again", label(session->first)));
     }
-    session->second.stands = true;
+    session->second.exists = true;
     session->second.expired = false;
   }
   const auto session = sessions_.find(static_cast<int64_t>(command.header.session.value()));
@@ -82,13 +82,13 @@ void LayersCheck::on_record(const NodeCheck::RecordChange& change) {
   if (!is_candidate || !layers::decode(change.value, record)) return;
   const auto value = values_.find(record.value);
   if (value == values_.end()) {
-    check_.violate(fmt::format("'{}' is a candidate's, and nobody campaigns with it", record.value));
+    check_.violate(fmt::format("'{}' is in a candidate record, but no campaign has that value", record.value));
     return;
   }
   const auto [session, number] = value->second;
-  const Wish& wish = sessions_.at(session).operations.at(number).wish;
-  if (wish.kind == Kind::kCampaign && wish.priority == record.priority) return;
-  check_.violate(fmt::format("operation {} of {} is a candidacy with priority {}, and did not ask for that", number,
+  const OperationSpec& spec = sessions_.at(session).operations.at(number).spec;
+  if (spec.kind == Kind::kCampaign && spec.priority == record.priority) return;
+  check_.violate(fmt::format("operation {} of {} is a candidacy with priority {}, which was not requested", number,
                              label(session), record.priority));
 }
 
@@ -109,48 +109,49 @@ void LayersCheck::on_event(int64_t revision, const NodeCheck::Event& event) {
   }
 }
 
-// The operation of the session itself; or a candidate's, which others' commands may elect.
-uint64_t LayersCheck::who_put(const Session& session, int64_t id, const NodeCheck::Event& event) const {
+// Returns the operation that created a claim: the one in the command's header, or a campaign that another command
+// elected.
+uint64_t LayersCheck::find_creating_operation(const Session& session, int64_t id, const NodeCheck::Event& event) const {
   uint64_t by = 0;
   if (static_cast<int64_t>(command_.header.session.value()) == id) {
-    const auto asked = session.asked_as.find(command_.header.sequence);
-    if (asked != session.asked_as.end()) by = asked->second;
+    const auto asked = session.operation_by_sequence.find(command_.header.sequence);
+    if (asked != session.operation_by_sequence.end()) by = asked->second;
   }
   if (const auto value = values_.find(event.value); by == 0 && value != values_.end() && value->second.first == id) {
     by = value->second.second;
   }
   if (by == 0) return 0;
-  const Wish& wish = session.operations.at(by).wish;
-  const bool names_it = std::ranges::find(wish.names, ClaimHistory::name_of(event.key)) != wish.names.end();
-  const bool asks = wish.kind == Kind::kCampaign ? wish.value == event.value : wish.kind == Kind::kAcquire;
-  return names_it && asks ? by : 0;
+  const OperationSpec& spec = session.operations.at(by).spec;
+  const bool names_it = std::ranges::find(spec.names, ClaimHistory::name_of(event.key)) != spec.names.end();
+  const bool creates_claim = spec.kind == Kind::kCampaign ? spec.value == event.value : spec.kind == Kind::kAcquire;
+  return names_it && creates_claim ? by : 0;
 }
 
-// Its client asked for it, and was not told that it will not happen.
+// Checks that the client requested the claim and has not been told that the request failed.
 void LayersCheck::on_claim_put(Session& session, int64_t id, int64_t revision, const NodeCheck::Event& event,
                                bool tail) {
-  const uint64_t by = who_put(session, id, event);
-  if (by == 0 || !session.operations.at(by).may_act()) {
+  const uint64_t by = find_creating_operation(session, id, event);
+  if (by == 0 || !session.operations.at(by).may_take_effect()) {
     check_.violate(
-        fmt::format("{} was put at revision {}, and {} asks for no such claim", event.key, revision, label(id)));
+        fmt::format("{} was put at revision {}, and {} did not request that claim", event.key, revision, label(id)));
     return;
   }
-  if (tail && session.operations.at(by).wish.try_once) {
+  if (tail && session.operations.at(by).spec.try_once) {
     check_.violate(
-        fmt::format("{} was put at revision {} by one that tries, and does not hold its name", event.key, revision));
+        fmt::format("{} was put at revision {} by a try-lock that did not get the lock", event.key, revision));
   }
   origins_[event.key] = {.session = id, .operation = by, .token = revision};
 }
 
 void LayersCheck::on_claim_deleted(int64_t id, const std::string& name, const std::string& key, int64_t token) {
   const keyspace::CommandHeader& header = command_.header;
-  const bool by_hand = !header.session.is_set() && header.term.value() == 0;
-  if (by_hand) disowned_.insert({name, token});
-  check_taken_back(id, key, token, by_hand);
+  const bool manually = !header.session.is_set() && header.term.value() == 0;
+  if (manually) forcibly_removed_.insert({name, token});
+  check_withdrawal(id, key, token, manually);
   const auto delay = delays_.find({name, token});
   if (delay != delays_.end()) {
-    if (!by_hand && !options_.clocks_lie && command_.now < delay->second) {
-      check_.violate(fmt::format("{} is held back, and was free {} us too early", name,
+    if (!manually && !options_.unbounded_clock_drift && command_.now < delay->second) {
+      check_.violate(fmt::format("{} has a lock delay, but was freed {} us too early", name,
                                  (delay->second - command_.now).count() / 1000));
     }
     delays_.erase(delay);
@@ -161,24 +162,24 @@ void LayersCheck::on_claim_deleted(int64_t id, const std::string& name, const st
   bool delayed = false;
   if (owned && origin != origins_.end() && origin->second.token == token) {
     const Session& session = sessions_.at(id);
-    delayed = session.operations.at(origin->second.operation).wish.lock_delay > Duration() &&
-              session.believed.contains({name, token});
+    delayed = session.operations.at(origin->second.operation).spec.lock_delay > Duration() &&
+              session.relied_on_claims.contains({name, token});
   }
-  deleted_.emplace(id, Deleted{.name = name, .delayed = delayed});
+  deleted_.emplace(id, DeletedClaim{.name = name, .delayed = delayed});
 }
 
-// A server takes back what nobody waits for any more; never what was granted as a whole, unless it is to be forced.
-void LayersCheck::check_taken_back(int64_t id, const std::string& key, int64_t token, bool by_hand) {
+// A server may withdraw an abandoned claim, but never a fully granted one unless an operator forces it.
+void LayersCheck::check_withdrawal(int64_t id, const std::string& key, int64_t token, bool manually) {
   const auto origin = origins_.find(key);
-  if (!by_hand || command_.header.kind != CommandKind::kInternal || origin == origins_.end() ||
-      origin->second.token != token || operators_.is_force_asked(ClaimHistory::name_of(key), token)) {
+  if (!manually || command_.header.kind != CommandKind::kInternal || origin == origins_.end() ||
+      origin->second.token != token || operators_.is_force_requested(ClaimHistory::name_of(key), token)) {
     return;
   }
   const Operation& operation = sessions_.at(id).operations.at(origin->second.operation);
-  const bool waited = std::ranges::any_of(operation.wish.names, [&](const std::string& name) {
+  const bool waited = std::ranges::any_of(operation.spec.names, [&](const std::string& name) {
     return !claims_.holds_at(ClaimHistory::key_of(name, id), revision_before_);
   });
-  if (!waited) check_.violate(fmt::format("{} was granted, and a server took it back", key));
+  if (!waited) check_.violate(fmt::format("{} was granted, but a server withdrew it", key));
 }
 
 void LayersCheck::check_value(const NodeCheck::Event& event) {
@@ -186,7 +187,7 @@ void LayersCheck::check_value(const NodeCheck::Event& event) {
   if (value == values_.end()) return;
   const auto [session, number] = value->second;
   Operation& operation = sessions_.at(session).operations.at(number);
-  if (operation.is_undone()) {
+  if (operation.has_failed()) {
     check_.violate(fmt::format("'{}' was written to {}, and {} had been told that operation {} was not done",
                                event.value, event.key, label(session), number));
   }
@@ -194,56 +195,56 @@ void LayersCheck::check_value(const NodeCheck::Event& event) {
 }
 
 void LayersCheck::on_lease_ended(LeaseId lease, bool by_time) {
-  // Who is killed ends as if its time were over, but it is not, and no lock is held back.
+  // A kill uses the expiry command, but does not count as an expiry and starts no lock delay.
   const bool expired = by_time && !operators_.is_kill();
   const int64_t id = lease.value();
   const auto found = sessions_.find(id);
   if (found == sessions_.end()) return;
   Session& session = found->second;
-  session.stands = false;
+  session.exists = false;
   session.has_ended = true;
   session.ended_at = claims_.revision();
   session.expired = expired;
-  if (expired && !options_.clocks_lie && session.mind != nullptr && session.mind->is_safe()) {
-    check_.violate(fmt::format("{} ended by its time while its client counts on it", label(id)));
+  if (expired && !options_.unbounded_clock_drift && session.client_view != nullptr && session.client_view->is_safe()) {
+    check_.violate(fmt::format("{} expired while its client relies on it", label(id)));
   }
   if (expired) {
     const auto [first, last] = deleted_.equal_range(id);
     for (auto deleted = first; deleted != last; ++deleted) {
       if (!deleted->second.delayed) continue;
       check_.violate(
-          fmt::format("{} ended by its time and owned {}, which was not held back", label(id), deleted->second.name));
+          fmt::format("{} expired and owned {}, whose lock delay was not applied", label(id), deleted->second.name));
     }
   }
   for (const std::string& key : claims_.keys_at(id, INT64_MAX - 1)) {
     const std::string name = ClaimHistory::name_of(key);
     const auto origin = origins_.find(key);
     const bool known = origin != origins_.end() && origin->second.token == claims_.token_of(key);
-    const Duration delay = known ? session.operations.at(origin->second.operation).wish.lock_delay : Duration();
+    const Duration delay = known ? session.operations.at(origin->second.operation).spec.lock_delay : Duration();
     const bool owned = claims_.holds_at(key, revision_before_);
     if (!expired || !owned || delay == Duration() || claims_.lease_of(key) == lease) {
       check_.violate(fmt::format("{} ended and left {} behind", label(id), key));
       continue;
     }
-    ++held_back_count_;
+    ++delayed_lock_count_;
     delays_[{name, claims_.token_of(key)}] = command_.now + delay;
   }
 }
 
-// --- What clients do.
+// --- Client requests
 
-void LayersCheck::note_session(int64_t session, const Mind& mind) {
-  sessions_[session].mind = &mind;
+void LayersCheck::note_session(int64_t session, const ClientView& client_view) {
+  sessions_[session].client_view = &client_view;
 }
 
 void LayersCheck::note_renamed(int64_t id, int64_t renamed) {
   auto session = sessions_.extract(id);
   session.key() = renamed;
-  // What was opened under the other number ends by its time, and nobody has anything by it.
-  session.mapped().stands = false;
+  // A session opened under the old id owns nothing and simply expires.
+  session.mapped().exists = false;
   session.mapped().has_ended = false;
-  if (session.mapped().was_opened || !session.mapped().asked_as.empty()) {
-    check_.violate(fmt::format("{} was opened, and is asked for as {:x}", label(id), renamed));
+  if (session.mapped().was_opened || !session.mapped().operation_by_sequence.empty()) {
+    check_.violate(fmt::format("{} was opened, but is being reopened as {:x}", label(id), renamed));
   }
   sessions_.insert(std::move(session));
   for (auto& [value, by] : values_) {
@@ -254,20 +255,20 @@ void LayersCheck::note_renamed(int64_t id, int64_t renamed) {
 
 void LayersCheck::note_forgotten(int64_t id) {
   Session& session = sessions_.at(id);
-  session.mind = nullptr;
+  session.client_view = nullptr;
   session.was_ended = true;
   session.was_opened = false;
   for (const auto& [name, token] : session.held) holders_[name].erase(id);
   session.held.clear();
-  leaders_.note_gone(id);
+  leaders_.note_reported_gone(id);
 }
 
-void LayersCheck::note_asked(int64_t id, uint64_t number, const Wish& wish) {
+void LayersCheck::note_requested(int64_t id, uint64_t number, const OperationSpec& spec) {
   Session& session = sessions_.at(id);
-  session.operations[number] = {.wish = wish};
-  if (!wish.value.empty()) values_[wish.value] = {id, number};
-  if (wish.kind != Kind::kRelease && wish.kind != Kind::kTransfer) return;
-  for (const std::string& name : wish.names) {
+  session.operations[number] = {.spec = spec};
+  if (!spec.value.empty()) values_[spec.value] = {id, number};
+  if (spec.kind != Kind::kRelease && spec.kind != Kind::kTransfer) return;
+  for (const std::string& name : spec.names) {
     session.held.erase(name);
     holders_[name].erase(id);
   }
@@ -275,88 +276,91 @@ void LayersCheck::note_asked(int64_t id, uint64_t number, const Wish& wish) {
 
 void LayersCheck::note_request(int64_t id, const v1::SessionRequest& request) {
   Session& session = sessions_.at(id);
-  if (request.has_attach()) session.attach_floors.push_back(told_revision_);
+  if (request.has_attach()) session.min_attach_revisions.push_back(highest_reported_revision_);
   if (request.has_transfer()) session.transfers.insert(request.sequence());
   if (!request.has_acquire() && !request.has_campaign() && !request.has_cancel()) return;
   if (!request.cancel().member().empty()) return;
-  // The stream may have broken before what is cancelled was sent: it has its sequence all the same.
+  // A cancelled operation has a sequence number even if the stream broke before it was sent.
   const uint64_t sequence = request.has_cancel() ? request.cancel().operation() : request.sequence();
-  if (session.asked_as.contains(sequence)) return;
+  if (session.operation_by_sequence.contains(sequence)) return;
   const auto& asked = request.has_cancel() ? request.cancel().names() : request.acquire().names();
   std::vector<std::string> names(asked.begin(), asked.end());
   if (request.has_campaign()) names = {request.campaign().name()};
-  // Operations on one name get their sequences in the order of their numbers.
+  // Operations on the same name get sequence numbers in the order of their ids.
   for (auto& [number, operation] : session.operations) {
-    const bool acquires = operation.wish.kind == Kind::kAcquire;
-    const bool campaigns = operation.wish.kind == Kind::kCampaign;
-    // What is taken back may be so for longer than its client waits to be told.
-    const bool is_told = operation.outcome && (!request.has_cancel() || operation.outcome != Outcome::kUnknown);
-    if (operation.sent || is_told || (!acquires && !campaigns) || operation.wish.names != names) continue;
+    const bool acquires = operation.spec.kind == Kind::kAcquire;
+    const bool campaigns = operation.spec.kind == Kind::kCampaign;
+    // A cancellation may still be sent after the operation has ended with an unknown outcome.
+    const bool is_caught_up = operation.outcome && (!request.has_cancel() || operation.outcome != Outcome::kUnknown);
+    if (operation.sent || is_caught_up || (!acquires && !campaigns) || operation.spec.names != names) continue;
     if (request.has_acquire() && !acquires) continue;
-    if (request.has_campaign() && (!campaigns || operation.wish.value != request.campaign().value())) continue;
+    if (request.has_campaign() && (!campaigns || operation.spec.value != request.campaign().value())) continue;
     operation.sent = true;
-    session.asked_as[sequence] = number;
+    session.operation_by_sequence[sequence] = number;
     return;
   }
-  check_.violate(fmt::format("{} asks as {} for what nobody wants", label(id), sequence));
+  check_.violate(fmt::format("{} sent sequence {} for an unknown operation", label(id), sequence));
 }
 
-// --- What they are told.
+// --- Responses to clients
 
 void LayersCheck::note_response(int64_t id, const v1::SessionResponse& response) {
   const int64_t revision = response.place().revision();
-  check_stood(id, response);
+  check_session_existed(id, response);
   if (response.has_claimed()) {
     for (const v1::ClaimState& claim : response.claimed().claims()) {
-      if (claim.token() != 0) check_told(id, claim.name(), claim.token(), claim.granted(), revision);
+      if (claim.token() != 0) check_reported_claim(id, claim.name(), claim.token(), claim.granted(), revision);
     }
   } else if (response.has_granted()) {
-    check_told(id, response.granted().name(), response.granted().token(), true, revision);
+    check_reported_claim(id, response.granted().name(), response.granted().token(), true, revision);
   } else if (response.has_opened()) {
     sessions_.at(id).was_opened = true;
   } else if (response.has_attached()) {
     check_attached(id, response.attached(), revision);
   } else if (response.has_lost()) {
     const v1::Lost& lost = response.lost();
-    // Without a token it is a candidacy.
+    // A zero token means that a candidacy was lost, not a claim.
     if (lost.token() != 0 && claims_.token_at(ClaimHistory::key_of(lost.name(), id), revision) == lost.token()) {
-      check_.violate(fmt::format("{} was told at revision {} that it lost {} with token {}, which stands", label(id),
-                                 revision, lost.name(), lost.token()));
+      check_.violate(fmt::format("{} was told at revision {} that it lost {} with token {}, which still exists",
+                                 label(id), revision, lost.name(), lost.token()));
     }
   } else if (response.has_ended()) {
     const auto reason = response.ended().reason();
     const bool goes_on = reason == v1::SessionEnded::TAKEN_OVER || reason == v1::SessionEnded::MOVED;
-    if (!goes_on) check_ended_told(id, v1::SessionEnded::Reason_Name(reason));
+    if (!goes_on) check_reported_end(id, v1::SessionEnded::Reason_Name(reason));
   } else if (response.has_error() && response.error().reason() == "SESSION_EXPIRED") {
-    check_ended_told(id, response.error().reason());
+    check_reported_end(id, response.error().reason());
   }
-  told_revision_ = std::max(told_revision_, revision);
+  highest_reported_revision_ = std::max(highest_reported_revision_, revision);
 }
 
-// Of a state that is newer than its end nothing is told but that.
-void LayersCheck::check_stood(int64_t id, const v1::SessionResponse& response) const {
-  const bool stands =
+// A response at a revision after the session's end must not treat the session as alive.
+void LayersCheck::check_session_existed(int64_t id, const v1::SessionResponse& response) const {
+  const bool exists =
       response.has_opened() || response.has_attached() || response.has_claimed() || response.has_granted();
   const Session& session = sessions_.at(id);
-  if (!stands || session.stands || !session.has_ended || response.place().revision() <= session.ended_at) return;
+  if (!exists || session.exists || !session.has_ended || response.place().revision() <= session.ended_at) return;
   check_.violate(fmt::format("{} had ended at revision {}, and was told at {}: {}", label(id), session.ended_at,
                              response.place().revision(), response.ShortDebugString()));
 }
 
-// Its end may be proposed and not applied yet, so that its time is over.
-void LayersCheck::note_gone(int64_t id) {
+// The session may still exist, with its expiry proposed but not applied. Its client must no longer rely on it then.
+void LayersCheck::note_reported_gone(int64_t id) {
   const Session& session = sessions_.at(id);
-  if (options_.clocks_lie || !session.stands || session.mind == nullptr || !session.mind->is_safe()) return;
-  check_.violate(fmt::format("{} was told that it is gone, and stands, and its client counts on it", label(id)));
+  if (options_.unbounded_clock_drift || !session.exists || session.client_view == nullptr ||
+      !session.client_view->is_safe())
+    return;
+  check_.violate(fmt::format("{} was told that it is gone, but it exists and its client relies on it", label(id)));
 }
 
-void LayersCheck::check_ended_told(int64_t id, const std::string& how) {
+void LayersCheck::check_reported_end(int64_t id, const std::string& how) {
   const Session& session = sessions_.at(id);
-  if (session.stands && !session.has_ended)
-    check_.violate(fmt::format("{} was told that it ended ({}), and stands", label(id), how));
+  if (session.exists && !session.has_ended)
+    check_.violate(fmt::format("{} was told that it ended ({}), but it still exists", label(id), how));
 }
 
-void LayersCheck::check_told(int64_t id, const std::string& name, int64_t token, bool granted, int64_t revision) {
+void LayersCheck::check_reported_claim(int64_t id, const std::string& name, int64_t token, bool granted,
+                                       int64_t revision) {
   const std::string key = ClaimHistory::key_of(name, id);
   if (claims_.token_at(key, revision) != token) {
     check_.violate(fmt::format("{} was told at revision {} that its claim on {} has token {}, and it was {}", label(id),
@@ -364,7 +368,7 @@ void LayersCheck::check_told(int64_t id, const std::string& name, int64_t token,
     return;
   }
   const ClaimHistory::Owner owner = claims_.owner_at(name, revision);
-  // Of a name that several hold, who else does may be told later.
+  // For a shared lock, the grant may be reported late to any holder but the oldest.
   if (granted ? !claims_.holds_at(key, revision) : owner.key == key) {
     check_.violate(fmt::format("{} was told at revision {} that {} with token {} is {}, and the oldest was '{}' of {}",
                                label(id), revision, name, token, granted ? "granted" : "not granted", owner.key,
@@ -372,15 +376,15 @@ void LayersCheck::check_told(int64_t id, const std::string& name, int64_t token,
   }
 }
 
-// All that it owned then, and no other.
+// Checks that an attach response lists exactly the claims that the session had at `revision`.
 void LayersCheck::check_attached(int64_t id, const v1::SessionAttached& attached, int64_t revision) {
   Session& session = sessions_.at(id);
-  if (!session.attach_floors.empty()) {
-    const int64_t floor = session.attach_floors.front();
-    session.attach_floors.pop_front();
+  if (!session.min_attach_revisions.empty()) {
+    const int64_t floor = session.min_attach_revisions.front();
+    session.min_attach_revisions.pop_front();
     if (revision < floor) {
-      check_.violate(fmt::format("{} was attached at revision {}, and {} had been told before it asked", label(id),
-                                 revision, floor));
+      check_.violate(fmt::format("{} was attached at revision {}, and {} had been reported before the request",
+                                 label(id), revision, floor));
     }
   }
   session.attached_at = revision;
@@ -388,17 +392,17 @@ void LayersCheck::check_attached(int64_t id, const v1::SessionAttached& attached
   for (const v1::Claim& claim : attached.claims()) {
     if (claim.token() == 0) continue;
     told.insert(ClaimHistory::key_of(claim.name(), id));
-    check_told(id, claim.name(), claim.token(), claim.granted(), revision);
+    check_reported_claim(id, claim.name(), claim.token(), claim.granted(), revision);
   }
   for (const std::string& key : claims_.keys_at(id, revision)) {
-    // What is held back is its own no more.
+    // A claim in its lock delay has moved to another lease and no longer belongs to the session.
     if (!told.contains(key) && claims_.lease_of(key) == LeaseId(id)) {
       check_.violate(fmt::format("{} was attached at revision {} and not told of {}", label(id), revision, key));
     }
   }
 }
 
-void LayersCheck::note_told(int64_t id, const client::SessionEvent& event, Instant now) {
+void LayersCheck::note_received(int64_t id, const client::SessionEvent& event, Instant now) {
   Session& session = sessions_.at(id);
   if (const auto* state = std::get_if<client::StateChanged>(&event)) {
     const bool is_final =
@@ -419,7 +423,7 @@ void LayersCheck::note_told(int64_t id, const client::SessionEvent& event, Insta
     holders_[lost->name].erase(id);
     operators_.check_lost(id, *lost);
   } else if (const auto* wanted = std::get_if<client::ReleaseWanted>(&event)) {
-    operators_.check_wanted(id, *wanted);
+    operators_.check_release_request(id, *wanted);
   } else if (const auto* seen = std::get_if<client::LeaderSeen>(&event)) {
     leaders_.note_seen(id, *seen);
   }
@@ -429,39 +433,39 @@ void LayersCheck::on_ended(int64_t id, const client::OperationEnded& ended, Inst
   Session& session = sessions_.at(id);
   const auto found = session.operations.find(ended.operation);
   if (found == session.operations.end() || found->second.outcome) {
-    check_.violate(fmt::format("operation {} of {} ended and was not under way", ended.operation, label(id)));
+    check_.violate(fmt::format("operation {} of {} ended without being in flight", ended.operation, label(id)));
     return;
   }
   Operation& operation = found->second;
   operation.outcome = ended.outcome;
-  const Wish& wish = operation.wish;
-  if (wish.kind == Kind::kMember) return;
-  if (wish.kind == Kind::kTransfer && ended.outcome != Outcome::kDone && !session.was_ended) {
-    session.held[wish.names.front()] = wish.token;
-    holders_[wish.names.front()].insert(id);
+  const OperationSpec& spec = operation.spec;
+  if (spec.kind == Kind::kMember) return;
+  if (spec.kind == Kind::kTransfer && ended.outcome != Outcome::kDone && !session.was_ended) {
+    session.held[spec.names.front()] = spec.token;
+    holders_[spec.names.front()].insert(id);
   }
-  if (operation.is_undone()) {
-    if (wish.asks()) check_nothing_left(id, ended.operation, operation);
+  if (operation.has_failed()) {
+    if (spec.creates_claim()) check_nothing_left(id, ended.operation, operation);
     if (operation.written && ended.outcome != Outcome::kCancelled) {
       check_.violate(fmt::format("operation {} of {} was {}, and '{}' is written", ended.operation, label(id),
-                                 client::to_string(ended.outcome), wish.value));
+                                 client::to_string(ended.outcome), spec.value));
     }
     return;
   }
   if (ended.outcome != Outcome::kDone) return;
-  if (wish.asks()) {
-    if (ended.claims.size() != wish.names.size()) {
+  if (spec.creates_claim()) {
+    if (ended.claims.size() != spec.names.size()) {
       check_.violate(fmt::format("operation {} of {} is done with {} of {} names", ended.operation, label(id),
-                                 ended.claims.size(), wish.names.size()));
+                                 ended.claims.size(), spec.names.size()));
     }
     for (const client::HeldClaim& claim : ended.claims) on_granted(id, claim, now);
-  } else if (wish.kind != Kind::kProclaim) {
-    for (const std::string& name : wish.names) {
-      if (claims_.token_of(ClaimHistory::key_of(name, id)) != wish.token) continue;
-      check_.violate(fmt::format("{} released {} with token {}, which stands", label(id), name, wish.token));
+  } else if (spec.kind != Kind::kProclaim) {
+    for (const std::string& name : spec.names) {
+      if (claims_.token_of(ClaimHistory::key_of(name, id)) != spec.token) continue;
+      check_.violate(fmt::format("{} released {} with token {}, which still exists", label(id), name, spec.token));
     }
   } else if (!operation.written) {
-    check_.violate(fmt::format("{} proclaimed '{}', which is not written", label(id), wish.value));
+    check_.violate(fmt::format("{} proclaimed '{}', which is not written", label(id), spec.value));
   }
 }
 
@@ -473,131 +477,133 @@ void LayersCheck::on_granted(int64_t id, const client::HeldClaim& claim, Instant
   }
   session.held[claim.name] = claim.token;
   holders_[claim.name].insert(id);
-  if (believes(session, claim.name, claim.token)) {
-    session.believed.emplace(claim.name, claim.token);
-    check_grows(claim.name, claim.token, label(id), at_once_of(claim.name, id) == 1);
-    check_alone(claim.name, id, claim.token, now);
+  if (believes_it_holds(session, claim.name, claim.token)) {
+    session.relied_on_claims.emplace(claim.name, claim.token);
+    check_token_increases(claim.name, claim.token, label(id), max_holders_of(claim.name, id) == 1);
+    check_mutual_exclusion(claim.name, id, claim.token, now);
   }
 }
 
 void LayersCheck::check_nothing_left(int64_t id, uint64_t number, const Operation& operation) {
-  for (const std::string& name : operation.wish.names) {
+  for (const std::string& name : operation.spec.names) {
     const std::string key = ClaimHistory::key_of(name, id);
     const auto origin = origins_.find(key);
     if (origin == origins_.end() || origin->second.operation != number) continue;
     if (claims_.token_of(key) != origin->second.token) continue;
-    // It was granted, and its session lost, before it was taken back.
+    // The claim is in its lock delay: it was granted and its session expired before it could be withdrawn.
     if (delays_.contains({name, origin->second.token})) continue;
-    check_.violate(fmt::format("operation {} of {} was {}, and {} stands", number, label(id),
+    check_.violate(fmt::format("operation {} of {} was {}, and {} still exists", number, label(id),
                                client::to_string(*operation.outcome), key));
   }
 }
 
-// --- What they believe.
+// --- Client beliefs
 
-bool LayersCheck::believes(const Session& session, const std::string& name, int64_t token) const {
-  return !options_.clocks_lie && session.mind != nullptr && session.mind->is_safe() &&
-         session.mind->holds(name, token) && !is_disowned(name, token);
+bool LayersCheck::believes_it_holds(const Session& session, const std::string& name, int64_t token) const {
+  return !options_.unbounded_clock_drift && session.client_view != nullptr && session.client_view->is_safe() &&
+         session.client_view->holds(name, token) && !was_forcibly_removed(name, token);
 }
 
-// An exclusive holder's token is above all before it; a shared one's, above those of exclusive holders.
-void LayersCheck::check_grows(const std::string& name, int64_t token, const std::string& who, bool alone) {
-  Newest& newest = newest_[name];
-  const int64_t mark = alone ? newest.token : newest.alone;
-  if (token < mark || (token == newest.token && who != newest.who)) {
-    check_.violate(
-        fmt::format("{} was given to {} with token {} after {} had {}", name, who, token, newest.who, newest.token));
+// An exclusive holder's token must exceed all earlier tokens. A shared holder's must exceed those of exclusive holders.
+void LayersCheck::check_token_increases(const std::string& name, int64_t token, const std::string& holder_label,
+                                        bool exclusive) {
+  HighestTokens& newest = highest_tokens_[name];
+  const int64_t mark = exclusive ? newest.token : newest.exclusive;
+  if (token < mark || (token == newest.token && holder_label != newest.holder_label)) {
+    check_.violate(fmt::format("{} was given to {} with token {} after {} had {}", name, holder_label, token,
+                               newest.holder_label, newest.token));
   }
-  if (token > newest.token) newest = {.token = token, .who = who, .alone = newest.alone};
-  if (alone) newest.alone = std::max(newest.alone, token);
+  if (token > newest.token) newest = {.token = token, .holder_label = holder_label, .exclusive = newest.exclusive};
+  if (exclusive) newest.exclusive = std::max(newest.exclusive, token);
 }
 
-void LayersCheck::check_alone(const std::string& name, int64_t id, int64_t token, Instant now) {
-  uint32_t least = at_once_of(name, id);
+void LayersCheck::check_mutual_exclusion(const std::string& name, int64_t id, int64_t token, Instant now) {
+  uint32_t least = max_holders_of(name, id);
   uint32_t together = 1;
   for (const int64_t other : holders_[name]) {
     if (other == id) continue;
     const Session& session = sessions_.at(other);
-    if (!believes(session, name, session.held.at(name))) continue;
-    least = std::min(least, at_once_of(name, other));
+    if (!believes_it_holds(session, name, session.held.at(name))) continue;
+    least = std::min(least, max_holders_of(name, other));
     if (++together <= least) continue;
-    check_.violate(fmt::format("{} is held by {} with token {} and by {} with token {} at once, and {} may", name,
-                               label(other), session.held.at(name), label(id), token, least));
+    check_.violate(fmt::format("{} is held by {} with token {} and by {} with token {} at once, but the limit is {}",
+                               name, label(other), session.held.at(name), label(id), token, least));
   }
-  for (const LeaseId lease : recipes_.who_trusts(name, now)) {
+  for (const LeaseId lease : etcd_lock_check_.current_holders(name, now)) {
     check_.violate(
         fmt::format("{} is held under lease {} and by {} with token {} at once", name, lease, label(id), token));
   }
 }
 
-void LayersCheck::on_trusted(const std::string& name, LeaseId lease, int64_t token) {
-  if (options_.clocks_lie) return;
-  check_grows(name, token, fmt::format("lease {}", lease), true);
+void LayersCheck::on_lock_held(const std::string& name, LeaseId lease, int64_t token) {
+  if (options_.unbounded_clock_drift) return;
+  check_token_increases(name, token, fmt::format("lease {}", lease), true);
   for (const int64_t other : holders_[name]) {
     const Session& session = sessions_.at(other);
-    if (!believes(session, name, session.held.at(name))) continue;
+    if (!believes_it_holds(session, name, session.held.at(name))) continue;
     check_.violate(fmt::format("{} is held by {} with token {} and under lease {} at once", name, label(other),
                                session.held.at(name), lease));
   }
 }
 
-void LayersCheck::note_believes(int64_t id, Instant now) {
+void LayersCheck::check_client_beliefs(int64_t id, Instant now) {
   Session& session = sessions_.at(id);
-  check_shown(id, session);
-  if (options_.clocks_lie || session.mind == nullptr || !session.mind->is_safe()) return;
-  if (session.expired) check_.violate(fmt::format("{} ended by its time, and its client counts on it", label(id)));
+  check_claims_after_attach(id, session);
+  if (options_.unbounded_clock_drift || session.client_view == nullptr || !session.client_view->is_safe()) return;
+  if (session.expired) check_.violate(fmt::format("{} expired, and its client relies on it", label(id)));
   for (const auto& [name, token] : session.held) {
-    if (!believes(session, name, token)) continue;
-    session.believed.emplace(name, token);
-    check_alone(name, id, token, now);
+    if (!believes_it_holds(session, name, token)) continue;
+    session.relied_on_claims.emplace(name, token);
+    check_mutual_exclusion(name, id, token, now);
   }
 }
 
-// What was lost before it was shown all it owns, its client holds no more.
-void LayersCheck::check_shown(int64_t id, Session& session) {
+// After an attach response, the client must not believe that it holds a claim that was lost before it.
+void LayersCheck::check_claims_after_attach(int64_t id, Session& session) {
   const int64_t revision = std::exchange(session.attached_at, 0);
-  if (revision == 0 || session.mind == nullptr) return;
+  if (revision == 0 || session.client_view == nullptr) return;
   for (const auto& [name, token] : session.held) {
     const bool stood = token > revision || claims_.token_at(ClaimHistory::key_of(name, id), revision) == token;
-    if (stood || !session.mind->holds(name, token)) continue;
-    check_.violate(fmt::format("{} was attached at revision {}, and counts on {} with token {}, which was gone",
+    if (stood || !session.client_view->holds(name, token)) continue;
+    check_.violate(fmt::format("{} was attached at revision {}, and relies on {} with token {}, which was gone",
                                label(id), revision, name, token));
   }
 }
 
-// --- What operators are told.
+// --- Responses to operators
 
 void LayersCheck::note_killed(int64_t id) {
   const auto session = sessions_.find(id);
-  if (session == sessions_.end() || !session->second.stands || !session->second.was_opened) return;
-  check_.violate(fmt::format("whoever killed {} was told that it is done, and it stands", label(id)));
+  if (session == sessions_.end() || !session->second.exists || !session->second.was_opened) return;
+  check_.violate(fmt::format("the operator who killed {} got a success response, but it still exists", label(id)));
 }
 
 void LayersCheck::note_forced(const std::string& key, int64_t token) {
   if (claims_.token_of(key) != token) return;
-  check_.violate(fmt::format("whoever forced {} with token {} was told that it is done, and it stands", key, token));
+  check_.violate(fmt::format(
+      "the operator who force-released {} with token {} got a success response, but it still exists", key, token));
 }
 
-// --- The end.
+// --- End-of-run checks
 
-std::string LayersCheck::who_is_not_told() const {
+std::string LayersCheck::describe_unnotified_client() const {
   for (const auto& [id, session] : sessions_) {
-    if (session.mind == nullptr || !session.was_opened || session.stands || session.was_ended) continue;
+    if (session.client_view == nullptr || !session.was_opened || session.exists || session.was_ended) continue;
     return label(id) + " has ended, and its client does not know";
   }
   return {};
 }
 
-std::string LayersCheck::what_is_open() const {
+std::string LayersCheck::describe_unfinished_work() const {
   if (!records_.empty()) return fmt::format("record {} is left", *records_.begin());
   for (const auto& [id, session] : sessions_) {
-    if (session.stands) return label(id) + " stands";
-    if (session.mind == nullptr) continue;
+    if (session.exists) return label(id) + " stands";
+    if (session.client_view == nullptr) continue;
     for (const auto& [number, operation] : session.operations) {
       if (!operation.outcome) return fmt::format("operation {} of {} has not ended", number, label(id));
     }
   }
-  return leaders_.who_is_behind();
+  return leaders_.describe_lagging_observer();
 }
 
 }  // namespace conclave::sim

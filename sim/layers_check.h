@@ -1,20 +1,16 @@
-// LayersCheck: what must hold of sessions, locks and elections as clients use them (sim/session_clients.h). It
-// follows the one history, and judges what clients are told and what they believe:
+// Checks sessions, locks and elections (sim/session_clients.h). It compares the responses and beliefs of clients with
+// the committed history, and reports violations of these rules to NodeCheck:
 //
-//   what a server says at a place (session.proto) was so at that place: a grant, a loss, all that a session owns, an
-//     end;
-//   by real time no more believe that they hold one name than each of them lets, clients of etcd's recipe included, and
-//     tokens grow from one to the next, as a resource sees it that keeps two marks: the highest token of all, and the
-//     highest of who holds alone; but after a claim was deleted by hand;
-//   a claim is put only by an operation that was asked for and not yet told as not done, and of one that was nothing is
-//     left; one that tries has nobody before it; each sequence of a session changes the history at most once;
-//   a session does not end by its time while its client counts on it, and nothing of it outlives it, but a lock that is
-//     held back for its owner's delay, which nobody gets before that is over;
-//   what an operator ends by decision ends so at any time, and its client learns of it when it is attached again
-//     (operator_check.h);
-//   the best candidate is elected (candidate_check.h), and observers see every leader and vacancy (leader_check.h).
-//
-// Told what happens, it only compares; violations go to NodeCheck, whose run this is.
+// - Every grant, loss, list of claims and session end that a server reports was true at the stated revision.
+// - At any real time, a lock has no more believing holders than each of them allows, counting clients of etcd's recipe.
+//   Fencing tokens increase: an exclusive holder's exceeds all earlier ones, and a shared holder's exceeds those of
+//   earlier exclusive holders. Manually deleted claims are exempt.
+// - A claim is created only by a requested operation that has not been reported as failed, and a failed operation
+//   leaves nothing behind. A try-lock never queues. Each sequence number changes the state at most once.
+// - A session does not expire while its client relies on it. Nothing outlives the session except a lock in its lock
+//   delay, which nobody can acquire until the delay ends.
+// - An operator may end a session or claim at any time, and the client learns of it on reattaching (operator_check.h).
+// - The best candidate is elected (candidate_check.h), and observers see every leader and vacancy (leader_check.h).
 #pragma once
 
 #include <cstdint>
@@ -39,168 +35,169 @@ namespace conclave::sim {
 class LayersCheck final : public NodeCheck::Observer, public LockCheck::Listener {
  public:
   struct Options {
-    // Clocks may drift beyond their bound: then sessions may end too early, and only the history can be judged.
-    bool clocks_lie = false;
+    // If clocks drift beyond the supported bound, sessions may expire early, so real-time rules are not checked.
+    bool unbounded_clock_drift = false;
   };
-  // What a client believes at this moment, by its own clock.
-  class Mind {
+  // A client's current view of its session and locks, according to its own clock.
+  class ClientView {
    public:
-    virtual ~Mind() = default;
+    virtual ~ClientView() = default;
     [[nodiscard]] virtual bool is_safe() const = 0;
     [[nodiscard]] virtual bool holds(const std::string& name, int64_t token) const = 0;
   };
-  struct Wish {
-    // A resignation is a release.
-    // Of what is asked of groups, GroupCheck judges.
+  struct OperationSpec {
+    // Resigning counts as kRelease. Group operations (kMember) are checked by GroupCheck.
     enum class Kind : uint8_t { kAcquire, kCampaign, kRelease, kTransfer, kProclaim, kMember } kind = Kind::kAcquire;
     std::vector<std::string> names;
     bool try_once = false;
     Duration lock_delay{};
-    std::string value;     // of a campaign or proclaim: in the whole run its own
-    int64_t token = 0;     // of a release or transfer
-    int32_t priority = 0;  // of a campaign
-    // For claims.
-    [[nodiscard]] bool asks() const { return kind == Kind::kAcquire || kind == Kind::kCampaign; }
+    std::string value;     // for a campaign or proclaim; unique within the run
+    int64_t token = 0;     // for a release or transfer
+    int32_t priority = 0;  // for a campaign
+    [[nodiscard]] bool creates_claim() const { return kind == Kind::kAcquire || kind == Kind::kCampaign; }
   };
 
-  // All outlive the run; `check` and `recipes` are told to tell this.
-  LayersCheck(NodeCheck& check, LockCheck& recipes, const Options& options);
+  // Registers itself with `check` and `etcd_lock_check`, which must outlive the run.
+  LayersCheck(NodeCheck& check, LockCheck& etcd_lock_check, const Options& options);
 
-  // --- The history.
-  void on_command(const NodeCheck::Commanded& command) override;
+  // --- NodeCheck::Observer
+  void on_command(const NodeCheck::AppliedCommand& command) override;
   void on_event(int64_t revision, const NodeCheck::Event& event) override;
   void on_lease_ended(LeaseId lease, bool by_time) override;
-  // --- Clients of the recipe.
-  void on_trusted(const std::string& lock, LeaseId lease, int64_t token) override;
+  // --- LockCheck::Listener, for clients of etcd's lock recipe
+  void on_lock_held(const std::string& lock, LeaseId lease, int64_t token) override;
 
-  // --- What clients of sessions do and are told. A session is known by its number, and to be noted first.
-  void note_session(int64_t session, const Mind& mind);
-  // Its client asks for it under another number: it was not opened yet, as far as the client knows.
+  // Registers a session. Call this before reporting any of its requests or responses below.
+  void note_session(int64_t session, const ClientView& client_view);
+  // Records that the client retries opening the session under a new id.
   void note_renamed(int64_t session, int64_t renamed);
-  // Its client knows nothing of it any more.
+  // Records that the client has discarded its state for the session.
   void note_forgotten(int64_t session);
-  void note_asked(int64_t session, uint64_t operation, const Wish& wish);
-  // It speaks by another stream.
-  void note_connected(int64_t session) { sessions_.at(session).attach_floors.clear(); }
-  // A message leaves the client, or arrives at it.
+  void note_requested(int64_t session, uint64_t operation, const OperationSpec& spec);
+  // Records that the session moved to a new stream.
+  void note_connected(int64_t session) { sessions_.at(session).min_attach_revisions.clear(); }
+  // These record a message that the client sends or receives.
   void note_request(int64_t session, const v1::SessionRequest& request);
   void note_response(int64_t session, const v1::SessionResponse& response);
-  void note_gone(int64_t session);  // a keep-alive was answered so
+  void note_reported_gone(int64_t session);  // a keep-alive response said that the session is gone
   void note_observing(int64_t session, const std::string& name) { leaders_.note_observing(session, name); }
   void note_stopped(int64_t session, const std::string& name) { leaders_.note_stopped(session, name); }
-  void note_told(int64_t session, const client::SessionEvent& event, Instant now);
-  // After whatever its client did or was told.
-  void note_believes(int64_t session, Instant now);
+  void note_received(int64_t session, const client::SessionEvent& event, Instant now);
+  // Checks the client's current beliefs. Call this after each of its actions and events.
+  void check_client_beliefs(int64_t session, Instant now);
 
-  // --- What operators ask and are told.
+  // --- Operator requests and their results
   [[nodiscard]] OperatorCheck& operators() { return operators_; }
   void note_killed(int64_t session);
   void note_forced(const std::string& key, int64_t token);
 
-  // Of a client that counts on a session which has ended; empty if there is none.
-  [[nodiscard]] std::string who_is_not_told() const;
-  // At the end there must be none: an operation not ended, something left of a session, an observer behind; empty if
-  // so.
-  [[nodiscard]] std::string what_is_open() const;
+  // Describes a client that has not learned that its session ended, or returns "".
+  [[nodiscard]] std::string describe_unnotified_client() const;
+  // Describes an unfinished operation, a leftover of a session or a lagging observer. Must return "" at the end of a
+  // run.
+  [[nodiscard]] std::string describe_unfinished_work() const;
   [[nodiscard]] const LeaderCheck& leaders() const { return leaders_; }
   [[nodiscard]] const CandidateCheck& candidates() const { return candidates_; }
   [[nodiscard]] const OperatorCheck& operators() const { return operators_; }
   [[nodiscard]] uint64_t granted() const { return granted_; }
-  [[nodiscard]] uint64_t held_back() const { return held_back_count_; }
+  [[nodiscard]] uint64_t delayed_locks() const { return delayed_lock_count_; }
 
  private:
   struct Operation {
-    Wish wish;
+    OperationSpec spec;
     std::optional<client::Outcome> outcome;
     bool sent = false;
-    bool written = false;  // its value was
-    // It may put a claim still, or change one.
-    [[nodiscard]] bool may_act() const;
-    [[nodiscard]] bool is_undone() const;
+    bool written = false;  // the operation's value has been written
+    // Returns whether the operation may still create or change a claim.
+    [[nodiscard]] bool may_take_effect() const;
+    [[nodiscard]] bool has_failed() const;
   };
   struct Session {
-    const Mind* mind = nullptr;  // null: its client does not speak for it any more
-    bool stands = false;         // in the history
-    bool has_ended = false;      // once
-    bool was_opened = false;     // as its client was told, and counts on it
-    bool expired = false;        // and ended so
-    bool was_ended = false;      // as its client was told, or did itself
-    int64_t ended_at = 0;        // the revision of the state in which it had
-    int64_t attached_at = 0;     // that its client was shown all at
-    // Of each attachment asked for by this stream and not answered: the newest revision that anybody had been told
-    // then.
-    std::deque<int64_t> attach_floors;
+    const ClientView* client_view = nullptr;  // null once the client has forgotten the session
+    bool exists = false;                      // in the committed state
+    bool has_ended = false;                   // the session has ended at least once
+    bool was_opened = false;                  // the client has seen the session open
+    bool expired = false;                     // the session ended by expiry
+    bool was_ended = false;                   // the client closed the session or learned of its end
+    int64_t ended_at = 0;                     // the revision at which the session ended
+    int64_t attached_at = 0;                  // the revision of the last attach response
+    // For each unanswered attach request on this stream, the highest revision that any client had seen when it was
+    // sent.
+    std::deque<int64_t> min_attach_revisions;
     std::map<uint64_t, Operation> operations;
-    std::map<uint64_t, uint64_t> asked_as;               // acquires and campaigns by sequence
-    std::set<uint64_t> transfers;                        // sequences of those
-    std::map<std::string, int64_t> held;                 // granted, and not let go by itself
-    std::set<std::pair<std::string, int64_t>> believed;  // names and tokens that its client counted on
-    std::set<uint64_t> changed;                          // sequences that changed the history
+    std::map<uint64_t, uint64_t> operation_by_sequence;  // covers acquires and campaigns only
+    std::set<uint64_t> transfers;                        // the sequence numbers of transfer requests
+    std::map<std::string, int64_t> held;  // the tokens of the locks granted and not yet released by the client
+    std::set<std::pair<std::string, int64_t>> relied_on_claims;  // each (name, token) that the client has relied on
+    std::set<uint64_t> changed;                                  // the sequence numbers that changed the state
   };
-  // By whom a claim was put.
+  // The operation that created a claim.
   struct Origin {
     int64_t session = 0;
     uint64_t operation = 0;
     int64_t token = 0;
   };
-  struct Newest {
+  struct HighestTokens {
     int64_t token = 0;
-    std::string who;
-    int64_t alone = 0;  // the newest that let nobody else hold it
+    std::string holder_label;
+    int64_t exclusive = 0;  // the highest token of an exclusive holder
   };
 
   void on_record(const NodeCheck::RecordChange& change);
   void on_claim_put(Session& session, int64_t id, int64_t revision, const NodeCheck::Event& event, bool tail);
-  [[nodiscard]] uint64_t who_put(const Session& session, int64_t id, const NodeCheck::Event& event) const;
-  void check_taken_back(int64_t id, const std::string& key, int64_t token, bool by_hand);
+  [[nodiscard]] uint64_t find_creating_operation(const Session& session, int64_t id,
+                                                 const NodeCheck::Event& event) const;
+  void check_withdrawal(int64_t id, const std::string& key, int64_t token, bool manually);
   void on_claim_deleted(int64_t id, const std::string& name, const std::string& key, int64_t token);
   void check_value(const NodeCheck::Event& event);
-  void check_told(int64_t session, const std::string& name, int64_t token, bool granted, int64_t revision);
+  void check_reported_claim(int64_t session, const std::string& name, int64_t token, bool granted, int64_t revision);
   void check_attached(int64_t session, const v1::SessionAttached& attached, int64_t revision);
-  void check_ended_told(int64_t session, const std::string& how);
-  void check_stood(int64_t session, const v1::SessionResponse& response) const;
+  void check_reported_end(int64_t session, const std::string& how);
+  void check_session_existed(int64_t session, const v1::SessionResponse& response) const;
   void on_ended(int64_t session, const client::OperationEnded& ended, Instant now);
   void on_granted(int64_t session, const client::HeldClaim& claim, Instant now);
   void check_nothing_left(int64_t session, uint64_t number, const Operation& operation);
-  void check_alone(const std::string& name, int64_t session, int64_t token, Instant now);
-  void check_shown(int64_t id, Session& session);
-  void check_grows(const std::string& name, int64_t token, const std::string& who, bool alone);
-  [[nodiscard]] uint32_t at_once_of(const std::string& name, int64_t session) const {
-    return claims_.at_once_of(ClaimHistory::key_of(name, session));
+  void check_mutual_exclusion(const std::string& name, int64_t session, int64_t token, Instant now);
+  void check_claims_after_attach(int64_t id, Session& session);
+  void check_token_increases(const std::string& name, int64_t token, const std::string& holder_label, bool exclusive);
+  [[nodiscard]] uint32_t max_holders_of(const std::string& name, int64_t session) const {
+    return claims_.max_holders_of(ClaimHistory::key_of(name, session));
   }
-  [[nodiscard]] bool believes(const Session& session, const std::string& name, int64_t token) const;
-  [[nodiscard]] bool is_disowned(const std::string& name, int64_t token) const {
-    return disowned_.contains({name, token});
+  [[nodiscard]] bool believes_it_holds(const Session& session, const std::string& name, int64_t token) const;
+  [[nodiscard]] bool was_forcibly_removed(const std::string& name, int64_t token) const {
+    return forcibly_removed_.contains({name, token});
   }
 
   NodeCheck& check_;
-  LockCheck& recipes_;
+  LockCheck& etcd_lock_check_;
   const Options options_;
   ClaimHistory claims_;
   LeaderCheck leaders_;
   CandidateCheck candidates_;
   OperatorCheck operators_;
   std::map<int64_t, Session> sessions_;
-  std::map<std::string, std::set<int64_t>> holders_;            // by name
-  std::map<std::string, Newest> newest_;                        // that somebody believed in, by name
-  std::map<std::string, Origin> origins_;                       // by key
-  std::map<std::string, std::pair<int64_t, uint64_t>> values_;  // session and operation
-  // Places in line that nobody gets, since their holders were lost: by name and token, until when.
+  std::map<std::string, std::set<int64_t>> holders_;     // the sessions that hold each name
+  std::map<std::string, HighestTokens> highest_tokens_;  // the highest token that a client has relied on, per name
+  std::map<std::string, Origin> origins_;                // keyed by claim key
+  // maps a value to the (session, operation) that wrote it
+  std::map<std::string, std::pair<int64_t, uint64_t>> values_;
+  // Maps the (name, token) of an expired holder to the end of its lock delay.
   std::map<std::pair<std::string, int64_t>, Instant> delays_;
-  std::set<std::pair<std::string, int64_t>> disowned_;  // deleted by hand, or with a lease revoked or killed
-  std::set<std::string> records_;                       // of sessions, that stand
-  int64_t told_revision_ = 0;                           // the newest that anybody was told
+  // claims deleted manually, or by revoking or killing their session
+  std::set<std::pair<std::string, int64_t>> forcibly_removed_;
+  std::set<std::string> records_;          // the keys of existing session records
+  int64_t highest_reported_revision_ = 0;  // the highest revision in any response so far
   uint64_t granted_ = 0;
-  uint64_t held_back_count_ = 0;
+  uint64_t delayed_lock_count_ = 0;
 
-  // --- Of the entry that is being told.
-  NodeCheck::Commanded command_;
+  // --- State for the log entry being checked
+  NodeCheck::AppliedCommand command_;
   int64_t revision_before_ = 0;
-  struct Deleted {
+  struct DeletedClaim {
     std::string name;
-    bool delayed = false;  // of an owner who counted on it and asked for a delay
+    bool delayed = false;  // the owner relied on the claim and had requested a lock delay
   };
-  std::multimap<int64_t, Deleted> deleted_;  // by session
+  std::multimap<int64_t, DeletedClaim> deleted_;  // keyed by session id
 };
 
 }  // namespace conclave::sim

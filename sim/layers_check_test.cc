@@ -1,5 +1,4 @@
-// The checker of sessions finds what it is there for: each rule is shown something wrong, and something right beside
-// it.
+// Tests each rule of LayersCheck with a violating and a valid history.
 #include "sim/layers_check.h"
 
 #include <gtest/gtest.h>
@@ -13,10 +12,10 @@ namespace {
 using client::Outcome;
 using keyspace::CommandKind;
 using std::chrono::milliseconds;
-using Wish = LayersCheck::Wish;
+using OperationSpec = LayersCheck::OperationSpec;
 
-// What a client believes, as the test says.
-class Belief final : public LayersCheck::Mind {
+// A fake client whose beliefs are set by the test.
+class Belief final : public LayersCheck::ClientView {
  public:
   [[nodiscard]] bool is_safe() const override { return safe; }
   [[nodiscard]] bool holds(const std::string& name, int64_t token) const override {
@@ -26,7 +25,7 @@ class Belief final : public LayersCheck::Mind {
   std::set<std::pair<std::string, int64_t>> held;
 };
 
-// Sessions 10 and 11, and the recipe's lease 3.
+// The fixture has sessions 10 and 11. Lease 3 belongs to a client of etcd's lock recipe.
 class LayersCheckTest : public testing::Test {
  protected:
   LayersCheckTest() {
@@ -48,42 +47,42 @@ class LayersCheckTest : public testing::Test {
     layers.on_event(revision, {.key = of, .value = value, .lease = on, .is_put = true});
   }
   void remove(int64_t revision, const std::string& of) { layers.on_event(revision, {.key = of}); }
-  void ask(int64_t session, uint64_t operation, Wish wish) {
-    if (wish.names.empty()) wish.names = {"a"};
-    layers.note_asked(session, operation, wish);
-    // As the sequence of that number.
-    if (wish.kind == Wish::Kind::kAcquire || wish.kind == Wish::Kind::kCampaign) {
-      layers.note_request(session, request(wish, operation));
+  void ask(int64_t session, uint64_t operation, OperationSpec spec) {
+    if (spec.names.empty()) spec.names = {"a"};
+    layers.note_requested(session, operation, spec);
+    // The operation id doubles as the sequence number.
+    if (spec.kind == OperationSpec::Kind::kAcquire || spec.kind == OperationSpec::Kind::kCampaign) {
+      layers.note_request(session, request(spec, operation));
     }
   }
-  static v1::SessionRequest request(const Wish& wish, uint64_t sequence) {
+  static v1::SessionRequest request(const OperationSpec& spec, uint64_t sequence) {
     v1::SessionRequest request;
     request.set_sequence(sequence);
-    if (wish.kind == Wish::Kind::kCampaign) {
-      request.mutable_campaign()->set_name(wish.names.front());
-      request.mutable_campaign()->set_value(wish.value);
+    if (spec.kind == OperationSpec::Kind::kCampaign) {
+      request.mutable_campaign()->set_name(spec.names.front());
+      request.mutable_campaign()->set_value(spec.value);
     } else {
-      for (const std::string& name : wish.names) request.mutable_acquire()->add_names(name);
+      for (const std::string& name : spec.names) request.mutable_acquire()->add_names(name);
     }
     return request;
   }
-  // Asked, and put by that operation at this revision.
-  void claim(int64_t session, uint64_t operation, int64_t revision, const Wish& wish = {}) {
-    ask(session, operation, wish);
+  // Requests a claim and commits it at `revision`.
+  void claim(int64_t session, uint64_t operation, int64_t revision, const OperationSpec& spec = {}) {
+    ask(session, operation, spec);
     command(by(session, operation));
-    put(revision, key(session), wish.value);
+    put(revision, key(session), spec.value);
   }
   void end(int64_t session, uint64_t operation, Outcome outcome, const std::vector<client::HeldClaim>& claims = {}) {
-    layers.note_told(session, client::OperationEnded{.operation = operation, .outcome = outcome, .claims = claims},
-                     at(0));
+    layers.note_received(session, client::OperationEnded{.operation = operation, .outcome = outcome, .claims = claims},
+                         at(0));
   }
   void grant(int64_t session, uint64_t operation, int64_t token) {
     (session == 10 ? ten : eleven).held.insert({"a", token});
     end(session, operation, Outcome::kDone, {{.name = "a", .token = token}});
   }
-  void let_go(int64_t session, uint64_t operation, int64_t token) {
+  void release_claim(int64_t session, uint64_t operation, int64_t token) {
     (session == 10 ? ten : eleven).held.clear();
-    ask(session, operation, {.kind = Wish::Kind::kRelease, .token = token});
+    ask(session, operation, {.kind = OperationSpec::Kind::kRelease, .token = token});
   }
   void expire(int64_t session, int64_t revision, int64_t time_ms = 0) {
     (session == 10 ? ten : eleven).safe = false;
@@ -91,7 +90,7 @@ class LayersCheckTest : public testing::Test {
     remove(revision, key(session));
     layers.on_lease_ended(LeaseId(session), true);
   }
-  // By an operator.
+  // Kills the session as an operator would.
   void kill(int64_t session) {
     layers.operators().note_kill(session);
     std::string body;
@@ -117,58 +116,60 @@ class LayersCheckTest : public testing::Test {
     claim.set_token(token);
     claim.set_granted(is_granted);
   }
-  [[nodiscard]] bool finds(const std::string& what) const { return check.violation().find(what) != std::string::npos; }
+  [[nodiscard]] bool reports_violation(const std::string& what) const {
+    return check.violation().find(what) != std::string::npos;
+  }
 
   NodeCheck check{NodeCheck::Options{}};
-  LockCheck recipes{check, LockCheck::Options{}};
-  LayersCheck layers{check, recipes, LayersCheck::Options{}};
+  LockCheck etcd_lock_check{check, LockCheck::Options{}};
+  LayersCheck layers{check, etcd_lock_check, LayersCheck::Options{}};
   Belief ten;
   Belief eleven;
 };
 
-TEST_F(LayersCheckTest, ARightHandoverIsRight) {
+TEST_F(LayersCheckTest, AcceptsAValidHandover) {
   claim(10, 1, 5);
   layers.note_response(10, granted(5, 5));
   grant(10, 1, 5);
   claim(11, 1, 6);
-  layers.note_believes(10, at(10));
-  let_go(10, 2, 5);
+  layers.check_client_beliefs(10, at(10));
+  release_claim(10, 2, 5);
   command(by(10, 2));
   remove(8, key(10));
   end(10, 2, Outcome::kDone);
   layers.note_response(11, granted(6, 8));
   grant(11, 1, 6);
-  layers.note_believes(11, at(20));
+  layers.check_client_beliefs(11, at(20));
   EXPECT_EQ(check.violation(), "");
   EXPECT_EQ(layers.granted(), 2U);
-  EXPECT_EQ(layers.what_is_open(), "session a stands");
+  EXPECT_EQ(layers.describe_unfinished_work(), "session a still exists");
 }
 
-// --- What servers say at a place.
+// --- Responses must be true at their revision
 
-TEST_F(LayersCheckTest, AGrantToOneWhoIsNotTheOldestIsFound) {
+TEST_F(LayersCheckTest, DetectsAGrantToOneWhoIsNotTheOldest) {
   claim(10, 1, 5);
   claim(11, 1, 6);
   layers.note_response(11, granted(6, 7));
-  EXPECT_TRUE(finds("a with token 6 is granted, and the oldest was 'a/a' of 5")) << check.violation();
+  EXPECT_TRUE(reports_violation("a with token 6 is granted, and the oldest was 'a/a' of 5")) << check.violation();
 }
 
-TEST_F(LayersCheckTest, AGrantOfAnotherTokenIsFound) {
+TEST_F(LayersCheckTest, DetectsAGrantOfAnotherToken) {
   claim(10, 1, 5);
   layers.note_response(10, granted(6, 7));
-  EXPECT_TRUE(finds("its claim on a has token 6, and it was 5")) << check.violation();
+  EXPECT_TRUE(reports_violation("its claim on a has token 6, and it was 5")) << check.violation();
 }
 
-TEST_F(LayersCheckTest, AGrantToADeadSessionIsFound) {
+TEST_F(LayersCheckTest, DetectsAGrantToADeadSession) {
   claim(10, 1, 5);
   expire(10, 7);
   layers.note_response(10, granted(5, 6));
   EXPECT_EQ(check.violation(), "");
   layers.note_response(10, granted(5, 7));
-  EXPECT_TRUE(finds("its claim on a has token 5, and it was 0")) << check.violation();
+  EXPECT_TRUE(reports_violation("its claim on a has token 5, and it was 0")) << check.violation();
 }
 
-TEST_F(LayersCheckTest, AClaimThatOwnsAndIsSaidToWaitIsFound) {
+TEST_F(LayersCheckTest, DetectsAClaimThatOwnsAndIsSaidToWait) {
   claim(10, 1, 5);
   v1::SessionResponse response;
   response.mutable_place()->set_revision(5);
@@ -176,20 +177,20 @@ TEST_F(LayersCheckTest, AClaimThatOwnsAndIsSaidToWaitIsFound) {
   state.set_name("a");
   state.set_token(5);
   layers.note_response(10, response);
-  EXPECT_TRUE(finds("a with token 5 is not granted")) << check.violation();
+  EXPECT_TRUE(reports_violation("a with token 5 is not granted")) << check.violation();
 }
 
-TEST_F(LayersCheckTest, ALossOfWhatStandsIsFound) {
+TEST_F(LayersCheckTest, DetectsFalselyReportedLoss) {
   claim(10, 1, 5);
   v1::SessionResponse response;
   response.mutable_place()->set_revision(6);
   response.mutable_lost()->set_name("a");
   response.mutable_lost()->set_token(5);
   layers.note_response(10, response);
-  EXPECT_TRUE(finds("it lost a with token 5, which stands")) << check.violation();
+  EXPECT_TRUE(reports_violation("it lost a with token 5, which still exists")) << check.violation();
 }
 
-TEST_F(LayersCheckTest, AnAttachmentTellsAllAndNothingElse) {
+TEST_F(LayersCheckTest, AttachMustListExactlyTheSessionsClaims) {
   claim(10, 1, 5);
   v1::SessionResponse all = attached(6);
   add(all, 5, true);
@@ -198,20 +199,20 @@ TEST_F(LayersCheckTest, AnAttachmentTellsAllAndNothingElse) {
   layers.note_response(10, attached(4));
   EXPECT_EQ(check.violation(), "");
   layers.note_response(10, attached(6));
-  EXPECT_TRUE(finds("was attached at revision 6 and not told of a/a")) << check.violation();
+  EXPECT_TRUE(reports_violation("was attached at revision 6 and not told of a/a")) << check.violation();
 }
 
-TEST_F(LayersCheckTest, AnAttachmentThatTellsWhatIsGoneIsFound) {
+TEST_F(LayersCheckTest, DetectsDeletedClaimInAttachResponse) {
   claim(10, 1, 5);
   command(by(10, 2));
   remove(7, key(10));
   v1::SessionResponse response = attached(8);
   add(response, 5, true);
   layers.note_response(10, response);
-  EXPECT_TRUE(finds("its claim on a has token 5, and it was 0")) << check.violation();
+  EXPECT_TRUE(reports_violation("its claim on a has token 5, and it was 0")) << check.violation();
 }
 
-TEST_F(LayersCheckTest, AnAttachmentBehindWhatWasToldIsFound) {
+TEST_F(LayersCheckTest, DetectsStaleAttachResponse) {
   v1::SessionRequest request;
   request.mutable_attach();
   claim(10, 1, 5);
@@ -221,60 +222,63 @@ TEST_F(LayersCheckTest, AnAttachmentBehindWhatWasToldIsFound) {
   EXPECT_EQ(check.violation(), "");
   layers.note_request(11, request);
   layers.note_response(11, attached(8));
-  EXPECT_TRUE(finds("was attached at revision 8, and 9 had been told before it asked")) << check.violation();
+  EXPECT_TRUE(reports_violation("was attached at revision 8, and 9 had been reported before the request"))
+      << check.violation();
 }
 
-TEST_F(LayersCheckTest, AnEndOfWhatStandsIsFound) {
+TEST_F(LayersCheckTest, DetectsFalselyReportedSessionEnd) {
   v1::SessionResponse response;
   response.mutable_ended()->set_reason(v1::SessionEnded::MOVED);
   layers.note_response(10, response);
   EXPECT_EQ(check.violation(), "");
   response.mutable_ended()->set_reason(v1::SessionEnded::EXPIRED);
   layers.note_response(10, response);
-  EXPECT_TRUE(finds("session a was told that it ended (EXPIRED), and stands")) << check.violation();
+  EXPECT_TRUE(reports_violation("session a was told that it ended (EXPIRED), but it still exists"))
+      << check.violation();
 }
 
-TEST_F(LayersCheckTest, AnEndIsToldOfWhatEnded) {
+TEST_F(LayersCheckTest, OnlyEndedSessionsMayBeReportedGone) {
   expire(10, 5);
   v1::SessionResponse response;
   response.mutable_ended()->set_reason(v1::SessionEnded::EXPIRED);
   layers.note_response(10, response);
-  layers.note_gone(10);
+  layers.note_reported_gone(10);
   eleven.safe = false;
-  layers.note_gone(11);
+  layers.note_reported_gone(11);
   EXPECT_EQ(check.violation(), "");
   eleven.safe = true;
-  layers.note_gone(11);
-  EXPECT_TRUE(finds("session b was told that it is gone, and stands, and its client counts on it"))
+  layers.note_reported_gone(11);
+  EXPECT_TRUE(reports_violation("session b was told that it is gone, but it exists and its client relies on it"))
       << check.violation();
 }
 
-// --- What may be put.
+// --- Claims must have been requested
 
-TEST_F(LayersCheckTest, AClaimNobodyAskedForIsFound) {
+TEST_F(LayersCheckTest, DetectsAClaimNobodyAskedFor) {
   put(5, key(10));
-  EXPECT_TRUE(finds("a/a was put at revision 5, and session a asks for no such claim")) << check.violation();
+  EXPECT_TRUE(reports_violation("a/a was put at revision 5, and session a did not request that claim"))
+      << check.violation();
 }
 
-TEST_F(LayersCheckTest, AClaimAfterItsClientWasToldItIsNotDoneIsFound) {
+TEST_F(LayersCheckTest, DetectsAClaimAfterItsClientWasToldItIsNotDone) {
   for (const Outcome outcome : {Outcome::kCancelled, Outcome::kNotApplied, Outcome::kRejected}) {
     NodeCheck other{NodeCheck::Options{}};
     LockCheck locks{other, LockCheck::Options{}};
     LayersCheck late{other, locks, LayersCheck::Options{}};
     late.note_session(10, ten);
-    late.note_asked(10, 1, {.names = {"a"}});
+    late.note_requested(10, 1, {.names = {"a"}});
     late.note_request(10, request({.names = {"a"}}, 1));
-    late.note_told(10, client::OperationEnded{.operation = 1, .outcome = outcome}, at(0));
+    late.note_received(10, client::OperationEnded{.operation = 1, .outcome = outcome}, at(0));
     late.on_command({.header = by(10, 1), .changed = true});
     late.on_event(5, {.key = key(10), .is_put = true});
-    EXPECT_NE(other.violation().find("asks for no such claim"), std::string::npos) << other.violation();
+    EXPECT_NE(other.violation().find("did not request that claim"), std::string::npos) << other.violation();
   }
 }
 
-// It had its sequence when its stream broke, and was never sent; the next on that name is not taken for it.
-TEST_F(LayersCheckTest, WhatIsCancelledUnsentHasItsSequence) {
-  layers.note_asked(10, 1, {.names = {"a"}});
-  layers.note_asked(10, 2, {.names = {"a"}});
+// The first operation gets a sequence number but is never sent. The next one on that name must not be mistaken for it.
+TEST_F(LayersCheckTest, UnsentCancelledOperationKeepsItsSequence) {
+  layers.note_requested(10, 1, {.names = {"a"}});
+  layers.note_requested(10, 2, {.names = {"a"}});
   v1::SessionRequest cancel;
   cancel.set_sequence(2);
   cancel.mutable_cancel()->set_operation(1);
@@ -287,7 +291,7 @@ TEST_F(LayersCheckTest, WhatIsCancelledUnsentHasItsSequence) {
   EXPECT_EQ(check.violation(), "");
 }
 
-TEST_F(LayersCheckTest, AGrantThatAServerTakesBackIsFound) {
+TEST_F(LayersCheckTest, DetectsAGrantThatAServerTakesBack) {
   claim(10, 1, 5);
   claim(11, 1, 6);
   command({.kind = CommandKind::kInternal});
@@ -295,10 +299,10 @@ TEST_F(LayersCheckTest, AGrantThatAServerTakesBackIsFound) {
   EXPECT_EQ(check.violation(), "") << "it waited";
   command({.kind = CommandKind::kInternal});
   remove(8, key(10));
-  EXPECT_TRUE(finds("a/a was granted, and a server took it back")) << check.violation();
+  EXPECT_TRUE(reports_violation("a/a was granted, but a server withdrew it")) << check.violation();
 }
 
-TEST_F(LayersCheckTest, WhatIsNotKnownMayHappenYet) {
+TEST_F(LayersCheckTest, UnknownOutcomeMayStillTakeEffect) {
   ask(10, 1, {});
   end(10, 1, Outcome::kUnknown);
   command(by(10, 1));
@@ -306,23 +310,23 @@ TEST_F(LayersCheckTest, WhatIsNotKnownMayHappenYet) {
   EXPECT_EQ(check.violation(), "");
 }
 
-TEST_F(LayersCheckTest, AClaimThatIsPutAgainAfterItWasGrantedIsFound) {
+TEST_F(LayersCheckTest, DetectsAClaimThatIsPutAgainAfterItWasGranted) {
   claim(10, 1, 5);
   grant(10, 1, 5);
   command(by(10, 2));
   remove(6, key(10));
   layers.on_command({.header = by(10, 1)});
   put(7, key(10));
-  EXPECT_TRUE(finds("a/a was put at revision 7")) << check.violation();
+  EXPECT_TRUE(reports_violation("a/a was put at revision 7")) << check.violation();
 }
 
-TEST_F(LayersCheckTest, AClaimThatIsLeftOfWhatWasCancelledIsFound) {
+TEST_F(LayersCheckTest, DetectsClaimLeftByCancelledOperation) {
   claim(10, 1, 5);
   end(10, 1, Outcome::kCancelled);
-  EXPECT_TRUE(finds("operation 1 of session a was cancelled, and a/a stands")) << check.violation();
+  EXPECT_TRUE(reports_violation("operation 1 of session a was cancelled, and a/a still exists")) << check.violation();
 }
 
-TEST_F(LayersCheckTest, WhatIsCancelledAndTakenBackIsRight) {
+TEST_F(LayersCheckTest, AcceptsWithdrawalOfCancelledClaim) {
   claim(10, 1, 5);
   command(by(10, 2));
   remove(6, key(10));
@@ -331,123 +335,125 @@ TEST_F(LayersCheckTest, WhatIsCancelledAndTakenBackIsRight) {
   EXPECT_EQ(check.violation(), "");
 }
 
-TEST_F(LayersCheckTest, OneThatTriesAndStandsInLineIsFound) {
+TEST_F(LayersCheckTest, DetectsQueuedTryLock) {
   claim(10, 1, 5, {.try_once = true});
   EXPECT_EQ(check.violation(), "");
   claim(11, 1, 6, {.try_once = true});
-  EXPECT_TRUE(finds("a/b was put at revision 6 by one that tries, and does not hold its name")) << check.violation();
+  EXPECT_TRUE(reports_violation("a/b was put at revision 6 by a try-lock that did not get the lock"))
+      << check.violation();
 }
 
-TEST_F(LayersCheckTest, ASequenceThatTakesEffectTwiceIsFound) {
+TEST_F(LayersCheckTest, DetectsASequenceThatTakesEffectTwice) {
   claim(10, 1, 5);
   layers.on_command({.header = by(10, 1)});
   EXPECT_EQ(check.violation(), "");
   command(by(10, 1));
-  EXPECT_TRUE(finds("sequence 1 of session a took effect twice")) << check.violation();
+  EXPECT_TRUE(reports_violation("sequence 1 of session a took effect twice")) << check.violation();
 }
 
 TEST_F(LayersCheckTest, ACampaignsClaimHasItsValue) {
-  ask(10, 1, {.kind = Wish::Kind::kCampaign, .value = "=1"});
+  ask(10, 1, {.kind = OperationSpec::Kind::kCampaign, .value = "=1"});
   command(by_leader(CommandKind::kInternal));
   put(5, key(10), "=1");
   EXPECT_EQ(check.violation(), "");
-  ask(11, 1, {.kind = Wish::Kind::kCampaign, .value = "=2"});
+  ask(11, 1, {.kind = OperationSpec::Kind::kCampaign, .value = "=2"});
   put(6, key(11), "=3");
-  EXPECT_TRUE(finds("session b asks for no such claim")) << check.violation();
+  EXPECT_TRUE(reports_violation("session b did not request that claim")) << check.violation();
 }
 
-TEST_F(LayersCheckTest, AProclamationThatWasNotDoneAndIsWrittenIsFound) {
-  claim(10, 1, 5, {.kind = Wish::Kind::kCampaign, .value = "=1"});
+TEST_F(LayersCheckTest, DetectsAProclamationThatWasNotDoneAndIsWritten) {
+  claim(10, 1, 5, {.kind = OperationSpec::Kind::kCampaign, .value = "=1"});
   grant(10, 1, 5);
-  ask(10, 2, {.kind = Wish::Kind::kProclaim, .value = "=2"});
+  ask(10, 2, {.kind = OperationSpec::Kind::kProclaim, .value = "=2"});
   end(10, 2, Outcome::kNotApplied);
   EXPECT_EQ(check.violation(), "");
   put(6, key(10), "=2");
-  EXPECT_TRUE(finds("'=2' was written to a/a, and session a had been told that operation 2 was not done"))
+  EXPECT_TRUE(reports_violation("'=2' was written to a/a, and session a had been told that operation 2 was not done"))
       << check.violation();
 }
 
-TEST_F(LayersCheckTest, AProclamationThatIsWrittenAndSaidNotToBeIsFound) {
-  claim(10, 1, 5, {.kind = Wish::Kind::kCampaign, .value = "=1"});
+TEST_F(LayersCheckTest, DetectsAProclamationThatIsWrittenAndSaidNotToBe) {
+  claim(10, 1, 5, {.kind = OperationSpec::Kind::kCampaign, .value = "=1"});
   grant(10, 1, 5);
-  ask(10, 2, {.kind = Wish::Kind::kProclaim, .value = "=2"});
+  ask(10, 2, {.kind = OperationSpec::Kind::kProclaim, .value = "=2"});
   put(6, key(10), "=2");
   end(10, 2, Outcome::kRejected);
-  EXPECT_TRUE(finds("operation 2 of session a was rejected, and '=2' is written")) << check.violation();
+  EXPECT_TRUE(reports_violation("operation 2 of session a was rejected, and '=2' is written")) << check.violation();
 }
 
-TEST_F(LayersCheckTest, AProclamationThatIsDoneAndNotWrittenIsFound) {
-  ask(10, 2, {.kind = Wish::Kind::kProclaim, .value = "=2"});
+TEST_F(LayersCheckTest, DetectsAProclamationThatIsDoneAndNotWritten) {
+  ask(10, 2, {.kind = OperationSpec::Kind::kProclaim, .value = "=2"});
   end(10, 2, Outcome::kDone);
-  EXPECT_TRUE(finds("session a proclaimed '=2', which is not written")) << check.violation();
+  EXPECT_TRUE(reports_violation("session a proclaimed '=2', which is not written")) << check.violation();
 }
 
-TEST_F(LayersCheckTest, AReleaseThatReleasesNothingIsFound) {
+TEST_F(LayersCheckTest, DetectsAReleaseThatReleasesNothing) {
   claim(10, 1, 5);
   grant(10, 1, 5);
-  let_go(10, 2, 5);
+  release_claim(10, 2, 5);
   end(10, 2, Outcome::kDone);
-  EXPECT_TRUE(finds("session a released a with token 5, which stands")) << check.violation();
+  EXPECT_TRUE(reports_violation("session a released a with token 5, which still exists")) << check.violation();
 }
 
-TEST_F(LayersCheckTest, WhatIsCancelledMayBeToldAsUnknownBeforeItsCancelIsSent) {
+TEST_F(LayersCheckTest, CancelMayFollowAnUnknownOutcome) {
   v1::SessionRequest cancel;
   cancel.set_sequence(2);
   cancel.mutable_cancel()->set_operation(1);
   cancel.mutable_cancel()->add_names("a");
-  layers.note_asked(10, 1, {.names = {"a"}});
+  layers.note_requested(10, 1, {.names = {"a"}});
   end(10, 1, Outcome::kUnknown);
   layers.note_request(10, cancel);
   EXPECT_EQ(check.violation(), "");
-  layers.note_asked(11, 1, {.names = {"a"}});
+  layers.note_requested(11, 1, {.names = {"a"}});
   end(11, 1, Outcome::kCancelled);
   layers.note_request(11, cancel);
-  EXPECT_TRUE(finds("session b asks as 1 for what nobody wants")) << check.violation();
+  EXPECT_TRUE(reports_violation("session b sent sequence 1 for an unknown operation")) << check.violation();
 }
 
-// --- What clients are told.
+// --- Operation outcomes
 
-TEST_F(LayersCheckTest, AnOperationThatEndsTwiceIsFound) {
+TEST_F(LayersCheckTest, DetectsAnOperationThatEndsTwice) {
   ask(10, 1, {});
   end(10, 1, Outcome::kRejected);
   EXPECT_EQ(check.violation(), "");
   end(10, 1, Outcome::kUnknown);
-  EXPECT_TRUE(finds("operation 1 of session a ended and was not under way")) << check.violation();
+  EXPECT_TRUE(reports_violation("operation 1 of session a ended without being in flight")) << check.violation();
 }
 
-TEST_F(LayersCheckTest, AGrantWithoutAllNamesIsFound) {
+TEST_F(LayersCheckTest, DetectsAGrantWithoutAllNames) {
   ask(10, 1, {.names = {"a", "b"}});
   end(10, 1, Outcome::kDone, {{.name = "a", .token = 5}});
-  EXPECT_TRUE(finds("operation 1 of session a is done with 1 of 2 names")) << check.violation();
+  EXPECT_TRUE(reports_violation("operation 1 of session a is done with 1 of 2 names")) << check.violation();
 }
 
-TEST_F(LayersCheckTest, AGrantAfterTheEndWasToldIsFound) {
+TEST_F(LayersCheckTest, DetectsAGrantAfterTheEndWasTold) {
   claim(10, 1, 5);
-  layers.note_told(10, client::StateChanged{.state = client::SessionState::kExpired}, at(0));
+  layers.note_received(10, client::StateChanged{.state = client::SessionState::kExpired}, at(0));
   end(10, 1, Outcome::kDone, {{.name = "a", .token = 5}});
-  EXPECT_TRUE(finds("session a was granted a after it was told that it ended")) << check.violation();
+  EXPECT_TRUE(reports_violation("session a was granted a after it was told that it ended")) << check.violation();
 }
 
-TEST_F(LayersCheckTest, ALossOfWhatWasNotHeldIsFound) {
+TEST_F(LayersCheckTest, DetectsALossOfWhatWasNotHeld) {
   claim(10, 1, 5);
   grant(10, 1, 5);
-  layers.note_told(10, client::ClaimLost{.name = "a", .token = 5}, at(0));
+  layers.note_received(10, client::ClaimLost{.name = "a", .token = 5}, at(0));
   EXPECT_EQ(check.violation(), "");
-  layers.note_told(10, client::ClaimLost{.name = "a", .token = 5}, at(0));
-  EXPECT_TRUE(finds("session a lost a with token 5, which it did not hold")) << check.violation();
+  layers.note_received(10, client::ClaimLost{.name = "a", .token = 5}, at(0));
+  EXPECT_TRUE(reports_violation("session a lost a with token 5, which it did not hold")) << check.violation();
 }
 
-// --- What they believe.
+// --- Client beliefs
 
-TEST_F(LayersCheckTest, TwoThatBelieveAtOnceAreFound) {
+TEST_F(LayersCheckTest, DetectsTwoSimultaneousHolders) {
   claim(10, 1, 5);
   claim(11, 1, 6);
   grant(10, 1, 5);
   grant(11, 1, 6);
-  EXPECT_TRUE(finds("a is held by session a with token 5 and by session b with token 6 at once")) << check.violation();
+  EXPECT_TRUE(reports_violation("a is held by session a with token 5 and by session b with token 6 at once"))
+      << check.violation();
 }
 
-TEST_F(LayersCheckTest, WhoIsNotSafeDoesNotBelieve) {
+TEST_F(LayersCheckTest, UnsafeSessionIsNotAHolder) {
   claim(10, 1, 5);
   claim(11, 1, 6);
   grant(10, 1, 5);
@@ -455,11 +461,11 @@ TEST_F(LayersCheckTest, WhoIsNotSafeDoesNotBelieve) {
   grant(11, 1, 6);
   EXPECT_EQ(check.violation(), "");
   ten.safe = true;
-  layers.note_believes(10, at(0));
-  EXPECT_TRUE(finds("at once")) << check.violation();
+  layers.check_client_beliefs(10, at(0));
+  EXPECT_TRUE(reports_violation("at once")) << check.violation();
 }
 
-TEST_F(LayersCheckTest, WhoseClaimWasDeletedByHandMayBelieveForAWhile) {
+TEST_F(LayersCheckTest, ManualDeletionExcusesAStaleHolder) {
   claim(10, 1, 5);
   claim(11, 1, 6);
   grant(10, 1, 5);
@@ -469,88 +475,89 @@ TEST_F(LayersCheckTest, WhoseClaimWasDeletedByHandMayBelieveForAWhile) {
   EXPECT_EQ(check.violation(), "");
 }
 
-TEST_F(LayersCheckTest, ATokenThatDoesNotGrowIsFound) {
+TEST_F(LayersCheckTest, DetectsATokenThatDoesNotGrow) {
   claim(10, 1, 5);
   claim(11, 1, 6);
   grant(11, 1, 6);
-  let_go(11, 2, 6);
+  release_claim(11, 2, 6);
   grant(10, 1, 5);
-  EXPECT_TRUE(finds("a was given to session a with token 5 after session b had 6")) << check.violation();
+  EXPECT_TRUE(reports_violation("a was given to session a with token 5 after session b had 6")) << check.violation();
 }
 
-TEST_F(LayersCheckTest, AClientOfTheRecipeBesidesASessionIsFound) {
+TEST_F(LayersCheckTest, DetectsAClientOfTheRecipeBesidesASession) {
   put(4, key(3));
-  recipes.on_event(4, {.key = key(3), .lease = LeaseId(3), .is_put = true});
-  recipes.note_held("a", LeaseId(3), 4, 4, at(0), {.sent = at(0), .ttl = milliseconds(1000)});
+  etcd_lock_check.on_event(4, {.key = key(3), .lease = LeaseId(3), .is_put = true});
+  etcd_lock_check.note_held("a", LeaseId(3), 4, 4, at(0), {.sent = at(0), .ttl = milliseconds(1000)});
   claim(10, 1, 5);
   grant(10, 1, 5);
-  EXPECT_TRUE(finds("a is held under lease 3 and by session a with token 5 at once")) << check.violation();
+  EXPECT_TRUE(reports_violation("a is held under lease 3 and by session a with token 5 at once")) << check.violation();
 }
 
-TEST_F(LayersCheckTest, ASessionBesidesAClientOfTheRecipeIsFound) {
+TEST_F(LayersCheckTest, DetectsASessionBesidesAClientOfTheRecipe) {
   claim(10, 1, 5);
   grant(10, 1, 5);
   put(6, key(3));
-  recipes.on_event(6, {.key = key(3), .lease = LeaseId(3), .is_put = true});
-  recipes.note_held("a", LeaseId(3), 6, 6, at(0), {.sent = at(0), .ttl = milliseconds(1000)});
-  EXPECT_TRUE(finds("a is held by session a with token 5 and under lease 3 at once")) << check.violation();
+  etcd_lock_check.on_event(6, {.key = key(3), .lease = LeaseId(3), .is_put = true});
+  etcd_lock_check.note_held("a", LeaseId(3), 6, 6, at(0), {.sent = at(0), .ttl = milliseconds(1000)});
+  EXPECT_TRUE(reports_violation("a is held by session a with token 5 and under lease 3 at once")) << check.violation();
 }
 
-TEST_F(LayersCheckTest, WhoCountsOnWhatWasGoneWhenItWasShownAllIsFound) {
+TEST_F(LayersCheckTest, DetectsStaleHolderAfterAttach) {
   claim(10, 1, 5);
   grant(10, 1, 5);
   command({.kind = CommandKind::kDeleteRange});
   remove(7, key(10));
-  layers.note_believes(10, at(0));
+  layers.check_client_beliefs(10, at(0));
   EXPECT_EQ(check.violation(), "") << "it is not shown yet";
   layers.note_response(10, attached(7));
-  layers.note_believes(10, at(0));
-  EXPECT_TRUE(finds("session a was attached at revision 7, and counts on a with token 5, which was gone"))
+  layers.check_client_beliefs(10, at(0));
+  EXPECT_TRUE(reports_violation("session a was attached at revision 7, and relies on a with token 5, which was gone"))
       << check.violation();
 }
 
 // --- Operators.
 
-TEST_F(LayersCheckTest, WhoIsKilledMayBelieveForAWhileAndHoldsNothingBack) {
+TEST_F(LayersCheckTest, KillExcusesAStaleHolderAndSkipsLockDelay) {
   claim(10, 1, 5, {.lock_delay = milliseconds(1000)});
   grant(10, 1, 5);
-  layers.note_believes(10, at(0));
+  layers.check_client_beliefs(10, at(0));
   claim(11, 1, 6);
   kill(10);
   remove(7, key(10));
   layers.on_lease_ended(LeaseId(10), true);
   grant(11, 1, 6);
-  layers.note_believes(10, at(0));
+  layers.check_client_beliefs(10, at(0));
   layers.note_killed(10);
   EXPECT_EQ(check.violation(), "");
 }
 
-TEST_F(LayersCheckTest, AnEndByTimeBesidesAKillIsFound) {
+TEST_F(LayersCheckTest, DetectsEarlyExpiryDespiteAKill) {
   kill(11);
   layers.on_lease_ended(LeaseId(11), true);
   EXPECT_EQ(check.violation(), "");
   command(by_leader(CommandKind::kLeaseExpire));
   layers.on_lease_ended(LeaseId(10), true);
-  EXPECT_TRUE(finds("session a ended by its time while its client counts on it")) << check.violation();
+  EXPECT_TRUE(reports_violation("session a expired while its client relies on it")) << check.violation();
 }
 
-TEST_F(LayersCheckTest, AKilledSessionThatLeavesSomethingBehindIsFound) {
+TEST_F(LayersCheckTest, DetectsAKilledSessionThatLeavesSomethingBehind) {
   claim(10, 1, 5, {.lock_delay = milliseconds(1000)});
   kill(10);
   put(6, key(10), "", 99);
   layers.on_lease_ended(LeaseId(10), true);
-  EXPECT_TRUE(finds("session a ended and left a/a behind")) << check.violation();
+  EXPECT_TRUE(reports_violation("session a ended and left a/a behind")) << check.violation();
 }
 
-TEST_F(LayersCheckTest, AKillThatIsToldAsDoneAndWasNotIsFound) {
+TEST_F(LayersCheckTest, DetectsAKillThatIsToldAsDoneAndWasNot) {
   v1::SessionResponse response;
   response.mutable_opened();
   layers.note_response(10, response);
   layers.note_killed(10);
-  EXPECT_TRUE(finds("whoever killed session a was told that it is done, and it stands")) << check.violation();
+  EXPECT_TRUE(reports_violation("the operator who killed session a got a success response, but it still exists"))
+      << check.violation();
 }
 
-TEST_F(LayersCheckTest, WhatIsGrantedAfterAnEndIsFound) {
+TEST_F(LayersCheckTest, DetectsGrantAfterSessionEnd) {
   v1::SessionResponse response;
   response.mutable_opened();
   layers.note_response(10, response);
@@ -559,14 +566,14 @@ TEST_F(LayersCheckTest, WhatIsGrantedAfterAnEndIsFound) {
   layers.on_lease_ended(LeaseId(10), true);
   layers.note_response(10, attached(6));
   EXPECT_EQ(check.violation(), "") << "its server may not have heard of the end";
-  EXPECT_EQ(layers.who_is_not_told(), "session a has ended, and its client does not know");
+  EXPECT_EQ(layers.describe_unnotified_client(), "session a has ended, and its client does not know");
   layers.note_response(10, attached(7));
-  EXPECT_TRUE(finds("session a had ended at revision 6, and was told at 7")) << check.violation();
-  layers.note_told(10, client::StateChanged{.state = client::SessionState::kExpired}, at(0));
-  EXPECT_EQ(layers.who_is_not_told(), "");
+  EXPECT_TRUE(reports_violation("session a had ended at revision 6, and was told at 7")) << check.violation();
+  layers.note_received(10, client::StateChanged{.state = client::SessionState::kExpired}, at(0));
+  EXPECT_EQ(layers.describe_unnotified_client(), "");
 }
 
-TEST_F(LayersCheckTest, WhatIsForcedMayBeTakenFromItsOwner) {
+TEST_F(LayersCheckTest, ForcedReleaseMayRemoveAGrantedClaim) {
   claim(10, 1, 5);
   grant(10, 1, 5);
   claim(11, 1, 6);
@@ -574,17 +581,19 @@ TEST_F(LayersCheckTest, WhatIsForcedMayBeTakenFromItsOwner) {
   command({.kind = CommandKind::kInternal});
   remove(7, key(10));
   grant(11, 1, 6);
-  layers.note_believes(10, at(0));
+  layers.check_client_beliefs(10, at(0));
   layers.note_forced(key(10), 5);
   EXPECT_EQ(check.violation(), "");
   layers.note_forced(key(11), 6);
-  EXPECT_TRUE(finds("whoever forced a/b with token 6 was told that it is done, and it stands")) << check.violation();
+  EXPECT_TRUE(
+      reports_violation("the operator who force-released a/b with token 6 got a success response, but it still exists"))
+      << check.violation();
 }
 
 // --- Records.
 
-TEST_F(LayersCheckTest, ACandidacyWithAnotherPriorityIsFound) {
-  ask(10, 1, {.kind = Wish::Kind::kCampaign, .value = "=1", .priority = 2});
+TEST_F(LayersCheckTest, DetectsACandidacyWithAnotherPriority) {
+  ask(10, 1, {.kind = OperationSpec::Kind::kCampaign, .value = "=1", .priority = 2});
   const auto put_record = [&](int32_t priority) {
     const std::string value = layers::encode(layers::CandidateRecord{.priority = priority, .value = "=1"});
     layers.on_command(
@@ -593,21 +602,21 @@ TEST_F(LayersCheckTest, ACandidacyWithAnotherPriorityIsFound) {
   put_record(2);
   EXPECT_EQ(check.violation(), "");
   put_record(1);
-  EXPECT_TRUE(finds("operation 1 of session a is a candidacy with priority 1, and did not ask for that"))
+  EXPECT_TRUE(reports_violation("operation 1 of session a is a candidacy with priority 1, which was not requested"))
       << check.violation();
 }
 
-TEST_F(LayersCheckTest, ARecordThatIsLeftIsFound) {
+TEST_F(LayersCheckTest, DetectsARecordThatIsLeft) {
   const std::string record = layers::claim_record_key(key(10));
   layers.on_command({.records = {{.key = record, .is_put = true}}});
-  EXPECT_EQ(layers.what_is_open(), "record claim/a/a is left");
+  EXPECT_EQ(layers.describe_unfinished_work(), "record claim/a/a is left");
   layers.on_command({.records = {{.key = record}}});
-  EXPECT_EQ(layers.what_is_open(), "session a stands");
+  EXPECT_EQ(layers.describe_unfinished_work(), "session a still exists");
 }
 
-// --- Ends.
+// --- Ended sessions
 
-TEST_F(LayersCheckTest, ASessionThatStandsAgainAfterItsEndIsFound) {
+TEST_F(LayersCheckTest, DetectsReopenedSession) {
   v1::SessionResponse response;
   response.mutable_opened();
   expire(11, 5);
@@ -616,13 +625,13 @@ TEST_F(LayersCheckTest, ASessionThatStandsAgainAfterItsEndIsFound) {
   layers.note_response(10, response);
   expire(10, 6);
   command({.kind = CommandKind::kSessionOpen}, {LeaseId(10)});
-  EXPECT_TRUE(finds("session a had ended and was opened again")) << check.violation();
+  EXPECT_TRUE(reports_violation("session a had ended and was opened again")) << check.violation();
 }
 
-TEST_F(LayersCheckTest, ASessionThatIsAskedForUnderAnotherNumberIsTheSame) {
+TEST_F(LayersCheckTest, TracksASessionAcrossIdChanges) {
   Belief twelve;
   layers.note_session(12, twelve);
-  ask(12, 1, {.kind = Wish::Kind::kProclaim, .value = "=1"});
+  ask(12, 1, {.kind = OperationSpec::Kind::kProclaim, .value = "=1"});
   layers.note_observing(12, "e");
   layers.note_renamed(12, 13);
   command({.kind = CommandKind::kSessionOpen}, {LeaseId(12)});
@@ -632,42 +641,42 @@ TEST_F(LayersCheckTest, ASessionThatIsAskedForUnderAnotherNumberIsTheSame) {
   put(5, key(13));
   put(6, key(13), "=1");
   end(13, 1, Outcome::kDone);
-  layers.note_told(13, client::LeaderSeen{.name = "e"}, at(0));
+  layers.note_received(13, client::LeaderSeen{.name = "e"}, at(0));
   EXPECT_EQ(check.violation(), "");
   layers.note_renamed(13, 14);
-  EXPECT_TRUE(finds("session d was opened, and is asked for as e")) << check.violation();
+  EXPECT_TRUE(reports_violation("session d was opened, but is being reopened as e")) << check.violation();
 }
 
-TEST_F(LayersCheckTest, AnEndBeforeItsClientsBoundIsFound) {
+TEST_F(LayersCheckTest, DetectsEarlyExpiry) {
   command(by_leader(CommandKind::kLeaseExpire));
   layers.on_lease_ended(LeaseId(10), true);
-  EXPECT_TRUE(finds("session a ended by its time while its client counts on it")) << check.violation();
+  EXPECT_TRUE(reports_violation("session a expired while its client relies on it")) << check.violation();
 }
 
-TEST_F(LayersCheckTest, ARenewalAfterTheEndIsFound) {
+TEST_F(LayersCheckTest, DetectsARenewalAfterTheEnd) {
   expire(10, 5);
   EXPECT_EQ(check.violation(), "");
   ten.safe = true;
-  layers.note_believes(10, at(0));
-  EXPECT_TRUE(finds("session a ended by its time, and its client counts on it")) << check.violation();
+  layers.check_client_beliefs(10, at(0));
+  EXPECT_TRUE(reports_violation("session a expired, and its client relies on it")) << check.violation();
 }
 
-TEST_F(LayersCheckTest, AnEndByHandMayComeAtAnyTime) {
+TEST_F(LayersCheckTest, RevocationMayComeAtAnyTime) {
   claim(10, 1, 5);
   grant(10, 1, 5);
   command({.kind = CommandKind::kLeaseRevoke});
   remove(6, key(10));
   layers.on_lease_ended(LeaseId(10), false);
-  layers.note_believes(10, at(0));
+  layers.check_client_beliefs(10, at(0));
   EXPECT_EQ(check.violation(), "");
 }
 
-TEST_F(LayersCheckTest, AClaimThatOutlivesItsSessionIsFound) {
+TEST_F(LayersCheckTest, DetectsAClaimThatOutlivesItsSession) {
   claim(10, 1, 5);
   ten.safe = false;
   command(by_leader(CommandKind::kLeaseExpire));
   layers.on_lease_ended(LeaseId(10), true);
-  EXPECT_TRUE(finds("session a ended and left a/a behind")) << check.violation();
+  EXPECT_TRUE(reports_violation("session a ended and left a/a behind")) << check.violation();
 }
 
 TEST_F(LayersCheckTest, ALockIsHeldBackForItsDelay) {
@@ -677,13 +686,13 @@ TEST_F(LayersCheckTest, ALockIsHeldBackForItsDelay) {
   put(6, key(10), "", 77);
   layers.on_lease_ended(LeaseId(10), true);
   EXPECT_EQ(check.violation(), "");
-  EXPECT_EQ(layers.held_back(), 1U);
+  EXPECT_EQ(layers.delayed_locks(), 1U);
   command(by_leader(CommandKind::kLeaseExpire), {}, 1'100);
   remove(7, key(10));
   EXPECT_EQ(check.violation(), "");
 }
 
-TEST_F(LayersCheckTest, ADelayThatIsTooShortIsFound) {
+TEST_F(LayersCheckTest, DetectsADelayThatIsTooShort) {
   claim(10, 1, 5, {.lock_delay = milliseconds(1000)});
   ten.safe = false;
   command(by_leader(CommandKind::kInternal), {LeaseId(77)}, 100);
@@ -691,17 +700,18 @@ TEST_F(LayersCheckTest, ADelayThatIsTooShortIsFound) {
   layers.on_lease_ended(LeaseId(10), true);
   command(by_leader(CommandKind::kLeaseExpire), {}, 1'099);
   remove(7, key(10));
-  EXPECT_TRUE(finds("a is held back, and was free 1000 us too early")) << check.violation();
+  EXPECT_TRUE(reports_violation("a has a lock delay, but was freed 1000 us too early")) << check.violation();
 }
 
-TEST_F(LayersCheckTest, ALockThatIsNotHeldBackIsFound) {
+TEST_F(LayersCheckTest, DetectsALockThatIsNotHeldBack) {
   claim(10, 1, 5, {.lock_delay = milliseconds(1000)});
   grant(10, 1, 5);
   expire(10, 6);
-  EXPECT_TRUE(finds("session a ended by its time and owned a, which was not held back")) << check.violation();
+  EXPECT_TRUE(reports_violation("session a expired and owned a, whose lock delay was not applied"))
+      << check.violation();
 }
 
-TEST_F(LayersCheckTest, WhoNeverCountedOnTheLockHasNoDelay) {
+TEST_F(LayersCheckTest, UnusedLockNeedsNoDelay) {
   claim(10, 1, 5, {.lock_delay = milliseconds(1000)});
   ten.safe = false;
   grant(10, 1, 5);
@@ -709,7 +719,7 @@ TEST_F(LayersCheckTest, WhoNeverCountedOnTheLockHasNoDelay) {
   EXPECT_EQ(check.violation(), "");
 }
 
-TEST_F(LayersCheckTest, WhatIsTakenBackMayBeHeldBackAllTheSame) {
+TEST_F(LayersCheckTest, WithdrawnClaimMayStillHaveALockDelay) {
   claim(10, 1, 5, {.lock_delay = milliseconds(1000)});
   ten.safe = false;
   command(by_leader(CommandKind::kInternal), {LeaseId(77)}, 100);
@@ -719,24 +729,24 @@ TEST_F(LayersCheckTest, WhatIsTakenBackMayBeHeldBackAllTheSame) {
   EXPECT_EQ(check.violation(), "");
 }
 
-TEST_F(LayersCheckTest, WhoOnlyWaitedHasNoDelay) {
+TEST_F(LayersCheckTest, WaiterNeedsNoLockDelay) {
   claim(11, 1, 4);
   claim(10, 1, 5, {.lock_delay = milliseconds(1000)});
   expire(10, 6);
   EXPECT_EQ(check.violation(), "");
 }
 
-TEST_F(LayersCheckTest, WhatIsOpenAtTheEndIsTold) {
+TEST_F(LayersCheckTest, ReportsUnfinishedWork) {
   expire(10, 5);
   expire(11, 6);
-  EXPECT_EQ(layers.what_is_open(), "");
+  EXPECT_EQ(layers.describe_unfinished_work(), "");
   ask(10, 1, {});
-  EXPECT_EQ(layers.what_is_open(), "operation 1 of session a has not ended");
+  EXPECT_EQ(layers.describe_unfinished_work(), "operation 1 of session a has not ended");
   end(10, 1, Outcome::kLost);
-  EXPECT_EQ(layers.what_is_open(), "");
+  EXPECT_EQ(layers.describe_unfinished_work(), "");
   ask(11, 1, {});
   layers.note_forgotten(11);
-  EXPECT_EQ(layers.what_is_open(), "");
+  EXPECT_EQ(layers.describe_unfinished_work(), "");
 }
 
 }  // namespace

@@ -1,4 +1,4 @@
-// The suite of sessions, locks and elections: simulate layers.
+// Registers the suites for sessions, locks, elections, groups, pools and queues.
 #pragma once
 
 namespace conclave::sim {

@@ -1,5 +1,4 @@
-// The checker of observers finds what it is there for: each rule is shown something wrong, and something right beside
-// it.
+// Tests each rule of LeaderCheck with a violating and a valid history.
 #include "sim/leader_check.h"
 
 #include <gtest/gtest.h>
@@ -9,8 +8,8 @@ namespace {
 
 constexpr int64_t kObserver = 99;
 
-// Session 10 leads from revision 5 on, has another value from 7 on, and leaves at 8; nobody leads then, until 11 does
-// from 10 on; at 12 it leaves, and 12, which stands in line since 11, leads at once.
+// Session 10 leads from revision 5, changes its value at 7 and resigns at 8. Session 11 leads from revision 10 and
+// resigns at 12. Session 12, queued since revision 11, then takes over immediately.
 class LeaderCheckTest : public testing::Test {
  protected:
   LeaderCheckTest() {
@@ -32,50 +31,52 @@ class LeaderCheckTest : public testing::Test {
     leaders.note_seen(kObserver,
                       {.name = "e", .token = token, .value = value, .revision = revision, .skipped = skipped});
   }
-  [[nodiscard]] bool finds(const std::string& what) const { return check.violation().find(what) != std::string::npos; }
+  [[nodiscard]] bool reports_violation(const std::string& what) const {
+    return check.violation().find(what) != std::string::npos;
+  }
 
   NodeCheck check{NodeCheck::Options{}};
   ClaimHistory claims;
   LeaderCheck leaders{check, claims};
 };
 
-TEST_F(LeaderCheckTest, AllOfItInOrderIsRight) {
+TEST_F(LeaderCheckTest, AcceptsAllLeadersInOrder) {
   see(5, "a", 5);
   see(5, "b", 7);
   see(0, "", 9);
   see(10, "c", 10);
-  EXPECT_EQ(leaders.who_is_behind(), "session 63 has not seen the last of e");
+  EXPECT_EQ(leaders.describe_lagging_observer(), "session 63 has not seen the current leader of e");
   see(11, "d", 11);
   EXPECT_EQ(check.violation(), "");
-  EXPECT_EQ(leaders.who_is_behind(), "");
+  EXPECT_EQ(leaders.describe_lagging_observer(), "");
   EXPECT_EQ(leaders.leaders_seen(), 4U);
   EXPECT_EQ(leaders.vacancies_seen(), 1U);
   EXPECT_EQ(leaders.skips(), 0U);
 }
 
-TEST_F(LeaderCheckTest, WhoBeginsLateBeginsAnywhere) {
+TEST_F(LeaderCheckTest, LateObserverMayStartAnywhere) {
   see(0, "", 8);
   see(10, "c", 10);
   EXPECT_EQ(check.violation(), "");
 }
 
-TEST_F(LeaderCheckTest, AVacancyLeftOutIsFound) {
+TEST_F(LeaderCheckTest, DetectsAVacancyLeftOut) {
   see(5, "b", 7);
   see(10, "c", 10);
-  EXPECT_TRUE(finds("and 1 before that were left out")) << check.violation();
+  EXPECT_TRUE(reports_violation("and 1 earlier changes were skipped")) << check.violation();
 }
 
-TEST_F(LeaderCheckTest, WhatIsSaidToBeSkippedMayBeLeftOut) {
+TEST_F(LeaderCheckTest, AcceptsAnnouncedSkips) {
   see(5, "b", 7);
   see(10, "c", 10, true);
   EXPECT_EQ(check.violation(), "");
   EXPECT_EQ(leaders.skips(), 1U);
 }
 
-TEST_F(LeaderCheckTest, WhatComesAgainIsFound) {
+TEST_F(LeaderCheckTest, DetectsDuplicateNotification) {
   see(5, "b", 7);
   see(5, "b", 7);
-  EXPECT_TRUE(finds("which was so before what it was shown last")) << check.violation();
+  EXPECT_TRUE(reports_violation("which is older than its previous notification")) << check.violation();
 }
 
 TEST_F(LeaderCheckTest, AVacancyThatMayHaveBeenLeftMayComeAgain) {
@@ -84,38 +85,39 @@ TEST_F(LeaderCheckTest, AVacancyThatMayHaveBeenLeftMayComeAgain) {
   EXPECT_EQ(check.violation(), "");
 }
 
-TEST_F(LeaderCheckTest, WhatGoesBackIsFound) {
+TEST_F(LeaderCheckTest, DetectsOutOfOrderNotification) {
   see(10, "c", 10);
   see(0, "", 9, true);
-  EXPECT_TRUE(finds("which was so before what it was shown last")) << check.violation();
+  EXPECT_TRUE(reports_violation("which is older than its previous notification")) << check.violation();
 }
 
-TEST_F(LeaderCheckTest, AnotherValueThanItHadIsFound) {
+TEST_F(LeaderCheckTest, DetectsWrongLeaderValue) {
   see(5, "b", 5);
-  EXPECT_TRUE(finds("e is led with token 5 and 'b' of revision 5, which never was so")) << check.violation();
+  EXPECT_TRUE(reports_violation("e is led with token 5 and 'b' of revision 5, which was never true"))
+      << check.violation();
 }
 
-TEST_F(LeaderCheckTest, WhoNeverLedIsFound) {
+TEST_F(LeaderCheckTest, DetectsFalseLeader) {
   put(13, 13, "x");
   see(13, "x", 13);
-  EXPECT_TRUE(finds("which never was so")) << check.violation();
+  EXPECT_TRUE(reports_violation("which was never true")) << check.violation();
 }
 
-TEST_F(LeaderCheckTest, AVacancyThatWasNoneIsFound) {
+TEST_F(LeaderCheckTest, DetectsFalseVacancy) {
   see(0, "", 12);
-  EXPECT_TRUE(finds("e has no leader at revision 12, which never was so")) << check.violation();
+  EXPECT_TRUE(reports_violation("e has no leader at revision 12, which was never true")) << check.violation();
 }
 
-TEST_F(LeaderCheckTest, WhoDoesNotObserveIsShownNothing) {
+TEST_F(LeaderCheckTest, DetectsNotificationToNonObserver) {
   leaders.note_stopped(kObserver, "e");
-  EXPECT_EQ(leaders.who_is_behind(), "");
+  EXPECT_EQ(leaders.describe_lagging_observer(), "");
   see(5, "a", 5);
-  EXPECT_TRUE(finds("and does not observe it")) << check.violation();
+  EXPECT_TRUE(reports_violation("and does not observe it")) << check.violation();
 }
 
-TEST_F(LeaderCheckTest, WhoIsGoneIsNotBehind) {
-  leaders.note_gone(kObserver);
-  EXPECT_EQ(leaders.who_is_behind(), "");
+TEST_F(LeaderCheckTest, EndedObserverDoesNotLag) {
+  leaders.note_reported_gone(kObserver);
+  EXPECT_EQ(leaders.describe_lagging_observer(), "");
 }
 
 }  // namespace

@@ -17,37 +17,37 @@ Duration lateness_max(Duration ttl) {
   return std::max<Duration>(milliseconds(100), ttl / 20);
 }
 
-std::string LeaseLateness::look(const Look& look) {
-  if (!look.able) able_since_ = look.now;
+std::string LeaseLateness::check(const Sample& sample) {
+  if (!sample.can_propose) can_propose_since_ = sample.now;
   const auto is_due = [](const Lease& lease) { return lease.remaining_ms && *lease.remaining_ms == 0; };
-  const auto due = static_cast<size_t>(std::ranges::count_if(look.leases, is_due));
+  const auto due = static_cast<size_t>(std::ranges::count_if(sample.leases, is_due));
   std::map<LeaseId, State> known = std::exchange(leases_, {});
-  for (const Lease& lease : look.leases) {
+  for (const Lease& lease : sample.leases) {
     if (!lease.remaining_ms) continue;
-    // One more for the rounding to milliseconds.
+    // Allow one extra millisecond for rounding.
     if (*lease.remaining_ms > lease.ttl_ms + lease.ttl_ms * 21 / 1000 + 1) {
       return fmt::format("lease {} of {} ms has {} ms to go", lease.id, lease.ttl_ms, *lease.remaining_ms);
     }
     State& state = leases_[lease.id];
     if (*lease.remaining_ms > 0) {
-      state = {.deadline = look.now + milliseconds(*lease.remaining_ms + 1)};
+      state = {.deadline = sample.now + milliseconds(*lease.remaining_ms + 1)};
       continue;
     }
-    const auto before = known.find(lease.id);
-    if (before != known.end()) state = before->second;
+    const auto queue_position = known.find(lease.id);
+    if (queue_position != known.end()) state = queue_position->second;
     if (!std::exchange(state.due, true)) {
-      state.deadline = std::min(state.deadline, look.now);
-      state.before = due;
+      state.deadline = std::min(state.deadline, sample.now);
+      state.queue_position = due;
     }
-    // One that was inherited holds up those behind it: all go at its rate. One end more, since the last may just have
-    // been used up.
+    // Assume the lower rate limit, because a lease inherited from the previous leader delays those behind it. Allow for
+    // one more expiry, since the limiter's budget may just have been spent.
     const auto rate = static_cast<int64_t>(std::min(options_.ends_per_second, options_.inherited_ends_per_second));
-    const Duration held_back = Duration(seconds(static_cast<int64_t>(state.before) + 1)) / rate;
+    const Duration held_back = Duration(seconds(static_cast<int64_t>(state.queue_position) + 1)) / rate;
     const Duration bound = lateness_max(milliseconds(lease.ttl_ms)) + held_back;
-    const Duration late = look.now - std::max(state.deadline, able_since_);
+    const Duration late = sample.now - std::max(state.deadline, can_propose_since_);
     if (late > bound) {
-      return fmt::format("lease {} of {} ms is due for {} us and its end is not proposed", lease.id, lease.ttl_ms,
-                         late.count() / 1000);
+      return fmt::format("lease {} of {} ms is overdue by {} us, but its expiry is not proposed", lease.id,
+                         lease.ttl_ms, late.count() / 1000);
     }
   }
   return {};

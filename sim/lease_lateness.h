@@ -1,11 +1,9 @@
-// LeaseLateness: whether one leader ends leases in time (architecture section 1, rule 2): late by at most a tenth of a
-// second or a twentieth of the lease's time, and by what the rate of ends holds back. One for each time that a server
-// leads; looked at from outside every so often, never asked by the product.
+// Checks that a leader expires leases promptly (docs/internals/safety.md, rule 2). An expiry may be late by 100 ms or
+// 5% of the TTL, plus any delay caused by the expiry rate limit. The simulator creates one checker per leadership term
+// and feeds it periodic samples.
 //
-// Judged by when the leader proposes the end, on its own clock and against its own deadline: how long its proposal
-// takes to be agreed is the network's and the disks' affair. The deadline itself is held against the time it may be
-// given at most. What a leader could not do is not counted: while its machine stood still, or its consensus took no
-// proposal.
+// Lateness runs from the leader's own deadline to its proposal, so network and disk delays do not count. Neither does
+// time during which the leader was frozen or could not propose. The deadline itself is checked against the TTL.
 #pragma once
 
 #include <cstdint>
@@ -20,7 +18,7 @@
 
 namespace conclave::sim {
 
-// How late the end of a lease may come by itself.
+// Returns how late a lease may expire, not counting the rate limit.
 [[nodiscard]] Duration lateness_max(Duration ttl);
 
 class LeaseLateness {
@@ -28,28 +26,28 @@ class LeaseLateness {
   struct Lease {
     LeaseId id;
     int64_t ttl_ms = 0;
-    std::optional<int64_t> remaining_ms;  // nothing: its end is proposed, or the leader has no time for it yet
+    std::optional<int64_t> remaining_ms;  // nullopt if the expiry is already proposed or the leader has no deadline yet
   };
-  struct Look {
-    Instant now;       // of the leader's machine
-    bool able = true;  // it runs, and may propose
+  struct Sample {
+    Instant now;              // by the leader's clock
+    bool can_propose = true;  // the leader is running and Raft accepts proposals
     std::vector<Lease> leases;
   };
 
   explicit LeaseLateness(const node::LeaseClock::Options& options) : options_(options) {}
 
-  // What is wrong, or empty. Looks are in order of time.
-  [[nodiscard]] std::string look(const Look& look);
+  // Returns a violation, or "". Samples must be passed in time order.
+  [[nodiscard]] std::string check(const Sample& sample);
 
  private:
   struct State {
-    Instant deadline = kNever;  // at the latest, as far as looks have shown
+    Instant deadline = kNever;  // an upper bound derived from the samples
     bool due = false;
-    size_t before = 0;  // leases due when this one came to be, itself included
+    size_t queue_position = 0;  // the number of leases due when this one became due, including itself
   };
 
   node::LeaseClock::Options options_;
-  Instant able_since_{};
+  Instant can_propose_since_{};
   std::map<LeaseId, State> leases_;
 };
 

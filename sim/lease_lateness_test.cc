@@ -10,14 +10,14 @@ using std::chrono::seconds;
 
 class LeaseLatenessTest : public testing::Test {
  protected:
-  // All of one second; looked at this long after the beginning.
-  std::string look(int64_t time_ms, const std::vector<std::pair<int64_t, std::optional<int64_t>>>& remaining,
-                   bool able = true) {
-    LeaseLateness::Look look{.now = begin + milliseconds(time_ms), .able = able};
+  // Checks a sample taken `time_ms` after the start. All leases have a TTL of one second.
+  std::string check(int64_t time_ms, const std::vector<std::pair<int64_t, std::optional<int64_t>>>& remaining,
+                    bool can_propose = true) {
+    LeaseLateness::Sample sample{.now = begin + milliseconds(time_ms), .can_propose = can_propose};
     for (const auto& [id, remaining_ms] : remaining) {
-      look.leases.push_back({.id = LeaseId(id), .ttl_ms = ttl_ms, .remaining_ms = remaining_ms});
+      sample.leases.push_back({.id = LeaseId(id), .ttl_ms = ttl_ms, .remaining_ms = remaining_ms});
     }
-    return lateness.look(look);
+    return lateness.check(sample);
   }
   const Instant begin{seconds(1000)};
   int64_t ttl_ms = 1'000;
@@ -25,52 +25,52 @@ class LeaseLatenessTest : public testing::Test {
 };
 
 TEST_F(LeaseLatenessTest, ATenthOfASecondIsInTime) {
-  EXPECT_EQ(look(0, {{1, 100}}), "");
-  EXPECT_EQ(look(150, {{1, 0}}), "");
-  EXPECT_EQ(look(200, {{1, 0}}), "");
-  EXPECT_NE(look(202, {{1, 0}}), "");
+  EXPECT_EQ(check(0, {{1, 100}}), "");
+  EXPECT_EQ(check(150, {{1, 0}}), "");
+  EXPECT_EQ(check(200, {{1, 0}}), "");
+  EXPECT_NE(check(202, {{1, 0}}), "");
 }
 
-TEST_F(LeaseLatenessTest, ATwentiethOfALongOneIsInTime) {
+TEST_F(LeaseLatenessTest, LongLeaseMayBeFivePercentLate) {
   ttl_ms = 60'000;
-  EXPECT_EQ(look(0, {{1, 100}}), "");
-  EXPECT_EQ(look(3'100, {{1, 0}}), "");
-  EXPECT_NE(look(3'102, {{1, 0}}), "");
+  EXPECT_EQ(check(0, {{1, 100}}), "");
+  EXPECT_EQ(check(3'100, {{1, 0}}), "");
+  EXPECT_NE(check(3'102, {{1, 0}}), "");
 }
 
-TEST_F(LeaseLatenessTest, WhatIsProposedOrRenewedIsNotLate) {
-  EXPECT_EQ(look(0, {{1, 100}, {2, 100}}), "");
-  EXPECT_EQ(look(150, {{1, 0}, {2, 0}}), "");
-  EXPECT_EQ(look(190, {{1, std::nullopt}, {2, 1'000}}), "");
-  EXPECT_EQ(look(1'000, {{1, std::nullopt}, {2, 190}}), "");
+TEST_F(LeaseLatenessTest, ProposedOrRenewedLeaseIsNotLate) {
+  EXPECT_EQ(check(0, {{1, 100}, {2, 100}}), "");
+  EXPECT_EQ(check(150, {{1, 0}, {2, 0}}), "");
+  EXPECT_EQ(check(190, {{1, std::nullopt}, {2, 1'000}}), "");
+  EXPECT_EQ(check(1'000, {{1, std::nullopt}, {2, 190}}), "");
 }
 
-TEST_F(LeaseLatenessTest, WhatIsGivenBackCountsFromThenOn) {
-  EXPECT_EQ(look(0, {{1, 0}}), "");
-  EXPECT_EQ(look(90, {{1, std::nullopt}}), "");
-  EXPECT_EQ(look(180, {{1, 0}}), "");
-  EXPECT_EQ(look(270, {{1, 0}}), "");
-  EXPECT_NE(look(290, {{1, 0}}), "");
+TEST_F(LeaseLatenessTest, FailedProposalRestartsTheMeasurement) {
+  EXPECT_EQ(check(0, {{1, 0}}), "");
+  EXPECT_EQ(check(90, {{1, std::nullopt}}), "");
+  EXPECT_EQ(check(180, {{1, 0}}), "");
+  EXPECT_EQ(check(270, {{1, 0}}), "");
+  EXPECT_NE(check(290, {{1, 0}}), "");
 }
 
-TEST_F(LeaseLatenessTest, AMachineThatStandsStillIsNotLate) {
-  EXPECT_EQ(look(0, {{1, 100}}), "");
-  EXPECT_EQ(look(5'000, {{1, 0}}, false), "");
-  EXPECT_EQ(look(5'050, {{1, 0}}), "");
-  EXPECT_NE(look(5'150, {{1, 0}}), "");
+TEST_F(LeaseLatenessTest, FrozenLeaderIsNotLate) {
+  EXPECT_EQ(check(0, {{1, 100}}), "");
+  EXPECT_EQ(check(5'000, {{1, 0}}, false), "");
+  EXPECT_EQ(check(5'050, {{1, 0}}), "");
+  EXPECT_NE(check(5'150, {{1, 0}}), "");
 }
 
-TEST_F(LeaseLatenessTest, TheRateHoldsBackByWhatIsDueBefore) {
+TEST_F(LeaseLatenessTest, RateLimitExtendsTheAllowance) {
   lateness = LeaseLateness({.ends_per_second = 100, .inherited_ends_per_second = 10});
-  EXPECT_EQ(look(0, {{1, 0}, {2, 0}, {3, 0}}), "");
-  EXPECT_EQ(look(400, {{2, 0}, {3, 0}}), "");
-  EXPECT_EQ(look(500, {{3, 0}}), "");
-  EXPECT_NE(look(510, {{3, 0}}), "");
+  EXPECT_EQ(check(0, {{1, 0}, {2, 0}, {3, 0}}), "");
+  EXPECT_EQ(check(400, {{2, 0}, {3, 0}}), "");
+  EXPECT_EQ(check(500, {{3, 0}}), "");
+  EXPECT_NE(check(510, {{3, 0}}), "");
 }
 
-TEST_F(LeaseLatenessTest, MoreTimeThanAnybodyMayGiveIsFound) {
-  EXPECT_EQ(look(0, {{1, 1'021}}), "");
-  EXPECT_NE(look(0, {{1, 1'030}}), "");
+TEST_F(LeaseLatenessTest, DetectsDeadlineBeyondTtl) {
+  EXPECT_EQ(check(0, {{1, 1'021}}), "");
+  EXPECT_NE(check(0, {{1, 1'030}}), "");
 }
 
 }  // namespace

@@ -12,31 +12,31 @@ namespace {
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-constexpr Duration kHoldMean = milliseconds(300);
+constexpr Duration kMeanHoldTime = milliseconds(300);
 constexpr Duration kPauseMean = milliseconds(300);
-constexpr Duration kWatchAgain = milliseconds(100);
+constexpr Duration kWatchRetryDelay = milliseconds(100);
 
 }  // namespace
 
 class LockClients::Client final : public WatchSink {
  public:
-  explicit Client(LockClients& all) : all_(all) {}
+  explicit Client(LockClients& parent) : parent_(parent) {}
 
   void begin_after(Duration pause) {
-    stage_ = Stage::kResting;
+    stage_ = Stage::kIdle;
     after(pause, [this] { begin(); });
   }
-  void begin_liveness() {
-    if (stage_ == Stage::kHolding) after(all_.random_.exponential(kHoldMean), [this] { let_go(); });
-    move();
+  void begin_liveness_phase() {
+    if (stage_ == Stage::kHolding) after(parent_.random_.exponential(kMeanHoldTime), [this] { release_claim(); });
+    switch_server();
   }
-  // Of one that watches.
-  void move() {
+  // Moves the client's watch, if it has one, to another server.
+  void switch_server() {
     if (!attached_) return;
     detach();
-    plan_attach(kWatchAgain);
+    schedule_attach(kWatchRetryDelay);
   }
-  [[nodiscard]] bool is_at_rest() const { return stage_ == Stage::kResting; }
+  [[nodiscard]] bool is_idle() const { return stage_ == Stage::kIdle; }
   [[nodiscard]] bool is_attached() const { return attached_; }
   [[nodiscard]] size_t server() const { return server_; }
   [[nodiscard]] std::string describe() const {
@@ -48,151 +48,153 @@ class LockClients::Client final : public WatchSink {
   void on_response(const keyspace::WatchResponse& response) override {
     etcdserverpb::WatchResponse decoded;
     if (!decoded.ParseFromString(response.body)) {
-      all_.check_.violate("a watch response cannot be parsed");
+      parent_.check_.violate("a watch response cannot be parsed");
       return;
     }
     if (decoded.canceled() && decoded.compact_revision() == 0) {
-      all_.check_.violate(fmt::format("who waits for {} was canceled: {}", predecessor_, decoded.cancel_reason()));
+      parent_.check_.violate(
+          fmt::format("the client waiting for {} was canceled: {}", predecessor_, decoded.cancel_reason()));
     }
-    if (decoded.canceled()) ++all_.result_.counts["lock waits that met a compaction"];
+    if (decoded.canceled()) ++parent_.result_.counts["lock waits that met a compaction"];
     bool looks = decoded.canceled();
     for (const mvccpb::Event& event : decoded.events()) {
-      // What was waited for is known; the key may be claimed and deleted again.
-      if (told_ || looks) break;
+      // Ignore events after the awaited deletion, since the key may be created and deleted again.
+      if (watch_fired_ || looks) break;
       if (event.kv().key() != predecessor_) {
-        all_.check_.violate(fmt::format("who waits for {} was told of {}", predecessor_, event.kv().key()));
+        parent_.check_.violate(fmt::format("the client waiting for {} was told of {}", predecessor_, event.kv().key()));
       }
       if (event.type() != mvccpb::Event::DELETE) continue;
-      all_.locks_.note_deletion(lease_, event.kv().mod_revision());
+      parent_.locks_.note_deletion(lease_, event.kv().mod_revision());
       looks = true;
     }
     if (!looks) return;
-    told_ = true;
-    // Not from within the server's turn.
-    after(Duration(), [this] { look(); });
+    watch_fired_ = true;
+    // Defer the read, because this callback runs inside the server.
+    after(Duration(), [this] { read_lock(); });
   }
   void on_watch_lost() override {
     attached_ = false;
-    if (stage_ == Stage::kWaiting) plan_attach(kWatchAgain);
+    if (stage_ == Stage::kWaiting) schedule_attach(kWatchRetryDelay);
   }
 
  private:
-  enum class Stage : uint8_t { kResting, kGranting, kClaiming, kLooking, kWaiting, kHolding, kReleasing };
-  using Ask = std::function<void(NodeServer&, NodeServer::Done)>;
-  using Take = std::function<void(const NodeAnswer&)>;
+  enum class Stage : uint8_t { kIdle, kGranting, kClaiming, kReadingLock, kWaiting, kHolding, kReleasing };
+  using SendRequest = std::function<void(NodeServer&, NodeServer::Done)>;
+  using ResponseCallback = std::function<void(const NodeResponse&)>;
 
-  [[nodiscard]] Instant now() const { return all_.world_.now(); }
-  [[nodiscard]] Random& random() { return all_.random_; }
-  // By its own clock, which is right.
-  [[nodiscard]] bool trusts() const { return now() < trust_.sent + trust_.ttl; }
+  [[nodiscard]] Instant now() const { return parent_.world_.now(); }
+  [[nodiscard]] Random& random() { return parent_.random_; }
+  // These clients have perfect clocks, so no margin is needed.
+  [[nodiscard]] bool is_lease_valid() const { return now() < validity_.sent + validity_.ttl; }
 
-  // The next step; whatever else was to come does not.
+  // Schedules the client's next step and cancels any step scheduled before.
   void after(Duration pause, std::function<void()> step) {
-    all_.world_.scheduler().schedule(now() + pause, [this, number = ++step_, step = std::move(step)] {
+    parent_.world_.scheduler().schedule(now() + pause, [this, number = ++step_, step = std::move(step)] {
       if (step_ == number) step();
     });
   }
-  // Asks some server, and takes its answer; without one for long, that it is unknown.
-  void ask(Stage stage, Ask question, const Take& take) {
+  // Sends a request to a server and passes the response to the callback. A timeout gives an unknown outcome.
+  void send_request(Stage stage, SendRequest question, const ResponseCallback& take) {
     stage_ = stage;
     const uint64_t number = ++step_;
-    const auto once = [this, number, take](const NodeAnswer& answer) {
+    const auto once = [this, number, take](const NodeResponse& answer) {
       if (step_ != number) return;
       ++step_;
-      asks_next_ = answer.outcome == NodeOutcome::kDone ? asks_next_ : all_.cluster_.pick_server(asks_next_);
+      next_server_ = answer.outcome == NodeOutcome::kDone ? next_server_ : parent_.cluster_.pick_server(next_server_);
       take(answer);
     };
-    NodeServer::Done done = all_.cluster_.reply_to(once);
-    // With luck the same server for long; another if it does not help.
-    if (asks_next_ == SIZE_MAX || random().chance(1, 4)) asks_next_ = all_.cluster_.pick_server();
-    all_.cluster_.call(asks_next_, [question = std::move(question), done = std::move(done)](NodeServer& server) {
+    NodeServer::Done done = parent_.cluster_.with_response_delay(once);
+    // Usually stay with the same server, and switch after a failure.
+    if (next_server_ == SIZE_MAX || random().chance(1, 4)) next_server_ = parent_.cluster_.pick_server();
+    parent_.cluster_.call(next_server_, [question = std::move(question), done = std::move(done)](NodeServer& server) {
       question(server, done);
     });
-    all_.world_.scheduler().schedule(now() + all_.knobs_.operation_timeout, [once] { once(NodeAnswer{}); });
+    parent_.world_.scheduler().schedule(now() + parent_.knobs_.operation_timeout, [once] { once(NodeResponse{}); });
   }
-  // After an answer that says nothing.
-  void again(std::function<void()> step) {
+  // Retries `step` after a random backoff.
+  void retry_later(std::function<void()> step) {
     after(random().between(milliseconds(50), Duration(milliseconds(300))), std::move(step));
   }
 
   void begin() {
-    if (all_.closing_) return;
-    lease_ = all_.cluster_.next_lease();
-    trust_ = {.ttl = seconds(2 + static_cast<int64_t>(random().below(4)))};
+    if (parent_.closing_) return;
+    lease_ = parent_.cluster_.next_lease();
+    validity_ = {.ttl = seconds(2 + static_cast<int64_t>(random().below(4)))};
     renews_ = true;
-    ask(
+    send_request(
         Stage::kGranting,
-        [lease = lease_, ttl = trust_.ttl](NodeServer& server, NodeServer::Done done) {
+        [lease = lease_, ttl = validity_.ttl](NodeServer& server, NodeServer::Done done) {
           server.grant(lease, ttl, std::move(done));
         },
-        [this, sent = now()](const NodeAnswer& answer) {
+        [this, sent = now()](const NodeResponse& answer) {
           if (answer.outcome != NodeOutcome::kDone || answer.error != keyspace::ErrorId::kNone) {
             end();
             return;
           }
-          all_.check_.note_asked(lease_, now(), trust_.ttl);
+          parent_.check_.note_requested(lease_, now(), validity_.ttl);
           trust(sent);
-          plan_renewal();
+          schedule_renewal();
           choose();
         });
   }
-  // It lets the lease end, if it has not ended.
+  // Abandons the lease and lets it expire.
   void end() {
     detach();
-    all_.locks_.note_let_go(lease_);
-    all_.locks_.note_waits_no_more(lease_);
+    parent_.locks_.note_released(lease_);
+    parent_.locks_.note_wait_ended(lease_);
     lease_ = LeaseId();
     begin_after(random().exponential(kPauseMean));
   }
-  // It was told that its lease, or its claim with it, is gone.
-  void learn_end() {
+  // Handles a response that says that the client's lease or claim is gone.
+  void on_lease_lost() {
     const bool held = stage_ == Stage::kHolding || stage_ == Stage::kReleasing;
-    ++all_.result_.counts[held ? "lock holders whose lease ended" : "lock waiters whose lease ended"];
+    ++parent_.result_.counts[held ? "lock holders whose lease ended" : "lock waiters whose lease ended"];
     end();
   }
 
-  // --- The lease.
+  // --- Lease renewal
 
   void trust(Instant sent) {
-    all_.check_.note_trusted(lease_, sent, trust_.ttl);
-    trust_.sent = std::max(trust_.sent, sent);
-    all_.locks_.note_renewed(lease_, now(), trust_);
+    parent_.check_.note_lease_acknowledged(lease_, sent, validity_.ttl);
+    validity_.sent = std::max(validity_.sent, sent);
+    parent_.locks_.note_renewed(lease_, now(), validity_);
   }
-  void plan_renewal() {
-    all_.world_.scheduler().schedule(now() + trust_.ttl / 3, [this, lease = lease_] {
+  void schedule_renewal() {
+    parent_.world_.scheduler().schedule(now() + validity_.ttl / 3, [this, lease = lease_] {
       if (lease_ != lease) return;
       renew();
-      plan_renewal();
+      schedule_renewal();
     });
   }
   void renew() {
     if (!renews_) {
-      // Who waits without a lease learns it in the end.
-      if (stage_ == Stage::kWaiting && now() >= trust_.sent + 2 * trust_.ttl) after(Duration(), [this] { look(); });
+      // A waiter that stopped renewing eventually rereads the lock and finds its claim gone.
+      if (stage_ == Stage::kWaiting && now() >= validity_.sent + 2 * validity_.ttl)
+        after(Duration(), [this] { read_lock(); });
       return;
     }
-    auto done = all_.cluster_.reply_to([this, lease = lease_, sent = now()](const NodeAnswer& answer) {
+    auto done = parent_.cluster_.with_response_delay([this, lease = lease_, sent = now()](const NodeResponse& answer) {
       if (lease_ != lease || answer.outcome != NodeOutcome::kDone) return;
       if (answer.ttl_ms > 0) {
         trust(sent);
         return;
       }
-      all_.check_.note_gone(lease_, now());
-      learn_end();
+      parent_.check_.note_reported_gone(lease_, now());
+      on_lease_lost();
     });
-    all_.check_.note_asked(lease_, now(), trust_.ttl);
-    all_.cluster_.call(all_.cluster_.pick_server(), [lease = lease_, done = std::move(done)](NodeServer& server) {
+    parent_.check_.note_requested(lease_, now(), validity_.ttl);
+    parent_.cluster_.call(parent_.cluster_.pick_server(), [lease = lease_, done = std::move(done)](NodeServer& server) {
       server.keep_alive(lease, done);
     });
   }
 
-  // --- The recipe.
+  // --- etcd's lock recipe
 
   void choose() {
-    lock_ = fmt::format("lock{}", random().below(all_.knobs_.locks));
-    // By the same recipe.
-    if (all_.knobs_.elections > 0 && random().chance(1, 4)) {
-      lock_ = fmt::format("election{}", random().below(all_.knobs_.elections));
+    lock_ = fmt::format("lock{}", random().below(parent_.knobs_.locks));
+    // Elections use the same recipe, so sometimes compete in one.
+    if (parent_.knobs_.elections > 0 && random().chance(1, 4)) {
+      lock_ = fmt::format("election{}", random().below(parent_.knobs_.elections));
     }
     key_ = LockCheck::key_of(lock_, lease_);
     token_ = 0;
@@ -200,44 +202,44 @@ class LockClients::Client final : public WatchSink {
     claim();
   }
   void claim() {
-    ask(
+    send_request(
         Stage::kClaiming,
-        [prefix = LockCheck::prefix_of(lock_), key = key_, value = all_.cluster_.next_value(), lease = lease_](
+        [prefix = LockCheck::prefix_of(lock_), key = key_, value = parent_.cluster_.next_value(), lease = lease_](
             NodeServer& server, NodeServer::Done done) { server.claim(prefix, key, value, lease, std::move(done)); },
-        [this](const NodeAnswer& answer) {
+        [this](const NodeResponse& answer) {
           if (answer.outcome != NodeOutcome::kDone) {
-            again([this] { claim(); });
+            retry_later([this] { claim(); });
           } else if (answer.error == keyspace::ErrorId::kLeaseNotFound) {
-            learn_end();
+            on_lease_lost();
           } else if (answer.error != keyspace::ErrorId::kNone) {
-            all_.check_.violate(fmt::format("a claim was refused: {}", keyspace::error_text(answer.error)));
+            parent_.check_.violate(fmt::format("a claim was refused: {}", keyspace::error_text(answer.error)));
           } else {
             token_ = answer.lock.own;
             if (answer.lock.oldest == token_) {
               hold(answer.revision);
             } else {
-              look();
+              read_lock();
             }
           }
         });
   }
-  void look() {
+  void read_lock() {
     detach();
-    all_.locks_.note_waits_no_more(lease_);
-    ask(
-        Stage::kLooking,
+    parent_.locks_.note_wait_ended(lease_);
+    send_request(
+        Stage::kReadingLock,
         [prefix = LockCheck::prefix_of(lock_), key = key_](NodeServer& server, NodeServer::Done done) {
-          server.look(prefix, key, std::move(done));
+          server.read_lock(prefix, key, std::move(done));
         },
-        [this](const NodeAnswer& answer) {
+        [this](const NodeResponse& answer) {
           if (answer.outcome != NodeOutcome::kDone) {
-            again([this] { look(); });
+            retry_later([this] { read_lock(); });
           } else if (answer.lock.own == 0) {
-            all_.locks_.note_missed(key_, answer.revision);
-            learn_end();
+            parent_.locks_.note_claim_missing(key_, answer.revision);
+            on_lease_lost();
           } else if (answer.lock.own != token_) {
-            all_.check_.violate(
-                fmt::format("{} was created at {}, and is said to be of {}", key_, token_, answer.lock.own));
+            parent_.check_.violate(fmt::format("{} was created at {}, but is reported with create revision {}", key_,
+                                               token_, answer.lock.own));
           } else if (answer.lock.oldest == token_) {
             hold(answer.revision);
           } else {
@@ -249,71 +251,71 @@ class LockClients::Client final : public WatchSink {
     stage_ = Stage::kWaiting;
     predecessor_ = predecessor;
     from_revision_ = revision;
-    ++all_.result_.counts["lock waits"];
-    all_.locks_.note_waiting(lease_, predecessor_, from_revision_);
-    // Often what is waited for has happened by then, and comes from history.
-    plan_attach(random().coin() ? Duration() : random().exponential(kWatchAgain));
+    ++parent_.result_.counts["lock waits"];
+    parent_.locks_.note_waiting(lease_, predecessor_, from_revision_);
+    // Sometimes delay the watch, so that the deletion has already happened and is delivered from history.
+    schedule_attach(random().coin() ? Duration() : random().exponential(kWatchRetryDelay));
   }
-  void plan_attach(Duration pause) {
+  void schedule_attach(Duration pause) {
     after(pause, [this] { attach(); });
   }
   void attach() {
-    server_ = all_.cluster_.pick_server();
-    NodeServer* server = all_.cluster_.server(server_);
+    server_ = parent_.cluster_.pick_server();
+    NodeServer* server = parent_.cluster_.server(server_);
     if (server == nullptr || server->replica() == nullptr || server->is_dead()) {
-      plan_attach(kWatchAgain);
+      schedule_attach(kWatchRetryDelay);
       return;
     }
     attached_ = true;
-    told_ = false;
+    watch_fired_ = false;
     server->watch_key(*this, predecessor_, from_revision_);
   }
   void detach() {
     if (!std::exchange(attached_, false)) return;
-    if (NodeServer* server = all_.cluster_.server(server_)) server->unwatch(*this);
+    if (NodeServer* server = parent_.cluster_.server(server_)) server->unwatch(*this);
   }
   void hold(int64_t revision) {
-    if (!trusts()) {
-      // The answer came too late to be of use.
-      ++all_.result_.counts["lock grants not trusted"];
+    if (!is_lease_valid()) {
+      // The lease may have expired before the grant arrived.
+      ++parent_.result_.counts["lock grants not trusted"];
       end();
       return;
     }
     stage_ = Stage::kHolding;
-    all_.locks_.note_held(lock_, lease_, token_, revision, now(), trust_);
-    after(random().exponential(kHoldMean), [this] { let_go(); });
+    parent_.locks_.note_held(lock_, lease_, token_, revision, now(), validity_);
+    after(random().exponential(kMeanHoldTime), [this] { release_claim(); });
   }
-  void let_go() {
+  void release_claim() {
     const uint64_t way = random().below(8);
     if (way < 5) {
       release();
     } else if (way < 7) {
-      all_.locks_.note_let_go(lease_);
-      all_.cluster_.call(all_.cluster_.pick_server(),
-                         [lease = lease_](NodeServer& server) { server.revoke(lease, [](const NodeAnswer&) {}); });
+      parent_.locks_.note_released(lease_);
+      parent_.cluster_.call(parent_.cluster_.pick_server(),
+                            [lease = lease_](NodeServer& server) { server.revoke(lease, [](const NodeResponse&) {}); });
       end();
     } else {
-      // It stops renewing, and holds for as long as it may.
+      // Stop renewing and hold the lock until the lease runs out.
       renews_ = false;
-      hold_to_the_end();
+      hold_until_expiry();
     }
   }
-  void hold_to_the_end() {
-    const Instant until = trust_.sent + trust_.ttl;
+  void hold_until_expiry() {
+    const Instant until = validity_.sent + validity_.ttl;
     if (now() >= until) {
       end();
     } else {
-      after(until - now(), [this] { hold_to_the_end(); });
+      after(until - now(), [this] { hold_until_expiry(); });
     }
   }
   void release() {
-    all_.locks_.note_let_go(lease_);
-    ask(
+    parent_.locks_.note_released(lease_);
+    send_request(
         Stage::kReleasing,
         [key = key_](NodeServer& server, NodeServer::Done done) { server.erase(key, std::move(done)); },
-        [this](const NodeAnswer& answer) {
-          // Deleted for certain: the same lease may claim again. Otherwise the deletion may come still.
-          if (answer.outcome == NodeOutcome::kDone && renews_ && !all_.closing_ && random().coin()) {
+        [this](const NodeResponse& answer) {
+          // Reuse the lease only if the deletion is confirmed. Otherwise a late deletion could remove the new claim.
+          if (answer.outcome == NodeOutcome::kDone && renews_ && !parent_.closing_ && random().coin()) {
             choose();
           } else {
             end();
@@ -321,11 +323,11 @@ class LockClients::Client final : public WatchSink {
         });
   }
 
-  LockClients& all_;
-  Stage stage_ = Stage::kResting;
+  LockClients& parent_;
+  Stage stage_ = Stage::kIdle;
   uint64_t step_ = 0;
   LeaseId lease_;
-  LockCheck::Trust trust_;
+  LockCheck::LeaseValidity validity_;
   bool renews_ = true;
   std::string lock_;
   std::string key_;
@@ -333,8 +335,8 @@ class LockClients::Client final : public WatchSink {
   std::string predecessor_;
   int64_t from_revision_ = 0;
   bool attached_ = false;
-  bool told_ = false;  // by the watch, and it is to look again
-  size_t asks_next_ = SIZE_MAX;
+  bool watch_fired_ = false;  // the watch has fired, and the lock is about to be reread
+  size_t next_server_ = SIZE_MAX;
   size_t server_ = 0;
 };
 
@@ -345,7 +347,7 @@ LockClients::LockClients(World& world, NodeCluster& cluster, NodeCheck& check, c
       check_(check),
       knobs_(knobs),
       result_(result),
-      locks_(check, {.clocks_lie = world.parameters().enabled[FaultKind::kDriftBeyondBound]}),
+      locks_(check, {.unbounded_clock_drift = world.parameters().enabled[FaultKind::kDriftBeyondBound]}),
       random_(world.decisions().generator("node.locks")) {
   for (uint64_t i = 0; i < knobs.lock_clients; ++i) clients_.push_back(std::make_unique<Client>(*this));
 }
@@ -356,21 +358,21 @@ void LockClients::start() {
   for (const auto& client : clients_) client->begin_after(random_.exponential(kPauseMean));
 }
 
-void LockClients::begin_liveness() {
+void LockClients::begin_liveness_phase() {
   closing_ = true;
-  for (const auto& client : clients_) client->begin_liveness();
+  for (const auto& client : clients_) client->begin_liveness_phase();
 }
 
-void LockClients::move_strays() {
+void LockClients::reconnect_stranded_clients() {
   for (const auto& client : clients_) {
-    if (client->is_attached() && !cluster_.is_told(client->server())) client->move();
+    if (client->is_attached() && !cluster_.is_caught_up(client->server())) client->switch_server();
   }
 }
 
-std::string LockClients::why_not_done() const {
+std::string LockClients::describe_pending_work() const {
   for (const auto& client : clients_) {
-    if (client->is_at_rest()) continue;
-    const std::string vain = locks_.who_waits_in_vain();
+    if (client->is_idle()) continue;
+    const std::string vain = locks_.describe_stuck_waiter();
     return vain.empty() ? client->describe() : vain;
   }
   return {};
@@ -378,7 +380,7 @@ std::string LockClients::why_not_done() const {
 
 void LockClients::count(RunResult& result) const {
   result.counts["locks held"] = locks_.held();
-  result.counts["locks handed over by expiry"] = locks_.handed_over_by_expiry();
+  result.counts["locks handed over by expiry"] = locks_.grants_after_expiry();
 }
 
 }  // namespace conclave::sim

@@ -1,9 +1,8 @@
-// LockClients: clients of the node suite that take locks by etcd's recipe, as clientv3/concurrency and v3lock do: claim
-// in one transaction, wait for the deletion of the claim before the own one by a watch, look again, hold, let go; all
-// under a lease that is kept alive, or sometimes not. What they are told is judged by LockCheck.
+// Simulated clients that use etcd's lock recipe, like clientv3/concurrency: create a claim in a transaction, watch the
+// preceding claim until it is deleted, check again, hold the lock, and release it. LockCheck verifies the results.
 //
-// A client trusts its lease by its own word only: for its time, from when it sent what was answered last. A waiter that
-// stopped renewing waits on all the same, and must not be granted anything.
+// A client relies on its lease for one TTL after sending its last acknowledged renewal. Some clients stop renewing but
+// keep waiting; they must not be granted the lock.
 #pragma once
 
 #include <memory>
@@ -21,18 +20,18 @@ class NodeCluster;
 
 class LockClients {
  public:
-  // `cluster` carries what is asked; all of them outlive this.
+  // Requests are sent through `cluster`. All arguments must outlive this object.
   LockClients(World& world, NodeCluster& cluster, NodeCheck& check, const NodeKnobs& knobs, RunResult& result);
   ~LockClients();
   LockClients(const LockClients&) = delete;
   LockClients& operator=(const LockClients&) = delete;
 
   void start();
-  // From now on nobody begins anew: who holds lets go, who waits gets the lock or learns that its lease ended.
-  void begin_liveness();
-  // To other servers: those who watch through one that has left, or that is told nothing any more.
-  void move_strays();
-  [[nodiscard]] std::string why_not_done() const;
+  // Stops new acquisitions. Holders release their locks, and waiters must get the lock or learn that their lease ended.
+  void begin_liveness_phase();
+  // Reconnects the clients whose server has left the cluster or no longer receives updates.
+  void reconnect_stranded_clients();
+  [[nodiscard]] std::string describe_pending_work() const;
   void count(RunResult& result) const;
   [[nodiscard]] LockCheck& check() { return locks_; }
 

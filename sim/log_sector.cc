@@ -7,8 +7,8 @@
 namespace conclave::sim {
 namespace {
 
-// The end: place, batch, hash of both.
-constexpr size_t kBack = kSectorBytes - 24;
+// The trailer holds the position, the batch and a hash of both.
+constexpr size_t kTrailerOffset = kSectorBytes - 24;
 
 SectorStamp stamp_at(const char* at) {
   return {.position = load_le<uint64_t>(at), .batch = load_le<uint64_t>(at + 8), .boot = load_le<uint64_t>(at + 16)};
@@ -38,28 +38,28 @@ void LogSector::encode(std::string& out) const {
   store_le(at + 56, number);
   store_le(at + 58, count);
   std::memcpy(at + 64, payload.data(), payload.size());
-  store_le(at + kBack, stamp.position);
-  store_le(at + kBack + 8, stamp.batch);
-  store_le(at + kBack + 16, hash_of(stamp.position, stamp.batch));
+  store_le(at + kTrailerOffset, stamp.position);
+  store_le(at + kTrailerOffset + 8, stamp.batch);
+  store_le(at + kTrailerOffset + 16, hash_of(stamp.position, stamp.batch));
   store_le(at, crc32c(ByteView(at + 4, kSectorBytes - 4)));
 }
 
-ReadSector decode_sector(ByteView bytes) {
+DecodedSector decode_sector(ByteView bytes) {
   ASSERT_CMP(bytes.size(), ==, kSectorBytes);
   const char* at = bytes.data();
-  ReadSector read{.front = stamp_at(at + 24),
-                  .back_position = load_le<uint64_t>(at + kBack),
-                  .back_batch = load_le<uint64_t>(at + kBack + 8)};
-  const auto hash = load_le<uint64_t>(at + kBack + 16);
-  read.back_is_whole = hash == hash_of(read.back_position, read.back_batch);
-  read.back_bits_off = std::popcount(hash ^ hash_of(read.front.position, read.front.batch));
+  DecodedSector read{.front = stamp_at(at + 24),
+                     .trailer_position = load_le<uint64_t>(at + kTrailerOffset),
+                     .trailer_batch = load_le<uint64_t>(at + kTrailerOffset + 8)};
+  const auto hash = load_le<uint64_t>(at + kTrailerOffset + 16);
+  read.trailer_is_intact = hash == hash_of(read.trailer_position, read.trailer_batch);
+  read.trailer_hash_distance = std::popcount(hash ^ hash_of(read.front.position, read.front.batch));
   const auto type_and_size = load_le<uint32_t>(at + 4);
   const uint32_t type = type_and_size & 0xffff;
   const uint32_t size = type_and_size >> 16;
   if (load_le<uint32_t>(at) != crc32c(bytes.substr(4)) || type < 1 || type > 4 || size > LogSector::kPayloadMax) {
     return read;
   }
-  read.sound = true;
+  read.valid = true;
   read.sector = {.type = static_cast<SectorType>(type),
                  .group = GroupId(load_le<uint64_t>(at + 8)),
                  .node = NodeId(load_le<uint64_t>(at + 16)),

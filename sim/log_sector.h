@@ -1,5 +1,5 @@
-// LogSector: one record of the minimal log, which is one 512-byte sector. Names its owner, its place and its batch
-// twice, so that what a torn write leaves can be told from damage.
+// One record of MinimalLog, which fills one 512-byte sector. It stores its position and batch at both ends, so that a
+// torn write can be distinguished from corruption.
 #pragma once
 
 #include <array>
@@ -13,16 +13,16 @@
 namespace conclave::sim {
 
 enum class SectorType : uint8_t {
-  kBlank = 1,  // as laid out: every place holds a record from the first day, so that zeros are damage
-  kHead = 2,   // first of its batch: the directory
-  kEntry = 3,  // one entry
-  kTail = 4,   // last of its batch: the directory again
+  kBlank = 1,  // written at initialization, so that an all-zero sector always means damage
+  kHead = 2,   // the first sector of a batch, holding the LogDirectory
+  kEntry = 3,  // holds one log entry
+  kTail = 4,   // the last sector of a batch, holding a copy of the LogDirectory
 };
 
 // Where and when a sector was written.
 struct SectorStamp {
-  uint64_t position = 0;  // counts sectors since the log was laid out; modulo the ring's size it is the place
-  uint64_t batch = 0;     // never used twice
+  uint64_t position = 0;  // the number of sectors written before this one; modulo the ring size, its slot
+  uint64_t batch = 0;     // batch numbers are never reused
   uint64_t boot = 0;
   friend bool operator==(const SectorStamp&, const SectorStamp&) = default;
 };
@@ -34,29 +34,28 @@ struct LogSector {
   NodeId node;
   SectorStamp stamp;
   uint64_t previous = 0;  // the batch before this one in the log
-  uint16_t number = 0;    // in the batch, from 0
-  uint16_t count = 0;     // sectors of the batch
+  uint16_t number = 0;    // the sector's index within its batch
+  uint16_t count = 0;     // the number of sectors in the batch
   std::string payload;
 
-  // Appends kSectorBytes.
+  // Appends exactly kSectorBytes bytes to `out`.
   void encode(std::string& out) const;
 };
 
-// A sector ends in its place, its batch and a hash of its stamp. A tear leaves the front of the new record and the end
-// of the old: the end is then an old one, whole, or a hash that differs from the new in every other bit. A few bits
-// changed at rest make neither.
-struct ReadSector {
-  bool sound = false;  // the checksum holds; `sector` is what was written, wherever that was
+// A sector as read from disk. Its trailer holds its position, its batch and a hash of both. After a torn write, the
+// trailer is either an intact old one or has a hash with about half its bits wrong. A few flipped bits produce neither.
+struct DecodedSector {
+  bool valid = false;  // the checksum matches, though the sector may be in the wrong slot
   LogSector sector;
-  // As the bytes say, sound or not.
+  // The raw header and trailer fields, set even if the checksum fails.
   SectorStamp front;
-  uint64_t back_position = 0;
-  uint64_t back_batch = 0;
-  bool back_is_whole = false;  // the hash is that of place and batch
-  int back_bits_off = 0;       // by which the end's hash differs from that of the front's place and batch
+  uint64_t trailer_position = 0;
+  uint64_t trailer_batch = 0;
+  bool trailer_is_intact = false;  // the trailer's hash matches the trailer's position and batch
+  int trailer_hash_distance = 0;   // the number of bits in which the trailer's hash differs from the header's
 };
 
-// `bytes` is one sector.
-[[nodiscard]] ReadSector decode_sector(ByteView bytes);
+// `bytes` must be exactly one sector.
+[[nodiscard]] DecodedSector decode_sector(ByteView bytes);
 
 }  // namespace conclave::sim

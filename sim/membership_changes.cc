@@ -1,12 +1,11 @@
 #include "sim/membership_changes.h"
 
 #include <algorithm>
-#include <numeric>
 
 namespace conclave::sim {
 namespace {
 
-bool may_become(const Membership& target, const SwarmParameters& parameters) {
+bool is_allowed_membership(const Membership& target, const SwarmParameters& parameters) {
   if (!parameters.bounded) return true;
   for (const bool promoted : {false, true}) {
     size_t voters = 0;
@@ -34,7 +33,7 @@ std::optional<Membership> draw_membership_change(const Membership& current, std:
   if (known == nullptr) {
     const bool promotable = !has_promotable && random.chance(3, 4);
     target.set({.id = id, .role = promotable ? MemberRole::kPromotable : MemberRole::kLearner});
-    // A replacement: one comes, one goes.
+    // Sometimes remove another member as well, which makes this a replacement.
     if (promotable && random.chance(1, 4)) {
       const auto members = target.members();
       const NodeId other = members[random.below(members.size())].id;
@@ -55,24 +54,14 @@ std::optional<Membership> draw_membership_change(const Membership& current, std:
       target.set(member);
     }
   }
-  if (!may_become(target, parameters)) return std::nullopt;
+  if (!is_allowed_membership(target, parameters)) return std::nullopt;
   return target;
 }
 
-std::vector<bool> choose_core_of(std::span<const Membership> configurations, std::span<const NodeId> ids,
-                                 const SwarmParameters& parameters, Random& random) {
-  std::vector<size_t> order(ids.size());
-  std::iota(order.begin(), order.end(), size_t{0});
-  random.shuffle(std::span<size_t>(order));
-  // Sound machines first.
-  std::vector<size_t> damageable;
-  std::erase_if(order, [&](size_t node) {
-    if (!parameters.damageable[node]) return false;
-    damageable.push_back(node);
-    return true;
-  });
-  const size_t sound = order.size();
-  order.insert(order.end(), damageable.begin(), damageable.end());
+std::vector<bool> choose_quorums_to_heal(std::span<const Membership> configurations, std::span<const NodeId> ids,
+                                         const SwarmParameters& parameters, Random& random) {
+  const std::vector<size_t> order = shuffle_damageable_last(parameters, random);
+  const auto undamaged = static_cast<size_t>(std::ranges::count(parameters.damageable, false));
   std::vector<bool> core(ids.size(), false);
   const auto is_quorum = [&](const Membership& membership) {
     for (const bool before : {false, true}) {
@@ -89,7 +78,7 @@ std::vector<bool> choose_core_of(std::span<const Membership> configurations, std
     return true;
   };
   size_t taken = 0;
-  while (taken < sound && !std::ranges::all_of(configurations, is_quorum)) core[order[taken++]] = true;
+  while (taken < undamaged && !std::ranges::all_of(configurations, is_quorum)) core[order[taken++]] = true;
   if (taken == 0) core[order[taken++]] = true;
   for (; taken < order.size(); ++taken) core[order[taken]] = random.coin();
   return core;

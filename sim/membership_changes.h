@@ -1,5 +1,5 @@
-// What an administrator of a simulated cluster does to its membership, and which machines a run must heal so that every
-// configuration that may be in force has its quorum. Shared by the suites that change membership.
+// Generates random membership changes, and chooses which machines to heal so that every configuration that may be in
+// force has a quorum.
 #pragma once
 
 #include <optional>
@@ -12,21 +12,22 @@
 
 namespace conclave::sim {
 
-// The machine an id belongs to: ids of one machine differ by multiples of this.
+// The successive node ids of one machine differ by multiples of this.
 inline constexpr uint64_t kIdStride = 100;
 [[nodiscard]] inline size_t machine_of(NodeId id) {
   return static_cast<size_t>((id.value() - 1) % kIdStride);
 }
 
-// A change of `current`, by the id each machine has now: one joins, leaves, is promoted, demoted, or takes another's
-// place. Nothing if it may not be asked for: in the bounded regime those whose disk may be destroyed stay a minority of
-// the voters, with the learners that may be promoted and without them.
+// Returns a random change to `current` that adds, removes, promotes, demotes or replaces a member. `ids` holds each
+// machine's current id. In a bounded run, returns nullopt if machines that may lose data would no longer be a minority
+// of the voters, with or without the promotable learners.
 [[nodiscard]] std::optional<Membership> draw_membership_change(const Membership& current, std::span<const NodeId> ids,
                                                                const SwarmParameters& parameters, Random& random);
 
-// Machines with a quorum of each of these configurations, of machines that no destroying fault may strike; and others
-// at random. A damaged machine counts again only once a quorum took it in.
-[[nodiscard]] std::vector<bool> choose_core_of(std::span<const Membership> configurations, std::span<const NodeId> ids,
-                                               const SwarmParameters& parameters, Random& random);
+// Chooses the machines to heal: a quorum of undamaged machines for each configuration, plus random others. A damaged
+// machine cannot count, because it needs a quorum to readmit it.
+[[nodiscard]] std::vector<bool> choose_quorums_to_heal(std::span<const Membership> configurations,
+                                                       std::span<const NodeId> ids, const SwarmParameters& parameters,
+                                                       Random& random);
 
 }  // namespace conclave::sim

@@ -11,14 +11,14 @@ namespace conclave::sim {
 namespace {
 
 constexpr std::string_view kPath = "log";
-// Reads and the first layout go in pieces of this size.
-constexpr uint64_t kPieceSectors = 256;
-// A record is read again so often before it counts as damaged: a read may go astray where the record is sound.
-constexpr int kReadsMax = 3;
-// Damage that changes more bits of a hash than this changes the whole sector.
+// Recovery and initialization access the file in chunks of this many sectors.
+constexpr uint64_t kChunkSectors = 256;
+// A sector counts as damaged only after this many reads, because a read of a good sector can be misdirected.
+constexpr int kReadAttempts = 3;
+// Simulated corruption either flips at most this many bits or garbles the whole sector.
 constexpr int kBitsChangedMax = 8;
-// Numbers of batches that recoveries skipped.
-constexpr uint64_t kBatchesAhead = 16;
+// A bound on how many batch numbers recoveries may have skipped.
+constexpr uint64_t kSkippedBatchesMax = 16;
 
 std::string entry_payload(const Entry& entry) {
   std::string payload;
@@ -44,19 +44,19 @@ Result<Entry> entry_of(ByteView payload) {
 
 }  // namespace
 
-// --- The directory.
+// --- LogDirectory
 
 Term LogDirectory::term_at(LogIndex index) const {
   if (index == last.index) return last.term;
   Term term;
-  for (const Run& run : runs) {
+  for (const TermRun& run : runs) {
     if (run.first > index) break;
     term = run.term;
   }
   return index > last.index ? Term() : term;
 }
 
-std::string LogDirectory::encode(size_t bytes_max, size_t runs_max) const {
+std::string LogDirectory::encode(size_t bytes_max, size_t term_runs_max) const {
   std::string out;
   ByteWriter writer(out);
   writer.varint(vote.term.value());
@@ -72,13 +72,13 @@ std::string LogDirectory::encode(size_t bytes_max, size_t runs_max) const {
   std::string membership;
   if (!snapshot.membership.empty()) snapshot.membership.encode(membership);
   writer.sized(membership);
-  const size_t kept = std::min(runs.size(), runs_max);
+  const size_t kept = std::min(runs.size(), term_runs_max);
   writer.varint(kept);
-  for (const Run& run : std::span(runs).last(kept)) {
+  for (const TermRun& run : std::span(runs).last(kept)) {
     writer.varint(run.first.value());
     writer.varint(run.term.value());
   }
-  // Floors are good to have; what does not fit is left out.
+  // The peers' watermarks are optional, so omit those that do not fit.
   std::string all;
   uint8_t count = 0;
   for (const Floor& floor : floors) {
@@ -133,7 +133,7 @@ Result<LogDirectory> LogDirectory::decode(ByteView bytes) {
   return directory;
 }
 
-// --- Laying out.
+// --- Initialization
 
 std::string MinimalLog::blank_ring(const MinimalLogOptions& options) {
   std::string ring;
@@ -145,22 +145,22 @@ std::string MinimalLog::blank_ring(const MinimalLogOptions& options) {
   return ring;
 }
 
-Status MinimalLog::lay_out(env::Disk& disk, const MinimalLogOptions& options, const Vote& vote,
-                           const Membership& membership) {
+Status MinimalLog::initialize_disk(env::Disk& disk, const MinimalLogOptions& options, const Vote& vote,
+                                   const Membership& membership) {
   auto opened = disk.open(kPath, {.mode = env::OpenMode::kCreate});
   if (!opened && opened.error().code == ErrorCode::kAlreadyExists) {
     opened = disk.open(kPath, {.mode = env::OpenMode::kWrite});
   }
   if (!opened) return std::unexpected(opened.error());
   const std::string ring = blank_ring(options);
-  for (uint64_t at = 0; at < ring.size(); at += kPieceSectors * kSectorBytes) {
-    RETURN_IF_ERROR((*opened)->write(at, ByteView(ring).substr(at, kPieceSectors * kSectorBytes)));
+  for (uint64_t at = 0; at < ring.size(); at += kChunkSectors * kSectorBytes) {
+    RETURN_IF_ERROR((*opened)->write(at, ByteView(ring).substr(at, kChunkSectors * kSectorBytes)));
   }
   RETURN_IF_ERROR((*opened)->sync());
   RETURN_IF_ERROR(disk.sync_directory(""));
   MinimalLog log(std::move(*opened), options, Boot(0));
-  log.position_ = log.oldest_ = options.sectors;
-  log.batch_ = 1;
+  log.position_ = log.oldest_live_position_ = options.sectors;
+  log.next_batch_ = 1;
   log.directory_ = {.vote = vote, .snapshot = {.membership = membership}, .first = LogIndex(1)};
   return log.put_batch({});
 }
@@ -168,45 +168,45 @@ Status MinimalLog::lay_out(env::Disk& disk, const MinimalLogOptions& options, co
 // --- Recovery.
 
 enum class SectorState : uint8_t {
-  kSound,
-  kDamaged,  // or half written, or cannot be read
+  kValid,
+  kDamaged,  // corrupt, torn or unreadable
 };
 
 struct MinimalLog::Scan {
   struct Slot {
     SectorState state = SectorState::kDamaged;
-    ReadSector read;
+    DecodedSector read;
     bool readable = true;
   };
   std::vector<Slot> slots;
-  uint64_t newest = 0;  // batch, of the sound sectors in their places
-  uint64_t astray = 0;  // batch, of sound sectors found elsewhere than they belong
+  uint64_t newest = 0;                  // the highest batch among valid sectors in their correct slots
+  uint64_t newest_misplaced_batch = 0;  // the highest batch among valid sectors in wrong slots
   uint64_t foreign = 0;
 };
 
 MinimalLog::Scan MinimalLog::scan(env::File& file, const MinimalLogOptions& options) {
   Scan scan;
   scan.slots.resize(options.sectors);
-  std::string piece(kPieceSectors * kSectorBytes, '\0');
+  std::string piece(kChunkSectors * kSectorBytes, '\0');
   for (uint64_t at = 0; at < options.sectors; ++at) {
-    if (at % kPieceSectors == 0) {
-      // One bad sector fails the whole read: then each is read by itself.
+    if (at % kChunkSectors == 0) {
+      // One unreadable sector fails the whole chunk. The sectors are then retried individually.
       if (!file.read(at * kSectorBytes, std::span<char>(piece))) piece.assign(piece.size(), '\0');
     }
     Scan::Slot& slot = scan.slots[at];
     auto look = [&](ByteView bytes) {
       slot.read = decode_sector(bytes);
-      return slot.read.sound && slot.read.sector.stamp.position % options.sectors == at &&
+      return slot.read.valid && slot.read.sector.stamp.position % options.sectors == at &&
              slot.read.sector.group == options.group && slot.read.sector.node == options.self;
     };
-    bool sound = look(ByteView(piece).substr(at % kPieceSectors * kSectorBytes, kSectorBytes));
-    for (int reads = 1; reads < kReadsMax && !sound; ++reads) {
+    bool valid = look(ByteView(piece).substr(at % kChunkSectors * kSectorBytes, kSectorBytes));
+    for (int reads = 1; reads < kReadAttempts && !valid; ++reads) {
       char again[kSectorBytes];
       slot.readable = file.read(at * kSectorBytes, again).has_value();
-      sound = slot.readable && look(ByteView(again, kSectorBytes));
+      valid = slot.readable && look(ByteView(again, kSectorBytes));
     }
-    if (sound) {
-      slot.state = SectorState::kSound;
+    if (valid) {
+      slot.state = SectorState::kValid;
       scan.newest = std::max(scan.newest, slot.read.sector.stamp.batch);
       continue;
     }
@@ -214,12 +214,12 @@ MinimalLog::Scan MinimalLog::scan(env::File& file, const MinimalLogOptions& opti
       slot.read = {};
       continue;
     }
-    if (slot.read.sound) {
+    if (slot.read.valid) {
       const LogSector& sector = slot.read.sector;
       if (sector.group != options.group || sector.node != options.self) {
         ++scan.foreign;
       } else {
-        scan.astray = std::max(scan.astray, sector.stamp.batch);
+        scan.newest_misplaced_batch = std::max(scan.newest_misplaced_batch, sector.stamp.batch);
       }
       slot.read = {};
     }
@@ -233,7 +233,7 @@ Result<MinimalLog::Opened> MinimalLog::open(env::Disk& disk, const MinimalLogOpt
   auto file = disk.open(kPath, {.mode = env::OpenMode::kWrite});
   uint64_t bytes = 0;
   if (file) {
-    // What an earlier process left in the cache only is made durable before it is believed.
+    // Sync first, so that recovery does not rely on data that is only in the page cache.
     RETURN_IF_ERROR((*file)->sync());
     ASSIGN_OR_RETURN(bytes, (*file)->size());
   } else if (file.error().code != ErrorCode::kNotFound) {
@@ -245,14 +245,14 @@ Result<MinimalLog::Opened> MinimalLog::open(env::Disk& disk, const MinimalLogOpt
     if (found.foreign > 0) return fail(ErrorCode::kForeign, "the log of another server");
     REACHED(sim_log_empty);
     file = {};
-    RETURN_IF_ERROR(lay_out(disk, options, {}, {}));
+    RETURN_IF_ERROR(initialize_disk(disk, options, {}, {}));
     ASSIGN_OR_RETURN(auto again, disk.open(kPath, {.mode = env::OpenMode::kWrite}));
     opened.log.reset(new MinimalLog(std::move(again), options, boot));
     MinimalLog& log = *opened.log;
-    // Behind the first batch of the layout.
-    log.position_ = log.oldest_ = options.sectors + 2;
-    log.previous_ = 1;
-    log.batch_ = 2;
+    // Continue after the batch that initialization wrote.
+    log.position_ = log.oldest_live_position_ = options.sectors + 2;
+    log.previous_batch_ = 1;
+    log.next_batch_ = 2;
     log.directory_.first = LogIndex(1);
     opened.recovered.group = options.group;
     opened.recovered.certainty = Certainty::kEmpty;
@@ -267,13 +267,13 @@ Result<MinimalLog::Opened> MinimalLog::open(env::Disk& disk, const MinimalLogOpt
 
 void MinimalLog::recover(const Scan& scan, const std::vector<SnapshotMark>& snapshots, Opened& opened) {
   const uint64_t ring = options_.sectors;
-  // The directories, newest last; and where the newest batch lies.
+  // Collect the directories by batch, and locate the newest batch.
   std::map<uint64_t, LogDirectory> directories;
   uint64_t start = 0;
   uint64_t count = 0;
   uint64_t previous = 0;
   for (const Scan::Slot& slot : scan.slots) {
-    if (slot.state != SectorState::kSound) continue;
+    if (slot.state != SectorState::kValid) continue;
     const LogSector& sector = slot.read.sector;
     if (sector.stamp.batch == scan.newest) {
       start = sector.stamp.position - sector.number;
@@ -285,120 +285,121 @@ void MinimalLog::recover(const Scan& scan, const std::vector<SnapshotMark>& snap
       directories.try_emplace(sector.stamp.batch, std::move(*directory));
     }
   }
-  // A place of batch `batch` is torn if what stood there before still does, in whole or at its end (log_sector.h).
+  // A slot is torn if all of it, or its trailer, still belongs to an older batch (see log_sector.h).
   const auto is_torn = [&](const Scan::Slot& slot, uint64_t position, uint64_t batch) {
-    if (slot.state == SectorState::kSound) return slot.read.sector.stamp.batch < batch;
+    if (slot.state == SectorState::kValid) return slot.read.sector.stamp.batch < batch;
     if (!slot.readable) return false;
-    const ReadSector& read = slot.read;
-    if (read.back_is_whole) return read.back_position % ring == position % ring && read.back_batch < batch;
-    return read.front.position == position && read.front.batch == batch && read.back_bits_off > kBitsChangedMax;
+    const DecodedSector& read = slot.read;
+    if (read.trailer_is_intact) return read.trailer_position % ring == position % ring && read.trailer_batch < batch;
+    return read.front.position == position && read.front.batch == batch && read.trailer_hash_distance > kBitsChangedMax;
   };
   bool torn = false;
   for (uint64_t at = start; at < start + count; ++at) {
     torn = torn || is_torn(scan.slots[at % ring], at, scan.newest);
   }
-  uint64_t newest_seen = std::max(scan.newest, scan.astray);
+  uint64_t newest_seen = std::max(scan.newest, scan.newest_misplaced_batch);
   bool uncertain = false;
-  // Of a batch behind the newest sound one, no sector is sound: torn, or damaged.
+  // Look for traces of a later batch without any valid sector, which is either torn or damaged.
   const uint64_t end = start + count;
   for (uint64_t at = end; at < end + ring / 2; ++at) {
     const Scan::Slot& slot = scan.slots[at % ring];
-    if (slot.state == SectorState::kSound) continue;
+    if (slot.state == SectorState::kValid) continue;
     if (!slot.readable) {
       uncertain = uncertain || at == end;
       continue;
     }
-    const ReadSector& read = slot.read;
+    const DecodedSector& read = slot.read;
     const uint64_t claims[] = {read.front.position == at ? read.front.batch : 0,
-                               read.back_position == at ? read.back_batch : 0};
+                               read.trailer_position == at ? read.trailer_batch : 0};
     for (uint64_t claimed : claims) {
-      if (claimed <= scan.newest || claimed > scan.newest + kBatchesAhead) continue;
+      if (claimed <= scan.newest || claimed > scan.newest + kSkippedBatchesMax) continue;
       newest_seen = std::max(newest_seen, claimed);
-      // A batch has two sectors at least, and begins here: where the other is an old one, this one's tear was small.
+      // A batch has at least two sectors and starts at `end`. If either of them is torn, the batch was never
+      // acknowledged.
       const uint64_t other = at == end ? end + 1 : end;
       uncertain = uncertain || !(is_torn(slot, at, claimed) || is_torn(scan.slots[other % ring], other, claimed));
     }
   }
-  // Damage where something live may be: not in what is cut, nor ahead, where nothing live is.
+  // Count the damaged sectors that may have held live data, which excludes a torn batch and the free part of the ring.
   uint64_t damaged = 0;
   for (uint64_t at = end + ring / 2; at < end + ring; ++at) {
     const bool cut = torn && at >= start + ring;
-    if (scan.slots[at % ring].state != SectorState::kSound && !cut) ++damaged;
+    if (scan.slots[at % ring].state != SectorState::kValid && !cut) ++damaged;
   }
   opened.damaged_sectors = damaged;
   const uint64_t kept = torn ? previous : scan.newest;
-  // A record that went elsewhere was written, and what was written behind the kept batch may have been acknowledged.
-  uncertain = uncertain || scan.astray > kept || !directories.contains(kept);
+  // A misdirected sector of a later batch shows that this batch was written, so it may have been acknowledged.
+  uncertain = uncertain || scan.newest_misplaced_batch > kept || !directories.contains(kept);
   opened.torn = torn;
   if (torn) REACHED(sim_log_torn);
   if (uncertain) REACHED(sim_log_uncertain);
 
   Recovered& recovered = opened.recovered;
   recovered.group = options_.group;
-  // Up to the kept batch; what is left of a torn one is not looked at.
+  // Ignore the directory of a torn batch.
   auto newest = directories.upper_bound(kept);
-  // Where the log goes on: behind all that lies there, with a number never used.
-  batch_ = newest_seen + 1;
+  // Resume writing after the surviving data, with an unused batch number.
+  next_batch_ = newest_seen + 1;
   position_ = torn ? start : end;
   if (newest == directories.begin()) {
-    // Sectors, and no directory to say what they mean.
+    // Without a directory the remaining sectors cannot be interpreted.
     recovered.certainty = Certainty::kEmpty;
     directory_ = {.first = LogIndex(1)};
-    previous_ = 0;
-    oldest_ = position_;
+    previous_batch_ = 0;
+    oldest_live_position_ = position_;
     return;
   }
   --newest;
   directory_ = newest->second;
-  previous_ = newest->first;
+  previous_batch_ = newest->first;
   recovered.certainty =
       uncertain ? (scan.newest > newest->first && !torn ? Certainty::kVoteUncertain : Certainty::kLastUncertain)
                 : Certainty::kCertain;
 
-  // Which snapshot: the newest file that the log reaches.
+  // Choose the newest snapshot from which the log continues without a gap.
   SnapshotMark snapshot = directory_.snapshot;
   if (snapshot.last.index.value() > 0) {
     const auto usable = std::ranges::find_if(snapshots.rbegin(), snapshots.rend(), [&](const SnapshotMark& mark) {
       return mark.last.index <= directory_.snapshot.last.index && mark.last.index.next() >= directory_.first;
     });
     if (usable == snapshots.rend()) {
-      // The state up to here is gone from this disk, and with it all that stands on it.
+      // Without a usable snapshot the entries that follow it are useless.
       REACHED(sim_log_no_snapshot);
       recovered.certainty = Certainty::kEmpty;
       recovered.vote = directory_.vote;
       directory_ = {.vote = directory_.vote, .first = LogIndex(1)};
-      oldest_ = position_;
+      oldest_live_position_ = position_;
       return;
     }
     if (usable->last != snapshot.last) REACHED(sim_log_older_snapshot);
     snapshot = *usable;
   }
 
-  // Entries: by index, whichever sector holds them.
+  // Collect all copies of each entry, by index.
   std::vector<std::vector<std::pair<Entry, uint64_t>>> found;
   if (directory_.last.index >= directory_.first) found.resize(directory_.last.index - directory_.first + 1);
   for (const Scan::Slot& slot : scan.slots) {
-    if (slot.state != SectorState::kSound || slot.read.sector.type != SectorType::kEntry) continue;
+    if (slot.state != SectorState::kValid || slot.read.sector.type != SectorType::kEntry) continue;
     if (slot.read.sector.stamp.batch > kept) continue;
     Result<Entry> entry = entry_of(slot.read.sector.payload);
     if (!entry || entry->index < directory_.first || entry->index > directory_.last.index) continue;
     found[entry->index - directory_.first].emplace_back(std::move(*entry), slot.read.sector.stamp.position);
   }
-  oldest_ = position_;
+  oldest_live_position_ = position_;
   for (size_t i = 0; i < found.size(); ++i) {
     const LogIndex index = directory_.first + i;
     const Term term = directory_.term_at(index);
-    Kept kept_entry{.entry = {.index = index, .term = term, .type = EntryType::kHole}};
+    StoredEntry kept_entry{.entry = {.index = index, .term = term, .type = EntryType::kHole}};
     std::pair<Entry, uint64_t>* newest_copy = nullptr;
     for (auto& copy : found[i]) {
       if (term.value() != 0 && copy.first.term != term) continue;
       if (newest_copy == nullptr || copy.second > newest_copy->second) newest_copy = &copy;
     }
-    // Below the runs, an older copy would be taken for a newer one that is damaged.
+    // If the entry's term is unknown, this copy may have been superseded by one in a damaged sector.
     if (term.value() == 0 && damaged > 0) newest_copy = nullptr;
     if (newest_copy != nullptr) {
       kept_entry = {.entry = std::move(newest_copy->first), .position = newest_copy->second};
-      oldest_ = std::min(oldest_, kept_entry.position);
+      oldest_live_position_ = std::min(oldest_live_position_, kept_entry.position);
     } else {
       REACHED(sim_log_hole);
     }
@@ -410,14 +411,14 @@ void MinimalLog::recover(const Scan& scan, const std::vector<SnapshotMark>& snap
       std::max(directory_.last.index, snapshot.last.index) == directory_.last.index ? directory_.last : snapshot.last;
   recovered.commit = directory_.commit;
   recovered.floors = directory_.floors;
-  for (const Kept& each : entries_) recovered.entries.push_back(each.entry);
+  for (const StoredEntry& each : entries_) recovered.entries.push_back(each.entry);
   directory_.snapshot = snapshot;
 }
 
 // --- Writing.
 
 void MinimalLog::submit(const raft::Write& write, std::vector<Floor> floors) {
-  Submitted& copy = submitted_.emplace_back();
+  PendingWrite& copy = submitted_.emplace_back();
   copy.sequence = write.sequence;
   copy.vote = write.vote;
   for (size_t i = 0; i < write.entries.size(); ++i) copy.entries.push_back(write.entries[i]);
@@ -429,8 +430,8 @@ void MinimalLog::submit(const raft::Write& write, std::vector<Floor> floors) {
   copy.floors = std::move(floors);
 }
 
-// In the order step.h says. `changed`: places in entries_ whose content must be written.
-void MinimalLog::apply(Submitted& write, std::vector<size_t>& changed) {
+// Applies a write in the order that raft/step.h specifies. `changed` collects the slots of entries_ to be written.
+void MinimalLog::apply(PendingWrite& write, std::vector<size_t>& changed) {
   const auto forget_from = [&](size_t slot) { std::erase_if(changed, [&](size_t each) { return each >= slot; }); };
   if (write.discard_log) {
     entries_.clear();
@@ -450,7 +451,7 @@ void MinimalLog::apply(Submitted& write, std::vector<size_t>& changed) {
     }
   }
   for (Entry& entry : write.fills) {
-    // Replaced meanwhile by nothing: a fill is inside the log.
+    // A repaired entry must lie within the log.
     ASSERT_CMP(entry.index, >=, directory_.first);
     ASSERT_CMP(entry.index, <, directory_.first + entries_.size());
     const size_t slot = entry.index - directory_.first;
@@ -478,11 +479,11 @@ void MinimalLog::apply(Submitted& write, std::vector<size_t>& changed) {
   if (directory_.last.index < snapshot.index) directory_.last = snapshot;
 }
 
-void MinimalLog::set_runs() {
+void MinimalLog::rebuild_term_runs() {
   directory_.runs.clear();
   Term term;
-  for (const Kept& each : entries_) {
-    // The term of a hole may not be known: nothing is said of what lies before.
+  for (const StoredEntry& each : entries_) {
+    // A hole may have an unknown term. Drop the earlier runs, which would otherwise appear to cover it.
     if (each.entry.term.value() == 0) {
       directory_.runs.clear();
       term = Term();
@@ -499,7 +500,7 @@ Result<WriteSequence> MinimalLog::write_batch() {
   std::vector<size_t> changed;
   WriteSequence sequence;
   while (!submitted_.empty()) {
-    // A batch is a quarter of the ring at most; what is left goes with the next.
+    // Limit a batch to a quarter of the ring. The remaining writes go into the next batch.
     if (changed.size() + submitted_.front().entries.size() + submitted_.front().fills.size() > options_.sectors / 4 &&
         sequence.value() != 0) {
       break;
@@ -508,29 +509,28 @@ Result<WriteSequence> MinimalLog::write_batch() {
     sequence = submitted_.front().sequence;
     submitted_.pop_front();
   }
-  set_runs();
+  rebuild_term_runs();
   RETURN_IF_ERROR(write_entries(std::move(changed)));
   return sequence;
 }
 
-Status MinimalLog::write_mark() {
+Status MinimalLog::write_empty_batch() {
   return write_entries({});
 }
 
-// A batch may be torn, so it may not lie over anything live, nor may any that follows before the next chance to move
-// what is live. So a sector that is live stays within three eighths of the ring behind the head: what falls back
-// further is written again, in this batch, which then takes half of the ring at most.
+// A batch may be torn, so it must never overwrite a live sector. Live sectors are therefore kept within 3/8 of the ring
+// behind the write position. Older ones are rewritten in this batch, which then fills at most half the ring.
 Status MinimalLog::write_entries(std::vector<size_t> slots) {
   const uint64_t reach = options_.sectors / 8 * 3;
-  if (position_ > oldest_ + reach) {
-    oldest_ = position_;
+  if (position_ > oldest_live_position_ + reach) {
+    oldest_live_position_ = position_;
     std::vector<bool> written(entries_.size());
     for (size_t slot : slots) written[slot] = true;
     for (size_t i = 0; i < entries_.size(); ++i) {
       const uint64_t at = entries_[i].position;
-      if (at == kNowhere || written[i]) continue;
+      if (at == kNoSector || written[i]) continue;
       if (at + reach >= position_) {
-        oldest_ = std::min(oldest_, at);
+        oldest_live_position_ = std::min(oldest_live_position_, at);
       } else if (entries_[i].entry.type != EntryType::kHole) {
         REACHED(sim_log_relocated);
         slots.push_back(i);
@@ -546,10 +546,10 @@ Status MinimalLog::put_batch(const std::vector<size_t>& slots) {
   LogSector sector{.type = SectorType::kHead,
                    .group = options_.group,
                    .node = options_.self,
-                   .stamp = {.position = position_, .batch = batch_, .boot = boot_.value()},
-                   .previous = previous_,
+                   .stamp = {.position = position_, .batch = next_batch_, .boot = boot_.value()},
+                   .previous = previous_batch_,
                    .count = static_cast<uint16_t>(slots.size() + 2)};
-  const std::string directory = directory_.encode(LogSector::kPayloadMax, options_.runs_max);
+  const std::string directory = directory_.encode(LogSector::kPayloadMax, options_.term_runs_max);
   std::string bytes;
   bytes.reserve((slots.size() + 2) * kSectorBytes);
   sector.payload = directory;
@@ -568,8 +568,8 @@ Status MinimalLog::put_batch(const std::vector<size_t>& slots) {
   sector.encode(bytes);
   last_start_ = position_;
   position_ = sector.stamp.position + 1;
-  previous_ = batch_++;
-  // The ring's end cuts it in two.
+  previous_batch_ = next_batch_++;
+  // Split the write if it wraps around the end of the ring.
   const uint64_t ring = options_.sectors * kSectorBytes;
   const uint64_t at = sector.stamp.position - sector.number;
   const uint64_t offset = at % options_.sectors * kSectorBytes;
@@ -579,29 +579,30 @@ Status MinimalLog::put_batch(const std::vector<size_t>& slots) {
   return file_->sync();
 }
 
-// --- Looking at rest.
+// --- Scrubbing
 
 uint64_t MinimalLog::sector_of(LogIndex index) const {
-  if (index < directory_.first || index >= directory_.first + entries_.size()) return kNowhere;
-  const Kept& kept = entries_[index - directory_.first];
-  return kept.position == kNowhere || kept.entry.type == EntryType::kHole ? kNowhere : kept.position % options_.sectors;
+  if (index < directory_.first || index >= directory_.first + entries_.size()) return kNoSector;
+  const StoredEntry& kept = entries_[index - directory_.first];
+  return kept.position == kNoSector || kept.entry.type == EntryType::kHole ? kNoSector
+                                                                           : kept.position % options_.sectors;
 }
 
 Result<std::vector<LogIndex>> MinimalLog::scrub(size_t count) {
   std::vector<LogIndex> lost;
   for (size_t i = 0; i < count && !entries_.empty(); ++i) {
-    const Kept& kept = entries_[scrubbed_++ % entries_.size()];
-    if (kept.position == kNowhere || kept.entry.type == EntryType::kHole) continue;
-    bool sound = false;
-    for (int reads = 0; reads < kReadsMax && !sound; ++reads) {
+    const StoredEntry& kept = entries_[scrub_cursor_++ % entries_.size()];
+    if (kept.position == kNoSector || kept.entry.type == EntryType::kHole) continue;
+    bool valid = false;
+    for (int reads = 0; reads < kReadAttempts && !valid; ++reads) {
       char bytes[kSectorBytes];
       const Status status = file_->read(kept.position % options_.sectors * kSectorBytes, bytes);
       if (!status && status.error().code != ErrorCode::kUnreadable) return std::unexpected(status.error());
       if (!status) continue;
-      const ReadSector read = decode_sector(ByteView(bytes, kSectorBytes));
-      sound = read.sound && read.sector.stamp.position == kept.position;
+      const DecodedSector read = decode_sector(ByteView(bytes, kSectorBytes));
+      valid = read.valid && read.sector.stamp.position == kept.position;
     }
-    if (!sound) lost.push_back(kept.entry.index);
+    if (!valid) lost.push_back(kept.entry.index);
   }
   std::ranges::sort(lost);
   return lost;

@@ -1,25 +1,24 @@
-// MinimalLog: a small and honest durable log for the simulated world, over env::Disk, until the real one comes. One
-// file, laid out once, used as a ring of 512-byte sectors. What is written together is a batch: a head, a sector for
-// each entry, and a tail. Head and tail are the same directory: the vote, the last position, the runs of terms, the
-// snapshot's mark, commit and floors, as they stand after the batch. So everything but the entries' content stands
-// twice in every batch.
+// MinimalLog is the durable log of the raft suites. They do not use node::Storage (the node suites do), because:
+// - They aim faults at Raft's repair protocol by destroying exactly one chosen entry, or both copies of the metadata.
+//   That needs one entry per sector (sector_of(), directory_sectors()); the real log packs entries together.
+// - RaftCheck verifies each commit against the terms that are durable on each voter, which directory() exposes.
+// - They replicate RegisterMachine, while the snapshots of node::Storage can hold only a keyspace.
 //
-// One batch is under way at a time; what is submitted meanwhile goes out with the next. So a batch attests all before
-// it. While nothing follows, write_mark() does it.
+// The log is one preallocated file, used as a ring of 512-byte sectors. A batch is a head sector, one sector per entry,
+// and a tail sector. Head and tail hold the same LogDirectory, so all metadata is stored twice. Only one batch is in
+// flight at a time, so a batch proves that the earlier ones completed; write_empty_batch() provides that proof when
+// idle.
 //
-// What recovery says, all of it from one look at every sector:
-//  - The newest batch of which a sector is missing or half written, and none says otherwise, is torn: cut. It cannot
-//    have been acknowledged.
-//  - An entry that the directory names and no sound sector holds is a hole. Which sector holds it does not matter:
-//    (index, term) names one entry of the whole cluster.
-//  - Where the newest batch is there and its directory is damaged twice, what it said is uncertain.
-//  - No directory at all: empty. A sound directory of another server or group: foreign.
+// Recovery scans every sector:
+// - A last batch with a missing or half-written sector is torn. It cannot have been acknowledged and is dropped.
+// - An entry that is in the directory but in no valid sector is a hole. Any copy of an (index, term) will do.
+// - If both copies of the last directory are damaged, the log is uncertain.
+// - Without any directory the log is empty. With another server's or group's directory it is foreign.
 //
-// What no log on one disk can tell by itself: an acknowledged last batch of which the disk kept a sector's old content
-// (kStaleSector, kLyingSync), and a directory rolled back as a whole. These look like a tear or like the past; floors
-// are for that.
+// No single disk can detect a lost write in its last batch (kStaleSector, kLyingSync) or a rollback of the whole
+// directory. Peers detect those (docs/internals/raft.md).
 //
-// All calls are synchronous; when they are durable is the disk's to say. One thread.
+// Calls are synchronous, and their writes are durable when the simulated disk completes them. Not thread-safe.
 #pragma once
 
 #include <deque>
@@ -38,31 +37,31 @@ namespace conclave::sim {
 struct MinimalLogOptions {
   GroupId group;
   NodeId self;
-  // Of the ring, a multiple of 256. Live entries may take a quarter.
+  // The size of the ring, a multiple of 256. Live entries may fill a quarter of it.
   uint64_t sectors = 4096;
-  // Terms that a directory on the disk names, the newest. Of holes below them the term is not known.
-  size_t runs_max = 16;
+  // The number of most recent terms stored in a directory. The term of an older hole is unknown.
+  size_t term_runs_max = 16;
 };
 
-// What a head says: everything durable but the content of entries.
+// All durable metadata of the log, stored in the head and tail of every batch.
 struct LogDirectory {
-  // The first index with this term or a later one up to the next run.
-  struct Run {
+  // A run of entries that starts at `first` and extends to the next run.
+  struct TermRun {
     LogIndex first;
     Term term;
-    friend bool operator==(const Run&, const Run&) = default;
+    friend bool operator==(const TermRun&, const TermRun&) = default;
   };
   Vote vote;
   SnapshotMark snapshot;
-  LogIndex first;  // of the entries kept
+  LogIndex first;  // the index of the first retained entry
   Position last;
   LogIndex commit;
-  std::vector<Run> runs;  // ascending; on the disk only the newest
+  std::vector<TermRun> runs;  // ascending; only the newest are stored on disk
   std::vector<Floor> floors;
 
-  // Zero where it is not known.
+  // Returns zero if the term is unknown.
   [[nodiscard]] Term term_at(LogIndex index) const;
-  [[nodiscard]] std::string encode(size_t bytes_max, size_t runs_max) const;
+  [[nodiscard]] std::string encode(size_t bytes_max, size_t term_runs_max) const;
   [[nodiscard]] static Result<LogDirectory> decode(ByteView bytes);
 };
 
@@ -71,52 +70,51 @@ class MinimalLog {
   struct Opened {
     std::unique_ptr<MinimalLog> log;
     Recovered recovered;
-    // For people and tests.
+    // Recovery statistics, for diagnostics and tests.
     uint64_t damaged_sectors = 0;
     bool torn = false;
   };
 
-  // The files of a new server that knows `vote` and `membership`; durable once the disk is done.
-  static Status lay_out(env::Disk& disk, const MinimalLogOptions& options, const Vote& vote,
-                        const Membership& membership);
-  // `snapshots`: marks of the sound snapshot files there are, ascending. Syncs what it finds before it believes it, and
-  // writes the boot's first batch. kForeign; any other error ends the process.
+  // Creates the log of a new server with the given vote and membership.
+  static Status initialize_disk(env::Disk& disk, const MinimalLogOptions& options, const Vote& vote,
+                                const Membership& membership);
+  // Syncs and recovers the log, then writes the first batch of this boot. `snapshots` lists the valid snapshot files in
+  // ascending order. Fails with kForeign for another server's log; any other error must end the process.
   static Result<Opened> open(env::Disk& disk, const MinimalLogOptions& options, Boot boot,
                              const std::vector<SnapshotMark>& snapshots);
 
-  // Copies the write; it is durable once a batch that holds it is.
+  // Queues a copy of `write` for the next batch.
   void submit(const raft::Write& write, std::vector<Floor> floors);
   [[nodiscard]] bool has_submitted() const { return !submitted_.empty(); }
-  // Writes all that was submitted as one batch and syncs; durable once the disk is done. Not before the last is.
-  // The sequence up to which writes are then durable.
+  // Writes and syncs the queued writes as one batch, and returns the last sequence number included. The previous batch
+  // must be durable.
   Result<WriteSequence> write_batch();
-  // A batch without content: attests the last.
-  Status write_mark();
+  // Writes an empty batch, which proves that the previous batch completed.
+  Status write_empty_batch();
 
-  // Looks at up to `count` sectors that hold entries, from where the last look ended. Indexes of those whose content is
-  // gone; kCrashed or kIo as the disk says.
+  // Verifies the next `count` entry sectors and returns the indexes of damaged entries. Fails with kCrashed or kIo.
   Result<std::vector<LogIndex>> scrub(size_t count);
 
-  static constexpr uint64_t kNowhere = UINT64_MAX;
-  // The sector of the file that holds this entry, or kNowhere.
+  static constexpr uint64_t kNoSector = UINT64_MAX;
+  // The sector of the file that holds this entry, or kNoSector.
   [[nodiscard]] uint64_t sector_of(LogIndex index) const;
 
-  // The sectors of the file that hold the newest directory, twice.
+  // Returns the two sectors that hold the copies of the newest directory.
   [[nodiscard]] std::pair<uint64_t, uint64_t> directory_sectors() const {
     return {last_start_ % options_.sectors, (position_ - 1) % options_.sectors};
   }
 
-  // As of the last batch written (durable or not).
+  // Returns the directory of the last batch written, which may not be durable yet.
   [[nodiscard]] const LogDirectory& directory() const { return directory_; }
   [[nodiscard]] uint64_t live_entries() const { return entries_.size(); }
   [[nodiscard]] bool is_nearly_full() const { return entries_.size() > options_.sectors / 4; }
 
  private:
-  struct Kept {
+  struct StoredEntry {
     Entry entry;
-    uint64_t position = kNowhere;  // of its sector
+    uint64_t position = kNoSector;  // the position of the entry's sector
   };
-  struct Submitted {
+  struct PendingWrite {
     WriteSequence sequence;
     std::optional<Vote> vote;
     std::vector<Entry> entries;
@@ -135,8 +133,8 @@ class MinimalLog {
   static std::string blank_ring(const MinimalLogOptions& options);
   static Scan scan(env::File& file, const MinimalLogOptions& options);
   void recover(const Scan& scan, const std::vector<SnapshotMark>& snapshots, Opened& opened);
-  void apply(Submitted& write, std::vector<size_t>& changed);
-  void set_runs();
+  void apply(PendingWrite& write, std::vector<size_t>& changed);
+  void rebuild_term_runs();
   Status write_entries(std::vector<size_t> slots);
   Status put_batch(const std::vector<size_t>& slots);
 
@@ -144,14 +142,14 @@ class MinimalLog {
   MinimalLogOptions options_;
   Boot boot_;
   LogDirectory directory_;
-  std::deque<Kept> entries_;  // from directory_.first on
-  std::deque<Submitted> submitted_;
-  uint64_t position_ = 0;    // of the next sector
-  uint64_t last_start_ = 0;  // of the last batch
-  uint64_t batch_ = 0;       // the next
-  uint64_t previous_ = 0;
-  uint64_t oldest_ = 0;  // no live sector is before it
-  size_t scrubbed_ = 0;
+  std::deque<StoredEntry> entries_;  // starts at index directory_.first
+  std::deque<PendingWrite> submitted_;
+  uint64_t position_ = 0;    // where the next sector is written
+  uint64_t last_start_ = 0;  // the position of the last batch's first sector
+  uint64_t next_batch_ = 0;  // the number of the next batch
+  uint64_t previous_batch_ = 0;
+  uint64_t oldest_live_position_ = 0;  // no live sector has a lower position
+  size_t scrub_cursor_ = 0;
 };
 
 }  // namespace conclave::sim

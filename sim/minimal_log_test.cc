@@ -1,4 +1,4 @@
-// The minimal log: what it reports after a loss of power at any moment, and after damage to any sector.
+// Tests the recovery of MinimalLog after a power loss at any moment and after damage to any sector.
 #include "sim/minimal_log.h"
 
 #include <algorithm>
@@ -18,12 +18,12 @@ class MinimalLogTest : public testing::Test {
   static constexpr uint64_t kSectors = 256;
   MinimalLogTest() : disk_(std::make_unique<SimDisk>(scheduler_, decisions_, 0, DiskOptions{})) {
     for (size_t i = 0; i < kFaultKinds; ++i) decisions_.enable(static_cast<FaultKind>(i));
-    EXPECT_TRUE(MinimalLog::lay_out(*disk_, options_, {.incarnation = Incarnation(1)}, membership_));
-    rest();
+    EXPECT_TRUE(MinimalLog::initialize_disk(*disk_, options_, {.incarnation = Incarnation(1)}, membership_));
+    wait_for_disk();
   }
 
-  // What was written is durable.
-  void rest() { scheduler_.run_until(disk_->busy_until()); }
+  // Advances time until all writes are durable.
+  void wait_for_disk() { scheduler_.run_until(disk_->busy_until()); }
   MinimalLog::Opened open(SimDisk& disk) {
     auto opened = MinimalLog::open(disk, options_, Boot(++boots_), snapshots_);
     EXPECT_TRUE(opened.has_value()) << (opened ? "" : opened.error().message);
@@ -31,9 +31,9 @@ class MinimalLogTest : public testing::Test {
   }
   void open() {
     log_ = open(*disk_).log;
-    rest();
+    wait_for_disk();
   }
-  // Entries first..first + count - 1 of `term`, replacing what is there.
+  // Writes `count` entries of `term` from index `first` on, replacing existing ones.
   void append(uint64_t first, uint64_t count, uint64_t term) {
     std::vector<Entry> entries;
     entries.reserve(count);
@@ -74,7 +74,7 @@ TEST_F(MinimalLogTest, ReportsWhatWasWritten) {
   open();
   append(1, 3, 1);
   append(3, 2, 2);
-  rest();
+  wait_for_disk();
   crash_and_open(CrashMode::kPowerLoss);
   const Recovered recovered = open(disk()).recovered;
   EXPECT_EQ(recovered.certainty, Certainty::kCertain);
@@ -92,7 +92,7 @@ TEST_F(MinimalLogTest, GoesRoundItsRingAndKeepsWhatIsLive) {
   append(1, 20, 1);
   for (uint64_t i = 0; i < 400; ++i) {
     append(21, 1, 2 + i);
-    rest();
+    wait_for_disk();
   }
   crash_and_open(CrashMode::kPowerLoss);
   const Recovered recovered = open(disk()).recovered;
@@ -102,11 +102,11 @@ TEST_F(MinimalLogTest, GoesRoundItsRingAndKeepsWhatIsLive) {
   EXPECT_TRUE(std::ranges::all_of(recovered.entries, is_content));
 }
 
-// Whatever a loss of power leaves of a batch under way, the log is as before it or as after it, and certain.
+// After a power loss, a batch in flight is either complete or absent, and recovery is certain.
 TEST_F(MinimalLogTest, ALossOfPowerDuringABatchLeavesItWholeOrNotAtAll) {
   open();
   append(1, 2, 1);
-  rest();
+  wait_for_disk();
   append(2, 3, 2);  // replaces one, adds two; not durable yet
   size_t before = 0;
   size_t after = 0;
@@ -131,18 +131,18 @@ TEST_F(MinimalLogTest, ALossOfPowerDuringABatchLeavesItWholeOrNotAtAll) {
   });
   EXPECT_TRUE(all);
   EXPECT_EQ(after, 1);
-  EXPECT_GE(before, 31);  // five sectors: every other subset
+  EXPECT_GE(before, 31);  // all proper subsets of the five sectors
 }
 
-// Half a record on top of an older one, cut at each byte.
+// Tears the write of a batch at every byte offset.
 TEST_F(MinimalLogTest, ATornRecordIsCut) {
   open();
   append(1, 1, 1);
-  rest();
-  std::string whole(disk().true_size("log").value(), '\0');
+  wait_for_disk();
+  std::string whole(disk().pristine_size("log").value(), '\0');
   ASSERT_TRUE(disk().truth("log", 0, std::span<char>(whole)));
   append(2, 1, 1);
-  rest();
+  wait_for_disk();
   std::string newer(whole.size(), '\0');
   ASSERT_TRUE(disk().truth("log", 0, std::span<char>(newer)));
   size_t first = 0;
@@ -157,7 +157,7 @@ TEST_F(MinimalLogTest, ATornRecordIsCut) {
     ASSERT_TRUE((*file)->write(0, newer.substr(0, bytes) + whole.substr(bytes)));
     const MinimalLog::Opened opened = open(copy);
     ASSERT_EQ(opened.recovered.certainty, Certainty::kCertain) << cut;
-    // The last bytes of the tail say nothing the head does not: then the batch is whole.
+    // A tear inside the last sector's trailer loses no information, so the batch may count as complete.
     const uint64_t last = opened.recovered.last.index.value();
     if (cut < 3 * kSectorBytes - 24) {
       ASSERT_EQ(last, 1) << cut;
@@ -170,14 +170,14 @@ TEST_F(MinimalLogTest, ATornRecordIsCut) {
   }
 }
 
-// One sector damaged at a time, in every way: what was acknowledged is there, or a hole says that it was, or the log
-// says that it is not sure. It never just ends earlier.
+// Damages each sector in each possible way. An acknowledged entry must be recovered or reported as a hole, or the log
+// must be reported as uncertain. It must never be silently truncated.
 TEST_F(MinimalLogTest, DamageIsNeverTakenForATear) {
   open();
   append(1, 3, 1);
   append(2, 4, 2);
   append(5, 2, 3);
-  rest();
+  wait_for_disk();
   const DiskImage image = disk().durable_image();
   size_t holes = 0;
   Random random(5);
@@ -196,7 +196,7 @@ TEST_F(MinimalLogTest, DamageIsNeverTakenForATear) {
       const MinimalLog::Opened opened = open(copy);
       const Recovered& recovered = opened.recovered;
       if (recovered.certainty != Certainty::kCertain) {
-        // Only right behind the last batch a sector that cannot be read may have been one.
+        // Only an unreadable sector may cause uncertainty, since it could have started a further batch.
         ASSERT_EQ(way, 0) << sector;
         continue;
       }
@@ -220,7 +220,7 @@ TEST_F(MinimalLogTest, DamageIsNeverTakenForATear) {
 TEST_F(MinimalLogTest, BothDirectoriesOfTheLastBatchDamagedIsUncertain) {
   open();
   append(1, 1, 1);
-  rest();
+  wait_for_disk();
   Random random(1);
   const uint64_t entry = log_->sector_of(LogIndex(1));
   ASSERT_TRUE(disk().corrupt("log", entry - 1, random));
@@ -229,12 +229,12 @@ TEST_F(MinimalLogTest, BothDirectoriesOfTheLastBatchDamagedIsUncertain) {
   EXPECT_EQ(open(disk()).recovered.certainty, Certainty::kVoteUncertain);
 }
 
-TEST_F(MinimalLogTest, AMarkAttestsTheLastBatch) {
+TEST_F(MinimalLogTest, EmptyBatchConfirmsTheLastBatch) {
   open();
   append(1, 1, 1);
-  rest();
-  ASSERT_TRUE(log_->write_mark());
-  rest();
+  wait_for_disk();
+  ASSERT_TRUE(log_->write_empty_batch());
+  wait_for_disk();
   Random random(1);
   const uint64_t entry = log_->sector_of(LogIndex(1));
   ASSERT_TRUE(disk().corrupt("log", entry - 1, random));
@@ -245,7 +245,7 @@ TEST_F(MinimalLogTest, AMarkAttestsTheLastBatch) {
   EXPECT_EQ(recovered.last.index, LogIndex(1));
 }
 
-TEST_F(MinimalLogTest, NothingThereIsEmptyAndAnothersIsForeign) {
+TEST_F(MinimalLogTest, RecognizesEmptyAndForeignDisks) {
   open();
   crash_and_open(CrashMode::kPowerLoss);
   options_.self = NodeId(2);
@@ -254,12 +254,12 @@ TEST_F(MinimalLogTest, NothingThereIsEmptyAndAnothersIsForeign) {
   EXPECT_EQ(foreign.error().code, ErrorCode::kForeign);
   disk().replace();
   EXPECT_EQ(open(disk()).recovered.certainty, Certainty::kEmpty);
-  rest();
-  // And once laid out again it goes on as a log.
+  wait_for_disk();
+  // The reinitialized log works normally.
   crash_and_open(CrashMode::kPowerLoss);
   open();
   append(1, 1, 1);
-  rest();
+  wait_for_disk();
   EXPECT_EQ(log_->directory().last.index, LogIndex(1));
 }
 
@@ -270,20 +270,20 @@ TEST_F(MinimalLogTest, WithoutItsSnapshotTheLogIsEmptyAndWithTheOlderItIsNot) {
   const SnapshotMark newer{.last = {.term = Term(1), .index = LogIndex(6)}, .membership = membership_};
   log_->submit({.sequence = ++sequence_, .snapshot = newer, .keep_from = LogIndex(4)}, {});
   ASSERT_TRUE(log_->write_batch());
-  rest();
+  wait_for_disk();
   const DiskImage image = disk().durable_image();
-  for (const int sound : {0, 1, 2}) {
+  for (const int valid : {0, 1, 2}) {
     disk().crash(CrashMode::kPowerLoss);
     disk().roll_back(image);
     disk().restart();
     snapshots_.clear();
-    if (sound > 0) snapshots_.push_back(older);
-    if (sound > 1) snapshots_.push_back(newer);
+    if (valid > 0) snapshots_.push_back(older);
+    if (valid > 1) snapshots_.push_back(newer);
     const Recovered recovered = open(disk()).recovered;
-    EXPECT_EQ(recovered.certainty, sound == 0 ? Certainty::kEmpty : Certainty::kCertain);
+    EXPECT_EQ(recovered.certainty, valid == 0 ? Certainty::kEmpty : Certainty::kCertain);
     EXPECT_EQ(recovered.vote.term, Term(1));
-    if (sound > 0) {
-      EXPECT_EQ(recovered.snapshot, sound == 1 ? older : newer);
+    if (valid > 0) {
+      EXPECT_EQ(recovered.snapshot, valid == 1 ? older : newer);
       EXPECT_EQ(recovered.entries.front().index, LogIndex(4));
     }
   }
@@ -291,12 +291,12 @@ TEST_F(MinimalLogTest, WithoutItsSnapshotTheLogIsEmptyAndWithTheOlderItIsNot) {
 
 TEST_F(MinimalLogTest, AFailedWriteIsTheEndAndAProcessThatDiedLeavesTheCache) {
   open();
-  append(1, 1, 1);  // in the cache; its sync has not come back
+  append(1, 1, 1);  // the sync has not completed yet
   crash_and_open(CrashMode::kProcessKilled);
   EXPECT_LE(open(disk()).recovered.last.index, LogIndex(1));
-  rest();
+  wait_for_disk();
   const DiskImage durable = disk().durable_image();
-  // What that recovery believed it also made durable.
+  // Everything that the first recovery returned must survive a power loss.
   disk().crash(CrashMode::kPowerLoss);
   disk().restart();
   const Recovered again = open(disk()).recovered;
@@ -306,7 +306,7 @@ TEST_F(MinimalLogTest, AFailedWriteIsTheEndAndAProcessThatDiedLeavesTheCache) {
 TEST_F(MinimalLogTest, ScrubbingFindsWhatIsDamagedAndNothingElse) {
   open();
   append(1, 5, 1);
-  rest();
+  wait_for_disk();
   EXPECT_TRUE(log_->scrub(10).value().empty());
   Random random(9);
   ASSERT_TRUE(disk().corrupt("log", log_->sector_of(LogIndex(4)), random));
@@ -361,7 +361,7 @@ TEST_F(SnapshotStoreTest, DamageIsNeitherServedNorLoadedNorInstalled) {
   EXPECT_FALSE(store_.read(at(5), 1000, 100));
   EXPECT_FALSE(store_.load(at(5)));
   EXPECT_TRUE(store_.open().value().empty());
-  // A transfer that went wrong on the way starts again.
+  // A corrupted transfer restarts from the beginning.
   std::string bad = good->bytes;
   bad[700] = static_cast<char>(bad[700] ^ 1);
   EXPECT_FALSE(store_.receive(mark(5), 0, bad.size(), bad));
@@ -373,7 +373,7 @@ TEST_F(SnapshotStoreTest, ALossOfPowerLeavesAWholeSnapshotOrNone) {
   ASSERT_TRUE(store_.write(mark(5), state_));
   scheduler_.run_until(disk_.busy_until());
   ASSERT_TRUE(store_.write(mark(9), state_ + "9"));
-  // At every moment on the way: what has not begun never was.
+  // Collect the crash states at every moment of the write.
   std::set<std::string> states;
   for (const Instant end = disk_.busy_until(); scheduler_.now() < end;
        scheduler_.run_until(scheduler_.now() + std::chrono::microseconds(5))) {

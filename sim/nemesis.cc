@@ -1,15 +1,14 @@
 #include "sim/nemesis.h"
 
 #include <algorithm>
-#include <numeric>
 
 #include "base/assert.h"
 
 namespace conclave::sim {
 namespace {
 
-// Destroying faults that strike by call have rates of their own; here they strike at rest.
-constexpr FaultKind kStrikes[] = {
+// The faults that the nemesis injects. SimDisk also injects some of the disk faults per call, at separate rates.
+constexpr FaultKind kInjectedFaults[] = {
     FaultKind::kLinkClogged,
     FaultKind::kSwizzle,
     FaultKind::kLinkCut,
@@ -39,14 +38,14 @@ constexpr FaultKind kStrikes[] = {
     FaultKind::kRolledBackDisk,
 };
 
-// Moments kept of each disk.
+// The number of earlier images kept of each disk.
 constexpr size_t kImagesMax = 4;
 
 }  // namespace
 
 Nemesis::Nemesis(World& world) : world_(world), images_(world.size()) {
   Decisions& decisions = world.decisions();
-  for (FaultKind kind : kStrikes) {
+  for (FaultKind kind : kInjectedFaults) {
     streams_[static_cast<size_t>(kind)] = decisions.stream(kind, fmt::format("nemesis.{}", to_string(kind)));
   }
   time_ = decisions.stream(FaultKind::kCount, "nemesis.time");
@@ -64,13 +63,13 @@ void Nemesis::stop() {
 
 void Nemesis::tick() {
   if (!running_) return;
-  for (FaultKind kind : kStrikes) {
+  for (FaultKind kind : kInjectedFaults) {
     if (!fires(kind)) continue;
-    if (!strike(kind, world_.decisions().detail(streams_[static_cast<size_t>(kind)]))) {
+    if (!inject(kind, world_.decisions().detail(streams_[static_cast<size_t>(kind)]))) {
       world_.decisions().had_no_effect(kind);
     }
   }
-  take_image();
+  save_disk_image();
   const Duration pause = world_.decisions().exponential(time_, world_.parameters().nemesis.tick_mean);
   world_.scheduler().schedule(world_.now() + pause, [this] { tick(); });
 }
@@ -80,18 +79,18 @@ bool Nemesis::fires(FaultKind kind) {
   return world_.decisions().decide(stream, world_.parameters().nemesis.per_thousand[kind], 1000);
 }
 
-bool Nemesis::strike(FaultKind kind, Random detail) {
-  const Duration lasting = detail.exponential(world_.parameters().nemesis.episode_mean);
+bool Nemesis::inject(FaultKind kind, Random detail) {
+  const Duration lasting = detail.exponential(world_.parameters().nemesis.mean_fault_duration);
   world_.digest().add(0xfa00 + static_cast<uint64_t>(kind));
   if (kind <= FaultKind::kIsolation) {
-    return strike_network(kind, detail, lasting);
+    return inject_network_fault(kind, detail, lasting);
   }
-  if (kind <= FaultKind::kWallJump) return strike_process(kind, detail, lasting);
-  return strike_disk(kind, detail, lasting);
+  if (kind <= FaultKind::kWallJump) return inject_process_fault(kind, detail, lasting);
+  return inject_disk_fault(kind, detail, lasting);
 }
 
-// Now and then, of one machine that may be rolled back later.
-void Nemesis::take_image() {
+// Occasionally saves a disk image for a later rollback fault.
+void Nemesis::save_disk_image() {
   Decisions& decisions = world_.decisions();
   if (!decisions.is_enabled(FaultKind::kRolledBackDisk) || decisions.choose(time_, 8) != 0) return;
   const size_t node = decisions.choose(time_, world_.size());
@@ -105,7 +104,7 @@ void Nemesis::take_image() {
   }
 }
 
-bool Nemesis::strike_network(FaultKind kind, Random& detail, Duration lasting) {
+bool Nemesis::inject_network_fault(FaultKind kind, Random& detail, Duration lasting) {
   SimNetwork& network = world_.network();
   Scheduler& scheduler = world_.scheduler();
   if (network.size() < 2) return false;
@@ -137,9 +136,9 @@ bool Nemesis::strike_network(FaultKind kind, Random& detail, Duration lasting) {
       });
       return true;
     default: {
-      network.impose(CutLayer::kPartition, make_partition(kind, network.size(), detail));
-      scheduler.schedule(until, [this, epoch = ++epoch_] {
-        if (running_ && epoch == epoch_) world_.network().clear(CutLayer::kPartition);
+      network.set_topology(CutLayer::kPartition, make_partition(kind, network.size(), detail));
+      scheduler.schedule(until, [this, epoch = ++partition_epoch_] {
+        if (running_ && epoch == partition_epoch_) world_.network().clear(CutLayer::kPartition);
       });
       return true;
     }
@@ -149,18 +148,19 @@ bool Nemesis::strike_network(FaultKind kind, Random& detail, Duration lasting) {
 bool Nemesis::crash(size_t node, CrashMode mode, Duration down) {
   if (!world_.is_running(node)) return false;
   world_.crash(node, mode);
-  const uint64_t life = world_.machine(node).gate.life();
-  world_.scheduler().schedule(world_.now() + down, [this, node, life] {
-    if (running_ && !world_.is_running(node) && world_.machine(node).gate.life() == life) world_.start(node);
+  const uint64_t incarnation = world_.machine(node).gate.incarnation();
+  world_.scheduler().schedule(world_.now() + down, [this, node, incarnation] {
+    if (running_ && !world_.is_running(node) && world_.machine(node).gate.incarnation() == incarnation)
+      world_.start(node);
   });
   return true;
 }
 
-bool Nemesis::strike_process(FaultKind kind, Random& detail, Duration lasting) {
+bool Nemesis::inject_process_fault(FaultKind kind, Random& detail, Duration lasting) {
   const size_t node = detail.below(world_.size());
   Machine& machine = world_.machine(node);
   const NemesisOptions& options = world_.parameters().nemesis;
-  const Duration down = detail.exponential(options.restart_mean);
+  const Duration down = detail.exponential(options.mean_downtime);
   switch (kind) {
     case FaultKind::kKill:
       return crash(node, CrashMode::kProcessKilled, down);
@@ -168,7 +168,7 @@ bool Nemesis::strike_process(FaultKind kind, Random& detail, Duration lasting) {
       return crash(node, CrashMode::kPowerLoss, down);
     case FaultKind::kPowerLossAll:
       for (size_t each = 0; each < world_.size(); ++each) {
-        crash(each, CrashMode::kPowerLoss, detail.exponential(options.restart_mean));
+        crash(each, CrashMode::kPowerLoss, detail.exponential(options.mean_downtime));
       }
       return true;
     case FaultKind::kCrashInDiskCall:
@@ -178,16 +178,16 @@ bool Nemesis::strike_process(FaultKind kind, Random& detail, Duration lasting) {
     case FaultKind::kFreeze: {
       if (!world_.is_running(node)) return false;
       world_.freeze(node);
-      const uint64_t life = machine.gate.life();
-      world_.scheduler().schedule(world_.now() + lasting, [this, node, life] {
-        if (running_ && world_.machine(node).gate.life() == life) world_.thaw(node);
+      const uint64_t incarnation = machine.gate.incarnation();
+      world_.scheduler().schedule(world_.now() + lasting, [this, node, incarnation] {
+        if (running_ && world_.machine(node).gate.incarnation() == incarnation) world_.thaw(node);
       });
       return true;
     }
     case FaultKind::kDrift:
     case FaultKind::kDriftBeyondBound: {
       const bool beyond = kind == FaultKind::kDriftBeyondBound;
-      // Half the bound for each machine: two of them part by no more than the bound.
+      // Each machine gets half the bound, so that the rates of any two differ by at most the bound.
       const int32_t most = beyond ? options.drift_beyond_ppm : kDriftBoundPpm / 2;
       const auto drift = static_cast<int32_t>(detail.below(2 * static_cast<uint64_t>(most) + 1)) - most;
       machine.clock.set_drift(drift);
@@ -211,12 +211,12 @@ bool Nemesis::pick_damageable(Random& random, size_t& node) const {
   return true;
 }
 
-bool Nemesis::strike_disk(FaultKind kind, Random& detail, Duration lasting) {
+bool Nemesis::inject_disk_fault(FaultKind kind, Random& detail, Duration lasting) {
   size_t node = detail.below(world_.size());
   const Instant until = world_.now() + lasting;
   if (destroys_durable_data(kind) && !pick_damageable(detail, node)) return false;
   Machine& machine = world_.machine(node);
-  const Duration down = detail.exponential(world_.parameters().nemesis.restart_mean);
+  const Duration down = detail.exponential(world_.parameters().nemesis.mean_downtime);
   switch (kind) {
     case FaultKind::kSlowDisk:
       machine.disk.slow_until(until, 2 + detail.below(100));
@@ -237,7 +237,7 @@ bool Nemesis::strike_disk(FaultKind kind, Random& detail, Duration lasting) {
     case FaultKind::kUnreadableSector:
       return machine.disk.damage_random(kind, 1 + detail.below(4), detail) > 0;
     case FaultKind::kMissingFile: {
-      // A name disappears while nobody looks: the machine is down, then starts without it.
+      // The file disappears while the machine is down.
       crash(node, CrashMode::kPowerLoss, down);
       const std::vector<std::string> paths = machine.disk.durable_image().paths();
       return !paths.empty() && machine.disk.lose_file(paths[detail.below(paths.size())]);
@@ -257,20 +257,10 @@ bool Nemesis::strike_disk(FaultKind kind, Random& detail, Duration lasting) {
   }
 }
 
-std::vector<bool> Nemesis::heal_core() {
+std::vector<bool> Nemesis::heal_majority() {
   const size_t size = world_.size();
   Random random = world_.decisions().generator("nemesis.core");
-  std::vector<size_t> order(size);
-  std::iota(order.begin(), order.end(), size_t{0});
-  random.shuffle(std::span<size_t>(order));
-  // Stable by hand: std::stable_partition takes a buffer whose size the library chooses.
-  std::vector<size_t> damageable;
-  std::erase_if(order, [&](size_t node) {
-    if (!world_.parameters().damageable[node]) return false;
-    damageable.push_back(node);
-    return true;
-  });
-  order.insert(order.end(), damageable.begin(), damageable.end());
+  const std::vector<size_t> order = shuffle_damageable_last(world_.parameters(), random);
   const size_t majority = size / 2 + 1;
   const size_t count = majority + random.below(size - majority + 1);
   std::vector<bool> core(size, false);
@@ -289,11 +279,11 @@ void Nemesis::heal(const std::vector<bool>& core) {
   for (size_t node = 0; node < world_.size(); ++node) {
     if (!core[node]) continue;
     Machine& machine = world_.machine(node);
-    machine.disk.heal_episodes();
+    machine.disk.clear_transient_faults();
     machine.disk.set_capacity(world_.parameters().disk.capacity_bytes);
     machine.clock.set_drift(0);
     world_.thaw(node);
-    // A call that hangs for long would hold its process longer than any bound: the machine is started anew.
+    // Reboot a machine with a hung disk call, which could otherwise outlast the liveness deadline.
     const bool hangs = machine.disk.elapsed() > std::chrono::seconds(1);
     if (world_.is_running(node) && hangs) world_.crash(node, CrashMode::kPowerLoss);
     if (!world_.is_running(node)) world_.start(node);

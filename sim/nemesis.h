@@ -1,8 +1,8 @@
-// Nemesis: strikes a world with the faults its parameters turn on, at random moments, and mends them again; and the
-// second phase, in which a core of the machines is healed for good while the rest stays as it is.
+// Nemesis injects the enabled faults into a World at random times and repairs them later. For the liveness phase it
+// permanently heals a subset of the machines (the "core") and leaves the others as they are.
 //
-// Draws everything from Decisions: a run with some decisions suppressed strikes less, never elsewhere. What happens per
-// call or per frame (disk.h, network.h) is not its business.
+// All its choices come from Decisions, so suppressing a decision removes one fault without moving the others. Per-call
+// and per-frame faults are injected by SimDisk and SimNetwork instead.
 #pragma once
 
 #include <array>
@@ -17,38 +17,36 @@ class Nemesis {
  public:
   explicit Nemesis(World& world);
 
-  // Begins to strike; goes on until stop(). Machines may be crashed and started by it from then on.
+  // Starts injecting faults, including crashes and restarts of machines, until stop().
   void start();
-  // Begins nothing any more, and from now on no fault fires anywhere. What was begun goes on, but for what heal()
-  // mends.
+  // Stops all new faults in the world. Ongoing faults continue until heal() repairs them.
   void stop();
-  // Stops, picks a core (a majority of all, at random, of machines a destroying fault cannot have struck where there
-  // are enough; maybe more), mends everything in and between its members and starts those that are down. The others
-  // stay broken. Returns who is in the core.
-  std::vector<bool> heal_core();
-  // The same with every machine.
+  // Stops, picks a random majority or more of the machines (preferring those that cannot have lost data), repairs them
+  // and the links between them, and starts those that are down. Returns which machines were healed.
+  std::vector<bool> heal_majority();
+  // Like heal_majority(), for all machines.
   void heal_all();
   void heal(const std::vector<bool>& core);
 
  private:
   void tick();
   bool fires(FaultKind kind);
-  // False if it hit nothing: no machine to strike, none running, nothing to damage.
-  bool strike(FaultKind kind, Random detail);
-  bool strike_network(FaultKind kind, Random& detail, Duration lasting);
-  bool strike_process(FaultKind kind, Random& detail, Duration lasting);
-  bool strike_disk(FaultKind kind, Random& detail, Duration lasting);
+  // These return false if the fault found no target.
+  bool inject(FaultKind kind, Random detail);
+  bool inject_network_fault(FaultKind kind, Random& detail, Duration lasting);
+  bool inject_process_fault(FaultKind kind, Random& detail, Duration lasting);
+  bool inject_disk_fault(FaultKind kind, Random& detail, Duration lasting);
   bool crash(size_t node, CrashMode mode, Duration down);
-  void take_image();
-  // A machine that destroying faults may strike; false if there is none.
+  void save_disk_image();
+  // Picks a machine that is allowed to lose durable data. Returns false if there is none.
   bool pick_damageable(Random& random, size_t& node) const;
 
   World& world_;
   bool running_ = false;
-  uint64_t epoch_ = 0;  // of partitions: a later one voids the end of an earlier
+  uint64_t partition_epoch_ = 0;  // counts partitions, so that the timer of an old one cannot heal a newer one
   std::array<Decisions::Stream, kFaultKinds> streams_{};
   Decisions::Stream time_{};
-  std::vector<std::vector<DiskImage>> images_;  // earlier moments of each disk, for rolling back
+  std::vector<std::vector<DiskImage>> images_;  // earlier images of each disk, for rollback faults
 };
 
 }  // namespace conclave::sim

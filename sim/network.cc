@@ -13,7 +13,7 @@ SimNetwork::SimNetwork(Scheduler& scheduler, Decisions& decisions, size_t nodes,
   for (size_t node = 0; node < nodes; ++node) nodes_.push_back(std::make_unique<Node>(*this, node));
   for (size_t from = 0; from < nodes; ++from) {
     for (size_t to = 0; to < nodes; ++to) {
-      const uint64_t target = from * 100 + to;  // readable in a file of decisions
+      const uint64_t target = from * 100 + to;  // easy to read in a replay file
       link(from, to).streams = {
           .lost = decisions.stream(FaultKind::kMessageLost, "net.lost", target),
           .delayed = decisions.stream(FaultKind::kMessageDelayed, "net.delayed", target),
@@ -28,7 +28,7 @@ SimNetwork::SimNetwork(Scheduler& scheduler, Decisions& decisions, size_t nodes,
 
 // --- Frames.
 
-uint32_t SimNetwork::take_frame() {
+uint32_t SimNetwork::allocate_frame() {
   if (free_frame_ == UINT32_MAX) {
     frames_.emplace_back();
     return static_cast<uint32_t>(frames_.size() - 1);
@@ -71,13 +71,13 @@ void SimNetwork::send(size_t from, NodeId to_id, env::Lane lane, std::string byt
     decisions_.count(FaultKind::kQueueFull);
     return;
   }
-  const uint32_t index = take_frame();
+  const uint32_t index = allocate_frame();
   Frame& frame = frames_[index];
   frame.from = static_cast<uint32_t>(from);
   frame.to = static_cast<uint32_t>(to);
   frame.lane = lane;
   frame.checksum = crc32c(bytes);
-  frame.life = nodes_[to]->life;
+  frame.incarnation = nodes_[to]->incarnation;
   frame.sequence = ++sequence_;
   frame.bytes = std::move(bytes);
   frame.next_free = UINT32_MAX;
@@ -95,16 +95,16 @@ void SimNetwork::send(size_t from, NodeId to_id, env::Lane lane, std::string byt
     at = std::max(at, last);
     last = at;
   } else {
-    // Held back without those behind it: they overtake.
+    // Delay only this frame, so that later frames overtake it.
     at += decisions_.detail(on.streams.reordered).between(Duration(0), 4 * (options_.delay_min + options_.delay_mean));
   }
   if (decisions_.decide(on.streams.replayed, options_.per_million[FaultKind::kMessageReplayed], 1'000'000)) {
     Random detail = decisions_.detail(on.streams.replayed);
     const Duration most = detail.chance(1, 4) ? options_.replay_delay_max : 4 * options_.delay_mean;
-    const uint32_t again = take_frame();
+    const uint32_t again = allocate_frame();
     const Frame& original = frames_[index];
     frames_[again] = original;
-    if (options_.replay_across_lives) frames_[again].life = 0;
+    if (options_.replay_across_restarts) frames_[again].incarnation = 0;
     ++on.frames;
     on.bytes += original.bytes.size();
     ++counters_.replayed;
@@ -116,7 +116,7 @@ void SimNetwork::send(size_t from, NodeId to_id, env::Lane lane, std::string byt
     if (changed.empty()) {
       frames_[index].checksum ^= 1;
     } else {
-      // Up to 32 bits in a row: every such burst is one CRC-32C finds.
+      // Change a single byte. CRC-32C detects every burst error of up to 32 bits.
       char& byte = changed[detail.below(changed.size())];
       byte = static_cast<char>(static_cast<unsigned char>(byte) ^ (1 + detail.below(255)));
     }
@@ -126,17 +126,17 @@ void SimNetwork::send(size_t from, NodeId to_id, env::Lane lane, std::string byt
 
 void SimNetwork::dispatch(uint32_t index, Instant at) {
   Frame& frame = frames_[index];
-  frame.under_way = true;
+  frame.in_flight = true;
   frame.at = at;
   frame.event = scheduler_.schedule(at, [this, index] { arrive(index); });
 }
 
-void SimNetwork::hurry(size_t from, size_t to) {
+void SimNetwork::expedite_frames(size_t from, size_t to) {
   const Instant soon = scheduler_.now() + options_.delay_min + options_.delay_mean;
   std::vector<uint32_t> late;
   for (uint32_t index = 0; index < frames_.size(); ++index) {
     const Frame& frame = frames_[index];
-    if (frame.under_way && frame.from == from && frame.to == to && frame.at > soon) late.push_back(index);
+    if (frame.in_flight && frame.from == from && frame.to == to && frame.at > soon) late.push_back(index);
   }
   std::ranges::sort(late, [this](uint32_t a, uint32_t b) {
     return frames_[a].at != frames_[b].at ? frames_[a].at < frames_[b].at : frames_[a].sequence < frames_[b].sequence;
@@ -148,20 +148,20 @@ void SimNetwork::hurry(size_t from, size_t to) {
   for (Instant& last : link(from, to).last) last = std::min(last, soon);
 }
 
-// At the receiver's machine: waits there if its process is frozen.
+// Handles a frame that reaches the receiver's machine. It is buffered while the process is frozen.
 void SimNetwork::arrive(uint32_t index) {
   Frame& frame = frames_[index];
-  frame.under_way = false;
+  frame.in_flight = false;
   Node& node = *nodes_[frame.to];
   const Link& on = link(frame.from, frame.to);
   if (on.closed != 0 || on.half_open) {
     ++counters_.dropped_closed;
     release_frame(index);
-  } else if (node.receiver == nullptr || (frame.life != 0 && frame.life != node.life)) {
+  } else if (node.receiver == nullptr || (frame.incarnation != 0 && frame.incarnation != node.incarnation)) {
     ++counters_.dropped_dead;
     release_frame(index);
   } else if (node.gate->is_frozen() || !node.waiting.empty()) {
-    // One event at the gate for all of them: it runs when the node thaws, and they keep their order.
+    // A single event delivers all buffered frames in order when the node thaws.
     if (node.waiting.empty()) {
       const size_t to = frame.to;
       scheduler_.schedule(*node.gate, scheduler_.now(), [this, to] { drain(to); });
@@ -183,7 +183,7 @@ void SimNetwork::drain(size_t to) {
 }
 
 void SimNetwork::deliver(uint32_t index) {
-  // Out of the pool first: the receiver sends, and the pool may move.
+  // Move the bytes out first, because the receiver may send a frame and so reallocate frames_.
   std::string bytes = std::move(frames_[index].bytes);
   const Frame& frame = frames_[index];
   const size_t from = frame.from;
@@ -211,8 +211,8 @@ void SimNetwork::attach(size_t node, env::NetworkReceiver& receiver, Gate& gate)
   ASSERT(attached.receiver == nullptr && gate.is_open());
   attached.receiver = &receiver;
   attached.gate = &gate;
-  ++attached.life;
-  for (size_t peer = 0; peer < size(); ++peer) reconsider(node, peer);
+  ++attached.incarnation;
+  for (size_t peer = 0; peer < size(); ++peer) update_connection(node, peer);
 }
 
 void SimNetwork::detach(size_t node) {
@@ -220,7 +220,7 @@ void SimNetwork::detach(size_t node) {
   if (detached.receiver == nullptr) return;
   detached.receiver = nullptr;
   detached.gate = nullptr;
-  ++detached.life;
+  ++detached.incarnation;
   counters_.dropped_dead += detached.waiting.size();
   for (uint32_t index : detached.waiting) release_frame(index);
   detached.waiting.clear();
@@ -231,16 +231,17 @@ void SimNetwork::detach(size_t node) {
     pair.connecting = false;
     if (!pair.up) continue;
     pair.up = false;
-    // The kernel closes the sockets: the peer hears of it in the time of one delay, if the way is open.
+    // The kernel closes a dead process's sockets, so a reachable peer notices after one network delay.
     if (is_open(node, peer)) {
-      tell_broken(peer, node, options_.delay_min + decisions_.exponential(pair.streams.hidden, options_.delay_mean));
+      notify_link_broken(peer, node,
+                         options_.delay_min + decisions_.exponential(pair.streams.hidden, options_.delay_mean));
     } else {
-      tell_broken(peer, node, decisions_.exponential(pair.streams.hidden, options_.break_delay_max / 2));
+      notify_link_broken(peer, node, decisions_.exponential(pair.streams.hidden, options_.break_delay_max / 2));
     }
   }
 }
 
-void SimNetwork::tell_broken(size_t to, size_t peer, Duration delay) {
+void SimNetwork::notify_link_broken(size_t to, size_t peer, Duration delay) {
   Node& node = *nodes_[to];
   if (node.receiver == nullptr) return;
   const Link& on = link(peer, to);
@@ -251,26 +252,26 @@ void SimNetwork::tell_broken(size_t to, size_t peer, Duration delay) {
   });
 }
 
-void SimNetwork::reconsider(size_t a, size_t b) {
+void SimNetwork::update_connection(size_t a, size_t b) {
   if (a == b) return;
   if (a > b) std::swap(a, b);
   Link& pair = link(a, b);
   const bool alive = nodes_[a]->receiver != nullptr && nodes_[b]->receiver != nullptr;
-  const bool stands = alive && is_open(a, b) && is_open(b, a);
-  if (stands == pair.up) {
-    // Mended before anybody noticed, or still down: whatever was planned is void.
+  const bool connected = alive && is_open(a, b) && is_open(b, a);
+  if (connected == pair.up) {
+    // The reported state already matches the connectivity, so cancel any scheduled change.
     if (pair.up || pair.connecting) ++pair.pair_epoch;
     pair.connecting = false;
     return;
   }
-  if (stands && pair.connecting) return;
+  if (connected && pair.connecting) return;
   const uint64_t epoch = ++pair.pair_epoch;
-  pair.connecting = stands;
-  const Duration most = stands ? options_.connect_delay_max : options_.break_delay_max;
+  pair.connecting = connected;
+  const Duration most = connected ? options_.connect_delay_max : options_.break_delay_max;
   const auto nanoseconds = static_cast<uint64_t>(most.count()) + 1;
   const Duration delay(static_cast<int64_t>(decisions_.choose(pair.streams.hidden, nanoseconds)));
-  scheduler_.schedule(scheduler_.now() + delay, [this, a, b, epoch, stands] {
-    if (stands) {
+  scheduler_.schedule(scheduler_.now() + delay, [this, a, b, epoch, connected] {
+    if (connected) {
       connect(a, b, epoch);
     } else {
       break_pair(a, b, epoch);
@@ -296,11 +297,11 @@ void SimNetwork::break_pair(size_t a, size_t b, uint64_t epoch) {
   Link& pair = link(a, b);
   if (pair.pair_epoch != epoch) return;
   pair.up = false;
-  tell_broken(a, b, Duration(0));
-  tell_broken(b, a, Duration(0));
+  notify_link_broken(a, b, Duration(0));
+  notify_link_broken(b, a, Duration(0));
 }
 
-// --- Shape.
+// --- Topology
 
 void SimNetwork::set_open(CutLayer layer, size_t from, size_t to, bool open) {
   if (from == to) return;
@@ -308,10 +309,10 @@ void SimNetwork::set_open(CutLayer layer, size_t from, size_t to, bool open) {
   const auto bit = static_cast<uint8_t>(1U << static_cast<unsigned>(layer));
   const bool was_open = on.closed == 0;
   on.closed = static_cast<uint8_t>(open ? on.closed & ~bit : on.closed | bit);
-  if (was_open != (on.closed == 0)) reconsider(from, to);
+  if (was_open != (on.closed == 0)) update_connection(from, to);
 }
 
-void SimNetwork::impose(CutLayer layer, const Connectivity& graph) {
+void SimNetwork::set_topology(CutLayer layer, const Connectivity& graph) {
   ASSERT_CMP(graph.size(), ==, size());
   for (size_t from = 0; from < size(); ++from) {
     for (size_t to = 0; to < size(); ++to) set_open(layer, from, to, graph.open(from, to));
@@ -332,7 +333,7 @@ void SimNetwork::clog(size_t from, size_t to, Instant until) {
 
 void SimNetwork::unclog(size_t from, size_t to) {
   link(from, to).clogged_until = Instant{};
-  hurry(from, to);
+  expedite_frames(from, to);
 }
 
 void SimNetwork::flap(size_t from, size_t to, Duration phase_mean, Instant until, Random random) {
@@ -359,8 +360,7 @@ void SimNetwork::swizzle(size_t links, Duration spread, Duration hold, Random& r
   random.shuffle(std::span<std::pair<size_t, size_t>>(directions));
   directions.resize(std::min(links, directions.size()));
   for (const auto& direction : directions) {
-    // Each begins within the first spread and ends within the second: the order of ending owes nothing to that of
-    // beginning.
+    // Draw the start and end of each stall independently, so that links recover in a different order than they stalled.
     const Instant begin = scheduler_.now() + random.between(Duration(0), spread);
     const Instant end = scheduler_.now() + spread + hold + random.between(Duration(0), spread);
     scheduler_.schedule(begin, [this, direction, end] {
@@ -379,7 +379,7 @@ void SimNetwork::heal(const std::vector<bool>& among) {
       unclog(from, to);
       const bool was_open = on.closed == 0;
       on.closed = 0;
-      if (!was_open) reconsider(from, to);
+      if (!was_open) update_connection(from, to);
     }
   }
 }

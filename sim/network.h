@@ -1,15 +1,13 @@
-// SimNetwork: the links between the nodes of one world, each direction of each pair a link of its own. Nodes are
-// numbered 0..n-1; node i is NodeId(i + 1).
+// SimNetwork simulates one directed link for each ordered pair of nodes. Node i, counted from 0, is NodeId(i + 1).
 //
-// A frame travels if the direction is open when it is sent and when it arrives, and the receiver lives; otherwise it is
-// dropped and counted. In one direction frames of one lane arrive in order unless a fault says otherwise. A direction
-// is closed by any of several layers (a partition, a cut, an imposed graph, flapping), each set by itself.
+// A frame is delivered if its link is open both when it is sent and when it arrives, and the receiver is running.
+// Otherwise it is dropped and counted. Frames of one lane arrive in order unless a fault reorders them. Several
+// independent layers (CutLayer) can close a link.
 //
-// on_link_up and on_link_broken are hints, as in the product: a pair that is open both ways comes up after a while, a
-// pair that is not, or whose process ended, breaks after a while, and either end may fail to be told. Frames do not
-// wait for them.
+// As in production, on_link_up and on_link_broken are only hints. They are delayed, a break may go unreported, and
+// frames do not wait for them.
 //
-// Every frame carries a CRC32C, checked on arrival: changed bytes are dropped and counted, never delivered.
+// Every frame carries a CRC32C, so corrupted frames are dropped and never delivered.
 #pragma once
 
 #include <array>
@@ -30,15 +28,15 @@ namespace conclave::sim {
 
 struct NetworkOptions {
   Duration delay_min = std::chrono::microseconds(100);
-  Duration delay_mean = std::chrono::milliseconds(1);  // beyond the minimum, exponential
-  // Chance per frame, out of a million: kMessageLost, kMessageDelayed, kMessageReplayed, kMessageReordered,
-  // kMessageCorrupted; per end of a broken link: kLinkBreakHidden.
+  Duration delay_mean = std::chrono::milliseconds(1);  // the mean of an exponential delay added to delay_min
+  // Fault probabilities in millionths. The kMessage kinds apply per frame, and kLinkBreakHidden per end of a broken
+  // link.
   PerFault<uint32_t> per_million;
   Duration long_delay_max = std::chrono::seconds(5);
   Duration replay_delay_max = std::chrono::seconds(10);
-  // A replayed frame may reach a later life of the receiver.
-  bool replay_across_lives = true;
-  // On the way in one direction.
+  // Whether a duplicated frame may reach the receiver after it has restarted.
+  bool replay_across_restarts = true;
+  // Limits on the data in flight on one directed link.
   size_t queue_frames_max = 1024;
   size_t queue_bytes_max = size_t{16} << 20;
   Duration connect_delay_max = std::chrono::milliseconds(200);
@@ -49,8 +47,8 @@ struct NetworkCounters {
   uint64_t sent = 0;
   uint64_t delivered = 0;
   uint64_t lost = 0;
-  uint64_t dropped_closed = 0;  // the direction was closed at one end of the journey, or half open
-  uint64_t dropped_dead = 0;    // the receiver did not live (any more)
+  uint64_t dropped_closed = 0;  // the link was half open, or closed at sending or arrival
+  uint64_t dropped_dead = 0;    // the receiver was not running
   uint64_t dropped_queue_full = 0;
   uint64_t dropped_corrupt = 0;
   uint64_t replayed = 0;
@@ -70,41 +68,40 @@ class SimNetwork {
   static NodeId id_of(size_t node) { return NodeId(node + 1); }
   static size_t index_of(NodeId id) { return static_cast<size_t>(id.value() - 1); }
   [[nodiscard]] size_t size() const { return nodes_.size(); }
-  // What the node sends through; lives as long as the network.
+  // Returns the interface through which the node sends. It lives as long as the network.
   [[nodiscard]] env::Network& endpoint(size_t node) { return nodes_[node]->endpoint; }
 
-  // The process of `node` began; its gate is open. Peers are told once links stand.
+  // Connects a newly started process, whose gate must be open. Peers are notified as the links come up.
   void attach(size_t node, env::NetworkReceiver& receiver, Gate& gate);
-  // It ended: what is on its way to it is lost, what it sent still arrives.
+  // Disconnects a process that has ended. Frames in flight to it are lost, but frames from it still arrive.
   void detach(size_t node);
 
-  // --- Shape.
+  // --- Topology
   void set_open(CutLayer layer, size_t from, size_t to, bool open);
-  // The whole layer at once.
-  void impose(CutLayer layer, const Connectivity& graph);
-  void clear(CutLayer layer) { impose(layer, Connectivity(size())); }
-  // No layer closes this direction.
+  // Sets all links of one layer to match `graph`.
+  void set_topology(CutLayer layer, const Connectivity& graph);
+  void clear(CutLayer layer) { set_topology(layer, Connectivity(size())); }
+  // Returns true if no layer closes the link from `from` to `to`.
   [[nodiscard]] bool is_open(size_t from, size_t to) const { return from == to || link(from, to).closed == 0; }
   [[nodiscard]] Connectivity connectivity() const;
-  // Frames sent until then arrive after it; none is lost by it.
+  // Stalls the link until `until`. Frames are delayed but not lost.
   void clog(size_t from, size_t to, Instant until);
-  // What the clog holds arrives now.
+  // Ends the stall and releases the delayed frames.
   void unclog(size_t from, size_t to);
-  // Swallows everything silently: no layer closes, nobody is told.
+  // A half-open link drops all frames, but still counts as open, and neither end is notified.
   void set_half_open(size_t from, size_t to, bool half_open) { link(from, to).half_open = half_open; }
-  // Closes and opens the direction again and again, each phase exponential, until then.
+  // Closes and reopens the link at exponentially distributed intervals until `until`.
   void flap(size_t from, size_t to, Duration phase_mean, Instant until, Random random);
   // Clogs `links` directions in random order over `spread`, opens them in another random order after `hold`.
   void swizzle(size_t links, Duration spread, Duration hold, Random& random);
-  // All of the above ends between the nodes given (true): the healed core, and what is held up between them arrives.
-  // Others stay as they are.
+  // Ends all link faults between the selected nodes and releases their delayed frames. Other links are unchanged.
   void heal(const std::vector<bool>& among);
 
-  // Frames for which it gives false are dropped and counted. Empty: none.
+  // If a filter is set, frames for which it returns false are dropped and counted.
   using Filter = std::function<bool(size_t from, size_t to, env::Lane lane, ByteView frame)>;
   void set_filter(Filter filter) { filter_ = std::move(filter); }
   PerFault<uint32_t>& per_million() { return options_.per_million; }
-  // Whether the pair's link is up, as far as the ends were told.
+  // Returns whether the connection between the two nodes has been reported as up.
   [[nodiscard]] bool is_up(size_t a, size_t b) const { return link(a < b ? a : b, a < b ? b : a).up; }
   [[nodiscard]] const NetworkCounters& counters() const { return counters_; }
 
@@ -124,16 +121,16 @@ class SimNetwork {
   struct Node {
     Node(SimNetwork& network, size_t index) : endpoint(network, index) {}
     Endpoint endpoint;
-    env::NetworkReceiver* receiver = nullptr;  // null: no process
+    env::NetworkReceiver* receiver = nullptr;  // null while the process is not running
     Gate* gate = nullptr;
-    uint64_t life = 0;
-    std::vector<uint32_t> waiting;  // frames that arrived while it was frozen
+    uint64_t incarnation = 0;
+    std::vector<uint32_t> waiting;  // frames that arrived while the process was frozen
   };
   struct Link {
-    uint8_t closed = 0;  // a bit per layer
+    uint8_t closed = 0;  // one bit per CutLayer
     bool half_open = false;
-    bool up = false;          // of the pair; kept in the direction from the lower to the higher number
-    uint64_t pair_epoch = 0;  // the same; grows whenever the pair's fate changes, so that older plans are void
+    bool up = false;          // whether the pair is connected; stored in the link from the lower to the higher node
+    uint64_t pair_epoch = 0;  // incremented to cancel a scheduled connect or break; stored like `up`
     bool connecting = false;
     Instant clogged_until{};
     uint64_t flap_epoch = 0;
@@ -149,11 +146,11 @@ class SimNetwork {
     uint32_t to = 0;
     env::Lane lane = env::Lane::kConsensus;
     uint32_t checksum = 0;
-    uint64_t life = 0;  // of the receiver when sent
-    bool under_way = false;
-    Instant at{};  // of arrival
+    uint64_t incarnation = 0;  // the receiver's incarnation when the frame was sent
+    bool in_flight = false;
+    Instant at{};  // the arrival time
     EventHandle event{};
-    uint64_t sequence = 0;  // of sending
+    uint64_t sequence = 0;  // the send order
     std::string bytes;
     uint32_t next_free = UINT32_MAX;
   };
@@ -165,16 +162,16 @@ class SimNetwork {
   void arrive(uint32_t index);
   void deliver(uint32_t index);
   void drain(size_t to);
-  uint32_t take_frame();
+  uint32_t allocate_frame();
   void release_frame(uint32_t index);
-  // Frames under way arrive no later than a usual delay from now, in the order they would have.
-  void hurry(size_t from, size_t to);
+  // Reschedules the frames in flight to arrive within a normal delay, keeping their order.
+  void expedite_frames(size_t from, size_t to);
   void flap_step(size_t from, size_t to, Duration phase_mean, Instant until, Random random, uint64_t epoch, bool open);
-  // The pair's standing may have changed: plan a link up or a break.
-  void reconsider(size_t a, size_t b);
+  // Schedules a connect or a break if the connectivity between the two nodes has changed.
+  void update_connection(size_t a, size_t b);
   void connect(size_t a, size_t b, uint64_t epoch);
   void break_pair(size_t a, size_t b, uint64_t epoch);
-  void tell_broken(size_t to, size_t peer, Duration delay);
+  void notify_link_broken(size_t to, size_t peer, Duration delay);
 
   Scheduler& scheduler_;
   Decisions& decisions_;

@@ -50,14 +50,14 @@ TEST_F(SimNetworkTest, FramesOfOneLaneKeepTheirOrder) {
     send(0, 1, fmt::format("{}", i));
     expected += fmt::format("1:{} ", i);
   }
-  EXPECT_EQ(receivers_[1].trace, "");  // never at once
+  EXPECT_EQ(receivers_[1].trace, "");  // delivery is never synchronous
   pass();
   EXPECT_EQ(receivers_[1].trace, expected);
   EXPECT_EQ(receivers_[2].trace, "");
   EXPECT_EQ(network_.counters().delivered, 50U);
 }
 
-TEST_F(SimNetworkTest, ACutIsOneWayAndTakesWhatIsOnItsWay) {
+TEST_F(SimNetworkTest, CutIsOneWayAndDropsFramesInFlight) {
   send(0, 1, "early");
   network_.set_open(CutLayer::kCut, 0, 1, false);
   send(0, 1, "late");
@@ -73,7 +73,7 @@ TEST_F(SimNetworkTest, ACutIsOneWayAndTakesWhatIsOnItsWay) {
 }
 
 TEST_F(SimNetworkTest, ADirectionIsOpenOnlyIfEveryLayerIs) {
-  network_.impose(CutLayer::kGraph, Connectivity(3, false));
+  network_.set_topology(CutLayer::kGraph, Connectivity(3, false));
   network_.set_open(CutLayer::kCut, 0, 1, false);
   network_.clear(CutLayer::kGraph);
   EXPECT_FALSE(network_.is_open(0, 1));
@@ -118,7 +118,7 @@ TEST_F(SimNetworkTest, ACutMendedBeforeItIsNoticedBreaksNothing) {
   EXPECT_TRUE(network_.is_up(0, 1));
 }
 
-TEST_F(SimNetworkTest, TheDeadHearNothingAndALaterLifeNothingOfTheEarlier) {
+TEST_F(SimNetworkTest, FramesToACrashedProcessAreDropped) {
   send(0, 1, "lost");
   stop(1);
   start(1);
@@ -162,7 +162,7 @@ TEST_F(SimNetworkTest, QueuesAreBoundedAndWhatDoesNotFitIsCounted) {
   EXPECT_EQ(network_.counters().delivered, 101U);
 }
 
-TEST_F(SimNetworkTest, WhatAClogHoldsComesInOrderWhenItEnds) {
+TEST_F(SimNetworkTest, CloggedFramesArriveInOrder) {
   network_.clog(0, 1, scheduler_.now() + seconds(500));
   for (const char* frame : {"a", "b", "c"}) send(0, 1, frame);
   pass();
@@ -210,7 +210,7 @@ TEST_F(SimNetworkTest, LostFramesAreLostAndReorderedFramesOvertake) {
   EXPECT_EQ(network_.counters().lost, 1U);
 }
 
-TEST_F(SimNetworkTest, HalfOpenSwallowsAndTellsNobody) {
+TEST_F(SimNetworkTest, HalfOpenLinkDropsSilently) {
   pass();
   receivers_[0].links.clear();
   network_.set_half_open(0, 1, true);

@@ -14,12 +14,12 @@
 namespace conclave::sim {
 namespace {
 
-// Between asking and the leader's hearing it, and between the proposal of an end and its being applied: a calm cluster
-// needs some milliseconds for both.
-constexpr Duration kAgreed = std::chrono::milliseconds(50);
+// The slack allowed in a fault-free run for a request to reach the leader and for an expiry to be committed and
+// applied.
+constexpr Duration kCommitSlack = std::chrono::milliseconds(50);
 
-// Whether a server that found this knows less than, or other than, what it kept.
-bool forgets(const Recovered& recovered, const NodeCheck::Kept& kept) {
+// Returns whether the recovered state is behind `kept` or contradicts it.
+bool has_lost_state(const Recovered& recovered, const NodeCheck::Kept& kept) {
   if (recovered.vote.incarnation != kept.vote.incarnation) return recovered.vote.incarnation < kept.vote.incarnation;
   if (recovered.vote.term != kept.vote.term) return recovered.vote.term < kept.vote.term;
   if (kept.vote.candidate.is_set() && recovered.vote.candidate != kept.vote.candidate) return true;
@@ -40,30 +40,31 @@ void NodeCheck::note_durable(uint64_t server, WriteSequence sequence) {
   }
 }
 
-void NodeCheck::note_found(uint64_t server, const Recovered& recovered, bool struck) {
+void NodeCheck::note_found(uint64_t server, const Recovered& recovered, bool damaged) {
   Disk& disk = disks_[server];
   disk.lost = false;
   if (recovered.certainty != Certainty::kCertain) {
     const bool had_something = disk.durable.vote.term.value() > 0 || disk.durable.last.index.value() > 0;
-    if (!struck && had_something) {
-      violate(fmt::format("server {}: a sound disk is found {}", server, to_string(recovered.certainty)));
+    if (!damaged && had_something) {
+      violate(fmt::format("server {}: an undamaged disk was recovered as {}", server, to_string(recovered.certainty)));
     }
   } else {
-    // A write without an answer may be there or not, and every one before it then is.
+    // The server may recover its durable state plus any prefix of the writes that were in flight.
     const bool remembers =
-        !forgets(recovered, disk.durable) ||
-        std::ranges::any_of(disk.written, [&](const auto& write) { return !forgets(recovered, write.second); });
-    if (!remembers && !struck) {
-      violate(fmt::format("server {}: a sound disk that held term {} and last ({},{}) is found at term {} and ({},{})",
-                          server, disk.durable.vote.term, disk.durable.last.term, disk.durable.last.index,
-                          recovered.vote.term, recovered.last.term, recovered.last.index));
+        !has_lost_state(recovered, disk.durable) ||
+        std::ranges::any_of(disk.written, [&](const auto& write) { return !has_lost_state(recovered, write.second); });
+    if (!remembers && !damaged) {
+      violate(fmt::format(
+          "server {}: an undamaged disk that held term {} and last ({},{}) was recovered with term {} and ({},{})",
+          server, disk.durable.vote.term, disk.durable.last.term, disk.durable.last.index, recovered.vote.term,
+          recovered.last.term, recovered.last.index));
     }
     disk.lost = !remembers;
     disk.lost_identity = recovered.vote.incarnation;
     const bool has_hole = std::ranges::any_of(recovered.entries, [&](const Entry& entry) {
       return entry.type == EntryType::kHole && entry.index > recovered.snapshot.last.index;
     });
-    if (has_hole && !struck) violate(fmt::format("server {}: a sound disk is found with a hole", server));
+    if (has_hole && !damaged) violate(fmt::format("server {}: an undamaged disk was recovered with a hole", server));
   }
   disk.found = {.vote = recovered.vote, .last = recovered.last};
 }
@@ -87,7 +88,7 @@ void NodeCheck::note_status(uint64_t server, const raft::Status& status) {
 void NodeCheck::note_state(uint64_t server, LogIndex index, uint64_t digest) {
   const auto [known, first] = digests_.emplace(index, digest);
   if (!first && known->second != digest) {
-    violate(fmt::format("server {} at index {} has another state than the first that got there", server, index));
+    violate(fmt::format("server {} at index {} differs from the first server that applied it", server, index));
   }
 }
 
@@ -97,21 +98,21 @@ void NodeCheck::note_applied(uint64_t server, Instant now, const Entry& entry, k
   if (!first || entry.type != EntryType::kCommand) return;
   keyspace::Command command;
   if (!keyspace::decode_command(entry.payload.view(), command)) {
-    violate(fmt::format("entry {} is no command", entry.index));
+    violate(fmt::format("entry {} is not a valid command", entry.index));
     return;
   }
   const int64_t revision = keyspace.revision().value();
   compacted_ = keyspace.compacted();
   const keyspace::Effects& effects = keyspace.effects();
   const keyspace::KeyspaceView view(keyspace);
-  Commanded commanded{.now = now,
-                      .header = command.header,
-                      .changed = revision > effects.revision_before.value() || !effects.records.empty() ||
-                                 !effects.leases_started.empty() || !effects.leases_ended.empty(),
-                      .leases_started = effects.leases_started,
-                      .body = std::string(command.body),
-                      .index = entry.index,
-                      .error = keyspace.reply().error};
+  AppliedCommand commanded{.now = now,
+                           .header = command.header,
+                           .changed = revision > effects.revision_before.value() || !effects.records.empty() ||
+                                      !effects.leases_started.empty() || !effects.leases_ended.empty(),
+                           .leases_started = effects.leases_started,
+                           .body = std::string(command.body),
+                           .index = entry.index,
+                           .error = keyspace.reply().error};
   for (const keyspace::RecordChange& change : effects.records) {
     const keyspace::Record* record = change.deleted ? nullptr : view.record(change.key);
     commanded.records.push_back(
@@ -124,10 +125,10 @@ void NodeCheck::note_applied(uint64_t server, Instant now, const Entry& entry, k
       event.value = std::string(version.value());
       event.lease = LeaseId(version.lease());
     }
-    // A zero begins what a lock's claim says of how many may hold it; and the cluster's own keys say the same again.
-    if (event.is_put && !event.value.empty() && event.value.front() != kWrittenAgain && event.value.front() != '\0' &&
-        !event.key.starts_with(layers::kReservedKeys)) {
-      const auto [known, once] = revision_of_.emplace(event.value, version.mod);
+    // Values must be unique, except for the claims of shared locks (which start with a zero byte) and reserved keys.
+    if (event.is_put && !event.value.empty() && event.value.front() != kRepeatableValuePrefix &&
+        event.value.front() != '\0' && !event.key.starts_with(layers::kReservedKeys)) {
+      const auto [known, once] = revision_by_value_.emplace(event.value, version.mod);
       if (!once) {
         violate(fmt::format("'{}' was written twice: at revision {} and {}", event.value, known->second, version.mod));
       }
@@ -138,16 +139,16 @@ void NodeCheck::note_applied(uint64_t server, Instant now, const Entry& entry, k
   if (!events_.empty() && events_.rbegin()->first > revision) {
     violate(fmt::format("entry {} has events after the revision {} it led to", entry.index, revision));
   }
-  // A leader ends a session whose locks are to be held back by a command of its own.
+  // A leader expires a session that has a lock delay with an internal command instead of kLeaseExpire.
   const bool expired = command.header.kind == keyspace::CommandKind::kLeaseExpire ||
                        (command.header.kind == keyspace::CommandKind::kInternal && command.header.term.value() > 0);
   for (const LeaseId lease : effects.leases_ended) {
     if (view.get(leased_key(lease))) violate(fmt::format("lease {} ended and left a key behind", lease));
     for (Observer* observer : observers_) observer->on_lease_ended(lease, expired);
     if (!expired) continue;
-    ended_[lease] = now;
-    check_ended(lease);
-    check_late(lease, now);
+    expired_at_[lease] = now;
+    check_not_expired_early(lease);
+    check_not_expired_late(lease, now);
   }
 }
 
@@ -155,44 +156,44 @@ std::string NodeCheck::leased_key(LeaseId lease) {
   return fmt::format("lease{}", lease);
 }
 
-// The holder's clock may be slow by one per cent: it trusts the lease for a hundredth longer.
-void NodeCheck::check_ended(LeaseId lease) {
-  const auto ended = ended_.find(lease);
-  const auto trust = trust_.find(lease);
-  if (options_.clocks_lie || ended == ended_.end() || trust == trust_.end()) return;
+// The holder's clock may run 1% slow, so it may rely on the lease 1% longer.
+void NodeCheck::check_not_expired_early(LeaseId lease) {
+  const auto ended = expired_at_.find(lease);
+  const auto trust = validity_.find(lease);
+  if (options_.unbounded_clock_drift || ended == expired_at_.end() || trust == validity_.end()) return;
   const Instant until = trust->second.sent + trust->second.ttl + trust->second.ttl / 100;
   if (ended->second < until) {
-    violate(fmt::format("lease {} ended {} us before its holder's trust did", lease,
+    violate(fmt::format("lease {} ended {} us before its holder's TTL ran out", lease,
                         (until - ended->second).count() / 1000));
   }
 }
 
-void NodeCheck::note_trusted(LeaseId lease, Instant sent, Duration ttl) {
-  Trust& trust = trust_[lease];
+void NodeCheck::note_lease_acknowledged(LeaseId lease, Instant sent, Duration ttl) {
+  LeaseValidity& trust = validity_[lease];
   if (sent > trust.sent) trust = {.sent = sent, .ttl = ttl};
-  check_ended(lease);
+  check_not_expired_early(lease);
 }
 
-void NodeCheck::note_asked(LeaseId lease, Instant sent, Duration ttl) {
-  asked_[lease] = {.sent = sent, .ttl = ttl};
+void NodeCheck::note_requested(LeaseId lease, Instant sent, Duration ttl) {
+  last_renewal_requests_[lease] = {.sent = sent, .ttl = ttl};
 }
 
-// By the clock of nobody who had a part in it: what is asked of a calm cluster arrives at once and is agreed at once.
-// The time of a lease begins again with a new leader, and calm ones keep theirs.
-void NodeCheck::check_late(LeaseId lease, Instant now) {
-  const auto asked = asked_.find(lease);
-  if (!options_.calm || asked == asked_.end()) return;
+// Checks in true time that a lease did not expire late. This works only in fault-free runs, where requests commit
+// promptly and no leader change restarts the TTL.
+void NodeCheck::check_not_expired_late(LeaseId lease, Instant now) {
+  const auto asked = last_renewal_requests_.find(lease);
+  if (!options_.calm || asked == last_renewal_requests_.end()) return;
   const Duration ttl = asked->second.ttl;
-  const Instant until = asked->second.sent + ttl + ttl * 21 / 1000 + lateness_max(ttl) + kAgreed;
+  const Instant until = asked->second.sent + ttl + ttl * 21 / 1000 + lateness_max(ttl) + kCommitSlack;
   if (now > until) {
-    violate(fmt::format("lease {} ended {} us later than it may", lease, (now - until).count() / 1000));
+    violate(fmt::format("lease {} ended {} us later than allowed", lease, (now - until).count() / 1000));
   }
 }
 
-void NodeCheck::note_gone(LeaseId lease, Instant now) {
-  const auto trust = trust_.find(lease);
-  if (options_.clocks_lie || trust == trust_.end() || ended_.contains(lease)) return;
-  // Its end is proposed when it is due, so not before its holder's trust is over.
+void NodeCheck::note_reported_gone(LeaseId lease, Instant now) {
+  const auto trust = validity_.find(lease);
+  if (options_.unbounded_clock_drift || trust == validity_.end() || expired_at_.contains(lease)) return;
+  // The expiry may be proposed but not yet applied. Even so, the holder's TTL must have run out.
   const Instant until = trust->second.sent + trust->second.ttl;
   if (now < until) {
     violate(fmt::format("the holder of lease {} was told that it is gone, {} us before it may end", lease,
@@ -200,9 +201,9 @@ void NodeCheck::note_gone(LeaseId lease, Instant now) {
   }
 }
 
-void NodeCheck::note_event(const std::string& watcher, Place& place, int64_t revision, const Event& event) {
+void NodeCheck::note_event(const std::string& watcher, WatchPosition& place, int64_t revision, const Event& event) {
   if (revision != place.revision) {
-    // All of the revision before, and no revision with events left out between.
+    // The watcher must have received all of the previous revision and skipped no revision with events.
     const auto before = events_.find(place.revision);
     const size_t of_it = before == events_.end() ? 0 : before->second.size();
     const auto next = events_.upper_bound(place.revision);
@@ -223,7 +224,7 @@ void NodeCheck::note_event(const std::string& watcher, Place& place, int64_t rev
   ++place.events;
 }
 
-void NodeCheck::note_compacted(const std::string& watcher, Place& place, int64_t revision) {
+void NodeCheck::note_compacted(const std::string& watcher, WatchPosition& place, int64_t revision) {
   if (revision > compacted_ || revision <= place.revision) {
     violate(fmt::format("watcher {} after revision {} was told that all before {} is compacted, and it is {}", watcher,
                         place.revision, revision, compacted_));
@@ -233,7 +234,7 @@ void NodeCheck::note_compacted(const std::string& watcher, Place& place, int64_t
 
 std::string NodeCheck::judge(const std::vector<NodeOperation>& operations) const {
   using Kind = NodeOperation::Kind;
-  // The states of each key: the revision it changed at, and its value if it was put.
+  // Index the events by key, in revision order.
   std::map<std::string, std::vector<std::pair<int64_t, const Event*>>> by_key;
   for (const auto& [revision, events] : events_) {
     for (const Event& event : events) by_key[event.key].emplace_back(revision, &event);
@@ -241,8 +242,8 @@ std::string NodeCheck::judge(const std::vector<NodeOperation>& operations) const
   std::vector<const NodeOperation*> done;
   for (const NodeOperation& operation : operations) {
     const bool writes = operation.kind == Kind::kPut || operation.kind == Kind::kSwap;
-    const auto written = writes ? revision_of_.find(operation.value) : revision_of_.end();
-    const bool is_written = written != revision_of_.end();
+    const auto written = writes ? revision_by_value_.find(operation.value) : revision_by_value_.end();
+    const bool is_written = written != revision_by_value_.end();
     if (operation.outcome == NodeOutcome::kRefused && is_written) {
       return fmt::format("'{}' was refused and is written at revision {}", operation.value, written->second);
     }
@@ -251,11 +252,11 @@ std::string NodeCheck::judge(const std::vector<NodeOperation>& operations) const
       return fmt::format("'{}' was acknowledged at revision {} and is not there", operation.value, operation.revision);
     }
     if (operation.kind == Kind::kSwap && !operation.changed && is_written) {
-      return fmt::format("'{}' was not to be written, and is at revision {}", operation.value, written->second);
+      return fmt::format("'{}' should not have been written, but is at revision {}", operation.value, written->second);
     }
     done.push_back(&operation);
   }
-  // What was shown of a key is its state at the revision named; what a swap or delete did follows from the state
+  // A read must match the key's state at its revision. The result of a swap or delete must follow from the state
   // before.
   for (const NodeOperation* operation : done) {
     if (operation->kind == Kind::kPut) continue;
@@ -283,7 +284,7 @@ std::string NodeCheck::judge(const std::vector<NodeOperation>& operations) const
                          operation->changed ? "deleted" : "nothing there", operation->revision, was);
     }
   }
-  // Real time: whoever is called after another's answer sees at least its revision.
+  // Check real-time order: an operation that starts after another has returned must see at least the same revision.
   std::vector<const NodeOperation*> by_return = done;
   std::ranges::sort(done, {}, &NodeOperation::called);
   std::ranges::sort(by_return, {}, &NodeOperation::returned);
@@ -294,7 +295,7 @@ std::string NodeCheck::judge(const std::vector<NodeOperation>& operations) const
       newest = std::max(newest, by_return[returned]->revision);
     }
     if (operation->revision < newest || (operation->changed && operation->revision == newest)) {
-      return fmt::format("{} of '{}' came after revision {} was shown and is of {}",
+      return fmt::format("{} of '{}' started after revision {} was returned, but saw revision {}",
                          operation->changed ? "a write" : "a read", operation->key, newest, operation->revision);
     }
   }

@@ -5,30 +5,24 @@
 
 #include "base/assert.h"
 #include "etcd/rpc.pb.h"
+#include "sim/cluster_run.h"
 
 namespace conclave::sim {
 namespace {
 
-using std::chrono::microseconds;
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-// From a client to the server it asks, and back.
-// Of a command beside its value: header, key.
+// The approximate size of a command without its value.
 constexpr size_t kEntryBytes = 64;
-constexpr Duration kClientDelay = microseconds(100);
-constexpr Duration kAdministerMean = milliseconds(500);
-constexpr Duration kWatchAgain = milliseconds(100);
-constexpr Duration kLookAtLeases = milliseconds(50);
-// More than a run has.
-constexpr size_t kLeasesLookedAt = 1000;
-// Of the command that ends all leases of a run.
+constexpr Duration kWatchRetryDelay = milliseconds(100);
+constexpr Duration kLeaseCheckInterval = milliseconds(50);
+// This exceeds the number of leases in any run.
+constexpr size_t kLeasesCheckedMax = 1000;
+// An upper bound on the size of a command that expires all leases of a run.
 constexpr size_t kExpireBytesMax = 300;
-constexpr int kRefusalsCounted = 6;
-// Operations of each client that must be answered after the healing.
-constexpr uint64_t kLastOperations = 2;
 
-// As an operator would ask for it. A voter is not made a learner: it leaves.
+// Returns the operator request that turns `current` into `target`. A demoted voter is removed instead.
 std::optional<node::MemberChange> change_to(const Membership& current, const Membership& target) {
   NodeId gone;
   for (const Member& member : current.members()) {
@@ -55,12 +49,12 @@ std::optional<node::MemberChange> change_to(const Membership& current, const Mem
 
 }  // namespace
 
-// Watches all keys from the first revision on, through whatever servers there are.
+// Watches all keys from the first revision on, moving between servers as needed.
 class NodeCluster::Watcher final : public WatchSink {
  public:
   Watcher(NodeCluster& cluster, size_t number) : cluster_(cluster), name_(std::to_string(number)) {}
   void attach() {
-    planned_ = false;
+    scheduled_ = false;
     const size_t node = cluster_.pick_server();
     NodeServer* server = cluster_.server(node);
     if (server == nullptr || server->replica() == nullptr || server->is_dead()) {
@@ -69,12 +63,12 @@ class NodeCluster::Watcher final : public WatchSink {
     }
     server_ = node;
     attached_ = true;
-    // In the middle of a revision: from its beginning, and what was had of it comes again.
-    if (place_.events == 0) {
-      server->watch(*this, place_.revision + 1);
+    // If a revision was only partly received, resume from its beginning.
+    if (position_.events == 0) {
+      server->watch(*this, position_.revision + 1);
     } else {
-      place_.events = 0;
-      server->watch(*this, place_.revision);
+      position_.events = 0;
+      server->watch(*this, position_.revision);
     }
   }
   void on_response(const keyspace::WatchResponse& response) override {
@@ -85,9 +79,9 @@ class NodeCluster::Watcher final : public WatchSink {
     }
     if (decoded.canceled() && decoded.compact_revision() > 0) {
       ++cluster_.result_.counts["watches begun again after a compaction"];
-      cluster_.check_.note_compacted(name_, place_, decoded.compact_revision());
-      // Not from within the server's turn.
-      cluster_.world_.scheduler().schedule(cluster_.world_.now(), [this] { move(); });
+      cluster_.check_.note_compacted(name_, position_, decoded.compact_revision());
+      // Defer the reconnect, because this callback runs inside the server.
+      cluster_.world_.scheduler().schedule(cluster_.world_.now(), [this] { switch_server(); });
       return;
     }
     if (decoded.canceled()) {
@@ -95,7 +89,7 @@ class NodeCluster::Watcher final : public WatchSink {
       return;
     }
     for (const mvccpb::Event& event : decoded.events()) {
-      cluster_.check_.note_event(name_, place_, event.kv().mod_revision(),
+      cluster_.check_.note_event(name_, position_, event.kv().mod_revision(),
                                  {.key = event.kv().key(),
                                   .value = event.kv().value(),
                                   .lease = LeaseId(event.kv().lease()),
@@ -106,35 +100,35 @@ class NodeCluster::Watcher final : public WatchSink {
     attached_ = false;
     plan();
   }
-  // To another server, or one of the core.
-  void move() {
+  // Reconnects to another server.
+  void switch_server() {
     if (!attached_) return;
     NodeServer* server = cluster_.server(server_);
     if (server != nullptr) server->unwatch(*this);
     on_watch_lost();
   }
-  // The newest revision had.
-  [[nodiscard]] int64_t last() const { return place_.revision; }
+  // Returns the last revision received.
+  [[nodiscard]] int64_t last() const { return position_.revision; }
   [[nodiscard]] size_t server() const { return server_; }
 
  private:
   void plan() {
-    if (std::exchange(planned_, true)) return;
-    cluster_.world_.scheduler().schedule(cluster_.world_.now() + kWatchAgain, [this] { attach(); });
+    if (std::exchange(scheduled_, true)) return;
+    cluster_.world_.scheduler().schedule(cluster_.world_.now() + kWatchRetryDelay, [this] { attach(); });
   }
   NodeCluster& cluster_;
   const std::string name_;
-  NodeCheck::Place place_;
+  NodeCheck::WatchPosition position_;
   size_t server_ = 0;
   bool attached_ = false;
-  bool planned_ = false;
+  bool scheduled_ = false;
 };
 
 NodeCluster::NodeCluster(World& world, const NodeKnobs& knobs, bool calm, RunResult& result)
     : world_(world),
       knobs_(knobs),
       result_(result),
-      check_({.clocks_lie = world.parameters().enabled[FaultKind::kDriftBeyondBound], .calm = calm}),
+      check_({.unbounded_clock_drift = world.parameters().enabled[FaultKind::kDriftBeyondBound], .calm = calm}),
       random_(world.decisions().generator("node.cluster")),
       machines_(world.size()),
       locks_(world, *this, check_, knobs_, result),
@@ -145,21 +139,11 @@ NodeCluster::NodeCluster(World& world, const NodeKnobs& knobs, bool calm, RunRes
 
 NodeCluster::~NodeCluster() {
   world_.set_host(nullptr);
-  machines_.clear();  // before the watchers and waiters they tell
+  machines_.clear();  // destroy the servers first, because they notify watchers and waiters
 }
 
 void NodeCluster::install() {
-  std::vector<NodeId> voters;
-  voters.reserve(machines_.size());
-  for (size_t node = 0; node < machines_.size(); ++node) {
-    if (!knobs_.spare[node]) voters.push_back(ids_[node]);
-  }
-  const Membership membership = Membership::of_voters(voters);
-  for (size_t node = 0; node < machines_.size(); ++node) {
-    if (!knobs_.spare[node]) NodeServer::lay_out(world_, check_, knobs_, node, membership);
-  }
-  world_.run_for(seconds(2));
-  world_.start_all();
+  NodeServer::install_cluster(world_, check_, knobs_);
 }
 
 void NodeCluster::on_start(size_t node) {
@@ -200,12 +184,12 @@ void NodeCluster::count(RunResult& result) {
 }
 
 size_t NodeCluster::pick_server(size_t except) {
-  std::vector<size_t> able;
+  std::vector<size_t> candidates;
   for (size_t node = 0; node < machines_.size(); ++node) {
-    const bool asked = core_.empty() || core_[node];
-    if (asked && node != except && world_.is_running(node) && is_member(node)) able.push_back(node);
+    const bool eligible = healed_.empty() || healed_[node];
+    if (eligible && node != except && world_.is_running(node) && is_member(node)) candidates.push_back(node);
   }
-  if (!able.empty()) return able[random_.below(able.size())];
+  if (!candidates.empty()) return candidates[random_.below(candidates.size())];
   return except != SIZE_MAX ? except : random_.below(machines_.size());
 }
 
@@ -214,7 +198,7 @@ bool NodeCluster::is_member(size_t node) {
   return leads == SIZE_MAX || machines_[leads].server->replica()->raft().membership().contains(ids_[node]);
 }
 
-bool NodeCluster::is_told(size_t node) {
+bool NodeCluster::is_caught_up(size_t node) {
   const size_t leads = leader();
   if (leads == SIZE_MAX) return true;
   NodeServer* server = machines_[node].server.get();
@@ -228,8 +212,8 @@ void NodeCluster::call(size_t node, std::function<void(NodeServer&)> what) {
                               [this, node, what = std::move(what)] { what(*machines_[node].server); });
 }
 
-NodeServer::Done NodeCluster::reply_to(std::function<void(const NodeAnswer&)> take) {
-  return [this, take = std::move(take)](const NodeAnswer& answer) {
+NodeServer::Done NodeCluster::with_response_delay(std::function<void(const NodeResponse&)> take) {
+  return [this, take = std::move(take)](const NodeResponse& answer) {
     world_.scheduler().schedule(world_.now() + kClientDelay, [take, answer] { take(answer); });
   };
 }
@@ -240,28 +224,28 @@ void NodeCluster::start_clients() {
   clients_.resize(knobs_.clients);
   for (size_t i = 0; i < clients_.size(); ++i) {
     clients_[i].server = pick_server();
-    plan_operation(i, random_.exponential(knobs_.think_mean));
+    schedule_operation(i, random_.exponential(knobs_.mean_think_time));
   }
   holders_.resize(knobs_.lease_clients);
-  for (size_t i = 0; i < holders_.size(); ++i) plan_holder(i, random_.exponential(milliseconds(500)));
+  for (size_t i = 0; i < holders_.size(); ++i) schedule_holder(i, random_.exponential(milliseconds(500)));
   for (size_t i = 0; i < knobs_.watchers; ++i) {
     watchers_.push_back(std::make_unique<Watcher>(*this, i));
     watchers_.back()->attach();
   }
   locks_.start();
   sessions_.start();
-  look_at_leases();
+  check_lease_expiry();
   administer();
 }
 
-void NodeCluster::plan_operation(size_t client, Duration after) {
+void NodeCluster::schedule_operation(size_t client, Duration after) {
   world_.scheduler().schedule(world_.now() + after, [this, client] { begin_operation(client); });
 }
 
 void NodeCluster::begin_operation(size_t at) {
   Client& client = clients_[at];
-  if (!core_.empty() && client.done_since_heal >= kLastOperations) return;
-  if (!world_.is_running(client.server) || (!core_.empty() && !core_[client.server])) client.server = pick_server();
+  if (!healed_.empty() && client.done_since_heal >= kLivenessOperations) return;
+  if (!world_.is_running(client.server) || (!healed_.empty() && !healed_[client.server])) client.server = pick_server();
   using Kind = NodeOperation::Kind;
   NodeOperation operation{.key = fmt::format("key{}", random_.below(knobs_.keys)), .called = world_.now()};
   if (!random_.chance(knobs_.read_percent, 100)) {
@@ -272,14 +256,14 @@ void NodeCluster::begin_operation(size_t at) {
   }
   if (operation.kind == Kind::kSwap) operation.expected = client.seen[operation.key];
   if (operation.kind == Kind::kPut || operation.kind == Kind::kSwap) {
-    operation.value = fmt::format("{}", ++values_);
+    operation.value = fmt::format("{}", ++value_counter_);
     operation.value.resize(std::max(operation.value.size(), knobs_.value_bytes), ' ');
   }
   client.operation = operations_.size();
   operations_.push_back(operation);
   ++result_.operations_attempted;
-  auto done =
-      reply_to([this, at, index = client.operation](const NodeAnswer& answer) { take_answer(at, index, answer); });
+  auto done = with_response_delay(
+      [this, at, index = client.operation](const NodeResponse& answer) { handle_response(at, index, answer); });
   call(client.server, [operation, done](NodeServer& server) {
     switch (operation.kind) {
       case NodeOperation::Kind::kGet:
@@ -303,12 +287,12 @@ void NodeCluster::begin_operation(size_t at) {
   });
 }
 
-void NodeCluster::take_answer(size_t at, size_t index, const NodeAnswer& answer) {
+void NodeCluster::handle_response(size_t at, size_t index, const NodeResponse& answer) {
   Client& client = clients_[at];
   NodeOperation& operation = operations_[index];
-  operation.answered = world_.now();
+  operation.responded_at = world_.now();
   const bool late = client.operation != index;
-  // A late answer is an answer all the same; only its client has gone on.
+  // Record a late response too, although its client has moved on.
   if (operation.outcome == NodeOutcome::kUnknown && answer.outcome != NodeOutcome::kUnknown) {
     operation.outcome = answer.outcome;
     operation.returned = world_.now();
@@ -327,15 +311,16 @@ void NodeCluster::take_answer(size_t at, size_t index, const NodeAnswer& answer)
   if (late) return;
   if (answer.outcome != NodeOutcome::kDone) {
     client.server = pick_server(client.server);
-    client.refusals = std::min(client.refusals + 1, kRefusalsCounted);
-    end_operation(at, answer.outcome, random_.between(milliseconds(50), Duration(milliseconds(250 * client.refusals))));
+    client.consecutive_rejections = std::min(client.consecutive_rejections + 1, kBackoffStepsMax);
+    end_operation(at, answer.outcome,
+                  random_.between(milliseconds(50), Duration(milliseconds(250 * client.consecutive_rejections))));
     return;
   }
   ++result_.operations_acknowledged;
   if (operation.kind != NodeOperation::Kind::kGet) ++writes_done_;
   ++client.done_since_heal;
-  client.refusals = 0;
-  end_operation(at, NodeOutcome::kDone, random_.exponential(knobs_.think_mean));
+  client.consecutive_rejections = 0;
+  end_operation(at, NodeOutcome::kDone, random_.exponential(knobs_.mean_think_time));
 }
 
 void NodeCluster::end_operation(size_t at, NodeOutcome outcome, Duration pause) {
@@ -343,78 +328,79 @@ void NodeCluster::end_operation(size_t at, NodeOutcome outcome, Duration pause) 
   NodeOperation& operation = operations_[client.operation];
   operation.outcome = outcome;
   client.operation = SIZE_MAX;
-  plan_operation(at, pause);
+  schedule_operation(at, pause);
 }
 
 // --- Holders of leases.
 
-void NodeCluster::plan_holder(size_t holder, Duration after) {
-  world_.scheduler().schedule(world_.now() + after, [this, holder] { act_holder(holder); });
+void NodeCluster::schedule_holder(size_t holder, Duration after) {
+  world_.scheduler().schedule(world_.now() + after, [this, holder] { step_holder(holder); });
 }
 
-void NodeCluster::act_holder(size_t at) {
-  Holder& holder = holders_[at];
-  if (!core_.empty()) return;  // all are let go
+void NodeCluster::step_holder(size_t at) {
+  LeaseHolder& holder = holders_[at];
+  if (!healed_.empty()) return;  // leases are left to expire in the liveness phase
   holder.server = pick_server();
   holder.sent = world_.now();
-  auto done = reply_to([this, at, asked = ++holder.asked, grants = !holder.lease.is_set()](const NodeAnswer& answer) {
-    take_lease_answer(at, asked, grants, answer);
+  auto done = with_response_delay([this, at, request_number = ++holder.request_number,
+                                   grants = !holder.lease.is_set()](const NodeResponse& answer) {
+    handle_lease_response(at, request_number, grants, answer);
   });
-  // No answer: asked again, for as long as the lease may live; then another one.
-  const uint64_t asked = holder.asked;
+  // Without a response, the holder retries while the lease may still exist and then grants a new one.
+  const uint64_t request_number = holder.request_number;
   if (!holder.lease.is_set()) {
     holder = {.lease = next_lease(),
               .ttl = seconds(1 + static_cast<int64_t>(random_.below(4))),
               .sent = holder.sent,
-              .asked = asked,
+              .request_number = request_number,
               .renewals_left = static_cast<int>(random_.below(30)),
               .server = holder.server};
     call(holder.server,
          [lease = holder.lease, ttl = holder.ttl, done](NodeServer& server) { server.grant(lease, ttl, done); });
   } else if (holder.renewals_left > 0) {
     --holder.renewals_left;
-    check_.note_asked(holder.lease, holder.sent, holder.ttl);
+    check_.note_requested(holder.lease, holder.sent, holder.ttl);
     call(holder.server, [lease = holder.lease, done](NodeServer& server) { server.keep_alive(lease, done); });
   } else {
     if (random_.coin()) {
       call(holder.server, [lease = holder.lease, done](NodeServer& server) { server.revoke(lease, done); });
     }
     holder.lease = LeaseId();
-    plan_holder(at, random_.exponential(milliseconds(1000)));
+    schedule_holder(at, random_.exponential(milliseconds(1000)));
     return;
   }
-  plan_holder(at, holder.ttl / 3);
+  schedule_holder(at, holder.ttl / 3);
 }
 
-void NodeCluster::take_lease_answer(size_t at, uint64_t asked, bool grants, const NodeAnswer& answer) {
-  Holder& holder = holders_[at];
-  if (holder.asked != asked || !holder.lease.is_set() || answer.outcome != NodeOutcome::kDone) return;
+void NodeCluster::handle_lease_response(size_t at, uint64_t request_number, bool grants, const NodeResponse& answer) {
+  LeaseHolder& holder = holders_[at];
+  if (holder.request_number != request_number || !holder.lease.is_set() || answer.outcome != NodeOutcome::kDone) return;
   if (grants) {
     if (answer.error != keyspace::ErrorId::kNone) return;
-    check_.note_asked(holder.lease, world_.now(), holder.ttl);
-    // What a lease is for. It may have ended meanwhile.
+    check_.note_requested(holder.lease, world_.now(), holder.ttl);
+    // Attach a key to the lease, which may have expired by now.
     call(holder.server, [lease = holder.lease, value = next_value()](NodeServer& server) {
-      server.put(NodeCheck::leased_key(lease), value, lease, [](const NodeAnswer&) {});
+      server.put(NodeCheck::leased_key(lease), value, lease, [](const NodeResponse&) {});
     });
   } else if (answer.ttl_ms == 0) {
-    check_.note_gone(holder.lease, world_.now());
-    holder.lease = LeaseId();  // gone
+    check_.note_reported_gone(holder.lease, world_.now());
+    holder.lease = LeaseId();
     return;
   } else if (answer.ttl_ms != to_milliseconds(holder.ttl)) {
     check_.violate(fmt::format("lease {} was granted for {} ms and kept alive for {}", holder.lease,
                                to_milliseconds(holder.ttl), answer.ttl_ms));
   }
-  check_.note_trusted(holder.lease, holder.sent, holder.ttl);
+  check_.note_lease_acknowledged(holder.lease, holder.sent, holder.ttl);
 }
 
-void NodeCluster::look_at_leases() {
-  // A timer set by a clock that changes its pace without bound comes as late as it may.
+void NodeCluster::check_lease_expiry() {
+  // With unbounded clock drift, timers can be arbitrarily late.
   if (world_.parameters().enabled[FaultKind::kDriftBeyondBound]) return;
-  for (size_t node = 0; node < machines_.size(); ++node) look_at_leases_of(node);
-  world_.scheduler().schedule(world_.now() + kLookAtLeases, [this] { look_at_leases(); });
+  for (size_t node = 0; node < machines_.size(); ++node) check_lease_expiry_on(node);
+  world_.scheduler().schedule(world_.now() + kLeaseCheckInterval, [this] { check_lease_expiry(); });
 }
 
-void NodeCluster::look_at_leases_of(size_t node) {
+void NodeCluster::check_lease_expiry_on(size_t node) {
   MachineState& machine = machines_[node];
   node::Replica* replica = machine.server == nullptr ? nullptr : machine.server->replica();
   if (replica == nullptr || machine.server->is_dead() || !replica->lease_clock().is_leading()) {
@@ -422,31 +408,31 @@ void NodeCluster::look_at_leases_of(size_t node) {
     return;
   }
   const raft::Status status = replica->raft().status();
-  if (!machine.lateness || machine.leads_in != status.term) {
+  if (!machine.lateness || machine.leader_term != status.term) {
     machine.lateness.emplace(knobs_.replica.leases);
-    machine.leads_in = status.term;
+    machine.leader_term = status.term;
   }
   const Instant now = world_.machine(node).clock.now();
-  LeaseLateness::Look look{.now = now};
-  for (const keyspace::LeaseInfo& lease : replica->keyspace().leases(LeaseId(INT64_MIN), kLeasesLookedAt)) {
-    look.leases.push_back(
+  LeaseLateness::Sample sample{.now = now};
+  for (const keyspace::LeaseInfo& lease : replica->keyspace().leases(LeaseId(INT64_MIN), kLeasesCheckedMax)) {
+    sample.leases.push_back(
         {.id = lease.id, .ttl_ms = lease.ttl_ms, .remaining_ms = replica->lease_clock().remaining_ms(lease.id, now)});
   }
-  // What is proposed and not agreed, as far as consensus takes it; the end of all leases is small beside it.
+  // Add up the uncommitted bytes to see whether Raft would still accept an expiry command.
   size_t bytes = kExpireBytesMax;
   for (LogIndex index = status.commit.next(); index <= status.last.index; index = index.next()) {
     bytes += replica->raft().entry(index).payload.size();
   }
-  look.able = !world_.machine(node).gate.is_frozen() && !status.transferring && !replica->keyspace().is_busy() &&
-              bytes <= knobs_.replica.raft.uncommitted_bytes_max;
-  const std::string wrong = machine.lateness->look(look);
+  sample.can_propose = !world_.machine(node).gate.is_frozen() && !status.transferring &&
+                       !replica->keyspace().is_busy() && bytes <= knobs_.replica.raft.uncommitted_bytes_max;
+  const std::string wrong = machine.lateness->check(sample);
   if (!wrong.empty()) check_.violate(fmt::format("server {}: {}", ids_[node], wrong));
 }
 
 // --- The administrator.
 
 void NodeCluster::administer() {
-  if (!core_.empty()) return;
+  if (!healed_.empty()) return;
   if (random_.chance(knobs_.transfer_per_thousand, 1000)) {
     for (size_t node = 0; node < machines_.size(); ++node) {
       NodeServer* server = machines_[node].server.get();
@@ -467,20 +453,20 @@ void NodeCluster::administer() {
     call(pick_server(), [on](NodeServer& server) { server.set_clock_lease_reads(on); });
   }
   if (random_.chance(knobs_.compact_per_thousand, 1000)) {
-    // At what some client has seen, or what nobody wrote yet, which is refused.
+    // Compact at a revision that a client has seen, or occasionally at a future one, which must be rejected.
     const Client& client = clients_[random_.below(clients_.size())];
     int64_t revision = 0;
     for (const auto& [key, seen] : client.seen) revision = std::max(revision, seen);
     revision += random_.chance(1, 16) ? 1000 : 0;
     ++result_.counts["compactions asked"];
-    call(pick_server(), [revision](NodeServer& server) { server.compact(revision, [](const NodeAnswer&) {}); });
+    call(pick_server(), [revision](NodeServer& server) { server.compact(revision, [](const NodeResponse&) {}); });
   }
-  if (random_.chance(1, 8) && !watchers_.empty()) watchers_[random_.below(watchers_.size())]->move();
-  world_.scheduler().schedule(world_.now() + random_.exponential(kAdministerMean), [this] { administer(); });
+  if (random_.chance(1, 8) && !watchers_.empty()) watchers_[random_.below(watchers_.size())]->switch_server();
+  world_.scheduler().schedule(world_.now() + random_.exponential(kMeanAdminInterval), [this] { administer(); });
 }
 
-// Drawn for the configuration as the leader has it, asked of any server. One at a time: made later than drawn, a change
-// could leave those whose disk may be destroyed in a majority.
+// Sends a random change of the leader's membership to any server. Only one change is in flight at a time, because a
+// delayed change could give the machines that may lose data a majority.
 void NodeCluster::change_membership(size_t leads) {
   const Membership& current = machines_[leads].server->replica()->raft().membership();
   const auto target = draw_membership_change(current, ids_, world_.parameters(), random_);
@@ -490,7 +476,7 @@ void NodeCluster::change_membership(size_t leads) {
   const size_t node = pick_server();
   ++result_.counts["membership changes asked"];
   next_change_at_ = world_.now() + 3 * knobs_.replica.request_timeout;
-  auto done = reply_to([this, node, change = *change](const NodeAnswer& answer) {
+  auto done = with_response_delay([this, node, change = *change](const NodeResponse& answer) {
     if (answer.outcome == NodeOutcome::kUnknown) {
       ++result_.counts["membership changes unknown"];
       return;
@@ -498,14 +484,14 @@ void NodeCluster::change_membership(size_t leads) {
     next_change_at_ = world_.now();
     const bool made = answer.outcome == NodeOutcome::kDone;
     ++result_.counts[made ? "membership changes made" : "membership changes refused"];
-    if (made) judge_change(node, change);
+    if (made) check_membership_change(node, change);
   });
   call(node, [change = *change, done](NodeServer& server) { server.administer(change, done); });
 }
 
-// What a server answered as done stands in the configuration of whoever leads in its term or a later one: no other
-// change was asked for since.
-void NodeCluster::judge_change(size_t answered, const node::MemberChange& change) {
+// Checks that an acknowledged change is in the membership of any leader of the same or a later term. No other change
+// has been requested since.
+void NodeCluster::check_membership_change(size_t answered, const node::MemberChange& change) {
   const auto raft_of = [this](size_t node) -> const raft::Raft* {
     NodeServer* server = machines_[node].server.get();
     return server == nullptr || server->replica() == nullptr ? nullptr : &server->replica()->raft();
@@ -519,50 +505,49 @@ void NodeCluster::judge_change(size_t answered, const node::MemberChange& change
   const bool stands = member != nullptr && member->role != MemberRole::kNone;
   if (stands == leaves) {
     check_.violate(
-        fmt::format("a change of {} was answered as made, and the leader has {}", change.id, membership.describe()));
+        fmt::format("a change of {} was acknowledged, but the leader has {}", change.id, membership.describe()));
   }
 }
 
-// --- The end.
+// --- Liveness phase
 
-std::vector<bool> NodeCluster::choose_core() {
+std::vector<bool> NodeCluster::choose_machines_to_heal() {
   std::vector<Membership> configurations;
   for (const MachineState& machine : machines_) {
     const node::Replica* replica = machine.server == nullptr ? nullptr : machine.server->replica();
     configurations.push_back(replica != nullptr ? replica->raft().membership() : machine.last_membership);
   }
-  return choose_core_of(configurations, ids_, world_.parameters(), random_);
+  return choose_quorums_to_heal(configurations, ids_, world_.parameters(), random_);
 }
 
-void NodeCluster::begin_liveness(const std::vector<bool>& core) {
-  core_ = core;
+void NodeCluster::begin_liveness_phase(const std::vector<bool>& core) {
+  healed_ = core;
   for (Client& client : clients_) {
     client.done_since_heal = 0;
-    client.refusals = 0;
+    client.consecutive_rejections = 0;
   }
-  for (const auto& watcher : watchers_) watcher->move();
-  locks_.begin_liveness();
-  sessions_.begin_liveness();
-  move_strays();
+  for (const auto& watcher : watchers_) watcher->switch_server();
+  locks_.begin_liveness_phase();
+  sessions_.begin_liveness_phase();
+  reconnect_stranded_clients();
 }
 
-// A server that has left is told nothing any more, and one outside the core may not be: whoever watches through it goes
-// elsewhere.
-void NodeCluster::move_strays() {
+// Moves clients away from removed or unhealed servers, which may never receive updates again.
+void NodeCluster::reconnect_stranded_clients() {
   for (const auto& watcher : watchers_) {
-    if (!is_member(watcher->server()) || !core_[watcher->server()]) watcher->move();
+    if (!is_member(watcher->server()) || !healed_[watcher->server()]) watcher->switch_server();
   }
-  locks_.move_strays();
-  sessions_.move_strays();
-  world_.scheduler().schedule(world_.now() + seconds(1), [this] { move_strays(); });
+  locks_.reconnect_stranded_clients();
+  sessions_.reconnect_stranded_clients();
+  world_.scheduler().schedule(world_.now() + seconds(1), [this] { reconnect_stranded_clients(); });
 }
 
-Duration NodeCluster::slowest_answer(Instant since) const {
+Duration NodeCluster::max_latency(Instant since) const {
   Duration slowest{};
   for (const NodeOperation& operation : operations_) {
     if (operation.called < since) continue;
-    const bool is_answered = operation.answered != Instant{};
-    slowest = std::max(slowest, (is_answered ? operation.answered : world_.now()) - operation.called);
+    const bool is_answered = operation.responded_at != Instant{};
+    slowest = std::max(slowest, (is_answered ? operation.responded_at : world_.now()) - operation.called);
   }
   return slowest;
 }
@@ -597,34 +582,34 @@ Duration NodeCluster::catch_up_time() {
   const raft::Options& raft = knobs_.replica.raft;
   const Duration round_trip = 2 * (network.delay_min + network.delay_mean) + world_.parameters().disk.sync_mean;
   const size_t chunks = bytes / knobs_.storage.chunk_bytes;
-  // Half a queue of messages under way.
+  // Assume that at most half of the network queue is in flight.
   const size_t messages = std::clamp<size_t>(network.queue_frames_max / 2, 1, raft.inflight_messages_max);
   const size_t in_message = std::clamp<size_t>(raft.bytes_per_message_max / (knobs_.value_bytes + kEntryBytes), 1,
                                                raft.entries_per_message_max);
   const size_t entries = most > least ? static_cast<size_t>(most - least) : 0;
-  // Once more for what is sent in vain: an older state, a chunk asked for again, what a queue could not hold.
+  // Double the estimate to allow for outdated snapshots, retransmitted chunks and dropped frames.
   return 2 * round_trip * static_cast<int64_t>(chunks + entries / (messages * in_message));
 }
 
 std::string NodeCluster::why_not_converged() {
   for (size_t i = 0; i < clients_.size(); ++i) {
-    if (clients_[i].done_since_heal < kLastOperations || clients_[i].operation != SIZE_MAX) {
+    if (clients_[i].done_since_heal < kLivenessOperations || clients_[i].operation != SIZE_MAX) {
       return fmt::format("client {} has {} answers", i, clients_[i].done_since_heal);
     }
   }
-  if (std::string why = locks_.why_not_done(); !why.empty()) return why;
-  if (std::string why = sessions_.why_not_done(); !why.empty()) return why;
+  if (std::string why = locks_.describe_pending_work(); !why.empty()) return why;
+  if (std::string why = sessions_.describe_pending_work(); !why.empty()) return why;
   const size_t leads = leader();
   if (leads == SIZE_MAX) return "no leader";
   NodeServer& first = *machines_[leads].server;
   node::Replica& leading = *first.replica();
   const Membership& membership = leading.raft().membership();
-  if (membership.is_joint()) return "a change of membership is under way";
+  if (membership.is_joint()) return "a change of membership is in progress";
   if (leading.applied() != leading.raft().status().last.index) return first.describe();
   if (!leading.keyspace().leases(LeaseId(INT64_MIN), 1).empty()) return first.describe() + ": a lease has not ended";
-  // A leader outside the core that a quorum follows may not be reached by all of the core, and no leader that they do
-  // reach comes in its place: then as many as a quorum needs must be even.
-  const bool inside = core_.empty() || core_[leads];
+  // An unhealed leader can keep its quorum without reaching all healed machines. In that case only a quorum must catch
+  // up.
+  const bool inside = healed_.empty() || healed_[leads];
   size_t even = 0;
   size_t voters = 0;
   for (size_t node = 0; node < machines_.size(); ++node) {
@@ -632,7 +617,7 @@ std::string NodeCluster::why_not_converged() {
     if (member == nullptr) continue;
     const bool votes = member->role == MemberRole::kVoter;
     voters += votes ? 1 : 0;
-    if (inside && !core_.empty() && !core_[node]) continue;
+    if (inside && !healed_.empty() && !healed_[node]) continue;
     NodeServer* server = machines_[node].server.get();
     if (server == nullptr || server->replica() == nullptr) {
       if (inside) return fmt::format("machine {} is down", node);
@@ -645,7 +630,7 @@ std::string NodeCluster::why_not_converged() {
       return server->describe() + " differs from " + first.describe();
     }
   }
-  if (!inside) return even > voters / 2 ? "" : fmt::format("{} of {} are even", even, voters);
+  if (!inside) return even > voters / 2 ? "" : fmt::format("{} of {} have caught up", even, voters);
   for (const auto& watcher : watchers_) {
     if (watcher->last() < leading.keyspace().revision().value()) {
       return fmt::format("a watcher has seen revision {} of {}", watcher->last(), leading.keyspace().revision());

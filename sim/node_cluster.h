@@ -1,6 +1,6 @@
-// NodeCluster: the servers and clients of one run of the node suite: starts and ends servers with their machines,
-// drives clients that write and read, holders of leases, and watchers of everything, and carries what those ask who
-// take locks (sim/lock_clients.h); looks whether leaders end leases in time; knows when all that is pending is done.
+// The servers and clients of one run of a node suite. NodeCluster starts and stops servers with their machines, drives
+// key-value clients, lease holders and watchers, and routes the requests of lock and session clients. It also checks
+// that leases expire on time and detects when the cluster has converged.
 #pragma once
 
 #include <map>
@@ -22,13 +22,13 @@ namespace conclave::sim {
 
 class NodeCluster final : public Host {
  public:
-  // `calm`: there are no faults.
+  // `calm` means that the run has no faults.
   NodeCluster(World& world, const NodeKnobs& knobs, bool calm, RunResult& result);
   ~NodeCluster() override;
   NodeCluster(const NodeCluster&) = delete;
   NodeCluster& operator=(const NodeCluster&) = delete;
 
-  // Lays out every disk, waits until that is durable, starts every machine. Simulated time passes.
+  // Initializes every disk durably and starts every machine. This advances simulated time.
   void install();
   void start_clients();
 
@@ -37,81 +37,81 @@ class NodeCluster final : public Host {
   void on_stop(size_t node) override;
 
   [[nodiscard]] NodeCheck& check() { return check_; }
-  // Of every configuration that may be in force, a quorum; and others at random. The administrator rests from now on.
-  [[nodiscard]] std::vector<bool> choose_core();
+  // Chooses the machines to heal: a quorum of every configuration that may be in force, plus random others.
+  // Administrative changes stop from here on.
+  [[nodiscard]] std::vector<bool> choose_machines_to_heal();
   [[nodiscard]] NodeServer* server(size_t node) { return machines_[node].server.get(); }
-  // From now on clients ask only these, a few times more, then rest; leases are let go.
-  void begin_liveness(const std::vector<bool>& core);
-  // What it may take to send a whole state, chunk after chunk, and then all that one server's log has and another's
-  // not.
+  // Starts the liveness phase. Clients send a few more requests to the healed machines in `core` and stop renewing
+  // leases.
+  void begin_liveness_phase(const std::vector<bool>& core);
+  // Estimates the time needed to send a full snapshot and the missing log entries to a lagging server.
   [[nodiscard]] Duration catch_up_time();
   [[nodiscard]] std::string why_not_converged();
-  [[nodiscard]] std::string judge_history() const { return check_.judge(operations_); }
-  // Sums counters of servers that end or have ended.
+  [[nodiscard]] std::string check_history() const { return check_.judge(operations_); }
+  // Adds the counters of all running and stopped servers to `result`.
   void count(RunResult& result);
 
-  // The machine of the leader of the highest term; SIZE_MAX: none.
+  // Returns the machine of the leader with the highest term, or SIZE_MAX if there is none.
   [[nodiscard]] size_t leader();
-  // Of its own clients.
+  // Returns the number of writes completed by the key-value clients.
   [[nodiscard]] uint64_t writes_done() const { return writes_done_; }
-  // The longest that a client waited for a request made since then; one without an answer counts until now.
-  [[nodiscard]] Duration slowest_answer(Instant since) const;
+  // Returns the highest latency of the requests made after `since`. An unanswered request counts until now.
+  [[nodiscard]] Duration max_latency(Instant since) const;
 
-  // --- For its clients.
-  // A member that runs, of the core once there is one; another than that, which did not help, if there is another.
+  // Picks a running member, from the healed machines once there are any. It avoids `except` if possible.
   [[nodiscard]] size_t pick_server(size_t except = SIZE_MAX);
-  // On the server, after the way there; nothing if it does not run.
+  // Runs `what` on the server after a network delay. Does nothing if the server is not running.
   void call(size_t node, std::function<void(NodeServer&)> what);
-  // On the client, after the way back.
-  NodeServer::Done reply_to(std::function<void(const NodeAnswer&)> take);
-  // Each once in a run.
-  [[nodiscard]] std::string next_value() { return fmt::format("{}", ++values_); }
-  [[nodiscard]] LeaseId next_lease() { return LeaseId(++leases_); }
-  // Whether this server has what the leader has, as far as there is one.
-  [[nodiscard]] bool is_told(size_t node);
+  // Wraps a client's callback so that it runs after the network delay of the response.
+  NodeServer::Done with_response_delay(std::function<void(const NodeResponse&)> take);
+  // These return values and lease ids that are unique within the run.
+  [[nodiscard]] std::string next_value() { return fmt::format("{}", ++value_counter_); }
+  [[nodiscard]] LeaseId next_lease() { return LeaseId(++last_lease_id_); }
+  // Returns whether the server has caught up with the leader, if there is one.
+  [[nodiscard]] bool is_caught_up(size_t node);
 
  private:
   struct MachineState {
     Boot boot;
     std::unique_ptr<NodeServer> server;
-    Membership last_membership;  // as its server had it when it ended
-    // While its server leads, and in which term.
+    Membership last_membership;  // the server's membership when it last stopped
+    // The lease expiry checker while this server is the leader, and the term that it belongs to.
     std::optional<LeaseLateness> lateness;
-    Term leads_in;
+    Term leader_term;
   };
   struct Client {
     size_t server = 0;
-    size_t operation = SIZE_MAX;  // under way
+    size_t operation = SIZE_MAX;  // the index of the operation in flight, or SIZE_MAX
     uint64_t done_since_heal = 0;
-    int refusals = 0;                     // in a row
-    std::map<std::string, int64_t> seen;  // newest revision of each key, as far as it knows
+    int consecutive_rejections = 0;       // consecutive rejected requests
+    std::map<std::string, int64_t> seen;  // the newest revision that the client has seen of each key
   };
-  // Grants a lease, keeps it alive for a while, then lets it end or revokes it; and again.
-  struct Holder {
-    LeaseId lease;  // zero: none
+  // A client that repeatedly grants a lease, renews it for a while, and then revokes it or lets it expire.
+  struct LeaseHolder {
+    LeaseId lease;  // zero while the client has no lease
     Duration ttl{};
-    Instant sent{};      // of the request under way
-    uint64_t asked = 0;  // requests so far: an answer to an older one is late
+    Instant sent{};               // when the request in flight was sent
+    uint64_t request_number = 0;  // counts requests, so that late responses can be recognized
     int renewals_left = 0;
     size_t server = 0;
   };
   class Watcher;
 
-  void plan_operation(size_t client, Duration after);
+  void schedule_operation(size_t client, Duration after);
   void begin_operation(size_t client);
-  void take_answer(size_t client, size_t operation, const NodeAnswer& answer);
+  void handle_response(size_t client, size_t operation, const NodeResponse& answer);
   void end_operation(size_t client, NodeOutcome outcome, Duration pause);
-  void plan_holder(size_t holder, Duration after);
-  void act_holder(size_t holder);
-  void move_strays();
-  void take_lease_answer(size_t holder, uint64_t asked, bool grants, const NodeAnswer& answer);
+  void schedule_holder(size_t holder, Duration after);
+  void step_holder(size_t holder);
+  void reconnect_stranded_clients();
+  void handle_lease_response(size_t holder, uint64_t request_number, bool grants, const NodeResponse& answer);
   void administer();
   void change_membership(size_t leads);
-  void judge_change(size_t answered, const node::MemberChange& change);
-  // False for one that the leader does not know as a member.
+  void check_membership_change(size_t answered, const node::MemberChange& change);
+  // Returns false if the node is not in the leader's membership.
   [[nodiscard]] bool is_member(size_t node);
-  void look_at_leases();
-  void look_at_leases_of(size_t node);
+  void check_lease_expiry();
+  void check_lease_expiry_on(size_t node);
   void note_counters(NodeServer& server);
 
   World& world_;
@@ -120,19 +120,19 @@ class NodeCluster final : public Host {
   NodeCheck check_;
   Random random_;
   std::vector<MachineState> machines_;
-  std::vector<NodeId> ids_;  // of the machines
+  std::vector<NodeId> ids_;  // the node id of each machine
   std::vector<Client> clients_;
-  std::vector<Holder> holders_;
+  std::vector<LeaseHolder> holders_;
   std::vector<std::unique_ptr<Watcher>> watchers_;
   std::vector<NodeOperation> operations_;
   LockClients locks_;
   SessionClients sessions_;
-  std::vector<bool> core_;  // empty before the healing
-  // A change that was asked for may still be made until then, should its answer not come.
+  std::vector<bool> healed_;  // the healed machines; empty before the liveness phase
+  // No new membership change starts before this time, because an unanswered one may still take effect.
   Instant next_change_at_{};
   uint64_t writes_done_ = 0;
-  uint64_t values_ = 0;
-  int64_t leases_ = 0;
+  uint64_t value_counter_ = 0;
+  int64_t last_lease_id_ = 0;
 };
 
 }  // namespace conclave::sim

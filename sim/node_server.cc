@@ -18,16 +18,16 @@ namespace {
 using std::chrono::microseconds;
 using std::chrono::milliseconds;
 
-bool says_all = false;
+bool verbose_logging = false;
 
-constexpr Duration kRestartAfter = milliseconds(100);
+constexpr Duration kRestartDelay = milliseconds(100);
 constexpr Duration kSpaceRetry = milliseconds(100);
-constexpr Duration kQuiet = milliseconds(20);
-// A turn that leaves work behind takes this long.
-constexpr Duration kFullTurn = microseconds(200);
+constexpr Duration kIdleDelay = milliseconds(20);
+// The simulated duration of an event loop iteration that uses up its work budget.
+constexpr Duration kBusyTurnDuration = microseconds(200);
 constexpr uint32_t kWatchUnits = 4096;
 
-// The end of the range of all keys that begin with a prefix, whose last byte has a successor.
+// Returns the range end for a key prefix, whose last byte must not be 0xff.
 std::string end_of(const std::string& prefix) {
   std::string end = prefix;
   end.back() = static_cast<char>(end.back() + 1);
@@ -46,8 +46,8 @@ NodeServer::NodeServer(World& world, NodeCheck& check, const NodeKnobs& knobs, s
     : world_(world), check_(check), knobs_(knobs), node_(node), id_(SimNetwork::id_of(node)), boot_(boot) {}
 
 NodeServer::~NodeServer() {
-  if (says_all) say("ends: " + describe());
-  dead_ = true;  // calls that are cancelled below must not plan another turn
+  if (verbose_logging) log_verbose("ends: " + describe());
+  dead_ = true;  // keeps the calls cancelled below from scheduling more work
   service_.reset();
   for (Watch& watch : watches_) watch.sink->on_watch_lost();
   for (const auto& [stream, sink] : session_sinks_) sink->on_stream_lost();
@@ -55,39 +55,51 @@ NodeServer::~NodeServer() {
 }
 
 void NodeServer::set_verbose(bool verbose) {
-  says_all = verbose;
+  verbose_logging = verbose;
 }
 
 bool NodeServer::is_verbose() {
-  return says_all;
+  return verbose_logging;
 }
 
-void NodeServer::say(const std::string& what) const {
+void NodeServer::log_verbose(const std::string& what) const {
   const int64_t at = (world_.now() - Scheduler::kStart).count() / 1000;
   std::fputs(fmt::format("{:>12} {}/{} {}\n", at, id_, boot_, what).c_str(), stderr);
 }
 
-void NodeServer::die() {
+void NodeServer::crash_and_restart() {
   if (dead_) return;
   dead_ = true;
-  // When the call that failed is over: what was called before it has happened by then.
-  world_.after_disk(node_, [this] { world_.request_crash(node_, CrashMode::kPowerLoss, kRestartAfter); });
+  // Crash only when the failed disk call completes, so that the calls before it take effect.
+  world_.schedule_after_disk(node_, [this] { world_.request_crash(node_, CrashMode::kPowerLoss, kRestartDelay); });
 }
 
-bool NodeServer::survives(const Error& error) {
-  if (says_all) say("the disk: " + error.message);
+bool NodeServer::continue_or_crash(const Error& error) {
+  if (verbose_logging) log_verbose("the disk: " + error.message);
   if (error.code == ErrorCode::kNoSpace) return true;
-  if (error.code == ErrorCode::kForeign) check_.violate(fmt::format("server {}: its own disk is foreign to it", id_));
-  die();
+  if (error.code == ErrorCode::kForeign)
+    check_.violate(fmt::format("server {}: its disk was rejected as another server's", id_));
+  crash_and_restart();
   return false;
 }
 
 // --- Starting.
 
-void NodeServer::lay_out(World& world, NodeCheck& check, const NodeKnobs& knobs, size_t node,
-                         const Membership& membership) {
+void NodeServer::install_cluster(World& world, NodeCheck& check, const NodeKnobs& knobs) {
+  std::vector<NodeId> voters;
+  for (size_t node = 0; node < world.size(); ++node) {
+    if (!knobs.spare[node]) voters.push_back(SimNetwork::id_of(node));
+  }
+  const Membership membership = Membership::of_voters(voters);
+  for (const NodeId voter : voters) initialize_disk(world, check, knobs, SimNetwork::index_of(voter), membership);
+  world.run_for(std::chrono::seconds(2));  // lets the disk writes become durable
+  world.start_all();
+}
+
+void NodeServer::initialize_disk(World& world, NodeCheck& check, const NodeKnobs& knobs, size_t node,
+                                 const Membership& membership) {
   SimDisk& disk = world.machine(node).disk;
-  // Whoever sets a machine up sees to it that the disk took it.
+  // Disable disk faults during initialization.
   const PerFault<uint32_t> rates = disk.per_million();
   disk.per_million() = {};
   auto opened = node::Storage::open(disk, world.machine(node).clock, storage_options(knobs, node));
@@ -109,7 +121,7 @@ void NodeServer::start() {
   SimDisk& disk = world_.machine(node_).disk;
   auto opened = node::Storage::open(disk, world_.machine(node_).clock, storage_options(knobs_, node_));
   if (!opened) {
-    if (survives(opened.error())) die();  // no space to begin with: tried again
+    if (continue_or_crash(opened.error())) crash_and_restart();  // the disk is full, so restart and try again
     return;
   }
   storage_ = std::move(opened->storage);
@@ -120,21 +132,21 @@ void NodeServer::start() {
   } else {
     found.keyspace = std::make_unique<keyspace::Keyspace>();
   }
-  if (says_all) {
+  if (verbose_logging) {
     const wal::Recovery& recovery = opened->recovery;
-    say(fmt::format("starts: {}, term {}, last {}, snapshot {}; {} segments, {} batches{}{}",
-                    to_string(found.recovered.certainty), found.recovered.vote.term,
-                    raft::describe(found.recovered.last), raft::describe(found.recovered.snapshot.last),
-                    recovery.segments, recovery.batches, recovery.created ? ", new" : "",
-                    opened->discarded ? ", discarded: " + opened->discard_reason : ""));
+    log_verbose(fmt::format("starts: {}, term {}, last {}, snapshot {}; {} segments, {} batches{}{}",
+                            to_string(found.recovered.certainty), found.recovered.vote.term,
+                            raft::describe(found.recovered.last), raft::describe(found.recovered.snapshot.last),
+                            recovery.segments, recovery.batches, recovery.created ? ", new" : "",
+                            opened->discarded ? ", discarded: " + opened->discard_reason : ""));
     for (const wal::Finding& finding : recovery.findings) {
-      say(fmt::format("  segment {} slot {} sectors {}-{}: {}", finding.sequence, finding.slot, finding.from_sector,
-                      finding.to_sector, finding.what));
+      log_verbose(fmt::format("  segment {} slot {} sectors {}-{}: {}", finding.sequence, finding.slot,
+                              finding.from_sector, finding.to_sector, finding.what));
     }
   }
   check_.note_found(id_.value(), found.recovered, disk.was_ever_damaged());
   auto shared = std::make_shared<node::FoundReplica>(std::move(found));
-  world_.after_disk(node_, [this, shared] { begin(std::move(*shared)); });
+  world_.schedule_after_disk(node_, [this, shared] { begin(std::move(*shared)); });
 }
 
 void NodeServer::begin(node::FoundReplica found) {
@@ -143,7 +155,7 @@ void NodeServer::begin(node::FoundReplica found) {
   options.raft.group = kNodeGroup;
   options.raft.self = id_;
   options.raft.boot = boot_;
-  options.feature_level_max = boot_.value() >= knobs_.newer_build_from_boot ? node::kFeatureLevelMax : 1;
+  options.feature_level_max = boot_.value() >= knobs_.upgrade_at_boot ? node::kFeatureLevelMax : 1;
   options.raft.seed = world_.decisions().generator("node.seed", id_.value() * 1'000'000 + boot_.value()).next();
   if (found.keyspace->applied().value() > 0) {
     check_.note_state(id_.value(), found.keyspace->applied(), found.keyspace->digest());
@@ -151,8 +163,8 @@ void NodeServer::begin(node::FoundReplica found) {
   node::ReplicaWorld& world = *this;
   replica_ = std::make_unique<node::Replica>(options, std::move(found.recovered), std::move(found.keyspace), world);
   const api::ServiceOptions service{.cluster = kNodeCluster, .self = id_, .seed = options.raft.seed};
-  if (knobs_.whole_service) {
-    service_ = std::make_unique<ServiceHost>(world_, check_, node_, *replica_, service, [this] { plan_turn(); });
+  if (knobs_.runs_full_api) {
+    service_ = std::make_unique<ServiceHost>(world_, check_, node_, *replica_, service, [this] { schedule_turn(); });
   } else {
     replica_->set_clients(*this);
     context_ = std::make_unique<api::Context>(service, *replica_, world_.machine(node_).clock);
@@ -164,13 +176,13 @@ void NodeServer::begin(node::FoundReplica found) {
   turn();
 }
 
-// --- Turns.
+// --- Event loop
 
-void NodeServer::plan_turn(Duration after) {
-  if (turn_planned_ || dead_ || replica_ == nullptr) return;
-  turn_planned_ = true;
+void NodeServer::schedule_turn(Duration after) {
+  if (turn_scheduled_ || dead_ || replica_ == nullptr) return;
+  turn_scheduled_ = true;
   world_.scheduler().schedule(world_.machine(node_).gate, world_.now() + after, [this] {
-    turn_planned_ = false;
+    turn_scheduled_ = false;
     turn();
   });
 }
@@ -179,8 +191,8 @@ void NodeServer::turn() {
   if (dead_) return;
   replica_->tick(now());
   replica_->flush(now());
-  if (replaced_) {
-    replaced_ = false;
+  if (state_replaced_) {
+    state_replaced_ = false;
     check_.note_state(id_.value(), replica_->applied(), replica_->keyspace().digest());
   }
   check_.note_status(id_.value(), replica_->raft().status());
@@ -188,35 +200,35 @@ void NodeServer::turn() {
   more = replica_->has_work() || more;
   if (!replica_->keyspace().is_busy()) more = replica_->keyspace().run_background() || more;
   if (replica_->keyspace().watches().has_ready()) more = true;
-  for (const Watch& watch : watches_) more |= watch.asked;
-  if (more) plan_turn(kFullTurn);
-  arm();
+  for (const Watch& watch : watches_) more |= watch.needs_poll;
+  if (more) schedule_turn(kBusyTurnDuration);
+  arm_timer();
 }
 
 bool NodeServer::serve_clients() {
   if (service_ != nullptr) {
-    work_disk();
+    run_storage_jobs();
     return service_->turn_end(now());
   }
   sessions_->turn_end(now());
   const bool more = sessions_->has_work();
-  work_disk();
+  run_storage_jobs();
   send_watches();
   serve_groups();
   return (!group_calls_.empty() && context_->has_work()) || more;
 }
 
-void NodeServer::arm() {
+void NodeServer::arm_timer() {
   const Instant deadline = next_deadline();
   if (deadline >= deadline_at_) return;
   world_.cancel(deadline_event_);
   deadline_at_ = deadline;
-  deadline_event_ = world_.at_local(node_, std::max(deadline, now()), [this] {
+  deadline_event_ = world_.schedule_at_local_time(node_, std::max(deadline, now()), [this] {
     deadline_at_ = kNever;
     if (now() >= next_deadline()) {
       turn();
     } else {
-      arm();
+      arm_timer();
     }
   });
 }
@@ -234,31 +246,31 @@ void NodeServer::store(node::StorageJob job) {
     const raft::Raft& raft = replica_->raft();
     check_.note_written(id_.value(), persist->sequence, {.vote = raft.vote(), .last = raft.log().last()});
   }
-  inbox_.push_back(std::move(job));
-  plan_turn();
+  pending_jobs_.push_back(std::move(job));
+  schedule_turn();
 }
 
-void NodeServer::work_disk() {
+void NodeServer::run_storage_jobs() {
   if (disk_busy_ || dead_) return;
-  for (node::StorageJob& job : std::exchange(inbox_, {})) storage_->add(std::move(job));
+  for (node::StorageJob& job : std::exchange(pending_jobs_, {})) storage_->add(std::move(job));
   if (!storage_->has_work()) {
-    plan_idle(kQuiet);
+    schedule_idle_work(kIdleDelay);
     return;
   }
   std::vector<node::StorageResult> results;
   const Status worked = storage_->work(results);
-  ++works_;
+  ++storage_run_count_;
   if (!worked) {
-    if (!survives(worked.error())) return;
+    if (!continue_or_crash(worked.error())) return;
     disk_busy_ = true;
-    world_.at_local(node_, now() + kSpaceRetry, [this] {
+    world_.schedule_at_local_time(node_, now() + kSpaceRetry, [this] {
       disk_busy_ = false;
-      work_disk();
+      run_storage_jobs();
     });
   }
   disk_busy_ = disk_busy_ || worked.has_value();
   auto shared = std::make_shared<std::vector<node::StorageResult>>(std::move(results));
-  world_.after_disk(node_, [this, shared, done = worked.has_value()] {
+  world_.schedule_after_disk(node_, [this, shared, done = worked.has_value()] {
     if (done) disk_busy_ = false;
     disk_done(std::move(*shared));
   });
@@ -272,31 +284,31 @@ void NodeServer::disk_done(std::vector<node::StorageResult> results) {
     }
     replica_->on_storage(now(), std::move(result));
   }
-  work_disk();
-  plan_turn();
+  run_storage_jobs();
+  schedule_turn();
 }
 
-void NodeServer::plan_idle(Duration after) {
-  if (idle_planned_) return;
-  idle_planned_ = true;
-  world_.at_local(node_, now() + after, [this, works = works_] {
-    idle_planned_ = false;
+void NodeServer::schedule_idle_work(Duration after) {
+  if (idle_work_scheduled_) return;
+  idle_work_scheduled_ = true;
+  world_.schedule_at_local_time(node_, now() + after, [this, works = storage_run_count_] {
+    idle_work_scheduled_ = false;
     if (dead_ || disk_busy_) return;
     std::vector<node::StorageResult> results;
-    const Result<bool> more = storage_->idle(works == works_, results);
+    const Result<bool> more = storage_->idle(works == storage_run_count_, results);
     if (!more) {
-      (void)survives(more.error());
+      (void)continue_or_crash(more.error());
       return;
     }
     disk_busy_ = true;
     auto shared = std::make_shared<std::vector<node::StorageResult>>(std::move(results));
-    world_.after_disk(node_, [this, shared, again = *more] {
+    world_.schedule_after_disk(node_, [this, shared, again = *more] {
       disk_busy_ = false;
       disk_done(std::move(*shared));
       if (again || storage_->wants_idle_mark()) {
-        plan_idle(kQuiet);
+        schedule_idle_work(kIdleDelay);
       } else if (const auto pause = storage_->space_retry()) {
-        plan_idle(*pause);
+        schedule_idle_work(*pause);
       }
     });
   });
@@ -313,36 +325,36 @@ void NodeServer::on_diverged(LogIndex index) {
 }
 
 void NodeServer::on_outdated(uint64_t level) {
-  check_.violate(fmt::format("server {} meets feature level {}, and never said that it knows it", id_, level));
+  check_.violate(fmt::format("server {} reached feature level {}, which it does not support", id_, level));
 }
 
 void NodeServer::on_frame(NodeId from, ByteView frame) {
   if (dead_) return;
   replica_->on_frame(now(), from, frame);
-  plan_turn();
+  schedule_turn();
 }
 
 void NodeServer::on_link_up(NodeId peer) {
   if (dead_) return;
   replica_->on_link_up(now(), peer);
-  plan_turn();
+  schedule_turn();
 }
 
 void NodeServer::on_link_broken(NodeId peer) {
   if (dead_) return;
   replica_->on_link_broken(now(), peer);
-  plan_turn();
+  schedule_turn();
 }
 
 // --- Clients.
 
-node::Ticket NodeServer::ask(Request request) {
+node::Ticket NodeServer::add_request(Request request) {
   requests_.emplace(++last_ticket_, std::move(request));
-  plan_turn();
+  schedule_turn();
   return last_ticket_;
 }
 
-void NodeServer::answer(node::Ticket ticket, const NodeAnswer& answer) {
+void NodeServer::answer(node::Ticket ticket, const NodeResponse& answer) {
   const auto request = requests_.extract(ticket);
   if (request.empty()) {
     check_.violate(fmt::format("server {}: request {} was answered twice", id_, ticket));
@@ -353,7 +365,7 @@ void NodeServer::answer(node::Ticket ticket, const NodeAnswer& answer) {
 
 void NodeServer::write(const keyspace::CommandHeader& header, const std::string& body, Done done, Request::Kind kind) {
   if (dead_ || replica_ == nullptr) return;
-  const node::Ticket ticket = ask({.kind = kind, .done = std::move(done)});
+  const node::Ticket ticket = add_request({.kind = kind, .done = std::move(done)});
   replica_->write(now(), ticket, header, body);
 }
 
@@ -401,9 +413,10 @@ void NodeServer::claim(const std::string& prefix, const std::string& key, const 
   write({.kind = keyspace::CommandKind::kTxn}, request.SerializeAsString(), std::move(done), Request::Kind::kClaim);
 }
 
-void NodeServer::look(const std::string& prefix, const std::string& key, Done done) {
+void NodeServer::read_lock(const std::string& prefix, const std::string& key, Done done) {
   if (dead_ || replica_ == nullptr) return;
-  replica_->read(now(), ask({.kind = Request::Kind::kLook, .key = key, .prefix = prefix, .done = std::move(done)}));
+  replica_->read(
+      now(), add_request({.kind = Request::Kind::kReadLock, .key = key, .prefix = prefix, .done = std::move(done)}));
 }
 
 void NodeServer::erase(const std::string& key, Done done) {
@@ -426,7 +439,7 @@ void NodeServer::set_clock_lease_reads(bool on) {
                                 .value = on ? node::kSettingOn : node::kSettingOff});
   std::string body;
   keyspace::encode(command, body);
-  write({.kind = keyspace::CommandKind::kInternal}, body, [](const NodeAnswer&) {});
+  write({.kind = keyspace::CommandKind::kInternal}, body, [](const NodeResponse&) {});
 }
 
 void NodeServer::grant(LeaseId lease, Duration ttl, Done done) {
@@ -445,43 +458,44 @@ void NodeServer::revoke(LeaseId lease, Done done) {
 
 void NodeServer::get(const std::string& key, Done done) {
   if (dead_ || replica_ == nullptr) return;
-  replica_->read(now(), ask({.kind = Request::Kind::kRead, .key = key, .done = std::move(done)}));
+  replica_->read(now(), add_request({.kind = Request::Kind::kRead, .key = key, .done = std::move(done)}));
 }
 
 void NodeServer::keep_alive(LeaseId lease, Done done) {
   if (dead_ || replica_ == nullptr) return;
-  replica_->keep_alive(now(), ask({.kind = Request::Kind::kKeepAlive, .done = std::move(done)}), {lease});
+  replica_->keep_alive(now(), add_request({.kind = Request::Kind::kKeepAlive, .done = std::move(done)}), {lease});
 }
 
-void NodeServer::inspect(std::function<void(const keyspace::View&)> look) {
+void NodeServer::inspect(std::function<void(const keyspace::View&)> callback) {
   if (dead_ || replica_ == nullptr) return;
-  replica_->read(now(),
-                 ask({.kind = Request::Kind::kInspect, .inspects = std::move(look), .done = [](const NodeAnswer&) {}}));
+  replica_->read(now(), add_request({.kind = Request::Kind::kInspect,
+                                     .inspect_callback = std::move(callback),
+                                     .done = [](const NodeResponse&) {}}));
 }
 
 void NodeServer::transfer() {
   if (dead_ || replica_ == nullptr) return;
   (void)replica_->transfer(now(), NodeId());
-  plan_turn();
+  schedule_turn();
 }
 
 void NodeServer::retire() {
   if (dead_ || replica_ == nullptr) return;
   replica_->retire(now());
-  plan_turn();
+  schedule_turn();
 }
 
 void NodeServer::administer(const node::MemberChange& change, Done done) {
   if (dead_ || replica_ == nullptr) return;
-  replica_->administer(now(), ask({.kind = Request::Kind::kChange, .done = std::move(done)}), change);
+  replica_->administer(now(), add_request({.kind = Request::Kind::kChange, .done = std::move(done)}), change);
 }
 
 void NodeServer::on_write_applied(node::Ticket ticket, const keyspace::Reply& reply) {
-  if (is_of_sessions(ticket)) {
+  if (is_api_request(ticket)) {
     if (api::Waiter* waiter = context_->redeem(ticket)) waiter->on_applied(ticket, reply);
     return;
   }
-  NodeAnswer done{.outcome = NodeOutcome::kDone, .revision = reply.revision.value(), .error = reply.error};
+  NodeResponse done{.outcome = NodeOutcome::kDone, .revision = reply.revision.value(), .error = reply.error};
   const auto request = requests_.find(ticket);
   const Request::Kind kind = request == requests_.end() ? Request::Kind::kWrite : request->second.kind;
   if (reply.error != keyspace::ErrorId::kNone || kind == Request::Kind::kWrite) {
@@ -496,7 +510,7 @@ void NodeServer::on_write_applied(node::Ticket ticket, const keyspace::Reply& re
   answer(ticket, done);
 }
 
-void NodeServer::read_transaction(Request::Kind kind, const std::string& body, NodeAnswer& answer) {
+void NodeServer::read_transaction(Request::Kind kind, const std::string& body, NodeResponse& answer) {
   etcdserverpb::TxnResponse response;
   const bool claims = kind == Request::Kind::kClaim;
   if (!response.ParseFromString(body) || response.responses_size() != (claims ? 2 : 1)) {
@@ -520,35 +534,35 @@ void NodeServer::read_transaction(Request::Kind kind, const std::string& body, N
   answer.lock.oldest = oldest.kvs(0).create_revision();
 }
 
-// Tickets of the API are never that small (Context::issue).
-bool NodeServer::is_of_sessions(node::Ticket ticket) {
+// The API layer's request ids are always above UINT32_MAX.
+bool NodeServer::is_api_request(node::Ticket ticket) {
   return ticket > UINT32_MAX;
 }
 
-bool NodeServer::refuse_sessions(node::Ticket ticket, keyspace::ErrorId error) {
-  if (!is_of_sessions(ticket)) return false;
+bool NodeServer::reject_api_request(node::Ticket ticket, keyspace::ErrorId error) {
+  if (!is_api_request(ticket)) return false;
   if (api::Waiter* waiter = context_->redeem(ticket)) waiter->on_refused(ticket, error);
   return true;
 }
 
 void NodeServer::on_write_refused(node::Ticket ticket, node::RequestRefusal refusal) {
-  if (refuse_sessions(ticket, api::error_of(refusal))) return;
+  if (reject_api_request(ticket, api::error_of(refusal))) return;
   answer(ticket, {.outcome = NodeOutcome::kRefused});
 }
 void NodeServer::on_write_unknown(node::Ticket ticket) {
-  if (refuse_sessions(ticket, keyspace::ErrorId::kTimeout)) return;
+  if (reject_api_request(ticket, keyspace::ErrorId::kTimeout)) return;
   answer(ticket, {.outcome = NodeOutcome::kUnknown});
 }
 void NodeServer::on_read_refused(node::Ticket ticket, node::RequestRefusal refusal) {
-  if (refuse_sessions(ticket, api::error_of(refusal))) return;
+  if (reject_api_request(ticket, api::error_of(refusal))) return;
   answer(ticket, {.outcome = NodeOutcome::kRefused});
 }
 void NodeServer::on_keep_alive_refused(node::Ticket ticket, node::RequestRefusal refusal) {
-  if (refuse_sessions(ticket, api::error_of(refusal))) return;
+  if (reject_api_request(ticket, api::error_of(refusal))) return;
   answer(ticket, {.outcome = NodeOutcome::kRefused});
 }
 void NodeServer::on_kept_alive(node::Ticket ticket, std::span<const int64_t> ttl_ms) {
-  if (is_of_sessions(ticket)) {
+  if (is_api_request(ticket)) {
     if (api::Waiter* waiter = context_->redeem(ticket)) waiter->on_kept_alive(ticket, ttl_ms);
     return;
   }
@@ -566,18 +580,18 @@ void NodeServer::on_change_unknown(node::Ticket ticket) {
 }
 
 void NodeServer::on_read_ready(node::Ticket ticket) {
-  if (is_of_sessions(ticket)) {
+  if (is_api_request(ticket)) {
     if (api::Waiter* waiter = context_->redeem(ticket)) waiter->on_ready(ticket);
     return;
   }
   const auto request = requests_.find(ticket);
   const keyspace::KeyspaceView view(replica_->keyspace());
-  NodeAnswer read{.outcome = NodeOutcome::kDone, .revision = view.revision().value()};
+  NodeResponse read{.outcome = NodeOutcome::kDone, .revision = view.revision().value()};
   if (request != requests_.end()) {
-    if (request->second.kind == Request::Kind::kLook) {
-      read.lock = view_of(request->second);
+    if (request->second.kind == Request::Kind::kReadLock) {
+      read.lock = read_lock_view(request->second);
     } else if (request->second.kind == Request::Kind::kInspect) {
-      if (!replica_->keyspace().is_busy()) request->second.inspects(view);
+      if (!replica_->keyspace().is_busy()) request->second.inspect_callback(view);
     } else if (const auto found = view.get(request->second.key)) {
       read.value = std::string(found->value);
       read.mod_revision = found->mod.value();
@@ -586,28 +600,28 @@ void NodeServer::on_read_ready(node::Ticket ticket) {
   answer(ticket, read);
 }
 
-LockView NodeServer::view_of(const Request& request) {
-  LockView view{.own = first_of({.key = request.key, .limit = 1}).first};
+LockView NodeServer::read_lock_view(const Request& request) {
+  LockView view{.own = first_claim_in({.key = request.key, .limit = 1}).first};
   const std::string end = end_of(request.prefix);
   keyspace::RangeRequest claims{.key = request.prefix,
                                 .range_end = end,
                                 .limit = 1,
                                 .sort_order = keyspace::SortOrder::kAscend,
                                 .sort_target = keyspace::SortTarget::kCreate};
-  view.oldest = first_of(claims).first;
+  view.oldest = first_claim_in(claims).first;
   if (view.own == 0) return view;
   claims.sort_order = keyspace::SortOrder::kDescend;
   claims.max_create_revision = view.own - 1;
-  view.predecessor = first_of(claims).second;
+  view.predecessor = first_claim_in(claims).second;
   return view;
 }
 
-std::pair<int64_t, std::string> NodeServer::first_of(const keyspace::RangeRequest& range) {
+std::pair<int64_t, std::string> NodeServer::first_claim_in(const keyspace::RangeRequest& range) {
   std::string body;
   etcdserverpb::RangeResponse response;
   const keyspace::ErrorId error = replica_->keyspace().range(range, body);
   if (error != keyspace::ErrorId::kNone || !response.ParseFromString(body)) {
-    check_.violate(fmt::format("a look at a lock was refused: {}", keyspace::error_text(error)));
+    check_.violate(fmt::format("reading a lock failed: {}", keyspace::error_text(error)));
     return {};
   }
   if (response.kvs_size() == 0) return {};
@@ -622,7 +636,7 @@ void NodeServer::on_applied(const keyspace::Effects&) {
 
 // --- Sessions.
 
-layers::StreamId NodeServer::open_sessions(std::shared_ptr<SessionSink> sink) {
+layers::StreamId NodeServer::open_session_stream(std::shared_ptr<SessionSink> sink) {
   if (dead_ || sessions_ == nullptr) return 0;
   const std::optional<layers::StreamId> stream = sessions_->open(*sink);
   if (!stream) return 0;
@@ -630,28 +644,28 @@ layers::StreamId NodeServer::open_sessions(std::shared_ptr<SessionSink> sink) {
   return *stream;
 }
 
-void NodeServer::ask_sessions(layers::StreamId stream, const v1::SessionRequest& request) {
+void NodeServer::send_session_request(layers::StreamId stream, const v1::SessionRequest& request) {
   if (dead_ || !session_sinks_.contains(stream)) return;
   sessions_->request(stream, request);
-  plan_turn();
+  schedule_turn();
 }
 
-void NodeServer::introduce_sessions(layers::StreamId stream, const v1::SessionIdentity& identity) {
+void NodeServer::identify_session(layers::StreamId stream, const v1::SessionIdentity& identity) {
   if (dead_ || !session_sinks_.contains(stream)) return;
   sessions_->introduce(stream, identity);
-  plan_turn();
+  schedule_turn();
 }
 
-void NodeServer::withdraw_sessions(layers::StreamId stream, SessionId session, uint64_t sequence) {
+void NodeServer::withdraw_session_request(layers::StreamId stream, SessionId session, uint64_t sequence) {
   if (dead_ || !session_sinks_.contains(stream)) return;
   sessions_->withdraw(stream, session, sequence);
-  plan_turn();
+  schedule_turn();
 }
 
-void NodeServer::close_sessions(layers::StreamId stream) {
+void NodeServer::close_session_stream(layers::StreamId stream) {
   if (dead_ || session_sinks_.erase(stream) == 0) return;
   sessions_->close(stream);
-  plan_turn();
+  schedule_turn();
 }
 
 // --- Groups.
@@ -660,7 +674,7 @@ bool NodeServer::watch_group(const std::shared_ptr<GroupCall>& call, const v1::W
   if (dead_ || groups_ == nullptr) return false;
   group_calls_.push_back(call);
   call->begin(api::make_group_call(*context_, *groups_, *call, api::Method::kGroupsWatch), request);
-  plan_turn();
+  schedule_turn();
   return true;
 }
 
@@ -668,7 +682,7 @@ void NodeServer::unwatch_group(const std::shared_ptr<GroupCall>& call) {
   if (std::erase(group_calls_, call) > 0) call->end();
 }
 
-// What the product does at the end of each turn.
+// Runs the group work that a real server does at the end of each event loop iteration.
 void NodeServer::serve_groups() {
   if (group_calls_.empty()) return;
   context_->turn_end(now());
@@ -678,8 +692,8 @@ void NodeServer::serve_groups() {
     call->end();
     return true;
   });
-  // It may have taken what the hub named of these.
-  for (Watch& watch : watches_) watch.asked = true;
+  // The API layer may have consumed the ready notifications of our own watches, so poll them all.
+  for (Watch& watch : watches_) watch.needs_poll = true;
 }
 
 // --- Watches.
@@ -700,7 +714,7 @@ void NodeServer::watch(WatchSink& sink, const keyspace::WatchCreate& create) {
   Watch& watch = watches_.emplace_back(
       Watch{.sink = &sink, .stream = std::make_unique<keyspace::WatchStream>(replica_->keyspace().watches())});
   watch.stream->create(create);
-  plan_turn();
+  schedule_turn();
 }
 
 void NodeServer::unwatch(WatchSink& sink) {
@@ -713,12 +727,12 @@ void NodeServer::on_state_loaded() {
   anew.refresh(replica_->keyspace());
   const api::Alarms& known = context_->alarms();
   if (known.standing() != anew.standing() || known.quota_bytes() != anew.quota_bytes()) {
-    check_.violate(fmt::format("server {} goes by a quota or by alarms of the state that it had before", id_));
+    check_.violate(fmt::format("server {} still uses the quota or alarms of its previous state", id_));
   }
 }
 
 void NodeServer::on_state_replaced() {
-  replaced_ = true;
+  state_replaced_ = true;
   context_->on_state_replaced();
   sessions_->on_state_replaced();
   for (Watch& watch : std::exchange(watches_, {})) {
@@ -728,21 +742,22 @@ void NodeServer::on_state_replaced() {
 }
 
 void NodeServer::send_watches() {
-  // As the product's streams: asked when new, when named, and again if there was more than one turn sends.
+  // As in a real server, a stream is polled when it is new, when the hub reports it ready, and while it has more to
+  // send.
   for (const keyspace::WatchStream* named : replica_->keyspace().watches().take_ready()) {
     if (context_->streams().wake(*named)) continue;
     for (Watch& watch : watches_)
-      if (watch.stream.get() == named) watch.asked = true;
+      if (watch.stream.get() == named) watch.needs_poll = true;
   }
   for (Watch& watch : watches_) {
-    if (!watch.asked) continue;
+    if (!watch.needs_poll) continue;
     uint32_t units = kWatchUnits;
     keyspace::WatchResponse response;
     while (watch.stream->next(units, response)) {
       watch.sink->on_response(response);
       response = {};
     }
-    watch.asked = units == 0 && watch.stream->has_more();
+    watch.needs_poll = units == 0 && watch.stream->has_more();
   }
 }
 

@@ -1,7 +1,6 @@
-// NodeServer: a whole server below the wire in the simulated world: the product's Replica, Storage and SessionsHost,
-// driven as the real server drives them. Built at a start of its machine from what the disk holds, gone at its end.
-// What the product gives to threads is given to the world here: turns to its events, disk work to the simulated disk's
-// time.
+// A simulated server without its network front end: the real Replica, Storage and SessionsHost, driven as in
+// production. It is built from the disk when its machine starts and destroyed when the machine stops. Scheduler events
+// replace the threads; a "turn" is one iteration of the server's event loop.
 #pragma once
 
 #include <functional>
@@ -28,30 +27,30 @@ class ServiceHost;
 inline constexpr GroupId kNodeGroup{1};
 inline constexpr ClusterId kNodeCluster{77};
 
-// A lock by etcd's recipe, as one of those who claim it sees it.
+// The state of a lock under etcd's recipe, as one client sees it.
 struct LockView {
-  int64_t own = 0;          // create revision of its own claim; zero: there is none
-  int64_t oldest = 0;       // that of the oldest claim
-  std::string predecessor;  // the newest claim that is older than its own; of a look
+  int64_t own = 0;          // the create revision of the client's own claim, or zero
+  int64_t oldest = 0;       // the create revision of the oldest claim
+  std::string predecessor;  // the key of the claim just before the client's own; set by read_lock()
 };
 
-struct NodeAnswer {
+struct NodeResponse {
   NodeOutcome outcome = NodeOutcome::kUnknown;
   int64_t revision = 0;
-  bool changed = false;                                // of a put, swap or delete
-  std::string value;                                   // of a read, or a swap that changed nothing
-  int64_t mod_revision = 0;                            // of what was read
-  LockView lock;                                       // of a claim, or a look at a lock
-  int64_t ttl_ms = 0;                                  // of a keep-alive; zero: gone
-  keyspace::ErrorId error = keyspace::ErrorId::kNone;  // of a write applied
+  bool changed = false;                                // whether a put, swap or delete modified the key
+  std::string value;                                   // returned by a read or a failed swap
+  int64_t mod_revision = 0;                            // the mod revision of the key that was read
+  LockView lock;                                       // returned by claim() and read_lock()
+  int64_t ttl_ms = 0;                                  // returned by a keep-alive; zero if the lease no longer exists
+  keyspace::ErrorId error = keyspace::ErrorId::kNone;  // the result of an applied write
 };
 
-// Takes the events of a watch.
+// Receives the responses of a watch.
 class WatchSink {
  public:
   virtual ~WatchSink() = default;
   virtual void on_response(const keyspace::WatchResponse& response) = 0;
-  // The stream is gone.
+  // Called when the server ends the stream.
   virtual void on_watch_lost() = 0;
 };
 
@@ -66,107 +65,112 @@ struct NodeKnobs {
   uint64_t session_clients = 0;
   uint64_t sessions_per_client = 2;
   uint64_t elections = 0;
-  uint64_t shared_percent = 0;  // of locks that are asked for so that others may hold them, too
+  uint64_t shared_percent = 0;  // the percentage of lock requests that are shared
   uint64_t groups = 0;
   uint64_t group_watchers = 0;
   uint64_t pools = 0;
-  uint64_t items = 0;  // of each
+  uint64_t items = 0;  // items per pool
   Duration pool_delay{};
   Duration pool_rejoin{};
   uint64_t queues = 0;
-  uint64_t tasks = 0;  // names of them, in each
+  uint64_t tasks = 0;  // distinct task names per queue
   Duration session_ttl_max = std::chrono::seconds(5);
-  Duration trouble_mean = std::chrono::seconds(4);  // of a client of sessions; zero: none
+  // the mean time between faults of a session client; zero disables them
+  Duration client_fault_interval = std::chrono::seconds(4);
   uint64_t watchers = 2;
   uint64_t keys = 8;
   uint64_t value_bytes = 8;
-  Duration think_mean = std::chrono::milliseconds(60);
+  Duration mean_think_time = std::chrono::milliseconds(60);
   Duration operation_timeout = std::chrono::seconds(2);
   uint64_t read_percent = 40;
-  // Of what is no read.
+  // Percentages of the operations that are not reads.
   uint64_t swap_percent = 0;
   uint64_t delete_percent = 0;
-  // At each look of the administrator.
+  // The probability of each administrative action per administrator tick.
   uint32_t compact_per_thousand = 0;
   uint32_t clock_lease_per_thousand = 0;
   uint32_t transfer_per_thousand = 0;
   uint32_t membership_per_thousand = 0;
-  uint64_t newer_build_from_boot =
-      1;                    // that knows all feature levels, not only the first; never exchanged for the older one
+  uint64_t upgrade_at_boot =
+      // From this boot on, a server supports all feature levels instead of only the first. This simulates an upgrade.
+      1;
   std::vector<bool> spare;  // machines outside the first configuration
   // Servers run the whole api::Service. Clients then call NodeServer::service(), and none of the other entry points.
-  bool whole_service = false;
+  bool runs_full_api = false;
 };
 
 class NodeServer final : public env::NetworkReceiver, private node::ReplicaWorld, private node::ReplicaClients {
  public:
-  using Done = std::function<void(const NodeAnswer&)>;
+  using Done = std::function<void(const NodeResponse&)>;
 
   NodeServer(World& world, NodeCheck& check, const NodeKnobs& knobs, size_t node, Boot boot);
   ~NodeServer() override;
 
-  // Reads the disk; the replica starts when the disk is done.
+  // Recovers from the disk. The replica starts once the simulated disk calls complete.
   void start();
-  // Lays out a member of a new cluster on the machine's disk, with no server on it.
-  static void lay_out(World& world, NodeCheck& check, const NodeKnobs& knobs, size_t node,
-                      const Membership& membership);
+  // Initializes the disks of all machines except the spares as one new cluster, then starts every machine.
+  static void install_cluster(World& world, NodeCheck& check, const NodeKnobs& knobs);
 
-  // --- From the network.
+  // --- env::NetworkReceiver
   void on_frame(NodeId from, ByteView frame) override;
   void on_link_up(NodeId peer) override;
   void on_link_broken(NodeId peer) override;
 
-  // --- From clients of this server; answered once, or never if the process ends before.
+  // --- Client requests. `done` is called once, or never if the process ends first.
   void put(const std::string& key, const std::string& value, LeaseId lease, Done done);
   void swap(const std::string& key, int64_t expected, const std::string& value, Done done);
   void erase(const std::string& key, Done done);
   void compact(int64_t revision, Done done);
   void set_clock_lease_reads(bool on);
   void get(const std::string& key, Done done);
-  // Claims a lock unless the claim stands, and reads who has the oldest claim: one transaction, as clientv3/concurrency
-  // makes it. `key` begins with `prefix`.
+  // Creates the claim `key` under `prefix` unless it exists, and reads the oldest claim, in one transaction as
+  // clientv3/concurrency does.
   void claim(const std::string& prefix, const std::string& key, const std::string& value, LeaseId lease, Done done);
-  // A linearizable read of the claims on a lock: the own one, the oldest, and the one to wait for.
-  void look(const std::string& prefix, const std::string& key, Done done);
+  // Reads the client's own claim, the oldest claim and the preceding claim linearizably.
+  void read_lock(const std::string& prefix, const std::string& key, Done done);
   void grant(LeaseId lease, Duration ttl, Done done);
   void revoke(LeaseId lease, Done done);
   void keep_alive(LeaseId lease, Done done);
-  // All keys from this revision on, or one; ended by unwatch() or by the server.
+  // These watch all keys or one key from `from_revision` on, until unwatch() is called or the server ends the watch.
   void watch(WatchSink& sink, int64_t from_revision);
   void watch_key(WatchSink& sink, const std::string& key, int64_t from_revision);
   void unwatch(WatchSink& sink);
-  // For operators of sessions. Shows the state once a round has proven that it is of now or later; not in the middle of
-  // a large entry. `look` may ask for more.
-  void inspect(std::function<void(const keyspace::View&)> look);
+  // Runs the callback on a linearizable view of the state, between commands. The callback may issue further requests.
+  void inspect(std::function<void(const keyspace::View&)> callback);
   void command(const keyspace::CommandHeader& header, const std::string& body, Done done) {
     write(header, body, std::move(done));
   }
   void transfer();
-  // It is about to end.
+  // Begins a graceful shutdown.
   void retire();
   void administer(const node::MemberChange& change, Done done);
-  // A stream of sessions, ended by close_sessions() or by the server; zero: it takes none now.
-  [[nodiscard]] layers::StreamId open_sessions(std::shared_ptr<SessionSink> sink);
-  void ask_sessions(layers::StreamId stream, const v1::SessionRequest& request);
-  void introduce_sessions(layers::StreamId stream, const v1::SessionIdentity& identity);
-  void withdraw_sessions(layers::StreamId stream, SessionId session, uint64_t sequence);
-  void close_sessions(layers::StreamId stream);
-  // By the product's own call, which is this server's until one of the two ends. False: it takes none now.
+  // Opens a session stream, which lasts until close_session_stream() or until the server ends it. Returns zero on
+  // failure.
+  [[nodiscard]] layers::StreamId open_session_stream(std::shared_ptr<SessionSink> sink);
+  void send_session_request(layers::StreamId stream, const v1::SessionRequest& request);
+  void identify_session(layers::StreamId stream, const v1::SessionIdentity& identity);
+  void withdraw_session_request(layers::StreamId stream, SessionId session, uint64_t sequence);
+  void close_session_stream(layers::StreamId stream);
+  // Serves a group watch with the real API handler, until the call or the server ends. Returns false if the server is
+  // not ready.
   [[nodiscard]] bool watch_group(const std::shared_ptr<GroupCall>& call, const v1::WatchGroup& request);
   void unwatch_group(const std::shared_ptr<GroupCall>& call);
 
-  // Null until it started.
+  // Returns null until the server has started.
   [[nodiscard]] node::Replica* replica() { return replica_.get(); }
-  // Null until it started, and without NodeKnobs::whole_service.
+  // Returns null until the server has started, and always unless NodeKnobs::runs_full_api is set.
   [[nodiscard]] ServiceHost* service() { return service_.get(); }
   [[nodiscard]] bool is_dead() const { return dead_; }
   [[nodiscard]] std::string describe() const;
-  // Says starts, and what was found on the disk, to stderr; set for the whole process.
+  // Makes all servers in this process log their starts and recovered state to stderr.
   static void set_verbose(bool verbose);
   [[nodiscard]] static bool is_verbose();
 
  private:
-  void say(const std::string& what) const;
+  // Initializes the disk of a member of a new cluster. No server may be running on the machine.
+  static void initialize_disk(World& world, NodeCheck& check, const NodeKnobs& knobs, size_t node,
+                              const Membership& membership);
+  void log_verbose(const std::string& what) const;
   struct Request {
     enum class Kind : uint8_t {
       kWrite,
@@ -174,20 +178,20 @@ class NodeServer final : public env::NetworkReceiver, private node::ReplicaWorld
       kDelete,
       kClaim,
       kRead,
-      kLook,
+      kReadLock,
       kInspect,
       kKeepAlive,
       kChange
     } kind = Kind::kWrite;
     std::string key;
-    std::string prefix;  // of a look
-    std::function<void(const keyspace::View&)> inspects;
+    std::string prefix;  // used by kReadLock
+    std::function<void(const keyspace::View&)> inspect_callback;
     Done done;
   };
   struct Watch {
     WatchSink* sink = nullptr;
     std::unique_ptr<keyspace::WatchStream> stream;
-    bool asked = false;  // it may have something to send
+    bool needs_poll = false;  // the stream may have a response to send
   };
 
   // node::ReplicaWorld
@@ -212,33 +216,33 @@ class NodeServer final : public env::NetworkReceiver, private node::ReplicaWorld
   void on_role_changed(const raft::Status& status) override { context_->on_role_changed(status); }
 
   [[nodiscard]] Instant now() { return world_.machine(node_).clock.now(); }
-  void die();
-  bool survives(const Error& error);
+  void crash_and_restart();
+  bool continue_or_crash(const Error& error);
   void begin(node::FoundReplica found);
-  void plan_turn(Duration after = {});
+  void schedule_turn(Duration after = {});
   void turn();
   // Returns whether work is left for another turn.
   [[nodiscard]] bool serve_clients();
-  void arm();
+  void arm_timer();
   [[nodiscard]] Instant next_deadline() const;
-  void work_disk();
+  void run_storage_jobs();
   void disk_done(std::vector<node::StorageResult> results);
-  void plan_idle(Duration after);
+  void schedule_idle_work(Duration after);
   void send_watches();
   void serve_groups();
-  void answer(node::Ticket ticket, const NodeAnswer& answer);
-  // Asked by the sessions, and not by a client of this server.
-  [[nodiscard]] static bool is_of_sessions(node::Ticket ticket);
-  // False: it is not theirs.
-  bool refuse_sessions(node::Ticket ticket, keyspace::ErrorId error);
-  node::Ticket ask(Request request);
+  void answer(node::Ticket ticket, const NodeResponse& answer);
+  // Returns whether the API layer issued the request, as opposed to a simulated client.
+  [[nodiscard]] static bool is_api_request(node::Ticket ticket);
+  // Forwards a rejection to the API layer. Returns false if the request is not from that layer.
+  bool reject_api_request(node::Ticket ticket, keyspace::ErrorId error);
+  node::Ticket add_request(Request request);
   void write(const keyspace::CommandHeader& header, const std::string& body, Done done,
              Request::Kind kind = Request::Kind::kWrite);
   void watch(WatchSink& sink, const keyspace::WatchCreate& create);
-  void read_transaction(Request::Kind kind, const std::string& body, NodeAnswer& answer);
-  [[nodiscard]] LockView view_of(const Request& request);
+  void read_transaction(Request::Kind kind, const std::string& body, NodeResponse& answer);
+  [[nodiscard]] LockView read_lock_view(const Request& request);
   // The create revision and key of the first claim in this range; zero if there is none.
-  [[nodiscard]] std::pair<int64_t, std::string> first_of(const keyspace::RangeRequest& range);
+  [[nodiscard]] std::pair<int64_t, std::string> first_claim_in(const keyspace::RangeRequest& range);
 
   World& world_;
   NodeCheck& check_;
@@ -249,13 +253,13 @@ class NodeServer final : public env::NetworkReceiver, private node::ReplicaWorld
   bool dead_ = false;
 
   std::unique_ptr<node::Storage> storage_;
-  std::vector<node::StorageJob> inbox_;  // for when the disk is free
+  std::vector<node::StorageJob> pending_jobs_;  // jobs that wait for the disk to become idle
   bool disk_busy_ = false;
-  bool idle_planned_ = false;
-  uint64_t works_ = 0;
+  bool idle_work_scheduled_ = false;
+  uint64_t storage_run_count_ = 0;
   std::unique_ptr<node::Replica> replica_;
-  bool replaced_ = false;  // the state was, and its digest is to be looked at
-  // Of the API: who waits for which answer of the replica, and the sessions. Their streams end here.
+  bool state_replaced_ = false;  // a snapshot replaced the state, and its digest has not been checked yet
+  // The parts of the real API layer that serve sessions and groups, and their open streams.
   std::unique_ptr<api::Context> context_;
   std::unique_ptr<api::SessionsHost> sessions_;
   std::map<layers::StreamId, std::shared_ptr<SessionSink>> session_sinks_;
@@ -263,7 +267,7 @@ class NodeServer final : public env::NetworkReceiver, private node::ReplicaWorld
   std::vector<std::shared_ptr<GroupCall>> group_calls_;
   std::unique_ptr<ServiceHost> service_;  // takes the place of the context, sessions and groups
 
-  bool turn_planned_ = false;
+  bool turn_scheduled_ = false;
   EventHandle deadline_event_;
   Instant deadline_at_ = kNever;
 

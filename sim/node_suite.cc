@@ -3,6 +3,7 @@
 #include <cstdio>
 #include <utility>
 
+#include "sim/cluster_run.h"
 #include "sim/node_cluster.h"
 #include "sim/raft_knobs.h"
 #include "sim/runner.h"
@@ -32,7 +33,7 @@ NodeKnobs draw_node_knobs(const SwarmParameters& parameters) {
   static constexpr size_t kPending[] = {1, 4096, 65'536};
   knobs.replica.snapshot_bytes_pending_max = kPending[random.below(3)];
   knobs.storage.segment_bytes = wal::kSegmentBytesMin << (2 * random.below(3));
-  // What is written at once fits into a segment, whoever sent it.
+  // Every batch must fit into one segment, whether it was proposed locally or replicated.
   const size_t batch_bytes = knobs.storage.segment_bytes / 4;
   knobs.replica.batch_bytes_max = std::min(knobs.replica.batch_bytes_max, batch_bytes);
   knobs.replica.raft.bytes_per_message_max = std::min(knobs.replica.raft.bytes_per_message_max, batch_bytes);
@@ -42,7 +43,7 @@ NodeKnobs draw_node_knobs(const SwarmParameters& parameters) {
   knobs.storage.compress_snapshots = random.coin();
   knobs.clients = random.between(uint64_t{16}, 40);
   // About 170 operations a second if all are answered at once.
-  knobs.think_mean = milliseconds(static_cast<int64_t>(knobs.clients) * 6);
+  knobs.mean_think_time = milliseconds(static_cast<int64_t>(knobs.clients) * 6);
   knobs.lease_clients = random.below(8);
   knobs.watchers = 1 + random.below(4);
   knobs.keys = 1 + random.below(32);
@@ -56,13 +57,13 @@ NodeKnobs draw_node_knobs(const SwarmParameters& parameters) {
     knobs.replica.history.age_max = random.between(milliseconds(2000), Duration(seconds(30)));
     knobs.replica.history.bytes_max = uint64_t{4096} << random.below(8);
   }
-  // Queues so small that some fill up.
+  // Sometimes make the queues small enough to overflow.
   static constexpr size_t kPendingMax[] = {2, 8, 65'536, 65'536};
   knobs.replica.writes_pending_max = kPendingMax[random.below(4)];
   knobs.replica.reads_pending_max = kPendingMax[random.below(4)];
   static constexpr uint32_t kReads[] = {1, 16, 2048};
   knobs.replica.reads_per_turn = kReads[random.below(3)];
-  // Slow enough that ends are held back, fast enough that they do not pile up.
+  // These rates are low enough to delay expiries, but high enough to avoid a growing backlog.
   if (random.chance(1, 3)) {
     knobs.replica.leases.ends_per_second = random.between(uint64_t{10}, 100);
     knobs.replica.leases.inherited_ends_per_second = random.between(uint64_t{2}, 20);
@@ -70,12 +71,13 @@ NodeKnobs draw_node_knobs(const SwarmParameters& parameters) {
   knobs.spare = draw_knobs(parameters).spare;
   if (random.coin()) knobs.membership_per_thousand = static_cast<uint32_t>(random.between(uint64_t{10}, 200));
   if (random.chance(2, 3)) knobs.transfer_per_thousand = static_cast<uint32_t>(random.between(uint64_t{10}, 200));
-  // Reads may rest on clocks only where these keep their bound.
+  // Leader lease reads are safe only if clock drift is bounded.
   if (random.coin() && !parameters.enabled[FaultKind::kDriftBeyondBound]) {
     knobs.clock_lease_per_thousand = static_cast<uint32_t>(random.between(uint64_t{10}, 200));
   }
-  // Not where servers come: one with the older build may find the level raised.
-  if (knobs.membership_per_thousand == 0) knobs.newer_build_from_boot = 1 + random.below(4);
+  // Simulate upgrades only without membership changes, because an old server could join after the feature level was
+  // raised.
+  if (knobs.membership_per_thousand == 0) knobs.upgrade_at_boot = 1 + random.below(4);
   knobs.lock_clients = random.below(9);
   knobs.locks = 1 + random.below(3);
   return knobs;
@@ -105,42 +107,19 @@ RunResult run_node_cluster(RunContext& context, const SwarmParameters& parameter
   Nemesis nemesis(world);
   cluster.install();
   cluster.start_clients();
-  TwoPhases phases{
-      .safety = context.time,
-      .liveness_max = std::max<Duration>(seconds(60), 30 * knobs.replica.raft.election_timeout),
-      .liveness_extra = [&] { return cluster.catch_up_time(); },
-      .violation = [&] { return cluster.check().violation(); },
-      .on_healed = [&](const std::vector<bool>& core) { cluster.begin_liveness(core); },
-      .excuse = [&] { return cluster.why_not_converged(); },
-      .choose_core =
-          [&] {
-            std::vector<bool> core = cluster.choose_core();
-            if (options.heals_all) core.assign(core.size(), true);
-            return core;
-          },
-      .is_over = [&] { return cluster.check().has_silent_loss(); },
-  };
-  // Where a majority may be destroyed, nothing can be demanded to go on.
-  if (parameters.bounded) phases.has_converged = [&] { return cluster.why_not_converged().empty(); };
+  TwoPhases phases = make_phases(cluster, parameters, context.time,
+                                 std::max<Duration>(seconds(60), 30 * knobs.replica.raft.election_timeout));
+  phases.liveness_extra = [&] { return cluster.catch_up_time(); };
+  if (options.heals_all) {
+    phases.choose_machines_to_heal = [&] { return std::vector<bool>(cluster.choose_machines_to_heal().size(), true); };
+  }
   run_two_phases(world, nemesis, phases, result);
-  result.loaded = std::min(result.simulated, context.time);
+  result.time_under_load = std::min(result.simulated, context.time);
   cluster.count(result);
   if (cluster.check().has_silent_loss()) {
-    ++result.counts[parameters.bounded ? "runs ended by a loss nobody could see (bounded)"
-                                       : "runs ended by a loss nobody could see (unbounded)"];
-    return result;
-  }
-  if (!has_enough_load(result)) ++result.counts["runs with less load than a run should have"];
-  if (result.verdict == Verdict::kOk) {
-    result.message = cluster.judge_history();
-    if (!result.message.empty()) result.verdict = Verdict::kSafety;
-  }
-  if (context.verbose) {
-    for (size_t node = 0; node < world.size(); ++node) {
-      NodeServer* server = cluster.server(node);
-      std::fputs(((server == nullptr ? fmt::format("machine {} is down", node) : server->describe()) + "\n").c_str(),
-                 stderr);
-    }
+    count_silent_loss(parameters, result);
+  } else {
+    finish_run(cluster, world, context, result);
   }
   return result;
 }
@@ -149,12 +128,12 @@ namespace {
 
 RunResult run_node(RunContext& context) {
   if (context.setting("calm", 0) != 0) {
-    // What one would run: for measuring speed.
-    const SwarmParameters parameters = calm_swarm(context.seed, context.setting("nodes", 3));
+    // Use default settings without faults, for measuring the simulator's speed.
+    const SwarmParameters parameters = fault_free_parameters(context.seed, context.setting("nodes", 3));
     NodeKnobs knobs;
     knobs.spare.assign(parameters.nodes, false);
-    knobs.think_mean = milliseconds(80);
-    // The simulated disk writes the zeroes of a new segment in memory, which says nothing about the servers.
+    knobs.mean_think_time = milliseconds(80);
+    // Use small segments, or zero-filling them on the simulated disk would dominate the measurement.
     knobs.storage.segment_bytes = uint64_t{1} << 20;
     return run_node_cluster(context, parameters, knobs, {.calm = true});
   }
@@ -162,7 +141,7 @@ RunResult run_node(RunContext& context) {
   return run_node_cluster(context, parameters, draw_node_knobs(parameters), {});
 }
 
-// What damages what was durable, and what makes a server read it again.
+// Returns the faults that damage durable data or make a server reread it.
 FaultSet damage_faults() {
   using enum FaultKind;
   FaultSet faults;
@@ -174,8 +153,8 @@ FaultSet damage_faults() {
   return faults;
 }
 
-// The disk of one replica is damaged at random places under load, power fails on one or on all; the others' disks are
-// sound. Nothing may be lost, and at the end every server must be whole again by itself.
+// Damages one replica's disk at random under load, and cuts the power of one or all machines. No data may be lost, and
+// every server must repair itself by the end.
 RunResult run_damage(RunContext& context) {
   SwarmParameters parameters =
       draw_swarm(context.seed, {.nodes_min = 3, .nodes_max = 5, .allowed = damage_faults(), .unbounded_percent = 0});
@@ -190,21 +169,20 @@ RunResult run_damage(RunContext& context) {
 }  // namespace
 
 void add_node_suite() {
-  Suite suite{.name = "node",
-              .description = "whole servers below the wire, their clients, crashes and the network",
-              .run = &run_node};
+  Suite suite{
+      .name = "node", .description = "full servers and etcd clients under every kind of fault", .run = &run_node};
   suite.expected = SwarmLimits::everything().allowed;
   suite.mark_files = {"src/node/"};
   suite.rare_marks = {"change_queue_full", "change_passed_by", "leader_disk_full", "leader_unwilling_again",
-                      // Of sessions, of long leases, and of reads that the API alone asks for: none of them are here
-                      // (suite layers, node_test).
+                      // This suite has no sessions, long leases or API-only reads. The layers suite and node_test cover
+                      // them.
                       "lingering_end_again", "long_lease_renewed", "read_here_without_leader", "storage_discarded",
                       "storage_older_snapshot_serves", "storage_transfer_was_bad", "storage_snapshot_without_space",
                       "storage_transfer_without_space"};
   suite.last_seed = 100;
   add_suite(std::move(suite));
   Suite damage{.name = "node-damage",
-               .description = "whole servers, of which one has a disk that loses and alters what it held",
+               .description = "full servers, one of which has a disk that loses and corrupts data",
                .run = &run_damage};
   damage.expected = damage_faults();
   damage.last_seed = 100;

@@ -1,5 +1,4 @@
-// The suites of the whole node: simulate node, simulate node-damage; and a run of such a cluster, for suites that let
-// other clients at it.
+// Registers the suites `node` and `node-damage`, and lets other suites run the same cluster with different clients.
 #pragma once
 
 #include "sim/node_server.h"
@@ -11,8 +10,8 @@ namespace conclave::sim {
 void add_node_suite();
 
 struct NodeRunOptions {
-  bool heals_all = false;  // not only a core
-  bool calm = false;       // no faults
+  bool heals_all = false;  // heal every machine for the liveness phase, not just a quorum
+  bool calm = false;       // inject no faults
 };
 [[nodiscard]] NodeKnobs draw_node_knobs(const SwarmParameters& parameters);
 [[nodiscard]] RunResult run_node_cluster(RunContext& context, const SwarmParameters& parameters, const NodeKnobs& knobs,

@@ -8,14 +8,16 @@
 
 namespace conclave::sim {
 
-void OperatorCheck::on_command(const NodeCheck::Commanded& command) {
-  // An end that the leader's clock decided carries its term.
+void OperatorCheck::on_command(const NodeCheck::AppliedCommand& command) {
+  // A real expiry carries the leader's term. An operator's kill does not.
   is_kill_ = command.header.kind == keyspace::CommandKind::kLeaseExpire && command.header.term == Term();
   std::vector<LeaseId> leases;
-  if (is_kill_ && !keyspace::decode_expire(command.body, leases)) check_.violate("the end of leases cannot be read");
+  if (is_kill_ && !keyspace::decode_expire(command.body, leases))
+    check_.violate("a lease expiry command cannot be decoded");
   for (const LeaseId lease : leases) {
     ++killed_;
-    if (!kills_.contains(lease.value())) check_.violate(fmt::format("{} was killed, and nobody asked for that", lease));
+    if (!kill_requests_.contains(lease.value()))
+      check_.violate(fmt::format("{} was killed without an operator request", lease));
   }
   for (const NodeCheck::RecordChange& change : command.records) {
     layers::RequestRecord record;
@@ -27,12 +29,13 @@ void OperatorCheck::on_command(const NodeCheck::Commanded& command) {
       continue;
     }
     const Claim claim{name, record.token};
-    const auto forces = forces_.find(claim);
-    const bool is_force_asked = forces != forces_.end() && forces->second.contains(record.note);
-    // Whoever is forced after some time is asked first.
-    const bool is_asked = record.forced ? is_force_asked : is_force_asked || requests_.contains({name, record.note});
+    const auto forces = force_requests_.find(claim);
+    const bool is_force_requested = forces != force_requests_.end() && forces->second.contains(record.note);
+    // A forced release with a grace period first writes a release request.
+    const bool is_asked =
+        record.forced ? is_force_requested : is_force_requested || requests_.contains({name, record.note});
     if (!is_asked) {
-      check_.violate(fmt::format("{} with token {} was {} as '{}', and nobody asked for that", key, record.token,
+      check_.violate(fmt::format("{} with token {} was {} as '{}' without an operator request", key, record.token,
                                  record.forced ? "forced" : "requested", record.note));
     }
     if (record.forced) {
@@ -45,18 +48,18 @@ void OperatorCheck::on_command(const NodeCheck::Commanded& command) {
 
 void OperatorCheck::check_lost(int64_t session, const client::ClaimLost& lost) {
   const auto forced = forced_.find({lost.name, lost.token});
-  const bool is_told = lost.reason == v1::Lost::FORCED;
-  if (is_told) ++told_forced_;
-  if (is_told != (forced != forced_.end()) || (is_told && forced->second != lost.note)) {
+  const bool is_caught_up = lost.reason == v1::Lost::FORCED;
+  if (is_caught_up) ++force_notifications_;
+  if (is_caught_up != (forced != forced_.end()) || (is_caught_up && forced->second != lost.note)) {
     check_.violate(fmt::format("session {:x} was told that it lost {} with token {} as {} '{}', and it was {}", session,
                                lost.name, lost.token, v1::Lost::Reason_Name(lost.reason), lost.note,
                                forced == forced_.end() ? "not forced" : "forced as '" + forced->second + "'"));
   }
 }
 
-void OperatorCheck::check_wanted(int64_t session, const client::ReleaseWanted& wanted) {
+void OperatorCheck::check_release_request(int64_t session, const client::ReleaseWanted& wanted) {
   if (requested_.contains({{wanted.name, wanted.token}, wanted.note})) return;
-  check_.violate(fmt::format("session {:x} was asked to release {} with token {} as '{}', and nobody asked for that",
+  check_.violate(fmt::format("session {:x} was asked to release {} with token {} as '{}' without an operator request",
                              session, wanted.name, wanted.token, wanted.note));
 }
 

@@ -1,4 +1,4 @@
-// The checker of operators finds what nobody asked for, and whoever is told something else than what was done.
+// Tests that OperatorCheck reports actions that no operator requested, and notifications that misstate an action.
 #include "sim/operator_check.h"
 
 #include <gtest/gtest.h>
@@ -26,22 +26,24 @@ class OperatorCheckTest : public testing::Test {
   void lose(int64_t token, v1::Lost::Reason reason, const std::string& note = "") {
     operators.check_lost(10, {.name = "a", .token = token, .reason = reason, .note = note});
   }
-  [[nodiscard]] bool finds(const std::string& what) const { return check.violation().find(what) != std::string::npos; }
+  [[nodiscard]] bool reports_violation(const std::string& what) const {
+    return check.violation().find(what) != std::string::npos;
+  }
 
   NodeCheck check{NodeCheck::Options{}};
   OperatorCheck operators{check};
 };
 
-TEST_F(OperatorCheckTest, WhatWasAskedForMayHappen) {
+TEST_F(OperatorCheckTest, AcceptsRequestedActions) {
   operators.note_kill(10);
   end_sessions({LeaseId(10)});
   EXPECT_TRUE(operators.is_kill());
   operators.note_request("a", "please");
   record(5, false, "please");
-  operators.check_wanted(10, {.name = "a", .token = 5, .note = "please"});
+  operators.check_release_request(10, {.name = "a", .token = 5, .note = "please"});
   operators.note_force("a", 5, "now");
-  EXPECT_TRUE(operators.is_force_asked("a", 5));
-  EXPECT_FALSE(operators.is_force_asked("a", 6));
+  EXPECT_TRUE(operators.is_force_requested("a", 5));
+  EXPECT_FALSE(operators.is_force_requested("a", 6));
   record(5, false, "now");
   record(5, true, "now");
   lose(5, v1::Lost::FORCED, "now");
@@ -49,61 +51,65 @@ TEST_F(OperatorCheckTest, WhatWasAskedForMayHappen) {
   EXPECT_EQ(check.violation(), "");
   EXPECT_EQ(operators.killed(), 1U);
   EXPECT_EQ(operators.forced(), 1U);
-  EXPECT_EQ(operators.told_forced(), 1U);
+  EXPECT_EQ(operators.force_notifications(), 1U);
 }
 
-TEST_F(OperatorCheckTest, AnEndThatItsLeaderDecidedIsNoKill) {
+TEST_F(OperatorCheckTest, ExpiryIsNotAKill) {
   end_sessions({LeaseId(10)}, Term(3));
   EXPECT_FALSE(operators.is_kill());
   EXPECT_EQ(check.violation(), "");
 }
 
-TEST_F(OperatorCheckTest, AKillThatNobodyAskedForIsFound) {
+TEST_F(OperatorCheckTest, DetectsAKillThatNobodyAskedFor) {
   operators.note_kill(10);
   end_sessions({LeaseId(10), LeaseId(11)});
-  EXPECT_TRUE(finds("11 was killed, and nobody asked for that")) << check.violation();
+  EXPECT_TRUE(reports_violation("11 was killed without an operator request")) << check.violation();
 }
 
-TEST_F(OperatorCheckTest, AForcedReleaseOfAnotherTokenIsFound) {
+TEST_F(OperatorCheckTest, DetectsAForcedReleaseOfAnotherToken) {
   operators.note_force("a", 5, "now");
   record(6, true, "now");
-  EXPECT_TRUE(finds("a/a with token 6 was forced as 'now', and nobody asked for that")) << check.violation();
+  EXPECT_TRUE(reports_violation("a/a with token 6 was forced as 'now' without an operator request"))
+      << check.violation();
 }
 
-TEST_F(OperatorCheckTest, AForcedReleaseWhereARequestWasAskedForIsFound) {
+TEST_F(OperatorCheckTest, DetectsAForcedReleaseWhereARequestWasAskedFor) {
   operators.note_request("a", "please");
   record(5, true, "please");
-  EXPECT_TRUE(finds("a/a with token 5 was forced as 'please', and nobody asked for that")) << check.violation();
+  EXPECT_TRUE(reports_violation("a/a with token 5 was forced as 'please' without an operator request"))
+      << check.violation();
 }
 
-TEST_F(OperatorCheckTest, ARequestThatNobodyAskedForIsFound) {
+TEST_F(OperatorCheckTest, DetectsARequestThatNobodyAskedFor) {
   record(5, false, "please");
-  EXPECT_TRUE(finds("a/a with token 5 was requested as 'please', and nobody asked for that")) << check.violation();
+  EXPECT_TRUE(reports_violation("a/a with token 5 was requested as 'please' without an operator request"))
+      << check.violation();
 }
 
-TEST_F(OperatorCheckTest, ARequestThatIsToldWithoutARecordIsFound) {
+TEST_F(OperatorCheckTest, DetectsARequestThatIsToldWithoutARecord) {
   operators.note_request("a", "please");
-  operators.check_wanted(10, {.name = "a", .token = 5, .note = "please"});
-  EXPECT_TRUE(finds("session a was asked to release a with token 5")) << check.violation();
+  operators.check_release_request(10, {.name = "a", .token = 5, .note = "please"});
+  EXPECT_TRUE(reports_violation("session a was asked to release a with token 5")) << check.violation();
 }
 
-TEST_F(OperatorCheckTest, WhoWasForcedAndIsNotToldIsFound) {
+TEST_F(OperatorCheckTest, DetectsUnreportedForcedRelease) {
   operators.note_force("a", 5, "now");
   record(5, true, "now");
   lose(5, v1::Lost::DELETED);
-  EXPECT_TRUE(finds("lost a with token 5 as DELETED '', and it was forced as 'now'")) << check.violation();
+  EXPECT_TRUE(reports_violation("lost a with token 5 as DELETED '', and it was forced as 'now'")) << check.violation();
 }
 
-TEST_F(OperatorCheckTest, WhoWasForcedAndIsToldAnotherReasonIsFound) {
+TEST_F(OperatorCheckTest, DetectsWrongForceReason) {
   operators.note_force("a", 5, "now");
   record(5, true, "now");
   lose(5, v1::Lost::FORCED, "soon");
-  EXPECT_TRUE(finds("lost a with token 5 as FORCED 'soon', and it was forced as 'now'")) << check.violation();
+  EXPECT_TRUE(reports_violation("lost a with token 5 as FORCED 'soon', and it was forced as 'now'"))
+      << check.violation();
 }
 
-TEST_F(OperatorCheckTest, WhoWasNotForcedAndIsToldSoIsFound) {
+TEST_F(OperatorCheckTest, DetectsFalselyReportedForcedRelease) {
   lose(5, v1::Lost::FORCED, "now");
-  EXPECT_TRUE(finds("lost a with token 5 as FORCED 'now', and it was not forced")) << check.violation();
+  EXPECT_TRUE(reports_violation("lost a with token 5 as FORCED 'now', and it was not forced")) << check.violation();
 }
 
 }  // namespace

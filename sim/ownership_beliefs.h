@@ -1,5 +1,5 @@
-// Beliefs: who counts on which item of a pool, or task of a queue, at this moment, under which token and by its own
-// clock.
+// Tracks which sessions currently believe, by their own clocks, that they own a pool item or queue task, and with which
+// fencing token.
 #pragma once
 
 #include <cstdint>
@@ -10,36 +10,40 @@
 #include <utility>
 
 #include "base/types.h"
+#include "layers/pool_records.h"
 
 namespace conclave::sim {
 
-class Beliefs {
+class OwnershipBeliefs {
  public:
-  using Name = std::pair<std::string, std::string>;  // of a pool or queue, and of an item or task
-  class Mind {
+  using Name = std::pair<std::string, std::string>;  // (pool or queue, item or task)
+  class ClientView {
    public:
-    virtual ~Mind() = default;
+    virtual ~ClientView() = default;
     [[nodiscard]] virtual bool is_safe() const = 0;
   };
-  struct Rival {
+  struct ConflictingOwner {
     int64_t session = 0;
     int64_t token = 0;
   };
 
-  // `mind` outlives this, or end().
-  void begin(const Name& name, int64_t token, int64_t session, const Mind& mind) {
-    beliefs_[name][token] = {.session = session, .mind = &mind};
+  // `client_view` must stay alive until end() is called or this object is destroyed.
+  void begin(const Name& name, int64_t token, int64_t session, const ClientView& client_view) {
+    beliefs_[name][token] = {.session = session, .client_view = &client_view};
   }
   void end(const Name& name, int64_t token) { beliefs_[name].erase(token); }
-  // A session that counts on it under another token, above `since`, and was not ended by decision.
-  [[nodiscard]] std::optional<Rival> rival_of(const Name& name, int64_t token, const std::set<LeaseId>& decided,
-                                              int64_t since = 0) const {
+  // Returns a session that still believes it owns `name` with a different token, at least `since`. Sessions in
+  // `revoked` are ignored.
+  [[nodiscard]] std::optional<ConflictingOwner> find_conflicting_owner(const Name& name, int64_t token,
+                                                                       const std::set<LeaseId>& revoked,
+                                                                       int64_t since = 0) const {
     const auto found = beliefs_.find(name);
     if (found == beliefs_.end()) return std::nullopt;
     for (const auto& [other, belief] : found->second) {
-      if (other == token || other < since || !belief.mind->is_safe() || decided.contains(LeaseId(belief.session)))
+      if (other == token || other < since || !belief.client_view->is_safe() ||
+          revoked.contains(LeaseId(belief.session)))
         continue;
-      return Rival{.session = belief.session, .token = other};
+      return ConflictingOwner{.session = belief.session, .token = other};
     }
     return std::nullopt;
   }
@@ -47,9 +51,16 @@ class Beliefs {
  private:
   struct Belief {
     int64_t session = 0;
-    const Mind* mind = nullptr;
+    const ClientView* client_view = nullptr;
   };
-  std::map<Name, std::map<int64_t, Belief>> beliefs_;  // by token
+  std::map<Name, std::map<int64_t, Belief>> beliefs_;  // the inner key is the fencing token
 };
+
+// Splits the key of an item or task. Returns nullopt unless the name of its pool or queue starts with `prefix`.
+inline std::optional<OwnershipBeliefs::Name> parse_item_key(ByteView prefix, ByteView key) {
+  const std::optional<layers::PoolItemName> name = layers::split_item(key);
+  if (!name || !name->pool.starts_with(prefix)) return std::nullopt;
+  return OwnershipBeliefs::Name(name->pool, name->item);
+}
 
 }  // namespace conclave::sim

@@ -35,7 +35,7 @@ size_t Connectivity::mutual_degree(size_t node) const {
   return degree;
 }
 
-bool Connectivity::has_quorum_centre() const {
+bool Connectivity::has_node_reaching_quorum() const {
   for (size_t node = 0; node < size_; ++node) {
     if (mutual_degree(node) > size_ / 2) return true;
   }
@@ -76,7 +76,7 @@ Connectivity make_partition(FaultKind kind, size_t size, Random& random) {
       return graph;
     }
     case FaultKind::kPartitionBridge: {
-      // The last of the shuffled is the bridge.
+      // The last node in the shuffled order is the bridge.
       const size_t side = 1 + random.below(size - 2);
       cut_groups(0, side, side, size - 1);
       return graph;
@@ -85,13 +85,13 @@ Connectivity make_partition(FaultKind kind, size_t size, Random& random) {
       for (size_t i = 0; i < size; ++i) {
         for (size_t k = i + 1; k < size; ++k) {
           const bool neighbours = k == i + 1 || (i == 0 && k == size - 1);
-          // A ring of three is whole: one edge goes.
+          // A ring of three is fully connected, so remove one edge.
           if (!neighbours || (size == 3 && i == 0 && k == 2)) graph.set_both(nodes[i], nodes[k], false);
         }
       }
       return graph;
     case FaultKind::kIsolation: {
-      const uint64_t style = random.below(4);  // both ways twice as often as each single way
+      const uint64_t style = random.below(4);  // cut both directions half of the time, otherwise only one
       for (size_t i = 1; i < size; ++i) {
         if (style != 1) graph.set(nodes[0], nodes[i], false);
         if (style != 2) graph.set(nodes[i], nodes[0], false);

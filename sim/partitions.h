@@ -1,4 +1,4 @@
-// Connectivity: who can send to whom, and generators of the broken shapes of it that networks are known for.
+// A graph of which nodes can send to which, and generators for common shapes of network partition.
 #pragma once
 
 #include <cstddef>
@@ -26,11 +26,11 @@ class Connectivity {
     set(a, b, open);
     set(b, a, open);
   }
-  // Nodes `node` reaches in both directions, itself included.
+  // Returns how many nodes are connected to `node` in both directions, including itself.
   [[nodiscard]] size_t mutual_degree(size_t node) const;
-  // Some node reaches more than half of all both ways.
-  [[nodiscard]] bool has_quorum_centre() const;
-  // Directed edges that are missing.
+  // Returns whether some node is connected in both directions to a majority.
+  [[nodiscard]] bool has_node_reaching_quorum() const;
+  // Returns the number of missing directed edges.
   [[nodiscard]] size_t closed_count() const;
 
  private:

@@ -8,10 +8,11 @@ namespace {
 TEST(Connectivity, GraphsAreNumberedByTheirBits) {
   EXPECT_EQ(Connectivity::directed(4, 0xfff).closed_count(), 0U);
   EXPECT_EQ(Connectivity::directed(4, 0).closed_count(), 12U);
-  const Connectivity one = Connectivity::directed(4, 1U << 4);  // pairs of 0: 3 bits; then (1,0), (1,2)
+  // bits 0-2 are the edges from node 0, bit 3 is 1->0, and bit 4 is 1->2
+  const Connectivity one = Connectivity::directed(4, 1U << 4);
   EXPECT_TRUE(one.open(1, 2));
   EXPECT_EQ(one.closed_count(), 11U);
-  const Connectivity edge = Connectivity::undirected(5, 1U << 4);  // pairs of 0: 4 bits; then 1-2
+  const Connectivity edge = Connectivity::undirected(5, 1U << 4);  // bits 0-3 are the edges of node 0, and bit 4 is 1-2
   EXPECT_TRUE(edge.open(1, 2) && edge.open(2, 1));
   EXPECT_EQ(edge.closed_count(), 18U);
   EXPECT_EQ(edge.mutual_degree(1), 2U);
@@ -19,14 +20,14 @@ TEST(Connectivity, GraphsAreNumberedByTheirBits) {
 
 TEST(Connectivity, AQuorumCentreReachesAMajorityBothWays) {
   Connectivity star(5, false);
-  EXPECT_FALSE(star.has_quorum_centre());
+  EXPECT_FALSE(star.has_node_reaching_quorum());
   star.set_both(2, 0, true);
-  EXPECT_FALSE(star.has_quorum_centre());
+  EXPECT_FALSE(star.has_node_reaching_quorum());
   star.set(2, 4, true);
-  EXPECT_FALSE(star.has_quorum_centre());
+  EXPECT_FALSE(star.has_node_reaching_quorum());
   star.set(4, 2, true);
-  EXPECT_TRUE(star.has_quorum_centre());
-  EXPECT_FALSE(Connectivity::undirected(4, 1).has_quorum_centre());  // two of four are no quorum
+  EXPECT_TRUE(star.has_node_reaching_quorum());
+  EXPECT_FALSE(Connectivity::undirected(4, 1).has_node_reaching_quorum());  // two of four are no quorum
 }
 
 TEST(Partition, EachShapeIsWhatItsNameSays) {
@@ -34,7 +35,7 @@ TEST(Partition, EachShapeIsWhatItsNameSays) {
   for (size_t size = 3; size <= 7; ++size) {
     for (int round = 0; round < 50; ++round) {
       const Connectivity split = make_partition(FaultKind::kPartition, size, random);
-      // Whoever node 0 reaches sees exactly what node 0 sees.
+      // Two nodes are connected exactly if they are on the same side.
       for (size_t a = 0; a < size; ++a) {
         for (size_t b = 0; b < size; ++b) EXPECT_EQ(split.open(a, b), split.open(0, a) == split.open(0, b));
       }

@@ -9,22 +9,17 @@ namespace {
 
 using std::chrono::seconds;
 
-// An item whose owners are lost so soon is kept from others, for longer than a run waits after so many times.
-constexpr Duration kSoon = seconds(62);
+// An item whose owner is lost within this time is reassigned with a backoff. After kLossesMax such losses, the backoff
+// is longer than a run.
+constexpr Duration kQuickLossWindow = seconds(62);
 constexpr uint32_t kLossesMax = 5;
-
-std::optional<std::pair<std::string, std::string>> name_in(ByteView key) {
-  const std::optional<layers::PoolItemName> name = layers::split_item(key);
-  if (!name || !name->pool.starts_with("pool")) return std::nullopt;
-  return std::pair(std::string(name->pool), std::string(name->item));
-}
 
 }  // namespace
 
-// ---- The history ----
+// ---- Committed entries ----
 
-void PoolCheck::on_command(const NodeCheck::Commanded& command) {
-  settle_taken();
+void PoolCheck::on_command(const NodeCheck::AppliedCommand& command) {
+  check_ended_ownerships();
   command_ = command;
   for (const NodeCheck::RecordChange& change : command.records) {
     const std::optional<layers::WorkerName> worker = layers::split_worker(change.key);
@@ -40,14 +35,15 @@ void PoolCheck::on_command(const NodeCheck::Commanded& command) {
 void PoolCheck::on_event(int64_t revision, const NodeCheck::Event& event) {
   const ByteView key = event.key;
   if (key.starts_with(layers::kOwnedKeys)) {
-    if (const auto name = name_in(key.substr(layers::kOwnedKeys.size()))) on_owner(revision, *name, event);
+    if (const auto name = parse_item_key("pool", key.substr(layers::kOwnedKeys.size())))
+      on_owner(revision, *name, event);
     return;
   }
-  const auto name = name_in(key);
+  const auto name = parse_item_key("pool", key);
   if (!name) return;
   if (name->first.ends_with(layers::kWorkersSuffix)) {
     const Name worker{name->first.substr(0, name->first.size() - layers::kWorkersSuffix.size()), name->second};
-    names_[worker] = event.is_put ? event.lease : LeaseId();
+    worker_leases_[worker] = event.is_put ? event.lease : LeaseId();
   } else if (!event.is_put || event.lease.is_set()) {
     items_.erase(*name);
   } else {
@@ -60,12 +56,12 @@ void PoolCheck::on_owner(int64_t revision, const Name& name, const NodeCheck::Ev
   if (command_.header.term.value() != 0) last_decision_ = command_.now;
   if (!event.is_put) {
     if (before == owners_.end()) return;
-    taken_.insert(*before);
+    ended_ownerships_.insert(*before);
     owners_.erase(before);
     return;
   }
   const bool by_leader = command_.header.kind == keyspace::CommandKind::kInternal;
-  if (!by_leader) check_.violate(fmt::format("a client wrote who owns {} of {}", name.second, name.first));
+  if (!by_leader) check_.violate(fmt::format("a client wrote the owner of {} of {}", name.second, name.first));
   if (before == owners_.end()) {
     const Owner owner{.token = revision, .lease = event.lease, .value = event.value, .since = command_.now};
     owners_[name] = owner;
@@ -78,7 +74,7 @@ void PoolCheck::on_owner(int64_t revision, const Name& name, const NodeCheck::Ev
     check_.violate(fmt::format("{} of {} was {}'s and is taken by {}", name.second, name.first, before->second.value,
                                event.value));
   }
-  if (was.next.empty() && !is.next.empty()) ++asked_back_;
+  if (was.next.empty() && !is.next.empty()) ++return_requests_;
   before->second.value = event.value;
 }
 
@@ -87,55 +83,57 @@ void PoolCheck::on_grant(const Name& name, const Owner& owner) {
   const auto complain = [&](const std::string& what) {
     check_.violate(fmt::format("{} of {} was given to {}, {}", name.second, name.first, owner.value, what));
   };
-  if (command_.header.term.value() == 0) complain("by nobody who leads");
+  if (command_.header.term.value() == 0) complain("but not by a leader");
   if (!items_.contains(name)) complain("and there is no such item");
   const Name worker{name.first, owner.value};
-  const auto lease = names_.find(worker);
-  if (!workers_.contains(worker)) complain("which does not serve");
-  if (lease != names_.end() && lease->second.is_set() && lease->second != owner.lease) complain("which is another now");
-  if (held_by(name.first, owner.lease) > capacity_of(worker)) complain("which has no room");
+  const auto lease = worker_leases_.find(worker);
+  if (!workers_.contains(worker)) complain("which is not an active worker");
+  if (lease != worker_leases_.end() && lease->second.is_set() && lease->second != owner.lease)
+    complain("which has been replaced");
+  if (held_by(name.first, owner.lease) > capacity_of(worker)) complain("which is at capacity");
   const auto expired = expired_.find(name);
-  if (!options_.clocks_lie && expired != expired_.end() &&
+  if (!options_.unbounded_clock_drift && expired != expired_.end() &&
       command_.now < expired->second + options_.delay - options_.delay / 50) {
     complain("before the delay was over");
   }
   expired_.erase(name);
-  const std::optional<Beliefs::Rival> rival = beliefs_.rival_of(name, owner.token, decided_);
-  if (rival && !options_.clocks_lie) {
-    complain(fmt::format("while session {:x} counts on token {}", rival->session, rival->token));
+  const std::optional<OwnershipBeliefs::ConflictingOwner> rival =
+      beliefs_.find_conflicting_owner(name, owner.token, revoked_leases_);
+  if (rival && !options_.unbounded_clock_drift) {
+    complain(fmt::format("while session {:x} relies on token {}", rival->session, rival->token));
   }
 }
 
-// What a command took from its owner, and by whose word.
-void PoolCheck::settle_taken() {
-  for (const auto& [name, owner] : std::exchange(taken_, {})) {
+// Checks that each ownership ended by the last command was ended legitimately.
+void PoolCheck::check_ended_ownerships() {
+  for (const auto& [name, owner] : std::exchange(ended_ownerships_, {})) {
     const keyspace::CommandHeader& by = command_.header;
-    const auto asked = returns_.find({static_cast<int64_t>(by.session.value()), by.sequence});
-    const bool is_returned = asked != returns_.end() && asked->second.pool() == name.first &&
+    const auto asked = pending_returns_.find({static_cast<int64_t>(by.session.value()), by.sequence});
+    const bool is_returned = asked != pending_returns_.end() && asked->second.pool() == name.first &&
                              asked->second.item() == name.second && asked->second.token() == owner.token;
     if (!is_returned) {
       check_.violate(fmt::format("{} of {} was taken from {} with token {}, and it had not given it back", name.second,
                                  name.first, owner.value, owner.token));
     }
     const bool was_asked = !layers::owner_value_of(owner.value).next.empty();
-    const bool is_soon = command_.now < owner.since + kSoon;
+    const bool is_soon = command_.now < owner.since + kQuickLossWindow;
     losses_[name] = is_soon && !was_asked ? losses_[name] + 1 : 0;
   }
 }
 
 void PoolCheck::on_lease_ended(LeaseId lease, bool expired) {
-  // An operator kills a session by the command that ends expired ones, but without a term.
-  const bool is_decided = !expired || command_.header.term.value() == 0;
-  if (is_decided) decided_.insert(lease);
-  for (auto at = taken_.begin(); at != taken_.end();) {
+  // An operator's kill uses the expiry command, but without a term.
+  const bool is_revoked = !expired || command_.header.term.value() == 0;
+  if (is_revoked) revoked_leases_.insert(lease);
+  for (auto at = ended_ownerships_.begin(); at != ended_ownerships_.end();) {
     if (at->second.lease != lease) {
       ++at;
       continue;
     }
-    const bool is_soon = command_.now < at->second.since + kSoon;
+    const bool is_soon = command_.now < at->second.since + kQuickLossWindow;
     losses_[at->first] = is_soon ? losses_[at->first] + 1 : 0;
     if (expired) expired_[at->first] = command_.now;
-    at = taken_.erase(at);
+    at = ended_ownerships_.erase(at);
   }
 }
 
@@ -153,20 +151,21 @@ size_t PoolCheck::held_by(const std::string& pool, LeaseId lease) const {
 // ---- Workers ----
 
 void PoolCheck::note_request(int64_t session, const v1::SessionRequest& request) {
-  if (request.has_give_back()) returns_[{session, request.sequence()}] = request.give_back();
+  if (request.has_give_back()) pending_returns_[{session, request.sequence()}] = request.give_back();
 }
 
-void PoolCheck::note_begins(const std::string& pool, const std::string& item, int64_t token, int64_t session,
-                            const Beliefs::Mind& owner) {
+void PoolCheck::note_work_started(const std::string& pool, const std::string& item, int64_t token, int64_t session,
+                                  const OwnershipBeliefs::ClientView& owner) {
   beliefs_.begin({pool, item}, token, session, owner);
-  if (options_.clocks_lie || !owner.is_safe() || decided_.contains(LeaseId(session))) return;
-  if (const std::optional<Beliefs::Rival> rival = beliefs_.rival_of({pool, item}, token, decided_)) {
-    check_.violate(fmt::format("sessions {:x} and {:x} both count on {} of {}, with tokens {} and {}", session,
+  if (options_.unbounded_clock_drift || !owner.is_safe() || revoked_leases_.contains(LeaseId(session))) return;
+  if (const std::optional<OwnershipBeliefs::ConflictingOwner> rival =
+          beliefs_.find_conflicting_owner({pool, item}, token, revoked_leases_)) {
+    check_.violate(fmt::format("sessions {:x} and {:x} both rely on {} of {}, with tokens {} and {}", session,
                                rival->session, item, pool, token, rival->token));
   }
 }
 
-void PoolCheck::note_ends(const std::string& pool, const std::string& item, int64_t token) {
+void PoolCheck::note_work_stopped(const std::string& pool, const std::string& item, int64_t token) {
   beliefs_.end({pool, item}, token);
 }
 
@@ -183,16 +182,17 @@ void PoolCheck::note_write(const std::string& pool, const std::string& item, int
   resource = {.highest = token, .writer = session};
 }
 
-// ---- The end ----
+// ---- End-of-run checks ----
 
-std::string PoolCheck::why_unsettled() const {
-  std::map<std::string, std::vector<std::pair<Name, size_t>>> serving;  // those with their items, by pool
+std::string PoolCheck::describe_pending_assignment() const {
+  // each pool's active workers with their item counts
+  std::map<std::string, std::vector<std::pair<Name, size_t>>> serving;
   for (const auto& [worker, record] : workers_) {
-    const auto lease = names_.find(worker);
-    if (lease == names_.end() || !lease->second.is_set()) continue;
+    const auto lease = worker_leases_.find(worker);
+    if (lease == worker_leases_.end() || !lease->second.is_set()) continue;
     const size_t held = held_by(worker.first, lease->second);
     if (held > capacity_of(worker)) {
-      return fmt::format("worker {} of {} has {} items, more than it takes", worker.second, worker.first, held);
+      return fmt::format("worker {} of {} has {} items, more than its capacity", worker.second, worker.first, held);
     }
     serving[worker.first].emplace_back(worker, held);
   }

@@ -8,19 +8,19 @@ namespace {
 using client::Outcome;
 using std::chrono::milliseconds;
 
-constexpr Duration kWorkMean = milliseconds(150);
-// Until a write arrives at its resource.
-constexpr Duration kWriteMean = milliseconds(400);
+constexpr Duration kMeanWorkTime = milliseconds(150);
+// The mean delay before a write reaches the fenced resource.
+constexpr Duration kMeanWriteDelay = milliseconds(400);
 
 }  // namespace
 
 PoolWorker::~PoolWorker() {
-  // Its process has ended.
-  for (const auto& [name, item] : book_.owned()) check_.note_ends(pool_, name, item.token);
+  // The process has ended, so it stops working on all its items.
+  for (const auto& [name, item] : items_.owned()) check_.note_work_stopped(pool_, name, item.token);
 }
 
 bool PoolWorker::is_safe() const {
-  return owner_.its_core().is_safe(owner_.now());
+  return owner_.session_core().is_safe(owner_.now());
 }
 
 bool PoolWorker::is_worker(const std::string& name) {
@@ -28,22 +28,22 @@ bool PoolWorker::is_worker(const std::string& name) {
   return membership && membership->group().ends_with(layers::kWorkersSuffix);
 }
 
-void PoolWorker::act(uint64_t pools) {
-  if (token_ == 0 && serving_ == 0) {
-    // It first gives back all items of the pool that it served before. The server lists an item until that is done, so
-    // a worker that served the same pool again too early would take the item for its own.
-    if (!book_.owned().empty() || !unwanted_.empty()) return;
+void PoolWorker::do_random_action(uint64_t pools) {
+  if (token_ == 0 && join_operation_ == 0) {
+    // Return all items of the previous pool first. The server lists an item until it is returned, so a worker that
+    // rejoined too early would mistake the item for a new assignment.
+    if (!items_.owned().empty() || !stale_item_returns_.empty()) return;
     serve(fmt::format("pool{}", random_.below(pools)), fmt::format("w{}", random_.below(kWorkerNames)),
           random_.chance(1, 3));
   } else if (token_ == 0) {
-    if (random_.chance(1, 8)) owner_.its_core().cancel(owner_.now(), serving_);
+    if (random_.chance(1, 8)) owner_.session_core().cancel(owner_.now(), join_operation_);
   } else if (random_.chance(1, 3)) {
     serve(pool_, worker_, false);
   } else if (random_.chance(1, 8)) {
     const std::string name = client::worker_name(pool_, worker_);
-    owner_.note_pool_operation(owner_.its_core().stop_serving(owner_.now(), name, std::exchange(token_, 0)), name);
-  } else if (!book_.owned().empty() && random_.chance(1, 8)) {
-    const client::PoolItem item = book_.owned().begin()->second;
+    owner_.note_pool_operation(owner_.session_core().stop_serving(owner_.now(), name, std::exchange(token_, 0)), name);
+  } else if (!items_.owned().empty() && random_.chance(1, 8)) {
+    const client::PoolItem item = items_.owned().begin()->second;
     give_back(item.name, item.token);
   }
 }
@@ -52,91 +52,93 @@ void PoolWorker::serve(const std::string& pool, const std::string& worker, bool 
   v1::Serve serve;
   serve.set_pool(pool);
   serve.set_worker(worker);
-  serve.set_address(NodeCheck::kWrittenAgain + worker);
+  serve.set_address(NodeCheck::kRepeatableValuePrefix + worker);
   serve.set_if_free(if_free);
   if (random_.coin()) serve.set_capacity(static_cast<uint32_t>(random_.below(12)));
   if (random_.chance(1, 3)) serve.set_weight(1 + static_cast<uint32_t>(random_.below(4)));
   pool_ = pool;
   worker_ = worker;
-  serving_ = owner_.its_core().serve(owner_.now(), std::move(serve));
-  owner_.note_pool_operation(serving_, client::worker_name(pool, worker));
+  join_operation_ = owner_.session_core().serve(owner_.now(), std::move(serve));
+  owner_.note_pool_operation(join_operation_, client::worker_name(pool, worker));
 }
 
-void PoolWorker::take(const client::SessionEvent& event) {
+void PoolWorker::handle_event(const client::SessionEvent& event) {
   if (const auto* told = std::get_if<client::ItemsTold>(&event)) {
     if (!told->items.pool().starts_with("pool")) return;
     if (told->items.pool() == pool_) {
-      follow(book_.take(told->items));
+      apply_item_changes(items_.take(told->items));
       return;
     }
-    // It was given something before its `serve` was taken back, and does not want it.
+    // Return the items that were assigned before the join was cancelled.
     for (const v1::OwnedItem& item : told->items.yours()) {
       const uint64_t operation =
-          owner_.its_core().give_back(owner_.now(), told->items.pool(), item.item(), item.token());
-      unwanted_.insert(operation);
+          owner_.session_core().give_back(owner_.now(), told->items.pool(), item.item(), item.token());
+      stale_item_returns_.insert(operation);
       owner_.note_pool_operation(operation, client::worker_name(told->items.pool(), worker_));
     }
   } else if (const auto* state = std::get_if<client::StateChanged>(&event)) {
     const bool is_over =
         state->state == client::SessionState::kExpired || state->state == client::SessionState::kClosed;
-    if (is_over) follow(book_.lose_all());
+    if (is_over) apply_item_changes(items_.lose_all());
   } else if (const auto* lost = std::get_if<client::ClaimLost>(&event)) {
     if (is_worker(lost->name)) token_ = 0;
-    // What it has it has still, and the name may come free.
-    if (is_worker(lost->name) && !is_willing_ && random_.coin()) serve(pool_, worker_, true);
+    // The worker keeps its items after losing its name, and may wait for the name to become free.
+    if (is_worker(lost->name) && !is_cooperative_ && random_.coin()) serve(pool_, worker_, true);
   } else if (const auto* ended = std::get_if<client::OperationEnded>(&event)) {
-    unwanted_.erase(ended->operation);
-    if (const auto back = returns_.find(ended->operation); back != returns_.end()) {
-      book_.end_return(back->second.first, back->second.second);
-      returns_.erase(back);
+    stale_item_returns_.erase(ended->operation);
+    if (const auto back = pending_returns_.find(ended->operation); back != pending_returns_.end()) {
+      items_.end_return(back->second.first, back->second.second);
+      pending_returns_.erase(back);
     }
-    if (ended->operation != serving_) return;
+    if (ended->operation != join_operation_) return;
     if (ended->outcome == Outcome::kDone && !ended->claims.empty()) token_ = ended->claims.front().token;
-    serving_ = 0;
+    join_operation_ = 0;
   }
 }
 
-void PoolWorker::follow(const std::vector<client::ItemBook::Change>& changes) {
+void PoolWorker::apply_item_changes(const std::vector<client::ItemBook::Change>& changes) {
   using Kind = client::ItemBook::Change::Kind;
   for (const auto& [kind, item] : changes) {
     if (kind == Kind::kLost) {
-      check_.note_ends(pool_, item.name, item.token);
+      check_.note_work_stopped(pool_, item.name, item.token);
     } else if (kind == Kind::kAssigned) {
-      check_.note_begins(pool_, item.name, item.token, owner_.its_core().id(), *this);
+      check_.note_work_started(pool_, item.name, item.token, owner_.session_core().id(), *this);
       work(item);
-    } else if (is_willing_ || !random_.chance(1, 20)) {
-      owner_.plan(random_.exponential(kWorkMean),
-                  [this, name = item.name, token = item.token] { give_back(name, token); });
+    } else if (is_cooperative_ || !random_.chance(1, 20)) {
+      owner_.schedule(random_.exponential(kMeanWorkTime),
+                      [this, name = item.name, token = item.token] { give_back(name, token); });
     }
   }
 }
 
-// Writes while it may, and its writes may come late.
+// Writes to the resource repeatedly while the worker owns the item. The writes may arrive late.
 void PoolWorker::work(const client::PoolItem& item) {
-  if (book_.token_of(item.name) != item.token) return;
+  if (items_.token_of(item.name) != item.token) return;
   if (is_safe()) {
-    world_.scheduler().schedule(world_.now() + random_.exponential(kWriteMean),
-                                [&check = check_, pool = pool_, name = item.name, token = item.token,
-                                 session = owner_.its_core().id()] { check.note_write(pool, name, token, session); });
+    world_.scheduler().schedule(
+        world_.now() + random_.exponential(kMeanWriteDelay),
+        [&check = check_, pool = pool_, name = item.name, token = item.token, session = owner_.session_core().id()] {
+          check.note_write(pool, name, token, session);
+        });
   }
-  owner_.plan(random_.exponential(10 * kWorkMean), [this, item] { work(item); });
+  owner_.schedule(random_.exponential(10 * kMeanWorkTime), [this, item] { work(item); });
 }
 
 void PoolWorker::give_back(const std::string& item, int64_t token) {
-  if (book_.token_of(item) != token) return;
-  book_.begin_return(item, token);
-  check_.note_ends(pool_, item, token);
-  const uint64_t operation = owner_.its_core().give_back(owner_.now(), pool_, item, token);
-  returns_[operation] = {item, token};
+  if (items_.token_of(item) != token) return;
+  items_.begin_return(item, token);
+  check_.note_work_stopped(pool_, item, token);
+  const uint64_t operation = owner_.session_core().give_back(owner_.now(), pool_, item, token);
+  pending_returns_[operation] = {item, token};
   owner_.note_pool_operation(operation, client::worker_name(pool_, worker_));
 }
 
-void PoolWorker::begin_liveness() {
-  is_willing_ = true;
-  // Some it was asked for, and did not care.
-  const std::map<std::string, client::PoolItem> owned = book_.owned();
+void PoolWorker::begin_liveness_phase() {
+  is_cooperative_ = true;
+  // Return the items whose requests the worker ignored earlier.
+  const std::map<std::string, client::PoolItem> owned = items_.owned();
   for (const auto& [name, item] : owned) {
-    if (book_.is_wanted(name)) give_back(name, item.token);
+    if (items_.is_wanted(name)) give_back(name, item.token);
   }
 }
 

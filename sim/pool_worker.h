@@ -1,6 +1,5 @@
-// PoolWorker: what the owner of a simulated session does with pools: serves one under a name that others want too,
-// changes how much it takes, drains, stops; works on what it is given, writes under its tokens, and gives back what it
-// is asked for, mostly. What it believes goes to PoolCheck.
+// A simulated pool worker. It joins a pool under a contested name, changes its capacity, drains and leaves. It writes
+// to a resource with the fencing tokens of its items and usually returns items on request. It reports to PoolCheck.
 #pragma once
 
 #include <functional>
@@ -15,19 +14,19 @@
 
 namespace conclave::sim {
 
-// Workers have few names, so that they take them from each other.
+// The set of worker names is small, so that workers often replace each other.
 inline constexpr uint64_t kWorkerNames = 6;
 
-class PoolWorker final : public Beliefs::Mind {
+class PoolWorker final : public OwnershipBeliefs::ClientView {
  public:
-  // Whose session it uses.
+  // The owner of the session that the worker uses.
   class Owner {
    public:
     virtual ~Owner() = default;
-    [[nodiscard]] virtual client::SessionCore& its_core() = 0;
+    [[nodiscard]] virtual client::SessionCore& session_core() = 0;
     [[nodiscard]] virtual Instant now() = 0;
-    // Once its process runs; not if that has ended.
-    virtual void plan(Duration after, std::function<void()> step) = 0;
+    // Runs `step` after the delay, once the process is not paused. It is dropped if the process has ended.
+    virtual void schedule(Duration after, std::function<void()> step) = 0;
     virtual void note_pool_operation(uint64_t operation, const std::string& name) = 0;
   };
 
@@ -37,19 +36,19 @@ class PoolWorker final : public Beliefs::Mind {
   PoolWorker& operator=(const PoolWorker&) = delete;
   ~PoolWorker() override;
 
-  // --- Beliefs::Mind
+  // --- OwnershipBeliefs::ClientView
   [[nodiscard]] bool is_safe() const override;
 
-  void act(uint64_t pools);
-  void take(const client::SessionEvent& event);
-  // Whatever it is asked for it gives back from now on.
-  void begin_liveness();
-  // Among what a session holds.
+  void do_random_action(uint64_t pools);
+  void handle_event(const client::SessionEvent& event);
+  // Makes the worker return every requested item from now on.
+  void begin_liveness_phase();
+  // Returns whether a name that a session holds is a pool membership.
   [[nodiscard]] static bool is_worker(const std::string& name);
 
  private:
   void serve(const std::string& pool, const std::string& worker, bool if_free);
-  void follow(const std::vector<client::ItemBook::Change>& changes);
+  void apply_item_changes(const std::vector<client::ItemBook::Change>& changes);
   void work(const client::PoolItem& item);
   void give_back(const std::string& item, int64_t token);
 
@@ -57,14 +56,15 @@ class PoolWorker final : public Beliefs::Mind {
   PoolCheck& check_;
   Owner& owner_;
   Random random_;
-  std::string pool_;  // that it serves, or wants to; empty: none
+  std::string pool_;  // the pool that the worker has joined or is joining, or empty
   std::string worker_;
-  uint64_t serving_ = 0;  // the operation that it waits for
-  int64_t token_ = 0;     // of its membership; zero: it has none
-  bool is_willing_ = false;
-  client::ItemBook book_;
-  std::map<uint64_t, std::pair<std::string, int64_t>> returns_;  // by operation
-  std::set<uint64_t> unwanted_;  // operations that give back what came from a pool that it does not serve
+  uint64_t join_operation_ = 0;  // the id of the pending join operation, or zero
+  int64_t token_ = 0;            // the token of the worker's membership, or zero
+  bool is_cooperative_ = false;
+  client::ItemBook items_;
+  std::map<uint64_t, std::pair<std::string, int64_t>>
+      pending_returns_;                    // the (item, token) of each pending return operation
+  std::set<uint64_t> stale_item_returns_;  // pending operations that return items of a pool that the worker has left
 };
 
 }  // namespace conclave::sim

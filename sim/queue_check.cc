@@ -9,28 +9,22 @@
 namespace conclave::sim {
 namespace {
 
-constexpr std::string_view kDead = ".dead";
-
-std::optional<std::pair<std::string, std::string>> name_in(ByteView key) {
-  const std::optional<layers::PoolItemName> name = layers::split_item(key);
-  if (!name || !name->pool.starts_with("queue")) return std::nullopt;
-  return std::pair(std::string(name->pool), std::string(name->item));
-}
+constexpr std::string_view kDeadQueueSuffix = ".dead";
 
 }  // namespace
 
-// ---- The history ----
+// ---- Committed entries ----
 
-void QueueCheck::on_command(const NodeCheck::Commanded& command) {
-  settle();
+void QueueCheck::on_command(const NodeCheck::AppliedCommand& command) {
+  check_last_command();
   command_ = command;
   for (const NodeCheck::RecordChange& change : command.records) {
     const std::optional<layers::TaskName> name = layers::split_task(change.key, layers::kLaterRecords);
     if (!name) continue;
     const Name task{std::string(name->queue), std::string(name->task)};
-    later_.erase(task);
+    delayed_tasks_.erase(task);
     if (!change.is_put) continue;
-    later_[task] = layers::decode_later(change.value).value_or(Revision());
+    delayed_tasks_[task] = layers::decode_later(change.value).value_or(Revision());
     if (const auto found = tasks_.find(task); found != tasks_.end()) found->second.is_new = false;
   }
 }
@@ -38,21 +32,24 @@ void QueueCheck::on_command(const NodeCheck::Commanded& command) {
 void QueueCheck::on_event(int64_t revision, const NodeCheck::Event& event) {
   const ByteView key = event.key;
   if (key.starts_with(layers::kOwnedKeys)) {
-    if (const auto name = name_in(key.substr(layers::kOwnedKeys.size()))) on_owner(revision, *name, event);
+    if (const auto name = parse_item_key("queue", key.substr(layers::kOwnedKeys.size())))
+      on_owner(revision, *name, event);
     return;
   }
-  const auto name = name_in(key);
+  const auto name = parse_item_key("queue", key);
   if (!name) return;
-  if (name->first.ends_with(kDead)) {
-    if (event.is_put) moved_.emplace(name->first.substr(0, name->first.size() - kDead.size()), name->second);
+  if (name->first.ends_with(kDeadQueueSuffix)) {
+    if (event.is_put)
+      moved_to_dead_queue_.emplace(name->first.substr(0, name->first.size() - kDeadQueueSuffix.size()), name->second);
     return;
   }
   const auto found = tasks_.find(*name);
   if (event.is_put && found != tasks_.end()) {
     found->second.written = revision;
   } else if (event.is_put) {
-    tasks_[*name] = {
-        .created = revision, .written = revision, .is_new = !later_.contains(*name) && !owners_.contains(*name)};
+    tasks_[*name] = {.created = revision,
+                     .written = revision,
+                     .is_new = !delayed_tasks_.contains(*name) && !owners_.contains(*name)};
   } else if (found != tasks_.end()) {
     ended_.insert(*found);
     tasks_.erase(found);
@@ -68,61 +65,63 @@ void QueueCheck::on_owner(int64_t revision, const Name& name, const NodeCheck::E
     return;
   }
   if (before != owners_.end()) {
-    check_.violate(fmt::format("{} of {} is somebody's, and was handed out again", name.second, name.first));
+    check_.violate(fmt::format("{} of {} already has an owner, but was assigned again", name.second, name.first));
   }
   const Owner owner{.token = revision, .lease = event.lease};
   owners_[name] = owner;
-  on_handed_out(name, owner);
+  on_assigned(name, owner);
 }
 
-void QueueCheck::on_handed_out(const Name& name, const Owner& owner) {
-  ++handed_out_;
+void QueueCheck::on_assigned(const Name& name, const Owner& owner) {
+  ++assigned_;
   const auto complain = [&](const std::string& what) {
     check_.violate(fmt::format("{} of {} was handed to {:x}, {}", name.second, name.first, owner.lease.value(), what));
   };
-  if (command_.header.term.value() == 0) complain("by nobody who leads");
+  if (command_.header.term.value() == 0) complain("but not by a leader");
   const auto task = tasks_.find(name);
   if (task == tasks_.end()) return complain("and there is no such task");
   task->second.is_new = false;
-  if (is_later(name, task->second)) complain("before it was due");
+  if (is_delayed(name, task->second)) complain("before it was due");
   const auto consumer = consumers_.find(owner.lease);
   if (consumer == consumers_.end() || std::ranges::count(consumer->second.queues, name.first) == 0) {
-    return complain("which does not take from there");
+    return complain("which does not consume that queue");
   }
-  if (held_by(owner.lease) > consumer->second.capacity) complain("which has no room");
+  if (held_by(owner.lease) > consumer->second.capacity) complain("which is at capacity");
   for (const auto& [other, older] : tasks_) {
     if (other.first == name.first && older.is_new && older.created < task->second.created) {
       complain(fmt::format("before {}, which is older", other.second));
     }
   }
-  // Of a task that its user deleted, and made anew, somebody may not know yet.
-  const std::optional<Beliefs::Rival> rival = beliefs_.rival_of(name, owner.token, decided_, task->second.created);
-  if (rival && !options_.clocks_lie) {
-    complain(fmt::format("while session {:x} counts on token {}", rival->session, rival->token));
+  // Ignore tokens older than the task: a worker may not know yet that the task was deleted and recreated.
+  const std::optional<OwnershipBeliefs::ConflictingOwner> rival =
+      beliefs_.find_conflicting_owner(name, owner.token, revoked_leases_, task->second.created);
+  if (rival && !options_.unbounded_clock_drift) {
+    complain(fmt::format("while session {:x} relies on token {}", rival->session, rival->token));
   }
 }
 
 void QueueCheck::on_lease_ended(LeaseId lease, bool expired) {
-  // An operator kills a session by the command that ends expired ones, but without a term.
-  if (!expired || command_.header.term.value() == 0) decided_.insert(lease);
+  // An operator's kill uses the expiry command, but without a term.
+  if (!expired || command_.header.term.value() == 0) revoked_leases_.insert(lease);
   std::erase_if(released_, [lease](const auto& each) { return each.second.lease == lease; });
 }
 
-// What the command that was told last has ended, and by whose word.
-void QueueCheck::settle() {
+// Checks that each task deleted or released by the last command was ended legitimately.
+void QueueCheck::check_last_command() {
   const std::map<Name, Owner> released = std::exchange(released_, {});
   for (const auto& [name, task] : std::exchange(ended_, {})) {
     const auto owner = released.find(name);
-    const bool was_its = owner != released.end() && word() != nullptr && word()->token == owner->second.token;
+    const bool was_its =
+        owner != released.end() && current_report() != nullptr && current_report()->token == owner->second.token;
     if (was_its && task.written > owner->second.token) {
-      check_.violate(fmt::format("{} of {} was put again, and is gone without having been done as it was", name.second,
-                                 name.first));
+      check_.violate(fmt::format("{} of {} was put again, but was deleted before the new version was completed",
+                                 name.second, name.first));
     }
-    judge_end(name);
+    check_task_deletion(name);
   }
-  for (const auto& [name, owner] : released) judge_release(name, owner);
-  moved_.clear();
-  // Last: the command that hands tasks to a consumer that takes once also ends its record.
+  for (const auto& [name, owner] : released) check_task_release(name, owner);
+  moved_to_dead_queue_.clear();
+  // Update the consumers last, because the command that assigns tasks to a one-shot consumer also deletes its record.
   for (const NodeCheck::RecordChange& change : std::exchange(command_.records, {})) {
     const std::optional<LeaseId> lease = layers::consumer_in(change.key);
     if (!lease) continue;
@@ -133,37 +132,37 @@ void QueueCheck::settle() {
   }
 }
 
-bool QueueCheck::is_later(const Name& name, const Task& task) const {
-  const auto found = later_.find(name);
-  return found != later_.end() && (found->second == Revision() || found->second.value() == task.created);
+bool QueueCheck::is_delayed(const Name& name, const Task& task) const {
+  const auto found = delayed_tasks_.find(name);
+  return found != delayed_tasks_.end() && (found->second == Revision() || found->second.value() == task.created);
 }
 
-const QueueCheck::Word* QueueCheck::word() const {
-  const auto found = words_.find({static_cast<int64_t>(command_.header.session.value()), command_.header.sequence});
-  return found == words_.end() ? nullptr : &found->second;
+const QueueCheck::TaskReport* QueueCheck::current_report() const {
+  const auto found = reports_.find({static_cast<int64_t>(command_.header.session.value()), command_.header.sequence});
+  return found == reports_.end() ? nullptr : &found->second;
 }
 
-void QueueCheck::judge_end(const Name& name) {
-  if (moved_.contains(name)) {
-    ++buried_;
+void QueueCheck::check_task_deletion(const Name& name) {
+  if (moved_to_dead_queue_.contains(name)) {
+    ++dead_lettered_;
     return;
   }
-  // Its user, or a worker with a transaction of its own.
+  // A user may delete a task, and a worker may complete it with an etcd transaction.
   if (command_.header.kind == keyspace::CommandKind::kDeleteRange) return;
   if (command_.header.kind == keyspace::CommandKind::kTxn) {
     ++done_by_transaction_;
     return;
   }
-  const Word* const by = word();
-  if (by != nullptr && by->kind == Word::Kind::kDone && by->name == name) {
+  const TaskReport* const by = current_report();
+  if (by != nullptr && by->kind == TaskReport::Kind::kDone && by->name == name) {
     ++done_;
   } else {
-    check_.violate(fmt::format("{} of {} is gone, and nobody has done it", name.second, name.first));
+    check_.violate(fmt::format("{} of {} was deleted without being completed", name.second, name.first));
   }
 }
 
-void QueueCheck::judge_release(const Name& name, const Owner& owner) {
-  const Word* const by = word();
+void QueueCheck::check_task_release(const Name& name, const Owner& owner) {
+  const TaskReport* const by = current_report();
   if (by != nullptr && by->name == name && by->token == owner.token) return;
   const auto task = tasks_.find(name);
   const bool is_over = task == tasks_.end() || task->second.created > owner.token;
@@ -182,43 +181,44 @@ size_t QueueCheck::held_by(LeaseId lease) const {
 void QueueCheck::note_request(int64_t session, const v1::SessionRequest& request) {
   const std::pair by{session, request.sequence()};
   if (request.has_done()) {
-    words_[by] = {.kind = Word::Kind::kDone,
-                  .name = {request.done().queue(), request.done().task()},
-                  .token = request.done().token()};
+    reports_[by] = {.kind = TaskReport::Kind::kDone,
+                    .name = {request.done().queue(), request.done().task()},
+                    .token = request.done().token()};
   } else if (request.has_failed()) {
-    words_[by] = {.kind = Word::Kind::kFailed,
-                  .name = {request.failed().queue(), request.failed().task()},
-                  .token = request.failed().token()};
+    reports_[by] = {.kind = TaskReport::Kind::kFailed,
+                    .name = {request.failed().queue(), request.failed().task()},
+                    .token = request.failed().token()};
   } else if (request.has_give_back()) {
-    words_[by] = {.kind = Word::Kind::kGivenBack,
-                  .name = {request.give_back().pool(), request.give_back().item()},
-                  .token = request.give_back().token()};
+    reports_[by] = {.kind = TaskReport::Kind::kGivenBack,
+                    .name = {request.give_back().pool(), request.give_back().item()},
+                    .token = request.give_back().token()};
   }
 }
 
-void QueueCheck::note_begins(const std::string& queue, const std::string& task, int64_t token, int64_t session,
-                             const Beliefs::Mind& owner) {
+void QueueCheck::note_work_started(const std::string& queue, const std::string& task, int64_t token, int64_t session,
+                                   const OwnershipBeliefs::ClientView& owner) {
   beliefs_.begin({queue, task}, token, session, owner);
-  if (options_.clocks_lie || !owner.is_safe() || decided_.contains(LeaseId(session))) return;
+  if (options_.unbounded_clock_drift || !owner.is_safe() || revoked_leases_.contains(LeaseId(session))) return;
   const auto known = tasks_.find({queue, task});
   if (known == tasks_.end()) return;
-  if (const auto rival = beliefs_.rival_of({queue, task}, token, decided_, known->second.created)) {
-    check_.violate(fmt::format("sessions {:x} and {:x} both count on {} of {}, with tokens {} and {}", session,
+  if (const auto rival =
+          beliefs_.find_conflicting_owner({queue, task}, token, revoked_leases_, known->second.created)) {
+    check_.violate(fmt::format("sessions {:x} and {:x} both rely on {} of {}, with tokens {} and {}", session,
                                rival->session, task, queue, token, rival->token));
   }
 }
 
-void QueueCheck::note_ends(const std::string& queue, const std::string& task, int64_t token) {
+void QueueCheck::note_work_stopped(const std::string& queue, const std::string& task, int64_t token) {
   beliefs_.end({queue, task}, token);
 }
 
-// ---- The end ----
+// ---- End-of-run checks ----
 
-std::string QueueCheck::why_unsettled() const {
+std::string QueueCheck::describe_pending_assignment() const {
   for (const auto& [lease, consumer] : consumers_) {
     if (held_by(lease) >= consumer.capacity) continue;
     for (const auto& [name, task] : tasks_) {
-      if (owners_.contains(name) || is_later(name, task)) continue;
+      if (owners_.contains(name) || is_delayed(name, task)) continue;
       if (std::ranges::count(consumer.queues, name.first) == 0) continue;
       return fmt::format("{} of {} waits, and session {:x} has room", name.second, name.first, lease.value());
     }
@@ -226,7 +226,8 @@ std::string QueueCheck::why_unsettled() const {
   for (const auto& [name, owner] : owners_) {
     const auto task = tasks_.find(name);
     if (task == tasks_.end() || task->second.created > owner.token) {
-      return fmt::format("{} of {} is {:x}'s, and is over", name.second, name.first, owner.lease.value());
+      return fmt::format("{} of {} is still assigned to {:x} after it ended", name.second, name.first,
+                         owner.lease.value());
     }
   }
   return {};

@@ -1,10 +1,9 @@
-// QueueCheck: what must hold of queues. It follows the tasks, who has them and the consumers in the one history: a task
-// that was put is there until it was done by who had it, was moved to its dead queue, or was deleted by its user; one
-// that was put again is done as it is now; a late word of an earlier worker changes nothing; the older of two tasks is
-// handed out first; and nobody has more than it takes. And it judges what workers believe: never two of one task,
-// unless a session was ended by decision. In the end no task waits while somebody has room for it.
-//
-// Queues are names that begin with "queue".
+// Checks task queues, whose names begin with "queue", against the committed history:
+// - A task exists until its owner completes it, it moves to the dead-letter queue, or a user deletes it.
+// - A task that is put again must be completed in its new version, and a late report from a previous owner is ignored.
+// - Older tasks are assigned first, and no consumer exceeds its capacity.
+// - Two workers never both believe they own a task, unless a session was revoked or killed.
+// - In the end no task waits while a consumer has spare capacity.
 #pragma once
 
 #include <cstdint>
@@ -17,82 +16,82 @@
 
 #include "conclave/v1/session.pb.h"
 #include "layers/queue_records.h"
-#include "sim/beliefs.h"
 #include "sim/node_check.h"
+#include "sim/ownership_beliefs.h"
 
 namespace conclave::sim {
 
 class QueueCheck final : public NodeCheck::Observer {
  public:
   struct Options {
-    bool clocks_lie = false;
+    bool unbounded_clock_drift = false;
   };
-  // `check` outlives the run, and is told to tell this.
+  // Registers itself as an observer of `check`, which must outlive the run.
   QueueCheck(NodeCheck& check, const Options& options) : check_(check), options_(options) { check.add_observer(*this); }
 
-  void on_command(const NodeCheck::Commanded& command) override;
+  void on_command(const NodeCheck::AppliedCommand& command) override;
   void on_event(int64_t revision, const NodeCheck::Event& event) override;
   void on_lease_ended(LeaseId lease, bool expired) override;
 
-  // ---- What workers do ----
+  // ---- Worker actions ----
   void note_request(int64_t session, const v1::SessionRequest& request);
-  // It works on the task from now on, and not any more. `owner` outlives that.
-  void note_begins(const std::string& queue, const std::string& task, int64_t token, int64_t session,
-                   const Beliefs::Mind& owner);
-  void note_ends(const std::string& queue, const std::string& task, int64_t token);
+  // These record that a worker starts and stops working on a task. `owner` must stay alive in between.
+  void note_work_started(const std::string& queue, const std::string& task, int64_t token, int64_t session,
+                         const OwnershipBeliefs::ClientView& owner);
+  void note_work_stopped(const std::string& queue, const std::string& task, int64_t token);
 
-  // A task that waits although a consumer has room for it; empty: there is none.
-  [[nodiscard]] std::string why_unsettled() const;
-  [[nodiscard]] uint64_t handed_out() const { return handed_out_; }
+  // Describes a task that waits although a consumer has spare capacity, or returns "".
+  [[nodiscard]] std::string describe_pending_assignment() const;
+  [[nodiscard]] uint64_t assigned() const { return assigned_; }
   [[nodiscard]] uint64_t done() const { return done_; }
   [[nodiscard]] uint64_t done_by_transaction() const { return done_by_transaction_; }
-  [[nodiscard]] uint64_t buried() const { return buried_; }
+  [[nodiscard]] uint64_t dead_lettered() const { return dead_lettered_; }
 
  private:
-  using Name = Beliefs::Name;
+  using Name = OwnershipBeliefs::Name;
   struct Task {
     int64_t created = 0;
     int64_t written = 0;
-    bool is_new = true;  // nobody had it yet, and it was due at once
+    bool is_new = true;  // the task has never been assigned or delayed
   };
   struct Owner {
     int64_t token = 0;
     LeaseId lease;
   };
-  // What a session says to have ended.
-  struct Word {
+  // A worker's report that it completed, failed or returned a task.
+  struct TaskReport {
     enum class Kind : uint8_t { kDone, kFailed, kGivenBack } kind = Kind::kDone;
     Name name;
     int64_t token = 0;
   };
   void on_owner(int64_t revision, const Name& name, const NodeCheck::Event& event);
-  void on_handed_out(const Name& name, const Owner& owner);
-  void settle();
-  void judge_end(const Name& name);
-  void judge_release(const Name& name, const Owner& owner);
-  [[nodiscard]] bool is_later(const Name& name, const Task& task) const;
-  [[nodiscard]] const Word* word() const;
+  void on_assigned(const Name& name, const Owner& owner);
+  void check_last_command();
+  void check_task_deletion(const Name& name);
+  void check_task_release(const Name& name, const Owner& owner);
+  [[nodiscard]] bool is_delayed(const Name& name, const Task& task) const;
+  [[nodiscard]] const TaskReport* current_report() const;
   [[nodiscard]] size_t held_by(LeaseId lease) const;
 
   NodeCheck& check_;
   const Options options_;
-  NodeCheck::Commanded command_;
+  NodeCheck::AppliedCommand command_;
   std::map<Name, Task> tasks_;
   std::map<Name, Owner> owners_;
   std::map<LeaseId, layers::ConsumerRecord> consumers_;
-  std::map<Name, Revision> later_;  // and of which task: the revision that made it, or zero
-  std::set<LeaseId> decided_;       // leases ended by decision
-  std::map<std::pair<int64_t, uint64_t>, Word> words_;
-  Beliefs beliefs_;
-  uint64_t handed_out_ = 0;
+  std::map<Name, Revision> delayed_tasks_;  // each delayed task's create revision, or zero
+  std::set<LeaseId> revoked_leases_;        // leases that were revoked or killed, as opposed to expired
+  std::map<std::pair<int64_t, uint64_t>, TaskReport> reports_;
+  OwnershipBeliefs beliefs_;
+  uint64_t assigned_ = 0;
   uint64_t done_ = 0;
   uint64_t done_by_transaction_ = 0;
-  uint64_t buried_ = 0;
+  uint64_t dead_lettered_ = 0;
 
-  // Of the newest command: what it ended.
+  // The tasks that the last command deleted or released, which are still to be checked.
   std::map<Name, Task> ended_;
   std::map<Name, Owner> released_;
-  std::set<Name> moved_;  // to the dead queue
+  std::set<Name> moved_to_dead_queue_;  // tasks moved to the dead-letter queue
 };
 
 }  // namespace conclave::sim

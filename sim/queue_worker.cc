@@ -11,29 +11,29 @@ namespace {
 
 using std::chrono::milliseconds;
 
-constexpr Duration kWorkMean = milliseconds(300);
-// This one fails whoever tries it.
-constexpr std::string_view kPoison = "t0";
+constexpr Duration kMeanWorkTime = milliseconds(300);
+// The task with this name always fails.
+constexpr std::string_view kPoisonTask = "t0";
 
 }  // namespace
 
 QueueWorker::~QueueWorker() {
-  // Its process has ended.
-  for (const auto& [queue, book] : books_) {
-    for (const auto& [name, item] : book.owned()) check_.note_ends(queue, name, item.token);
+  // The process has ended, so it stops working on all its tasks.
+  for (const auto& [queue, book] : tasks_by_queue_) {
+    for (const auto& [name, item] : book.owned()) check_.note_work_stopped(queue, name, item.token);
   }
 }
 
 bool QueueWorker::is_safe() const {
-  return owner_.its_core().is_safe(owner_.now());
+  return owner_.session_core().is_safe(owner_.now());
 }
 
 void QueueWorker::ask(v1::SessionRequest request, const std::string& queue) {
-  owner_.note_pool_operation(owner_.its_core().ask_queue(owner_.now(), std::move(request)),
+  owner_.note_pool_operation(owner_.session_core().ask_queue(owner_.now(), std::move(request)),
                              client::worker_name(queue, "w"));
 }
 
-void QueueWorker::act(uint64_t queues, uint64_t tasks) {
+void QueueWorker::do_random_action(uint64_t queues, uint64_t tasks) {
   if (random_.chance(1, 3)) {
     consume(queues);
     return;
@@ -42,7 +42,7 @@ void QueueWorker::act(uint64_t queues, uint64_t tasks) {
   v1::Enqueue& enqueue = *request.mutable_enqueue();
   enqueue.set_queue(fmt::format("queue{}", random_.below(queues)));
   enqueue.set_task(fmt::format("t{}", random_.below(tasks)));
-  enqueue.set_payload(NodeCheck::kWrittenAgain + cluster_.next_value());
+  enqueue.set_payload(NodeCheck::kRepeatableValuePrefix + cluster_.next_value());
   if (random_.chance(1, 3)) enqueue.set_delay_ms(random_.below(3000));
   ask(request, enqueue.queue());
 }
@@ -58,38 +58,39 @@ void QueueWorker::consume(uint64_t queues) {
   ask(request, consume.queues(0));
 }
 
-void QueueWorker::take(const client::SessionEvent& event) {
+void QueueWorker::handle_event(const client::SessionEvent& event) {
   if (const auto* told = std::get_if<client::ItemsTold>(&event)) {
     if (told->items.pool().starts_with("queue"))
-      follow(told->items.pool(), books_[told->items.pool()].take(told->items));
+      apply_item_changes(told->items.pool(), tasks_by_queue_[told->items.pool()].take(told->items));
   } else if (const auto* state = std::get_if<client::StateChanged>(&event)) {
     const bool is_over =
         state->state == client::SessionState::kExpired || state->state == client::SessionState::kClosed;
     if (!is_over) return;
-    for (auto& [queue, book] : books_) follow(queue, book.lose_all());
+    for (auto& [queue, book] : tasks_by_queue_) apply_item_changes(queue, book.lose_all());
   } else if (const auto* ended = std::get_if<client::OperationEnded>(&event)) {
-    const auto found = ending_.find(ended->operation);
-    if (found == ending_.end()) return;
-    books_[found->second.queue].end_return(found->second.item.name, found->second.item.token);
-    ending_.erase(found);
+    const auto found = pending_reports_.find(ended->operation);
+    if (found == pending_reports_.end()) return;
+    tasks_by_queue_[found->second.queue].end_return(found->second.item.name, found->second.item.token);
+    pending_reports_.erase(found);
   }
 }
 
-void QueueWorker::follow(const std::string& queue, const std::vector<client::ItemBook::Change>& changes) {
+void QueueWorker::apply_item_changes(const std::string& queue, const std::vector<client::ItemBook::Change>& changes) {
   for (const auto& [kind, item] : changes) {
     if (kind == client::ItemBook::Change::Kind::kLost) {
-      check_.note_ends(queue, item.name, item.token);
+      check_.note_work_stopped(queue, item.name, item.token);
       continue;
     }
-    check_.note_begins(queue, item.name, item.token, owner_.its_core().id(), *this);
-    // Some workers hang, and keep what they have.
-    if (!is_willing_ && random_.chance(1, 20)) continue;
-    owner_.plan(random_.exponential(kWorkMean), [this, task = Task{.queue = queue, .item = item}] { end(task); });
+    check_.note_work_started(queue, item.name, item.token, owner_.session_core().id(), *this);
+    // Occasionally simulate a hung worker that never finishes the task.
+    if (!is_cooperative_ && random_.chance(1, 20)) continue;
+    owner_.schedule(random_.exponential(kMeanWorkTime),
+                    [this, task = Task{.queue = queue, .item = item}] { end(task); });
   }
 }
 
 void QueueWorker::end(const Task& task) {
-  client::ItemBook& book = books_[task.queue];
+  client::ItemBook& book = tasks_by_queue_[task.queue];
   if (book.token_of(task.item.name) != task.item.token) return;
   if (random_.chance(1, 6)) {
     end_by_transaction(task);
@@ -101,13 +102,13 @@ void QueueWorker::end(const Task& task) {
     request.mutable_give_back()->set_pool(task.queue);
     request.mutable_give_back()->set_item(task.item.name);
     request.mutable_give_back()->set_token(task.item.token);
-  } else if (draw < 4 || (task.item.name == kPoison && !is_willing_)) {
+  } else if (draw < 4 || (task.item.name == kPoisonTask && !is_cooperative_)) {
     v1::Failed& failed = *request.mutable_failed();
     failed.set_queue(task.queue);
     failed.set_task(task.item.name);
     failed.set_token(task.item.token);
     failed.set_error("simulated");
-    // After some failures by itself only in more time than a run has.
+    // After several failures the default backoff would outlast the run, so request a short one.
     if (task.item.attempts > 3 || random_.coin()) failed.set_retry_after_ms(random_.below(300));
   } else {
     request.mutable_done()->set_queue(task.queue);
@@ -115,13 +116,13 @@ void QueueWorker::end(const Task& task) {
     request.mutable_done()->set_token(task.item.token);
   }
   book.begin_return(task.item.name, task.item.token);
-  check_.note_ends(task.queue, task.item.name, task.item.token);
-  const uint64_t operation = owner_.its_core().ask_queue(owner_.now(), std::move(request));
-  ending_[operation] = task;
+  check_.note_work_stopped(task.queue, task.item.name, task.item.token);
+  const uint64_t operation = owner_.session_core().ask_queue(owner_.now(), std::move(request));
+  pending_reports_[operation] = task;
   owner_.note_pool_operation(operation, client::worker_name(task.queue, "w"));
 }
 
-// As a client of etcd does, with what came of it. Whether it was done it learns from its session: that loses the task.
+// Completes a task with a plain etcd transaction. The worker learns of success when its session loses the task.
 void QueueWorker::end_by_transaction(const Task& task) {
   etcdserverpb::TxnRequest request;
   const std::string key = layers::item_key(task.queue, task.item.name);
@@ -137,20 +138,21 @@ void QueueWorker::end_by_transaction(const Task& task) {
   request.add_success()->mutable_request_delete_range()->set_key(key);
   etcdserverpb::PutRequest& result = *request.add_success()->mutable_request_put();
   result.set_key("result/" + task.item.name);
-  result.set_value(NodeCheck::kWrittenAgain + cluster_.next_value());
+  result.set_value(NodeCheck::kRepeatableValuePrefix + cluster_.next_value());
   cluster_.call(cluster_.pick_server(), [body = request.SerializeAsString()](NodeServer& server) {
-    server.command({.kind = keyspace::CommandKind::kTxn}, body, [](const NodeAnswer&) {});
+    server.command({.kind = keyspace::CommandKind::kTxn}, body, [](const NodeResponse&) {});
   });
-  // Asked again, in its session, if it was not.
-  owner_.plan(Duration(std::chrono::seconds(2)), [this, task] { end(task); });
+  // Try again later in case the transaction failed.
+  owner_.schedule(Duration(std::chrono::seconds(2)), [this, task] { end(task); });
 }
 
-void QueueWorker::begin_liveness() {
-  is_willing_ = true;
-  for (const auto& [queue, book] : books_) {
+void QueueWorker::begin_liveness_phase() {
+  is_cooperative_ = true;
+  for (const auto& [queue, book] : tasks_by_queue_) {
     const std::map<std::string, client::PoolItem> owned = book.owned();
     for (const auto& [name, item] : owned) {
-      owner_.plan(random_.exponential(kWorkMean), [this, task = Task{.queue = queue, .item = item}] { end(task); });
+      owner_.schedule(random_.exponential(kMeanWorkTime),
+                      [this, task = Task{.queue = queue, .item = item}] { end(task); });
     }
   }
 }

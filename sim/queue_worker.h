@@ -1,6 +1,5 @@
-// QueueWorker: what the owner of a simulated session does with queues: takes tasks from some, more or fewer at a time,
-// works on each, and ends it: as done, by its session or by a transaction of an etcd client; as failed; gives it back;
-// or says nothing more. What it believes goes to QueueCheck.
+// A simulated queue consumer with a varying capacity. It completes each task (through its session or an etcd
+// transaction), fails it, returns it, or hangs. It reports to QueueCheck.
 #pragma once
 
 #include <map>
@@ -17,7 +16,7 @@ namespace conclave::sim {
 
 class NodeCluster;
 
-class QueueWorker final : public Beliefs::Mind {
+class QueueWorker final : public OwnershipBeliefs::ClientView {
  public:
   QueueWorker(NodeCluster& cluster, QueueCheck& check, PoolWorker::Owner& owner, Random random)
       : cluster_(cluster), check_(check), owner_(owner), random_(random) {}
@@ -25,13 +24,13 @@ class QueueWorker final : public Beliefs::Mind {
   QueueWorker& operator=(const QueueWorker&) = delete;
   ~QueueWorker() override;
 
-  // --- Beliefs::Mind
+  // --- OwnershipBeliefs::ClientView
   [[nodiscard]] bool is_safe() const override;
 
-  void act(uint64_t queues, uint64_t tasks);
-  void take(const client::SessionEvent& event);
-  // Whatever it has it ends from now on.
-  void begin_liveness();
+  void do_random_action(uint64_t queues, uint64_t tasks);
+  void handle_event(const client::SessionEvent& event);
+  // Makes the worker finish all its tasks from now on.
+  void begin_liveness_phase();
 
  private:
   struct Task {
@@ -40,7 +39,7 @@ class QueueWorker final : public Beliefs::Mind {
   };
   void ask(v1::SessionRequest request, const std::string& queue);
   void consume(uint64_t queues);
-  void follow(const std::string& queue, const std::vector<client::ItemBook::Change>& changes);
+  void apply_item_changes(const std::string& queue, const std::vector<client::ItemBook::Change>& changes);
   void end(const Task& task);
   void end_by_transaction(const Task& task);
 
@@ -48,9 +47,9 @@ class QueueWorker final : public Beliefs::Mind {
   QueueCheck& check_;
   PoolWorker::Owner& owner_;
   Random random_;
-  bool is_willing_ = false;
-  std::map<std::string, client::ItemBook> books_;  // by queue
-  std::map<uint64_t, Task> ending_;                // by operation
+  bool is_cooperative_ = false;
+  std::map<std::string, client::ItemBook> tasks_by_queue_;  // keyed by queue name
+  std::map<uint64_t, Task> pending_reports_;  // tasks whose result is being reported, keyed by operation id
 };
 
 }  // namespace conclave::sim

@@ -25,7 +25,7 @@ bool is_behind(const Recovered& recovered, const LogDirectory& durable) {
 
 }  // namespace
 
-void RaftCheck::note_new(NodeId id, const LogDirectory& directory) {
+void RaftCheck::note_new_server(NodeId id, const LogDirectory& directory) {
   Server& server = servers_[id];
   server.known = true;
   server.durable = directory;
@@ -52,24 +52,24 @@ void RaftCheck::note_boot(NodeId id, Boot boot) {
   server.was_leader = false;
 }
 
-void RaftCheck::note_recovered(NodeId id, const Recovered& recovered, bool struck) {
+void RaftCheck::note_recovered(NodeId id, const Recovered& recovered, bool damaged) {
   Server& server = servers_[id];
-  server.struck = server.struck || struck;
+  server.damaged = server.damaged || damaged;
   server.lost = false;
   if (recovered.certainty != Certainty::kCertain) {
-    if (server.durable.vote.incarnation.value() != 0 && !struck) {
-      violate(fmt::format("server {}: its log reports {} of a sound disk", id, to_string(recovered.certainty)));
+    if (server.durable.vote.incarnation.value() != 0 && !damaged) {
+      violate(fmt::format("server {}: its log reports {} of an undamaged disk", id, to_string(recovered.certainty)));
     }
   } else {
     const bool in_flight = server.has_written && !is_behind(recovered, server.written);
     const bool behind = !in_flight && is_behind(recovered, server.durable);
-    if (behind && !struck) {
-      violate(
-          fmt::format("server {}: its log reports term {} vote {} last ({},{}) of a sound disk that held term {} vote "
-                      "{} last ({},{})",
-                      id, recovered.vote.term, recovered.vote.candidate, recovered.last.term, recovered.last.index,
-                      server.durable.vote.term, server.durable.vote.candidate, server.durable.last.term,
-                      server.durable.last.index));
+    if (behind && !damaged) {
+      violate(fmt::format(
+          "server {}: its log reports term {} vote {} last ({},{}) of an undamaged disk that held term {} vote "
+          "{} last ({},{})",
+          id, recovered.vote.term, recovered.vote.candidate, recovered.last.term, recovered.last.index,
+          server.durable.vote.term, server.durable.vote.candidate, server.durable.last.term,
+          server.durable.last.index));
     }
     if (behind) {
       REACHED(sim_raft_silent_loss);
@@ -77,14 +77,14 @@ void RaftCheck::note_recovered(NodeId id, const Recovered& recovered, bool struc
       server.lost = true;
       server.lost_identity = recovered.vote.incarnation;
     }
-    if (!struck && std::ranges::any_of(recovered.entries, [&](const Entry& entry) {
+    if (!damaged && std::ranges::any_of(recovered.entries, [&](const Entry& entry) {
           return entry.type == EntryType::kHole && entry.index > recovered.snapshot.last.index;
         })) {
-      // A hole found earlier and not yet filled is no news: but a sound disk has none.
-      violate(fmt::format("server {}: its log reports a hole on a sound disk", id));
+      // Holes are expected on a damaged disk, but an undamaged disk must have none.
+      violate(fmt::format("server {}: its log reports a hole on an undamaged disk", id));
     }
   }
-  // From now on this is what is there.
+  // The recovered state is the new baseline.
   server.has_written = false;
   server.durable = {.vote = recovered.vote, .snapshot = recovered.snapshot, .last = recovered.last};
   for (const Entry& entry : recovered.entries) {
@@ -92,7 +92,7 @@ void RaftCheck::note_recovered(NodeId id, const Recovered& recovered, bool struc
     if (server.durable.runs.empty() || server.durable.runs.back().term != entry.term) {
       server.durable.runs.push_back({.first = entry.index, .term = entry.term});
     }
-    // Log matching holds of what is read back, too: a record of another entry in its place would be seen here.
+    // Check log matching on recovered entries too, which would expose a misplaced record.
     if (entry.type != EntryType::kHole) check_entry(id, entry, Term());
   }
 }
@@ -101,13 +101,13 @@ void RaftCheck::check_entry(NodeId id, const Entry& entry, Term before) {
   const size_t at = entry.index.value() - 1;
   if (entries_.size() <= at) entries_.resize(at + 1);
   const uint64_t hash = hash_of(entry);
-  for (Known& known : entries_[at]) {
+  for (SeenEntry& known : entries_[at]) {
     if (known.term != entry.term) continue;
     if (known.hash != hash) {
       violate(fmt::format("server {}: another entry ({},{}) than elsewhere", id, entry.term, entry.index));
     }
     if (before.value() != 0 && known.before.value() != 0 && known.before != before) {
-      violate(fmt::format("server {}: ({},{}) stands behind an entry of term {}, elsewhere of term {}", id, entry.term,
+      violate(fmt::format("server {}: ({},{}) follows an entry of term {}, elsewhere of term {}", id, entry.term,
                           entry.index, before, known.before));
     }
     if (known.before.value() == 0) known.before = before;
@@ -126,7 +126,7 @@ void RaftCheck::note_step(const raft::Raft& raft, const raft::Output& output) {
       for (size_t i = 0; i < slices->size(); ++i) {
         const Entry& entry = (*slices)[i];
         const LogIndex before = entry.index.prev();
-        // Behind a gap nothing is proven yet.
+        // The previous entry's term is unconfirmed if the log has a gap before it.
         const bool known = before >= log.start().index && before <= log.contiguous_last();
         check_entry(id, entry, known && before.value() > 0 ? log.term_at(before) : Term());
       }
@@ -134,7 +134,7 @@ void RaftCheck::note_step(const raft::Raft& raft, const raft::Output& output) {
   }
   if (server.lost && status.proven && status.incarnation == server.lost_identity && silent_loss_.empty()) {
     REACHED(sim_raft_silent_loss_believed);
-    silent_loss_ = fmt::format("server {} lost what it had acknowledged and no quorum told it", id);
+    silent_loss_ = fmt::format("server {} lost what it had acknowledged and no quorum detected the loss", id);
   }
   if (status.incarnation != server.lost_identity) server.lost = false;
   for (const raft::Outgoing& outgoing : output.messages) {
@@ -180,9 +180,9 @@ void RaftCheck::check_leader(const raft::Raft& raft, Term term) {
   if (!first && known->second != id) {
     violate(fmt::format("two leaders of term {}: {} and {}", term, known->second, id));
   }
-  // The last entry committed in an earlier term is there, and with it (log matching) all before.
-  size_t last = committed_in_.size();
-  while (last > 0 && committed_in_[last - 1] >= term) --last;
+  // The leader must have the last entry committed in an earlier term. Log matching then implies all earlier ones.
+  size_t last = commit_terms_.size();
+  while (last > 0 && commit_terms_[last - 1] >= term) --last;
   if (last == 0) return;
   const Entry& entry = committed_[last - 1];
   const raft::Log& log = raft.log();
@@ -216,13 +216,13 @@ void RaftCheck::check_commit(const raft::Raft& raft, Server& server) {
       continue;
     }
     committed_.push_back(entry);
-    committed_in_.push_back(status.term);
+    commit_terms_.push_back(status.term);
     fresh = true;
   }
   if (fresh) check_quorum_durable(server.membership, id, LogIndex(committed_.size()));
 }
 
-// Asked at the moment the leader counts: each voter that was not struck holds the entry, or those who do are a quorum.
+// Checks at commit time that the entry is durable on a quorum. Voters with damaged disks are excused.
 void RaftCheck::check_quorum_durable(const Membership& membership, NodeId leader, LogIndex index) {
   const Term term = committed_[index.value() - 1].term;
   for (const bool before : {false, true}) {
@@ -236,7 +236,7 @@ void RaftCheck::check_quorum_durable(const Membership& membership, NodeId leader
       if (it == servers_.end()) continue;
       const LogDirectory& durable = it->second.durable;
       const bool holds = durable.last.index >= index && (durable.term_at(index) == term || index < durable.first);
-      hold += holds || it->second.struck ? 1 : 0;
+      hold += holds || it->second.damaged ? 1 : 0;
     }
     if (hold <= voters / 2) {
       violate(fmt::format("leader {} commits {}, which {} of {} voters have durable", leader, index, hold, voters));

@@ -1,9 +1,8 @@
-// RaftCheck: what must hold between servers, looked at after each step of any of them: one leader a term, log matching,
-// leader completeness, what is committed is durable on a quorum of the identities in force, one state at one index, one
-// vote a term and identity, and a restarted server that knows what it had made durable.
+// Checks Raft's invariants across servers after every step: one leader per term, log matching, leader completeness,
+// committed entries durable on a quorum, equal state at equal indexes, one vote per term and identity, and recovery of
+// everything durable.
 //
-// It is told what happens and only compares; it decides nothing. What a fault provably destroyed is excused where the
-// caller says that this machine's disk was struck.
+// Data loss is tolerated only on a server whose disk the caller reports as damaged.
 #pragma once
 
 #include <map>
@@ -18,44 +17,42 @@ namespace conclave::sim {
 
 class RaftCheck {
  public:
-  // The first violation, or empty. Later ones are consequences.
+  // Returns the first violation, or "". Later violations are ignored, since they usually follow from the first.
   [[nodiscard]] const std::string& violation() const { return violation_; }
   void violate(std::string what) {
-    // After a loss that nobody can see anything may be found wrong.
+    // After undetectable data loss, no invariant can be expected to hold.
     if (violation_.empty() && silent_loss_.empty()) violation_ = std::move(what);
   }
 
-  // --- One server, by its id, which names one voter's disk for good.
-  // A new server with this content of its disk.
-  void note_new(NodeId id, const LogDirectory& directory);
-  // A batch is written; the next note_durable makes it durable.
+  // Registers a new server with its initial log. An id is never reused for another disk.
+  void note_new_server(NodeId id, const LogDirectory& directory);
+  // Records a written batch. It counts as durable after the next note_durable().
   void note_written(NodeId id, const LogDirectory& directory);
   void note_durable(NodeId id);
-  // It starts again with what its log reports. `struck`: a fault that may destroy durable data has struck its disk.
-  void note_recovered(NodeId id, const Recovered& recovered, bool struck);
+  // Checks the state that a restarted server recovered. `damaged` says whether its disk may have lost durable data.
+  void note_recovered(NodeId id, const Recovered& recovered, bool damaged);
   void note_boot(NodeId id, Boot boot);
-  // After each step, with the core as it is then.
+  // Call this after every step of a Raft instance.
   void note_step(const raft::Raft& raft, const raft::Output& output);
-  // A message leaves: what it says of a vote is durable.
+  // Checks the vote in an outgoing message, which must be durable by now.
   void note_sent(const raft::Message& message);
   // An entry was applied, or a snapshot loaded.
   void note_state(NodeId id, LogIndex index, uint64_t digest);
-  void note_struck(NodeId id) { servers_[id].struck = true; }
+  void note_disk_damaged(NodeId id) { servers_[id].damaged = true; }
 
-  // --- What is known.
-  // Entry i is at [i - 1].
+  // Returns the committed log. The entry with index i is at position i - 1.
   [[nodiscard]] const std::vector<Entry>& committed() const { return committed_; }
   [[nodiscard]] uint64_t leaders_elected() const { return leaders_.size(); }
-  // A server that lost, without a trace on its disk, something it had acknowledged, and acts under its old identity
-  // with the consent of a quorum. What follows from it is no fault of consensus.
+  // Returns whether a server lost acknowledged data undetectably and a quorum accepted it under its old identity. Raft
+  // cannot guarantee safety after that.
   [[nodiscard]] bool has_silent_loss() const { return !silent_loss_.empty(); }
   [[nodiscard]] const std::string& silent_loss() const { return silent_loss_; }
   [[nodiscard]] uint64_t losses_found() const { return losses_found_; }
 
  private:
-  struct Known {
+  struct SeenEntry {
     Term term;
-    Term before;  // of the entry before; zero if it was not known
+    Term before;  // the term of the previous entry, or zero if unknown
     uint64_t hash = 0;
   };
   struct Server {
@@ -63,14 +60,14 @@ class RaftCheck {
     LogDirectory durable;
     bool has_written = false;
     LogDirectory written;
-    bool struck = false;
-    bool lost = false;  // recovered less than it had, under a certain identity
+    bool damaged = false;
+    bool lost = false;  // recovery lost durable data without noticing
     Incarnation lost_identity;
     Boot boot;
     LogIndex commit_checked;
     bool was_leader = false;
     Term term;
-    Membership membership;  // before the step: what it counts by
+    Membership membership;  // the membership before the step, which determines the step's quorums
   };
 
   void check_entry(NodeId id, const Entry& entry, Term before);
@@ -85,9 +82,9 @@ class RaftCheck {
   std::map<Term, NodeId> leaders_;
   std::map<std::tuple<Term, NodeId, Incarnation>, NodeId> votes_;
   std::vector<Entry> committed_;
-  std::vector<Term> committed_in_;                  // the term in which it was first known as committed
-  std::vector<std::vector<Known>> entries_;         // by index - 1
-  std::vector<std::pair<bool, uint64_t>> digests_;  // by index
+  std::vector<Term> commit_terms_;                  // the term in which each entry was first seen committed
+  std::vector<std::vector<SeenEntry>> entries_;     // every entry seen at each log index, stored at index - 1
+  std::vector<std::pair<bool, uint64_t>> digests_;  // (is known, state digest) for each log index
 };
 
 }  // namespace conclave::sim

@@ -1,4 +1,4 @@
-// The checkers find what they are there for: each is shown something wrong, and something right beside it.
+// Tests the Raft checkers with violating and valid histories.
 #include "sim/raft_check.h"
 
 #include <gtest/gtest.h>
@@ -11,8 +11,8 @@ namespace {
 
 // --- Histories.
 
-Command put(uint32_t client, uint64_t sequence, uint8_t place, uint64_t value) {
-  return {.client = client, .sequence = sequence, .place = place, .value = value};
+Command put(uint32_t client, uint64_t sequence, uint8_t register_index, uint64_t value) {
+  return {.client = client, .sequence = sequence, .register_index = register_index, .value = value};
 }
 Entry entry_of(uint64_t index, const Command& command) {
   return {.index = LogIndex(index),
@@ -41,25 +41,27 @@ class HistoryTest : public testing::Test {
                            .index = LogIndex(index),
                            .result = {.effective = true, .success = true, .before = before}});
   }
-  void read(uint32_t client, uint64_t sequence, uint8_t place, uint64_t index, uint64_t value, int64_t called,
+  void read(uint32_t client, uint64_t sequence, uint8_t register_index, uint64_t index, uint64_t value, int64_t called,
             int64_t returned) {
     operations_.push_back({.is_read = true,
-                           .command = {.client = client, .sequence = sequence, .place = place},
+                           .command = {.client = client, .sequence = sequence, .register_index = register_index},
                            .called = at(called),
                            .returned = at(returned),
                            .outcome = Outcome::kDone,
                            .index = LogIndex(index),
                            .value = value});
   }
-  std::string verdict(const HistoryOptions& options = {}) { return judge(operations_, committed_, options); }
+  std::string verdict(const HistoryOptions& options = {}) {
+    return check_linearizability(operations_, committed_, options);
+  }
   std::vector<Operation> operations_;
   std::vector<Entry> committed_;
 };
 
-TEST_F(HistoryTest, ARightOneIsRight) {
+TEST_F(HistoryTest, AcceptsAValidHistory) {
   EXPECT_EQ(verdict(), "");
 }
-TEST_F(HistoryTest, AWrongValueIsFound) {
+TEST_F(HistoryTest, DetectsAWrongValue) {
   operations_[2].value = 10;
   EXPECT_NE(verdict(), "");
 }
@@ -69,24 +71,24 @@ TEST_F(HistoryTest, AStaleReadIsFoundAndExcusedOnlyWhereClocksMayLie) {
   EXPECT_NE(verdict().find("had returned before it was called"), std::string::npos) << verdict();
   EXPECT_EQ(verdict({.real_time_reads = false}), "");
 }
-TEST_F(HistoryTest, AReadOfTheFutureIsFound) {
+TEST_F(HistoryTest, DetectsAReadOfTheFuture) {
   operations_[2].index = LogIndex(9);
   EXPECT_NE(verdict(), "");
 }
-TEST_F(HistoryTest, AWriteBeforeOneThatHadReturnedIsFound) {
+TEST_F(HistoryTest, DetectsAWriteBeforeOneThatHadReturned) {
   operations_[3].called = at(0);
   operations_[3].returned = at(1);  // index 3, returned before index 2 was called
   EXPECT_NE(verdict().find("had returned before it was called"), std::string::npos) << verdict();
 }
-TEST_F(HistoryTest, AWriteAtAnothersIndexIsFound) {
+TEST_F(HistoryTest, DetectsAWriteAtAnothersIndex) {
   operations_[3].index = LogIndex(2);
   EXPECT_NE(verdict(), "");
 }
-TEST_F(HistoryTest, AWrongResultIsFound) {
+TEST_F(HistoryTest, DetectsAWrongResult) {
   operations_[1].result.before = 11;
   EXPECT_NE(verdict(), "");
 }
-TEST_F(HistoryTest, ALostWriteIsFound) {
+TEST_F(HistoryTest, DetectsALostWrite) {
   committed_.pop_back();
   EXPECT_NE(verdict(), "");
 }
@@ -94,9 +96,9 @@ TEST_F(HistoryTest, ARefusedWriteThatTookEffectIsFoundAndAnUnknownOneMay) {
   operations_[1].outcome = Outcome::kUnknown;
   EXPECT_EQ(verdict(), "");
   operations_[1].outcome = Outcome::kRefused;
-  EXPECT_NE(verdict().find("refused for good"), std::string::npos);
+  EXPECT_NE(verdict().find("definitely rejected"), std::string::npos);
 }
-TEST_F(HistoryTest, ACommandThatChangedOnItsWayIsFound) {
+TEST_F(HistoryTest, DetectsACommandThatChangedOnItsWay) {
   operations_[1].outcome = Outcome::kUnknown;
   operations_[1].command.value = 21;
   EXPECT_NE(verdict(), "");
@@ -108,12 +110,12 @@ TEST_F(HistoryTest, ACopyInTheLogHasNoEffect) {
   operations_.back().value = 10;
   EXPECT_NE(verdict(), "");
 }
-TEST_F(HistoryTest, AnOperationCalledTwiceIsFound) {
+TEST_F(HistoryTest, DetectsAnOperationCalledTwice) {
   operations_.push_back(operations_[0]);
   EXPECT_NE(verdict().find("called twice"), std::string::npos);
 }
 
-// --- Between servers.
+// --- Invariants across servers
 
 class ServersTest : public testing::Test {
  protected:
@@ -146,17 +148,17 @@ class ServersTest : public testing::Test {
   RaftCheck check_;
 };
 
-TEST_F(ServersTest, TwoVotesOfOneIdentityInOneTermAreFound) {
+TEST_F(ServersTest, DetectsTwoVotesOfOneIdentityInOneTerm) {
   check_.note_sent(vote(1, 2, 5));
   check_.note_sent(vote(1, 2, 5));
   check_.note_sent(vote(1, 3, 6));
-  check_.note_sent(vote(1, 3, 5, 4));  // another identity
+  check_.note_sent(vote(1, 3, 5, 4));  // a new incarnation may vote again
   EXPECT_EQ(check_.violation(), "");
   check_.note_sent(vote(1, 3, 5));
   EXPECT_NE(check_.violation().find("voted for 2 and for 3"), std::string::npos);
 }
 
-TEST_F(ServersTest, ABootThatRepeatsIsFound) {
+TEST_F(ServersTest, DetectsABootThatRepeats) {
   check_.note_boot(NodeId(1), Boot(1));
   check_.note_boot(NodeId(1), Boot(2));
   EXPECT_EQ(check_.violation(), "");
@@ -164,38 +166,38 @@ TEST_F(ServersTest, ABootThatRepeatsIsFound) {
   EXPECT_NE(check_.violation(), "");
 }
 
-TEST_F(ServersTest, ASoundDiskThatForgetsIsFound) {
-  check_.note_new(NodeId(1), directory(1, 1));
+TEST_F(ServersTest, DetectsASoundDiskThatForgets) {
+  check_.note_new_server(NodeId(1), directory(1, 1));
   check_.note_written(NodeId(1), directory(2, 5));
-  check_.note_recovered(NodeId(1), recovered(2, 5), false);  // what was under way may be there
+  check_.note_recovered(NodeId(1), recovered(2, 5), false);  // a write in flight may have survived
   EXPECT_EQ(check_.violation(), "");
   check_.note_recovered(NodeId(1), recovered(2, 4), false);
-  EXPECT_NE(check_.violation().find("of a sound disk"), std::string::npos);
+  EXPECT_NE(check_.violation().find("of an undamaged disk"), std::string::npos);
 }
 
-TEST_F(ServersTest, ASoundDiskThatForgetsItsTermIsFound) {
-  check_.note_new(NodeId(1), directory(3, 5));
+TEST_F(ServersTest, DetectsASoundDiskThatForgetsItsTerm) {
+  check_.note_new_server(NodeId(1), directory(3, 5));
   Recovered back = recovered(3, 5);
   back.vote.term = Term(2);
   check_.note_recovered(NodeId(1), back, false);
   EXPECT_NE(check_.violation(), "");
 }
 
-TEST_F(ServersTest, AHoleOrUncertaintyOfASoundDiskIsFoundAndOfAStruckOneIsNot) {
-  for (const bool struck : {true, false}) {
-    check_.note_new(NodeId(1), directory(2, 5));
-    check_.note_recovered(NodeId(1), recovered(2, 5, Certainty::kLastUncertain), struck);
+TEST_F(ServersTest, OnlyDamagedDisksMayHaveHolesOrUncertainty) {
+  for (const bool damaged : {true, false}) {
+    check_.note_new_server(NodeId(1), directory(2, 5));
+    check_.note_recovered(NodeId(1), recovered(2, 5, Certainty::kLastUncertain), damaged);
     Recovered holed = recovered(2, 5);
     holed.entries[2].type = EntryType::kHole;
-    check_.note_new(NodeId(2), directory(2, 5));
-    check_.note_recovered(NodeId(2), holed, struck);
-    EXPECT_EQ(check_.violation().empty(), struck);
+    check_.note_new_server(NodeId(2), directory(2, 5));
+    check_.note_recovered(NodeId(2), holed, damaged);
+    EXPECT_EQ(check_.violation().empty(), damaged);
   }
 }
 
-TEST_F(ServersTest, TwoEntriesOfOnePlaceAndTermAreFound) {
-  check_.note_new(NodeId(1), directory(2, 1));
-  check_.note_new(NodeId(2), directory(2, 1));
+TEST_F(ServersTest, DetectsTwoEntriesOfOnePlaceAndTerm) {
+  check_.note_new_server(NodeId(1), directory(2, 1));
+  check_.note_new_server(NodeId(2), directory(2, 1));
   check_.note_recovered(NodeId(1), recovered(2, 1), false);
   Recovered other = recovered(2, 1);
   other.entries[0].payload = SharedBytes::copy_of("x");
@@ -203,7 +205,7 @@ TEST_F(ServersTest, TwoEntriesOfOnePlaceAndTermAreFound) {
   EXPECT_NE(check_.violation().find("another entry"), std::string::npos);
 }
 
-TEST_F(ServersTest, TwoStatesAtOneIndexAreFound) {
+TEST_F(ServersTest, DetectsTwoStatesAtOneIndex) {
   check_.note_state(NodeId(1), LogIndex(3), 77);
   check_.note_state(NodeId(2), LogIndex(3), 77);
   EXPECT_EQ(check_.violation(), "");
@@ -211,7 +213,7 @@ TEST_F(ServersTest, TwoStatesAtOneIndexAreFound) {
   EXPECT_NE(check_.violation(), "");
 }
 
-// Real cores, and a check that is told too little or too much of them.
+// Runs real Raft instances but misreports their state to the checker, to provoke violations.
 class CoresTest : public ServersTest {
  protected:
   std::unique_ptr<raft::Raft> start(uint64_t id, const std::vector<NodeId>& voters, Recovered from) {
@@ -226,7 +228,7 @@ class CoresTest : public ServersTest {
     core.step(now_, input, output_);
     check_.note_step(core, output_);
   }
-  // A cluster of one: leads as soon as its vote is durable.
+  // Elects the only member of a cluster, which leads as soon as its vote is durable.
   void elect_alone(raft::Raft& core, bool durable) {
     now_ += std::chrono::seconds(5);
     step(core, raft::Tick{});
@@ -248,10 +250,10 @@ class CoresTest : public ServersTest {
   raft::Output output_;
 };
 
-TEST_F(CoresTest, WhatIsCommittedWithoutAQuorumHavingItIsFound) {
+TEST_F(CoresTest, DetectsCommitWithoutDurableQuorum) {
   for (const bool durable : {true, false}) {
     check_ = RaftCheck();
-    check_.note_new(NodeId(1), directory(0, 0));
+    check_.note_new_server(NodeId(1), directory(0, 0));
     auto core = start(1, {NodeId(1)}, recovered(0, 0));
     elect_alone(*core, durable);
     ASSERT_EQ(core->status().role, raft::Role::kLeader);
@@ -264,9 +266,9 @@ TEST_F(CoresTest, WhatIsCommittedWithoutAQuorumHavingItIsFound) {
   }
 }
 
-TEST_F(CoresTest, TwoLeadersOfOneTermAreFound) {
-  check_.note_new(NodeId(1), directory(0, 0));
-  check_.note_new(NodeId(2), directory(0, 0));
+TEST_F(CoresTest, DetectsTwoLeadersOfOneTerm) {
+  check_.note_new_server(NodeId(1), directory(0, 0));
+  check_.note_new_server(NodeId(2), directory(0, 0));
   auto one = start(1, {NodeId(1)}, recovered(0, 0));
   auto two = start(2, {NodeId(2)}, recovered(0, 0));
   elect_alone(*one, true);
@@ -275,9 +277,9 @@ TEST_F(CoresTest, TwoLeadersOfOneTermAreFound) {
   EXPECT_NE(check_.violation().find("two leaders of term 1"), std::string::npos) << check_.violation();
 }
 
-TEST_F(CoresTest, ALeaderWithoutWhatIsCommittedAndAnotherCommitAreFound) {
-  check_.note_new(NodeId(1), directory(0, 0));
-  check_.note_new(NodeId(2), directory(4, 0));
+TEST_F(CoresTest, DetectsALeaderWithoutWhatIsCommittedAndAnotherCommit) {
+  check_.note_new_server(NodeId(1), directory(0, 0));
+  check_.note_new_server(NodeId(2), directory(4, 0));
   auto one = start(1, {NodeId(1)}, recovered(0, 0));
   elect_alone(*one, true);
   const SharedBytes command = SharedBytes::copy_of("c");
@@ -285,7 +287,7 @@ TEST_F(CoresTest, ALeaderWithoutWhatIsCommittedAndAnotherCommitAreFound) {
   finish(*one, true);
   ASSERT_EQ(check_.committed().size(), 2);
   EXPECT_EQ(check_.violation(), "");
-  // Of a later term, with a log that knows nothing of it.
+  // Elect a leader in a later term whose log lacks the committed entry.
   auto two = start(2, {NodeId(2)}, recovered(4, 0));
   elect_alone(*two, true);
   EXPECT_NE(check_.violation().find("lacks the committed entry"), std::string::npos) << check_.violation();

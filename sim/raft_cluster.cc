@@ -5,23 +5,16 @@
 
 #include "base/assert.h"
 #include "base/mark.h"
+#include "sim/cluster_run.h"
 #include "sim/hostile.h"
 
 namespace conclave::sim {
 namespace {
 
-using std::chrono::microseconds;
 using std::chrono::milliseconds;
 
-// From a client to the server it asks, and back.
-constexpr Duration kClientDelay = microseconds(100);
-constexpr Duration kAdministerMean = milliseconds(500);
-constexpr Duration kHostileMean = milliseconds(20);
-constexpr size_t kSentMax = 64;
-// Refused so often in a row, a client waits no longer still.
-constexpr int kRefusalsCounted = 6;
-// Operations of each client that must be answered after the healing.
-constexpr uint64_t kLastOperations = 2;
+constexpr Duration kMeanMutationInterval = milliseconds(20);
+constexpr size_t kRecentFramesMax = 64;
 
 }  // namespace
 
@@ -37,7 +30,7 @@ RaftCluster::RaftCluster(World& world, const RaftKnobs& knobs, RunResult& result
 
 // --- Machines.
 
-void RaftCluster::lay_out(size_t node, bool voter) {
+void RaftCluster::initialize_disk(size_t node, bool voter) {
   MachineState& machine = machines_[node];
   SimDisk& disk = world_.machine(node).disk;
   Membership membership;
@@ -50,27 +43,27 @@ void RaftCluster::lay_out(size_t node, bool voter) {
     membership = Membership::of_voters(voters);
     vote.incarnation = membership.incarnation_of(machine.id);
   }
-  // Whoever sets a machine up sees to it that the disk took it.
+  // Disable disk faults during initialization.
   const PerFault<uint32_t> rates = disk.per_million();
   disk.per_million() = {};
   const MinimalLogOptions options{
-      .group = kRaftGroup, .self = machine.id, .sectors = knobs_.ring_sectors, .runs_max = knobs_.runs_max};
-  const Status laid_out = MinimalLog::lay_out(disk, options, vote, membership);
+      .group = kRaftGroup, .self = machine.id, .sectors = knobs_.ring_sectors, .term_runs_max = knobs_.term_runs_max};
+  const Status laid_out = MinimalLog::initialize_disk(disk, options, vote, membership);
   disk.per_million() = rates;
-  // Without space the server lays it out when it starts.
+  // If the disk is full, the server initializes the log when it starts.
   ASSERT(laid_out || laid_out.error().code == ErrorCode::kNoSpace);
-  check_.note_new(machine.id, {.vote = vote, .snapshot = {.membership = membership}, .first = LogIndex(1)});
+  check_.note_new_server(machine.id, {.vote = vote, .snapshot = {.membership = membership}, .first = LogIndex(1)});
 }
 
 void RaftCluster::install() {
-  for (size_t node = 0; node < machines_.size(); ++node) lay_out(node, !knobs_.spare[node]);
+  for (size_t node = 0; node < machines_.size(); ++node) initialize_disk(node, !knobs_.spare[node]);
   world_.run_for(std::chrono::seconds(1));
   world_.start_all();
 }
 
 void RaftCluster::on_start(size_t node) {
   MachineState& machine = machines_[node];
-  // Kept apart from the disk: see raft_server.h.
+  // The boot count is kept outside the disk, so that disk faults cannot roll it back.
   ++machine.boot;
   check_.note_boot(machine.id, machine.boot);
   machine.server = std::make_unique<RaftServer>(world_, *this, check_, knobs_, node, machine.id, machine.boot);
@@ -105,40 +98,40 @@ size_t RaftCluster::leader() const {
 void RaftCluster::start_clients() {
   for (uint32_t id = 0; id < knobs_.clients; ++id) {
     Client& client = clients_.emplace_back();
-    client.id = id + 1;  // zero is the administrator
+    client.id = id + 1;  // client id 0 is reserved for the administrator
     client.server = pick_server();
   }
-  for (uint32_t i = 0; i < clients_.size(); ++i) plan_operation(i, random_.exponential(knobs_.think_mean));
+  for (uint32_t i = 0; i < clients_.size(); ++i) schedule_operation(i, random_.exponential(knobs_.mean_think_time));
 }
 
 size_t RaftCluster::pick_server() {
   for (int attempt = 0; attempt < 8; ++attempt) {
     const size_t node = random_.below(machines_.size());
-    if (!core_.empty() && !core_[node]) continue;
+    if (!healed_.empty() && !healed_[node]) continue;
     if (world_.is_running(node)) return node;
   }
   return random_.below(machines_.size());
 }
 
-void RaftCluster::plan_operation(uint32_t client, Duration after) {
+void RaftCluster::schedule_operation(uint32_t client, Duration after) {
   world_.scheduler().schedule(world_.now() + after, [this, client] { begin_operation(client); });
 }
 
 void RaftCluster::begin_operation(uint32_t at) {
   Client& client = clients_[at];
-  if (!core_.empty() && client.done_since_heal >= kLastOperations) return;
-  if (!world_.is_running(client.server) || (!core_.empty() && !core_[client.server])) client.server = pick_server();
+  if (!healed_.empty() && client.done_since_heal >= kLivenessOperations) return;
+  if (!world_.is_running(client.server) || (!healed_.empty() && !healed_[client.server])) client.server = pick_server();
   Operation operation;
   operation.called = world_.now();
   Command& command = operation.command;
   command.client = client.id;
   command.sequence = ++client.sequence;
-  command.place = static_cast<uint8_t>(random_.below(kRegisters));
+  command.register_index = static_cast<uint8_t>(random_.below(kRegisters));
   operation.is_read = random_.chance(knobs_.read_percent, 100);
   if (!operation.is_read) {
     command.kind = static_cast<CommandKind>(1 + random_.below(3));
-    command.value = ++values_;
-    if (command.kind == CommandKind::kCompareAndSet) command.expected = client.seen[command.place];
+    command.value = ++value_counter_;
+    if (command.kind == CommandKind::kCompareAndSet) command.expected = client.seen[command.register_index];
   }
   client.operation = operations_.size();
   operations_.push_back(operation);
@@ -149,7 +142,8 @@ void RaftCluster::begin_operation(uint32_t at) {
                                   const Operation& asked = operations_[index];
                                   RaftServer& server = *machines_[node].server;
                                   if (asked.is_read) {
-                                    server.read(asked.command.client, asked.command.sequence, asked.command.place);
+                                    server.read(asked.command.client, asked.command.sequence,
+                                                asked.command.register_index);
                                   } else {
                                     server.write(asked.command);
                                   }
@@ -167,56 +161,57 @@ void RaftCluster::end_operation(Client& client, Outcome outcome, Duration pause)
   operation.outcome = outcome;
   operation.returned = world_.now();
   client.operation = SIZE_MAX;
-  plan_operation(client.id - 1, pause);
+  schedule_operation(client.id - 1, pause);
 }
 
 void RaftCluster::on_reply(const ClientReply& reply) {
-  world_.scheduler().schedule(world_.now() + kClientDelay, [this, reply] { take_reply(reply); });
+  world_.scheduler().schedule(world_.now() + kClientDelay, [this, reply] { handle_reply(reply); });
 }
 
-void RaftCluster::take_reply(const ClientReply& reply) {
+void RaftCluster::handle_reply(const ClientReply& reply) {
   if (reply.client == 0 || reply.client > clients_.size()) return;
   Client& client = clients_[reply.client - 1];
-  // A late answer, or a copy of one.
+  // Ignore late and duplicate replies.
   if (client.operation == SIZE_MAX || client.sequence != reply.sequence) return;
   Operation& operation = operations_[client.operation];
   if (reply.kind != ClientReply::Kind::kDone) {
     const Outcome outcome = reply.kind == ClientReply::Kind::kRefused ? Outcome::kRefused : Outcome::kUnknown;
     client.server = pick_server();
-    // Nobody leads, or not for long: asking again at once would only be refused again.
-    client.refusals = std::min(client.refusals + 1, kRefusalsCounted);
-    end_operation(client, outcome, random_.between(milliseconds(50), Duration(milliseconds(250 * client.refusals))));
+    // There is probably no stable leader, so back off before retrying.
+    client.consecutive_rejections = std::min(client.consecutive_rejections + 1, kBackoffStepsMax);
+    end_operation(client, outcome,
+                  random_.between(milliseconds(50), Duration(milliseconds(250 * client.consecutive_rejections))));
     return;
   }
   operation.index = reply.index;
   operation.result = reply.result;
   operation.value = reply.value;
   const Command& command = operation.command;
-  client.seen[command.place] = operation.is_read ? reply.value : command.value;
+  client.seen[command.register_index] = operation.is_read ? reply.value : command.value;
   ++result_.operations_acknowledged;
   ++client.done_since_heal;
-  client.refusals = 0;
-  end_operation(client, Outcome::kDone, random_.exponential(knobs_.think_mean));
+  client.consecutive_rejections = 0;
+  end_operation(client, Outcome::kDone, random_.exponential(knobs_.mean_think_time));
 }
 
 // --- The administrator.
 
 void RaftCluster::start_administration() {
-  administered_ = true;
+  administration_enabled_ = true;
   administer();
-  if (knobs_.hostile) act_hostile();
+  if (knobs_.hostile) send_mutated_message();
 }
 
 void RaftCluster::administer() {
-  if (!administered_) return;
+  if (!administration_enabled_) return;
   const auto wants = [this](uint32_t per_thousand) { return random_.chance(per_thousand, 1000); };
   const bool transfers = wants(knobs_.transfer_per_thousand);
   const bool changes = wants(knobs_.membership_per_thousand);
-  const bool renews = wants(knobs_.renew_per_thousand);
+  const bool renews = wants(knobs_.replace_per_thousand);
   const bool sets = wants(knobs_.clock_lease_per_thousand);
   const bool damages = wants(knobs_.hole_per_thousand);
   const size_t leads = leader();
-  // Asked of the leader, frozen or not: an answer is not waited for.
+  // Requests go directly to the leader, unless it is frozen. Their results are not awaited.
   if (leads != SIZE_MAX && !world_.machine(leads).gate.is_frozen()) {
     RaftServer& server = *machines_[leads].server;
     if (transfers) {
@@ -224,7 +219,7 @@ void RaftCluster::administer() {
       if (server.transfer(to) == raft::Refusal::kNone) ++result_.counts["transfers begun"];
     }
     if (changes) change_membership(server);
-    if (renews) renew_machine(server);
+    if (renews) replace_machine(server);
     if (damages && !server.is_dead()) damage_entry(server);
     if (sets) {
       lease_used_ = true;
@@ -234,7 +229,7 @@ void RaftCluster::administer() {
                     .value = random_.chance(2, 3) ? uint64_t{1} : 0});
     }
   }
-  world_.scheduler().schedule(world_.now() + random_.exponential(kAdministerMean), [this] { administer(); });
+  world_.scheduler().schedule(world_.now() + random_.exponential(kMeanAdminInterval), [this] { administer(); });
 }
 
 void RaftCluster::change_membership(RaftServer& leader) {
@@ -251,8 +246,8 @@ std::vector<NodeId> RaftCluster::current_ids() const {
   return ids;
 }
 
-// A machine that is in no configuration any more is set up anew: an empty disk, another id.
-void RaftCluster::renew_machine(RaftServer& leader) {
+// Gives a machine that is no longer in any configuration an empty disk and a new id.
+void RaftCluster::replace_machine(RaftServer& leader) {
   const size_t node = random_.below(machines_.size());
   MachineState& machine = machines_[node];
   const raft::Raft& core = *leader.core();
@@ -271,65 +266,66 @@ void RaftCluster::renew_machine(RaftServer& leader) {
   world_.machine(node).disk.restart();
   machine.id = NodeId(machine.id.value() + kIdStride);
   machine.last_membership = {};
-  lay_out(node, false);
+  initialize_disk(node, false);
   world_.start(node);
   ++result_.counts["machines renewed"];
 }
 
-// A record goes bad on one of the machines whose disk may be struck, and is found; at times just when it is to lead.
+// Corrupts the log of a machine that may lose data, sometimes just before it becomes the leader.
 void RaftCluster::damage_entry(RaftServer& leader) {
   const size_t node = random_.below(machines_.size());
   RaftServer* server = machines_[node].server.get();
   if (!world_.parameters().damageable[node] || server == nullptr || world_.machine(node).gate.is_frozen()) return;
   if (random_.coin()) (void)leader.transfer(machines_[node].id);
   if (random_.chance(1, 16)) {
-    if (server->suffer_loss_of_directory(random_)) world_.decisions().count(FaultKind::kCorruptSector, 2);
+    if (server->corrupt_log_metadata(random_)) world_.decisions().count(FaultKind::kCorruptSector, 2);
     return;
   }
-  const uint64_t count = random_.coin() ? 1 : 1 + random_.below(knobs_.snapshot_every_of(node));
+  const uint64_t count = random_.coin() ? 1 : 1 + random_.below(knobs_.snapshot_interval_of(node));
   const bool at_work = random_.coin();
-  if (server->suffer_holes(count, at_work, random_)) world_.decisions().count(FaultKind::kCorruptSector);
+  if (server->corrupt_entries(count, at_work, random_)) world_.decisions().count(FaultKind::kCorruptSector);
 }
 
 // --- A hostile peer.
 
 void RaftCluster::on_sent(size_t from, size_t to, ByteView frame) {
   if (!knobs_.hostile || frame.empty() || frame.front() != 0) return;
-  if (sent_.size() >= kSentMax) sent_.pop_front();
-  sent_.push_back({.from = from, .to = to, .frame = std::string(frame)});
+  if (recent_frames_.size() >= kRecentFramesMax) recent_frames_.pop_front();
+  recent_frames_.push_back({.from = from, .to = to, .frame = std::string(frame)});
 }
 
-void RaftCluster::act_hostile() {
-  if (!administered_) return;
-  if (!sent_.empty()) {
-    const Sent& learnt = sent_[random_.below(sent_.size())];
+void RaftCluster::send_mutated_message() {
+  if (!administration_enabled_) return;
+  if (!recent_frames_.empty()) {
+    const SentFrame& learnt = recent_frames_[random_.below(recent_frames_.size())];
     const Result<raft::OwnedMessage> decoded = raft::OwnedMessage::decode(ByteView(learnt.frame).substr(1));
     ASSERT(decoded.has_value());
     raft::Message message = decoded->message();
     std::vector<Entry> changed;
-    make_hostile(message, changed, random_);
+    mutate_message(message, changed, random_);
     std::string frame(1, '\0');
     raft::encode(message, frame);
     ++result_.counts["hostile messages"];
     world_.network().endpoint(learnt.from).send(SimNetwork::id_of(learnt.to), env::Lane::kConsensus, std::move(frame));
   }
-  world_.scheduler().schedule(world_.now() + random_.exponential(kHostileMean), [this] { act_hostile(); });
+  world_.scheduler().schedule(world_.now() + random_.exponential(kMeanMutationInterval),
+                              [this] { send_mutated_message(); });
 }
 
-// --- The end.
+// --- Liveness phase
 
-std::vector<bool> RaftCluster::choose_core() {
+std::vector<bool> RaftCluster::choose_machines_to_heal() {
   stop_administration();
   std::vector<Membership> configurations;
   for (const MachineState& machine : machines_) {
     const raft::Raft* core = machine.server == nullptr ? nullptr : machine.server->core();
     configurations.push_back(core != nullptr ? core->membership() : machine.last_membership);
   }
-  return choose_core_of(configurations, current_ids(), world_.parameters(), random_);
+  return choose_quorums_to_heal(configurations, current_ids(), world_.parameters(), random_);
 }
 
-void RaftCluster::begin_liveness(const std::vector<bool>& core) {
-  core_ = core;
+void RaftCluster::begin_liveness_phase(const std::vector<bool>& core) {
+  healed_ = core;
   for (Client& client : clients_) client.done_since_heal = 0;
 }
 
@@ -337,21 +333,21 @@ std::string RaftCluster::why_not_converged() const {
   const size_t leads = leader();
   if (leads == SIZE_MAX) return "no leader";
   for (const Client& client : clients_) {
-    if (client.done_since_heal < kLastOperations || client.operation != SIZE_MAX) {
+    if (client.done_since_heal < kLivenessOperations || client.operation != SIZE_MAX) {
       return fmt::format("client {} has {} answers", client.id, client.done_since_heal);
     }
   }
   const RaftServer& leader = *machines_[leads].server;
   const Membership& membership = leader.core()->membership();
-  if (membership.is_joint()) return "a change of membership is under way";
-  // A leader outside the core that a quorum follows may not be reached by all of the core, and no leader that they do
-  // reach comes in its place: then as many as a quorum needs must be even.
-  const bool inside = core_.empty() || core_[leads];
+  if (membership.is_joint()) return "a change of membership is in progress";
+  // An unhealed leader can keep its quorum without reaching all healed machines. In that case only a quorum must catch
+  // up.
+  const bool inside = healed_.empty() || healed_[leads];
   size_t even = 0;
   size_t voters = 0;
   for (const Member& member : membership.members()) voters += member.role == MemberRole::kVoter ? 1 : 0;
   for (size_t node = 0; node < machines_.size(); ++node) {
-    if (inside && !core_.empty() && !core_[node]) continue;
+    if (inside && !healed_.empty() && !healed_[node]) continue;
     const MachineState& machine = machines_[node];
     const Member* member = membership.find(machine.id);
     if (member == nullptr) continue;
@@ -371,13 +367,13 @@ std::string RaftCluster::why_not_converged() const {
       return machine.server->describe();
     }
   }
-  return inside || even > voters / 2 ? std::string() : fmt::format("{} of {} voters are even", even, voters);
+  return inside || even > voters / 2 ? std::string() : fmt::format("{} of {} voters have caught up", even, voters);
 }
 
-std::string RaftCluster::judge_history() const {
-  // With a clock beyond what was promised, reads on a lease may be old.
-  const bool clocks_lie = lease_used_ && world_.parameters().enabled[FaultKind::kDriftBeyondBound];
-  return judge(operations_, check_.committed(), {.real_time_reads = !clocks_lie});
+std::string RaftCluster::check_history() const {
+  // Leader lease reads may be stale if clocks drift beyond the supported bound.
+  const bool unbounded_clock_drift = lease_used_ && world_.parameters().enabled[FaultKind::kDriftBeyondBound];
+  return check_linearizability(operations_, check_.committed(), {.real_time_reads = !unbounded_clock_drift});
 }
 
 }  // namespace conclave::sim

@@ -1,6 +1,6 @@
-// RaftCluster: the servers and clients of one run of the raft suites, around one world: starts and ends servers with
-// their machines, drives the clients, does what an administrator does (transfers, changes of membership, settings, new
-// machines in place of old), and knows when everything pending is done.
+// The servers and clients of one run of a raft suite. RaftCluster starts and stops servers with their machines, drives
+// the clients, acts as the administrator (leadership transfers, membership changes, settings, machine replacements),
+// and detects when the cluster has converged.
 #pragma once
 
 #include <deque>
@@ -25,12 +25,12 @@ class RaftCluster final : public Host, public RaftHost {
   RaftCluster(const RaftCluster&) = delete;
   RaftCluster& operator=(const RaftCluster&) = delete;
 
-  // Lays out every disk, waits until that is durable, starts every machine. Simulated time passes.
+  // Initializes every disk durably and starts every machine. This advances simulated time.
   void install();
   void start_clients();
-  // Transfers, changes, settings; until stop_administration().
+  // Starts random leadership transfers, membership changes and setting changes.
   void start_administration();
-  void stop_administration() { administered_ = false; }
+  void stop_administration() { administration_enabled_ = false; }
 
   // --- Host.
   void on_start(size_t node) override;
@@ -43,47 +43,46 @@ class RaftCluster final : public Host, public RaftHost {
 
   [[nodiscard]] RaftCheck& check() { return check_; }
   [[nodiscard]] RaftServer* server(size_t node) { return machines_[node].server.get(); }
-  // The machine of the leader of the highest term among those that run; SIZE_MAX: none.
+  // Returns the machine of the running leader with the highest term, or SIZE_MAX if there is none.
   [[nodiscard]] size_t leader() const;
-  // Of every configuration that may be in force, a quorum; and others at random.
-  [[nodiscard]] std::vector<bool> choose_core();
-  // From now on the clients ask only these, a few times more, then rest.
-  void begin_liveness(const std::vector<bool>& core);
-  [[nodiscard]] bool has_converged() const { return why_not_converged().empty(); }
+  // Chooses the machines to heal: a quorum of every configuration that may be in force, plus random others.
+  [[nodiscard]] std::vector<bool> choose_machines_to_heal();
+  // Starts the liveness phase. Clients send a few more requests to the healed machines in `core` and then stop.
+  void begin_liveness_phase(const std::vector<bool>& core);
   [[nodiscard]] std::string why_not_converged() const;
-  // Of the whole history; at the end.
-  [[nodiscard]] std::string judge_history() const;
+  // Checks all client operations for linearizability at the end of a run. Returns a violation, or "".
+  [[nodiscard]] std::string check_history() const;
 
  private:
   struct MachineState {
     NodeId id;
     Boot boot;
     std::unique_ptr<RaftServer> server;
-    Membership last_membership;  // as its server had it when it ended
+    Membership last_membership;  // the server's membership when it last stopped
   };
   struct Client {
     uint32_t id = 0;
     uint64_t sequence = 0;
     size_t server = 0;
-    size_t operation = SIZE_MAX;  // under way
+    size_t operation = SIZE_MAX;  // the index of the operation in flight, or SIZE_MAX
     uint64_t done_since_heal = 0;
-    int refusals = 0;  // in a row
+    int consecutive_rejections = 0;  // consecutive rejected requests
     uint64_t seen[kRegisters] = {};
   };
 
-  void lay_out(size_t node, bool voter);
-  void plan_operation(uint32_t client, Duration after);
+  void initialize_disk(size_t node, bool voter);
+  void schedule_operation(uint32_t client, Duration after);
   void begin_operation(uint32_t client);
   void end_operation(Client& client, Outcome outcome, Duration pause);
-  void take_reply(const ClientReply& reply);
+  void handle_reply(const ClientReply& reply);
   [[nodiscard]] size_t pick_server();
 
   void administer();
   void change_membership(RaftServer& leader);
   [[nodiscard]] std::vector<NodeId> current_ids() const;
-  void renew_machine(RaftServer& leader);
+  void replace_machine(RaftServer& leader);
   void damage_entry(RaftServer& leader);
-  void act_hostile();
+  void send_mutated_message();
 
   World& world_;
   const RaftKnobs knobs_;
@@ -93,17 +92,17 @@ class RaftCluster final : public Host, public RaftHost {
   std::vector<MachineState> machines_;
   std::vector<Client> clients_;
   std::vector<Operation> operations_;
-  std::vector<bool> core_;  // empty before the healing
-  uint64_t values_ = 0;
-  bool administered_ = false;
+  std::vector<bool> healed_;  // the healed machines; empty before the liveness phase
+  uint64_t value_counter_ = 0;
+  bool administration_enabled_ = false;
   bool lease_used_ = false;
   uint64_t lease_sequence_ = 0;
-  struct Sent {
+  struct SentFrame {
     size_t from;
     size_t to;
     std::string frame;
   };
-  std::deque<Sent> sent_;  // some of the newest
+  std::deque<SentFrame> recent_frames_;  // recent frames, which the hostile peer alters and resends
 };
 
 }  // namespace conclave::sim

@@ -1,8 +1,7 @@
-// Every graph of connectivity: the 4,096 directed ones on four servers, then the 1,024 undirected ones on five. Seed s
-// is graph s - 1 (modulo their number; later seeds go round again with other leaders and logs). A healthy cluster with
-// a leader, under load, is made uneven; then the graph is imposed. Where some server reaches a quorum both ways, within
-// five election timeouts somebody must lead and then go on leading, in the same term and committing writes, for five
-// more.
+// Tests every connectivity graph: the 4,096 directed graphs on four servers, then the 1,024 undirected graphs on five.
+// Seed s selects graph s - 1, and higher seeds wrap around with different leaders and logs. The graph is imposed on a
+// loaded cluster in which some followers lag. If some server is connected to a quorum in both directions, a leader must
+// emerge within five election timeouts and then keep committing writes in the same term for five more.
 #include <algorithm>
 #include <cstdio>
 
@@ -18,29 +17,29 @@ using std::chrono::seconds;
 
 constexpr uint64_t kDirectedGraphs = 4096;
 constexpr uint64_t kUndirectedGraphs = 1024;
-constexpr int64_t kTimeouts = 5;
-constexpr Duration kLookEvery = milliseconds(10);
+constexpr int64_t kElectionTimeoutsAllowed = 5;
+constexpr Duration kPollInterval = milliseconds(10);
 constexpr Duration kWriteEvery = milliseconds(50);
-// A leader that commits writes commits one at least so often.
-constexpr Duration kCommitMax = milliseconds(500);
-// Its commands are none of the clients'.
-constexpr uint32_t kWriter = kRegisterClientsMax - 1;
+// A leader counts as making progress if it commits a write at least this often.
+constexpr Duration kCommitGapMax = milliseconds(500);
+// The client id for this suite's writes. No regular client uses it.
+constexpr uint32_t kWriterClientId = kRegisterClientsMax - 1;
 
 class GraphRun {
  public:
   GraphRun(World& world, RaftCluster& cluster, Duration election_timeout)
-      : world_(world), cluster_(cluster), election_timeout_(election_timeout), leads_(world.size()) {}
+      : world_(world), cluster_(cluster), election_timeout_(election_timeout), leaderships_(world.size()) {}
 
-  // Time passes; writes are asked of everybody who leads.
+  // Advances time while sending writes to every server that considers itself the leader.
   void run_for(Duration time) {
     const Instant end = world_.now() + time;
     while (world_.now() < end) {
-      world_.run_for(kLookEvery);
+      world_.run_for(kPollInterval);
       look();
     }
   }
 
-  // A random server leads, others are behind it.
+  // Makes a random server the leader and lets some followers fall behind.
   bool prepare(Random& random) {
     run_for(seconds(1));
     const size_t wanted = random.below(world_.size());
@@ -51,7 +50,7 @@ class GraphRun {
       run_for(milliseconds(100));
     }
     if (cluster_.leader() != wanted) return false;
-    // Fewer than would take the quorum away, each for a while of its own up to the moment the graph comes.
+    // Cut off a minority of the followers, each for a different time before the graph is imposed.
     size_t behind = random.below((world_.size() - 1) / 2 + 1);
     for (size_t node = (wanted + 1) % world_.size(); behind > 0; node = (node + 1) % world_.size(), --behind) {
       for (size_t other = 0; other < world_.size(); ++other) {
@@ -63,32 +62,32 @@ class GraphRun {
     return true;
   }
 
-  // True once a leader was stable for long enough.
-  bool settles(const Connectivity& graph) {
+  // Imposes the graph and returns whether a leader becomes stable in time.
+  bool reaches_stable_leader(const Connectivity& graph) {
     world_.network().clear(CutLayer::kCut);
-    world_.network().impose(CutLayer::kGraph, graph);
-    imposed_ = world_.now();
-    for (Lead& lead : leads_) lead.commit = 0;
-    while (world_.now() < imposed_ + 2 * kTimeouts * election_timeout_ + kLookEvery) {
-      world_.run_for(kLookEvery);
+    world_.network().set_topology(CutLayer::kGraph, graph);
+    graph_imposed_at_ = world_.now();
+    for (Leadership& lead : leaderships_) lead.commit = 0;
+    while (world_.now() < graph_imposed_at_ + 2 * kElectionTimeoutsAllowed * election_timeout_ + kPollInterval) {
+      world_.run_for(kPollInterval);
       look();
-      for (const Lead& lead : leads_) {
+      for (const Leadership& lead : leaderships_) {
         if (!lead.is_leader) continue;
-        const Instant since = std::max(lead.since, imposed_);
-        const bool in_time = since <= imposed_ + kTimeouts * election_timeout_;
-        const bool lasted = world_.now() >= since + kTimeouts * election_timeout_;
-        if (in_time && lasted && lead.commit > 0 && world_.now() - lead.committed_at <= kCommitMax) return true;
+        const Instant since = std::max(lead.since, graph_imposed_at_);
+        const bool in_time = since <= graph_imposed_at_ + kElectionTimeoutsAllowed * election_timeout_;
+        const bool lasted = world_.now() >= since + kElectionTimeoutsAllowed * election_timeout_;
+        if (in_time && lasted && lead.commit > 0 && world_.now() - lead.committed_at <= kCommitGapMax) return true;
       }
     }
     return false;
   }
 
  private:
-  struct Lead {
+  struct Leadership {
     bool is_leader = false;
     Term term;
     Instant since{};
-    uint64_t commit = 0;  // zero: none since the graph
+    uint64_t commit = 0;  // zero until the first commit after the graph was imposed
     Instant committed_at{};
   };
 
@@ -98,7 +97,7 @@ class GraphRun {
     for (size_t node = 0; node < world_.size(); ++node) {
       RaftServer& server = *cluster_.server(node);
       if (server.core() == nullptr) continue;
-      Lead& lead = leads_[node];
+      Leadership& lead = leaderships_[node];
       const raft::Status status = server.core()->status();
       const bool is_leader = status.role == raft::Role::kLeader;
       if (!is_leader || !lead.is_leader || lead.term != status.term) {
@@ -111,16 +110,16 @@ class GraphRun {
         lead.commit = status.commit.value();
         lead.committed_at = world_.now();
       }
-      if (writes) server.write({.client = kWriter, .sequence = ++sequence_, .value = sequence_});
+      if (writes) server.write({.client = kWriterClientId, .sequence = ++sequence_, .value = sequence_});
     }
   }
 
   World& world_;
   RaftCluster& cluster_;
   Duration election_timeout_;
-  std::vector<Lead> leads_;
+  std::vector<Leadership> leaderships_;
   std::array<LogIndex, 8> last_commit_{};
-  Instant imposed_{};
+  Instant graph_imposed_at_{};
   Instant write_at_{};
   uint64_t sequence_ = 0;
 };
@@ -132,12 +131,12 @@ RunResult run(RunContext& context) {
   const uint64_t bits = directed ? number : number - kDirectedGraphs;
   const size_t size = directed ? 4 : 5;
   const Connectivity graph = directed ? Connectivity::directed(size, bits) : Connectivity::undirected(size, bits);
-  SwarmParameters parameters = calm_swarm(context.seed, size);
+  SwarmParameters parameters = fault_free_parameters(context.seed, size);
   RaftKnobs knobs;
   knobs.spare.assign(size, false);
   knobs.voters = size;
   knobs.clients = 3;
-  knobs.think_mean = milliseconds(100);
+  knobs.mean_think_time = milliseconds(100);
   knobs.ring_sectors = 2048;
   const std::string name = fmt::format("{} graph {:#x} on {}", directed ? "directed" : "undirected", bits, size);
   result.parameters = name;
@@ -155,22 +154,22 @@ RunResult run(RunContext& context) {
   if (!prepared) {
     result.verdict = Verdict::kLiveness;
     result.message = "no leader to begin with";
-  } else if (graph.has_quorum_centre() || context.setting("demand-always", 0) != 0) {
+  } else if (graph.has_node_reaching_quorum() || context.setting("demand-always", 0) != 0) {
     ++result.counts["graphs that leave a server connected to a quorum both ways"];
-    if (graph_run.settles(graph)) {
+    if (graph_run.reaches_stable_leader(graph)) {
       ++result.counts["of these, with a stable leader in five election timeouts"];
     } else {
       result.verdict = Verdict::kLiveness;
       result.message = fmt::format("{}: no stable leader; machine {} led before", name, leads);
     }
   } else {
-    // Nobody can lead for long; nobody may do harm either.
+    // No stable leader is possible, so only safety is checked.
     world.network().clear(CutLayer::kCut);
-    world.network().impose(CutLayer::kGraph, graph);
+    world.network().set_topology(CutLayer::kGraph, graph);
     graph_run.run_for(2 * knobs.options.election_timeout);
   }
   if (cluster.check().violation().empty() && result.verdict == Verdict::kOk) {
-    result.message = cluster.judge_history();
+    result.message = cluster.check_history();
   } else if (!cluster.check().violation().empty()) {
     result.message = cluster.check().violation();
   }

@@ -15,14 +15,15 @@ std::string name_of(const Operation& operation) {
                      operation.command.client);
 }
 
-// No operation may stand before one that had returned when it was called.
-std::string judge_real_time(const std::vector<Operation>& operations, const HistoryOptions& options) {
+// Checks that no operation is ordered before one that had already returned when it was called.
+std::string check_real_time_order(const std::vector<Operation>& operations, const HistoryOptions& options) {
   std::vector<const Operation*> by_call;
   for (const Operation& each : operations) {
     if (each.outcome == Outcome::kDone && (!each.is_read || options.real_time_reads)) by_call.push_back(&each);
   }
   std::vector<const Operation*> by_return = by_call;
-  // Ties in the order of the history: the pointers are into one array. (Not stable_sort: its buffer is deprecated.)
+  // Break ties by address, which is the order in `operations`. stable_sort is avoided because it uses a deprecated
+  // buffer.
   std::ranges::sort(by_call, {}, [](const Operation* each) { return std::pair(each->called, each); });
   std::ranges::sort(by_return, {}, [](const Operation* each) { return std::pair(each->returned, each); });
   size_t over = 0;
@@ -32,10 +33,10 @@ std::string judge_real_time(const std::vector<Operation>& operations, const Hist
       if (highest == nullptr || by_return[over]->index > highest->index) highest = by_return[over];
     }
     if (highest == nullptr) continue;
-    // A write has an index of its own; a read may show what another operation showed.
+    // A write must have a strictly higher index, while a read may have the same one.
     const bool behind = each->is_read ? each->index < highest->index : each->index <= highest->index;
     if (behind) {
-      return fmt::format("{} stands at index {}, but {}, which had returned before it was called, stands at {}",
+      return fmt::format("{} is ordered at index {}, but {}, which had returned before it was called, is ordered at {}",
                          name_of(*each), each->index, name_of(*highest), highest->index);
     }
   }
@@ -44,8 +45,8 @@ std::string judge_real_time(const std::vector<Operation>& operations, const Hist
 
 }  // namespace
 
-std::string judge(const std::vector<Operation>& operations, const std::vector<Entry>& committed,
-                  const HistoryOptions& options) {
+std::string check_linearizability(const std::vector<Operation>& operations, const std::vector<Entry>& committed,
+                                  const HistoryOptions& options) {
   using CommandId = std::pair<uint32_t, uint64_t>;
   std::vector<const Operation*> done;
   std::map<CommandId, const Operation*> writes;
@@ -56,7 +57,7 @@ std::string judge(const std::vector<Operation>& operations, const std::vector<En
     }
     if (each.outcome == Outcome::kDone) done.push_back(&each);
   }
-  // At one index the write comes first.
+  // A write sorts before the reads at the same index.
   std::ranges::sort(done, {}, [](const Operation* each) { return std::tuple(each->index, each->is_read, each); });
   RegisterMachine machine;
   size_t at = 0;
@@ -65,9 +66,9 @@ std::string judge(const std::vector<Operation>& operations, const std::vector<En
     for (; at < done.size() && done[at]->index == machine.applied(); ++at) {
       const Operation& each = *done[at];
       if (!each.is_read) return fmt::format("{} claims index {}, which is not its own", name_of(each), each.index);
-      if (machine.value(each.command.place) != each.value) {
+      if (machine.value(each.command.register_index) != each.value) {
         return fmt::format("{} at index {} gave {} of register {}, which held {}", name_of(each), each.index,
-                           each.value, each.command.place, machine.value(each.command.place));
+                           each.value, each.command.register_index, machine.value(each.command.register_index));
       }
     }
     return {};
@@ -88,14 +89,14 @@ std::string judge(const std::vector<Operation>& operations, const std::vector<En
           return fmt::format("{} took effect as another command", name_of(*write->second));
         }
         if (write->second->outcome == Outcome::kRefused) {
-          return fmt::format("{} was refused for good, and took effect at {}", name_of(*write->second), entry.index);
+          return fmt::format("{} was definitely rejected, and took effect at {}", name_of(*write->second), entry.index);
         }
       }
     }
     if (at < done.size() && done[at]->index == entry.index && !done[at]->is_read) {
       const Operation& write = *done[at++];
       if (!command || !(*command == write.command)) {
-        return fmt::format("{} was answered with index {}, where another entry stands", name_of(write), entry.index);
+        return fmt::format("{} was answered with index {}, which holds another entry", name_of(write), entry.index);
       }
       if (!(result == write.result) || !result.effective) {
         return fmt::format("{} was answered with another result than index {} has", name_of(write), entry.index);
@@ -107,7 +108,7 @@ std::string judge(const std::vector<Operation>& operations, const std::vector<En
     return fmt::format("{} was answered with index {}, but only {} are committed", name_of(*done[at]), done[at]->index,
                        committed.size());
   }
-  return judge_real_time(operations, options);
+  return check_real_time_order(operations, options);
 }
 
 }  // namespace conclave::sim

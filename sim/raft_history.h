@@ -1,6 +1,6 @@
-// RaftHistory: what the clients of a run saw, and whether a register machine that applies the committed log can have
-// shown it to them. Every reply carries the index it stands for, so the witness order is given: judging is sorting by
-// index, one replay and one sweep for real time, O(n log n).
+// A linearizability checker for the raft suites. Every reply carries its log index, which gives the order of the
+// operations. The checker sorts by index, replays the log on a RegisterMachine and verifies real-time order, in O(n log
+// n).
 #pragma once
 
 #include <cstdint>
@@ -14,30 +14,32 @@
 namespace conclave::sim {
 
 enum class Outcome : uint8_t {
-  kUnknown,  // no answer: it took effect or will, or never
+  kUnknown,  // the operation may or may not take effect
   kDone,
   kRefused,  // known never to take effect
 };
 
 struct Operation {
   bool is_read = false;
-  Command command;  // of a read: its client, sequence and place count
+  Command command;  // a read uses only the client, sequence and register
   Instant called{};
-  Instant returned{};  // of one done
+  Instant returned{};  // set if the outcome is kDone
   Outcome outcome = Outcome::kUnknown;
-  LogIndex index;      // of one done: a write's own entry; a read's: the state after it was read
-  ApplyResult result;  // of a write done
-  uint64_t value = 0;  // of a read done
+  LogIndex index;      // the index of a completed write, or the applied index that a completed read saw
+  ApplyResult result;  // the result of a completed write
+  uint64_t value = 0;  // the result of a completed read
 };
 
 struct HistoryOptions {
-  // Off where clocks may break what is promised: reads are then judged by the state they name alone.
+  // Turn this off if clocks drift beyond the supported bound. Reads may then be stale, but must still match their
+  // index.
   bool real_time_reads = true;
 };
 
-// The first thing that cannot be, or empty. `committed[i]` is the entry at index i + 1; all of them from the first to
-// at least the highest index answered.
-[[nodiscard]] std::string judge(const std::vector<Operation>& operations, const std::vector<Entry>& committed,
-                                const HistoryOptions& options = {});
+// Returns the first violation, or "". `committed[i]` is the entry at index i + 1, and must cover every index in a
+// reply.
+[[nodiscard]] std::string check_linearizability(const std::vector<Operation>& operations,
+                                                const std::vector<Entry>& committed,
+                                                const HistoryOptions& options = {});
 
 }  // namespace conclave::sim

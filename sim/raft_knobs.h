@@ -1,5 +1,4 @@
-// What a run of the raft suite draws for itself from the seed of its knobs: timeouts, sizes, who begins as a voter, how
-// much the clients ask.
+// The randomized configuration of one raft run: timeouts, sizes, initial voters and client load.
 #pragma once
 
 #include <string>
@@ -12,27 +11,27 @@ namespace conclave::sim {
 
 struct RaftKnobs {
   raft::Options options;  // group, self, boot and seed are set for each start
-  size_t voters = 3;      // of the first configuration: machines that are not spare
+  size_t voters = 3;      // the number of voters in the initial configuration
   std::vector<bool> spare;
-  size_t runs_max = 16;
+  size_t term_runs_max = 16;
   uint64_t ring_sectors = 4096;
-  uint64_t snapshot_every = 100;  // entries applied
-  // One machine in three takes them so much more rarely, and its log is longer than the others'.
-  uint64_t snapshot_every_rarely = 100;
-  size_t rarely_from = 0;
-  [[nodiscard]] uint64_t snapshot_every_of(size_t node) const {
-    return (node + rarely_from) % 3 == 0 ? snapshot_every_rarely : snapshot_every;
+  uint64_t snapshot_interval = 100;  // the number of applied entries between snapshots
+  // One machine in three uses this longer snapshot interval, so that its log is longer than the others'.
+  uint64_t long_snapshot_interval = 100;
+  size_t long_interval_offset = 0;
+  [[nodiscard]] uint64_t snapshot_interval_of(size_t node) const {
+    return (node + long_interval_offset) % 3 == 0 ? long_snapshot_interval : snapshot_interval;
   }
   uint64_t chunk_bytes = 1024;
   uint64_t clients = 8;
-  Duration think_mean = std::chrono::milliseconds(60);
+  Duration mean_think_time = std::chrono::milliseconds(60);
   Duration operation_timeout = std::chrono::seconds(1);
   uint64_t read_percent = 40;
   Duration scrub_every = std::chrono::seconds(1);
-  // Of what the harness does to the cluster on top of the nemesis; out of a thousand at each look, twice a second.
+  // The probability of each administrative action per tick. There are about two ticks a second.
   uint32_t transfer_per_thousand = 0;
   uint32_t membership_per_thousand = 0;
-  uint32_t renew_per_thousand = 0;
+  uint32_t replace_per_thousand = 0;
   uint32_t clock_lease_per_thousand = 0;
   uint32_t hole_per_thousand = 0;
   bool hostile = false;

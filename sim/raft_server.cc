@@ -20,17 +20,17 @@ constexpr uint8_t kConsensusFrame = 0;
 constexpr uint8_t kForwardFrame = 1;
 constexpr uint8_t kReplyFrame = 2;
 
-// A mark is written so long after a batch behind which nothing came.
-constexpr Duration kMarkAfter = milliseconds(20);
-// An ended process is started again after this.
-constexpr Duration kRestartAfter = milliseconds(100);
-// After a snapshot for which there was no space.
+// After this much idle time, an empty batch is written to prove that the last batch completed.
+constexpr Duration kEmptyBatchDelay = milliseconds(20);
+// The delay before a crashed process restarts.
+constexpr Duration kRestartDelay = milliseconds(100);
+// The delay before retrying a snapshot that failed on a full disk.
 constexpr Duration kSpaceRetry = milliseconds(500);
 constexpr size_t kScrubEntries = 8;
-// Proposals and reads a server remembers for its clients.
+// The maximum number of pending proposals or reads.
 constexpr size_t kWaitingMax = 4096;
-// Messages that wait for the disk: what a hung one may keep. A core that piles up more has no bound.
-constexpr size_t kHeldMax = 8192;
+// A limit on the messages that wait for a disk write. Exceeding it means that Raft queues them without bound.
+constexpr size_t kDeferredMessagesMax = 8192;
 
 env::Lane lane_of(const raft::Body& body) {
   const bool bulk = std::holds_alternative<raft::SnapshotChunk>(body) ||
@@ -57,7 +57,7 @@ std::string frame_of(const ClientReply& reply) {
   return frame;
 }
 
-// What a refused message may not have touched.
+// Hashes the Raft state that a rejected message must leave unchanged.
 uint64_t fingerprint(const raft::Raft& raft) {
   Digest digest;
   digest.add_bytes(raft::describe(raft.status()));
@@ -95,36 +95,36 @@ void RaftServer::set_verbose(bool verbose) {
   is_verbose = verbose;
 }
 
-void RaftServer::say(const std::string& what) const {
+void RaftServer::log_verbose(const std::string& what) const {
   const int64_t microseconds = (world_.now() - Scheduler::kStart).count() / 1000;
   const std::string line = fmt::format("{:>12} {}/{} {}\n", microseconds, id_, boot_, what);
   std::fputs(line.c_str(), stderr);
 }
 
-void RaftServer::say_step(const raft::Input& input) const {
-  if (const auto* received = std::get_if<raft::Receive>(&input)) say("< " + raft::describe(received->message));
-  if (output_.refused != raft::Refusal::kNone) say(fmt::format("refuses: {}", to_string(output_.refused)));
-  if (output_.role_changed) say("is " + raft::describe(raft_->status()));
-  if (output_.write) say(raft::describe(*output_.write));
+void RaftServer::log_step(const raft::Input& input) const {
+  if (const auto* received = std::get_if<raft::Receive>(&input)) log_verbose("< " + raft::describe(received->message));
+  if (output_.refused != raft::Refusal::kNone) log_verbose(fmt::format("refuses: {}", to_string(output_.refused)));
+  if (output_.role_changed) log_verbose("is " + raft::describe(raft_->status()));
+  if (output_.write) log_verbose(raft::describe(*output_.write));
   for (const raft::Outgoing& outgoing : output_.messages) {
-    say(fmt::format("> after {} {}", outgoing.after, raft::describe(outgoing.message)));
+    log_verbose(fmt::format("> after {} {}", outgoing.after, raft::describe(outgoing.message)));
   }
-  if (output_.commit_changed) say(fmt::format("commits {}", raft_->status().commit));
+  if (output_.commit_changed) log_verbose(fmt::format("commits {}", raft_->status().commit));
 }
 
-void RaftServer::die() {
+void RaftServer::crash_and_restart() {
   if (dead_) return;
   dead_ = true;
-  // As after a loss of power: when a write or sync has failed, the cache may show what is not on the platter.
-  world_.request_crash(node_, CrashMode::kPowerLoss, kRestartAfter);
+  // Simulate a power loss, because after a failed write or sync the page cache may hold data that is not durable.
+  world_.request_crash(node_, CrashMode::kPowerLoss, kRestartDelay);
 }
 
-bool RaftServer::survives(const Error& error) {
+bool RaftServer::continue_or_crash(const Error& error) {
   if (error.code == ErrorCode::kNoSpace) return true;
   if (error.code == ErrorCode::kForeign) {
-    check_.violate(fmt::format("server {}: its own disk is foreign to it: {}", id_, error.message));
+    check_.violate(fmt::format("server {}: its disk was rejected as another server's: {}", id_, error.message));
   }
-  die();
+  crash_and_restart();
   return false;
 }
 
@@ -134,51 +134,51 @@ void RaftServer::start() {
   auto lock = disk().lock();
   if (!lock) {
     if (lock.error().code == ErrorCode::kLocked) check_.violate("the lock outlived its process");
-    die();
+    crash_and_restart();
     return;
   }
   lock_ = std::move(*lock);
   const auto marks = snapshots_.open();
   if (!marks) {
-    die();
+    crash_and_restart();
     return;
   }
   const MinimalLogOptions options{
-      .group = kRaftGroup, .self = id_, .sectors = knobs_.ring_sectors, .runs_max = knobs_.runs_max};
+      .group = kRaftGroup, .self = id_, .sectors = knobs_.ring_sectors, .term_runs_max = knobs_.term_runs_max};
   auto opened = MinimalLog::open(disk(), options, boot_, *marks);
   if (!opened) {
-    // Also where there is no space to lay the log out: tried again.
-    if (survives(opened.error())) die();
+    // If the disk is too full to initialize the log, restart and try again.
+    if (continue_or_crash(opened.error())) crash_and_restart();
     return;
   }
   log_ = std::move(opened->log);
   recovered_ = std::move(opened->recovered);
-  newest_ = recovered_.snapshot;
+  newest_snapshot_ = recovered_.snapshot;
   for (const SnapshotMark& mark : *marks) {
-    if (mark.last.index >= newest_.last.index) break;
+    if (mark.last.index >= newest_snapshot_.last.index) break;
     if (recovered_.entries.empty() || mark.last.index.next() < recovered_.entries.front().index) continue;
-    older_ = mark;
+    older_snapshot_ = mark;
   }
-  if (newest_.last.index.value() > 0) {
-    const Result<std::string> state = snapshots_.load(newest_.last);
+  if (newest_snapshot_.last.index.value() > 0) {
+    const Result<std::string> state = snapshots_.load(newest_snapshot_.last);
     Result<RegisterMachine> machine = fail(ErrorCode::kMalformed, "not read");
     if (state) machine = RegisterMachine::decode_state(*state);
     if (!machine) {
-      // Sound a moment ago: damaged since, or read astray. The next start sees.
-      die();
+      // The snapshot was valid a moment ago, so it was just damaged or misread. Restart and recover again.
+      crash_and_restart();
       return;
     }
     machine_ = *machine;
   }
-  world_.after_disk(node_, [this] { begin(); });
+  world_.schedule_after_disk(node_, [this] { begin(); });
 }
 
 void RaftServer::begin() {
   if (is_verbose) {
-    say(fmt::format("starts: {}, term {}, voted {}, identity {}, last {}, snapshot {}, {} entries",
-                    to_string(recovered_.certainty), recovered_.vote.term, recovered_.vote.candidate,
-                    recovered_.vote.incarnation, raft::describe(recovered_.last),
-                    raft::describe(recovered_.snapshot.last), recovered_.entries.size()));
+    log_verbose(fmt::format("starts: {}, term {}, voted {}, identity {}, last {}, snapshot {}, {} entries",
+                            to_string(recovered_.certainty), recovered_.vote.term, recovered_.vote.candidate,
+                            recovered_.vote.incarnation, raft::describe(recovered_.last),
+                            raft::describe(recovered_.snapshot.last), recovered_.entries.size()));
   }
   if (!knobs_.hostile) check_.note_recovered(id_, recovered_, disk().was_ever_damaged());
   raft::Options options = knobs_.options;
@@ -186,23 +186,23 @@ void RaftServer::begin() {
   options.self = id_;
   options.boot = boot_;
   options.seed = world_.decisions().generator("raft.seed", id_.value() * 1'000'000 + boot_.value()).next();
-  if (newest_.last.index.value() > 0) check_.note_state(id_, newest_.last.index, machine_.digest());
+  if (newest_snapshot_.last.index.value() > 0) check_.note_state(id_, newest_snapshot_.last.index, machine_.digest());
   raft_ = std::make_unique<raft::Raft>(options, std::move(recovered_));
   world_.network().attach(node_, *this, world_.machine(node_).gate);
   step(raft::Start{});
-  plan_scrub();
+  schedule_scrub();
 }
 
-// --- The step.
+// --- Driving Raft
 
 void RaftServer::step(const raft::Input& input) {
   if (dead_ || raft_ == nullptr) return;
   step_once(input);
-  while (!dead_ && lease_told_ != machine_.clock_lease()) {
-    lease_told_ = machine_.clock_lease();
-    step_once(raft::ClockLease{.enabled = lease_told_});
+  while (!dead_ && lease_reads_enabled_ != machine_.clock_lease()) {
+    lease_reads_enabled_ = machine_.clock_lease();
+    step_once(raft::ClockLease{.enabled = lease_reads_enabled_});
   }
-  if (!dead_) arm();
+  if (!dead_) arm_timer();
 }
 
 void RaftServer::step_once(const raft::Input& input) {
@@ -216,11 +216,12 @@ void RaftServer::step_once(const raft::Input& input) {
       check_.violate(fmt::format("server {}: a message refused as '{}' changed it", id_, to_string(output_.refused)));
     }
   }
-  if (is_verbose) say_step(input);
+  if (is_verbose) log_step(input);
   check_step(before, !knobs_.hostile);
-  if (held_.size() > kHeldMax || reads_.size() > kWaitingMax || proposals_.size() > kWaitingMax) {
-    check_.violate(fmt::format("server {}: {} messages held, {} reads, {} proposals wait", id_, held_.size(),
-                               reads_.size(), proposals_.size()));
+  if (deferred_messages_.size() > kDeferredMessagesMax || reads_.size() > kWaitingMax ||
+      proposals_.size() > kWaitingMax) {
+    check_.violate(fmt::format("server {}: {} messages held, {} reads, {} proposals wait", id_,
+                               deferred_messages_.size(), reads_.size(), proposals_.size()));
   }
   send_outputs();
 }
@@ -239,7 +240,7 @@ void RaftServer::check_step(const raft::Invariants::State& before, bool judged) 
 void RaftServer::send_outputs() {
   std::optional<raft::ChunkToStore> chunk = output_.chunk;
   if (output_.install) {
-    install_ = output_.install;
+    pending_install_ = output_.install;
     install_after_ = output_.write->sequence;
   }
   if (output_.write) log_->submit(*output_.write, raft_->floors());
@@ -259,8 +260,9 @@ void RaftServer::send_outputs() {
       if (votes) check_.note_sent(outgoing.message);
       send(to, lane, frame_of(outgoing.message));
     } else {
-      held_.push_back({.after = outgoing.after, .to = to, .lane = lane, .frame = frame_of(outgoing.message)});
-      if (votes) held_.back().vote = outgoing.message;
+      deferred_messages_.push_back(
+          {.after = outgoing.after, .to = to, .lane = lane, .frame = frame_of(outgoing.message)});
+      if (votes) deferred_messages_.back().vote = outgoing.message;
     }
   }
   answer_reads();
@@ -274,24 +276,24 @@ void RaftServer::send_outputs() {
 
 void RaftServer::send(NodeId to, env::Lane lane, std::string frame) {
   const size_t machine = machine_of(to);
-  // A peer that may not be trusted can name machines that do not exist.
+  // A hostile peer can name machines that do not exist.
   if (machine >= world_.size() || machine == node_) return;
   host_.on_sent(node_, machine, frame);
   world_.network().endpoint(node_).send(SimNetwork::id_of(machine), lane, std::move(frame));
 }
 
-void RaftServer::arm() {
+void RaftServer::arm_timer() {
   const Instant deadline = raft_->next_deadline();
-  // Later than planned is the usual case, a heartbeat having come: the event that is there looks again.
+  // Heartbeats usually move the deadline later. Keep the existing timer then; it rechecks the deadline when it fires.
   if (deadline >= deadline_at_) return;
   world_.cancel(deadline_event_);
   deadline_at_ = deadline;
-  deadline_event_ = world_.at_local(node_, deadline, [this] {
+  deadline_event_ = world_.schedule_at_local_time(node_, deadline, [this] {
     deadline_at_ = kNever;
     if (now() >= raft_->next_deadline()) {
       step(raft::Tick{});
     } else {
-      arm();
+      arm_timer();
     }
   });
 }
@@ -307,7 +309,7 @@ void RaftServer::on_frame(NodeId, ByteView frame) {
     if (message) {
       step(raft::Receive{message->message()});
     } else if (!knobs_.hostile) {
-      check_.violate(fmt::format("server {}: a frame of a sound peer is {}", id_, message.error().message));
+      check_.violate(fmt::format("server {}: a frame from a correct peer is {}", id_, message.error().message));
     }
     return;
   }
@@ -342,85 +344,87 @@ void RaftServer::on_link_broken(NodeId peer) {
 void RaftServer::write_next() {
   if (writing_ || dead_ || !log_->has_submitted()) return;
   const Result<WriteSequence> sequence = log_->write_batch();
-  // Also where it failed: the disk may have taken it.
+  // Record the write even if it failed, because it may still have reached the disk.
   check_.note_written(id_, log_->directory());
   if (!sequence) {
-    if (survives(sequence.error())) check_.violate("a log laid out beforehand has no space");
+    if (continue_or_crash(sequence.error())) check_.violate("the preallocated log ran out of space");
     return;
   }
   writing_ = true;
-  world_.after_disk(node_, [this, done = *sequence] { batch_done(done); });
+  world_.schedule_after_disk(node_, [this, done = *sequence] { batch_done(done); });
 }
 
 void RaftServer::batch_done(WriteSequence sequence) {
   if (dead_) return;
   writing_ = false;
   ++batches_;
-  marked_ = false;
+  last_batch_confirmed_ = false;
   durable_ = sequence;
   check_.note_durable(id_);
-  while (!held_.empty() && held_.front().after <= durable_) {
-    Held held = std::move(held_.front());
-    held_.pop_front();
+  while (!deferred_messages_.empty() && deferred_messages_.front().after <= durable_) {
+    DeferredMessage held = std::move(deferred_messages_.front());
+    deferred_messages_.pop_front();
     if (held.vote) check_.note_sent(*held.vote);
     send(held.to, held.lane, std::move(held.frame));
   }
-  if (install_ && install_after_ <= durable_) install();
+  if (pending_install_ && install_after_ <= durable_) install();
   if (dead_) return;
   if (compact_after_.value() > 0 && compact_after_ <= durable_) {
     compact_after_ = WriteSequence();
-    const LogIndex keep = older_.last.index.value() > 0 ? older_.last.index : newest_.last.index;
-    if (const Status removed = snapshots_.remove_before(keep); !removed && !survives(removed.error())) return;
+    const LogIndex keep =
+        older_snapshot_.last.index.value() > 0 ? older_snapshot_.last.index : newest_snapshot_.last.index;
+    if (const Status removed = snapshots_.remove_before(keep); !removed && !continue_or_crash(removed.error())) return;
   }
   step(raft::WriteDone{.sequence = sequence});
-  if (!dead_ && !writing_) plan_mark();
+  if (!dead_ && !writing_) schedule_empty_batch();
 }
 
-void RaftServer::plan_mark() {
-  if (marked_) return;
-  marked_ = true;
-  world_.at_local(node_, now() + kMarkAfter, [this, batches = batches_] {
+void RaftServer::schedule_empty_batch() {
+  if (last_batch_confirmed_) return;
+  last_batch_confirmed_ = true;
+  world_.schedule_at_local_time(node_, now() + kEmptyBatchDelay, [this, batches = batches_] {
     if (dead_ || writing_ || batches != batches_) return;
-    if (const Status status = log_->write_mark(); !status) {
-      (void)survives(status.error());
+    if (const Status status = log_->write_empty_batch(); !status) {
+      (void)continue_or_crash(status.error());
       return;
     }
     writing_ = true;
-    world_.after_disk(node_, [this] {
+    world_.schedule_after_disk(node_, [this] {
       writing_ = false;
       if (!dead_) write_next();
     });
   });
 }
 
-void RaftServer::plan_scrub() {
+void RaftServer::schedule_scrub() {
   if (dead_) return;
-  world_.at_local(node_, now() + knobs_.scrub_every, [this] {
+  world_.schedule_at_local_time(node_, now() + knobs_.scrub_every, [this] {
     scrub();
-    plan_scrub();
+    schedule_scrub();
   });
 }
 
-// Damage is best found while others still hold what it took.
+// Scans part of the log for damage, so that it is found while peers still have the entries.
 void RaftServer::scrub() {
-  // What is on its way to the disk is not where it was.
-  if (dead_ || writing_ || log_->has_submitted() || install_) return;
+  // Skip scrubbing while writes are pending, because they may move entries.
+  if (dead_ || writing_ || log_->has_submitted() || pending_install_) return;
   const auto lost = log_->scrub(kScrubEntries);
   if (!lost) {
-    (void)survives(lost.error());
+    (void)continue_or_crash(lost.error());
     return;
   }
   for (LogIndex index : *lost) {
     if (raft_ == nullptr || dead_) return;
-    if (!disk().was_ever_damaged()) check_.violate(fmt::format("server {}: a sound disk lost entry {}", id_, index));
+    if (!disk().was_ever_damaged())
+      check_.violate(fmt::format("server {}: an undamaged disk lost entry {}", id_, index));
     if (index >= raft_->log().first_index() && index <= raft_->log().last_index()) {
       step(raft::HoleFound{.from = index, .to = index});
     }
   }
 }
 
-bool RaftServer::suffer_holes(uint64_t count, bool found_at_work, Random& random) {
-  if (dead_ || raft_ == nullptr || writing_ || log_->has_submitted() || install_) return false;
+bool RaftServer::corrupt_entries(uint64_t count, bool detect_while_running, Random& random) {
+  if (dead_ || raft_ == nullptr || writing_ || log_->has_submitted() || pending_install_) return false;
   const LogIndex first = raft_->log().first_index();
   const LogIndex last = raft_->log().contiguous_last();
   if (last < first) return false;
@@ -428,52 +432,52 @@ bool RaftServer::suffer_holes(uint64_t count, bool found_at_work, Random& random
   LogIndex to;
   for (LogIndex index = from; index <= last && index - from < count; ++index) {
     const uint64_t sector = log_->sector_of(index);
-    if (sector == MinimalLog::kNowhere || !disk().corrupt("log", sector, random)) break;
+    if (sector == MinimalLog::kNoSector || !disk().corrupt("log", sector, random)) break;
     to = index;
   }
   if (to.value() == 0) return false;
-  check_.note_struck(id_);
-  if (found_at_work) {
+  check_.note_disk_damaged(id_);
+  if (detect_while_running) {
     step(raft::HoleFound{.from = from, .to = to});
   } else {
-    die();
+    crash_and_restart();
   }
   return true;
 }
 
-bool RaftServer::suffer_loss_of_directory(Random& random) {
+bool RaftServer::corrupt_log_metadata(Random& random) {
   if (dead_ || raft_ == nullptr || writing_) return false;
   const auto [head, tail] = log_->directory_sectors();
   if (!disk().corrupt("log", head, random) || !disk().corrupt("log", tail, random)) return false;
-  check_.note_struck(id_);
-  die();
+  check_.note_disk_damaged(id_);
+  crash_and_restart();
   return true;
 }
 
 // --- Snapshots.
 
 void RaftServer::take_snapshot() {
-  if (dead_ || snapshotting_ || install_ || raft_ == nullptr || compact_after_.value() > 0) return;
+  if (dead_ || snapshotting_ || pending_install_ || raft_ == nullptr || compact_after_.value() > 0) return;
   const LogIndex at = machine_.applied();
   if (at <= raft_->snapshot().last.index || at < raft_->log().first_index()) return;
-  const bool due = at - raft_->snapshot().last.index >= knobs_.snapshot_every_of(node_);
+  const bool due = at - raft_->snapshot().last.index >= knobs_.snapshot_interval_of(node_);
   if ((!due && !snapshot_wanted_) || now() < snapshot_not_before_) return;
-  // A place in a gap has a term, but not one that the leader confirmed.
+  // Do not snapshot beyond a gap in the log, where the leader has not confirmed the terms.
   if (raft_->log().contiguous_last() < at) return;
   const SnapshotMark mark{.last = raft_->log().position_at(at), .membership = raft_->membership_at(at)};
-  // A new server that was sent the log from its first entry: the members it began with stand in no entry, and until one
-  // names members this server does not know what its snapshot would have to say.
+  // The initial membership is in no log entry. A server that joined later cannot take a snapshot until it has received
+  // a configuration entry.
   if (mark.membership.empty()) {
     REACHED(sim_raft_members_not_known_yet);
     return;
   }
   if (const Status written = snapshots_.write(mark, machine_.encode_state()); !written) {
-    if (survives(written.error())) snapshot_not_before_ = now() + kSpaceRetry;
+    if (continue_or_crash(written.error())) snapshot_not_before_ = now() + kSpaceRetry;
     return;
   }
   snapshotting_ = true;
   snapshot_wanted_ = false;
-  world_.after_disk(node_, [this, mark] {
+  world_.schedule_after_disk(node_, [this, mark] {
     if (dead_) return;
     snapshotting_ = false;
     snapshot_done(mark);
@@ -482,57 +486,58 @@ void RaftServer::take_snapshot() {
 
 void RaftServer::snapshot_done(const SnapshotMark& mark) {
   if (mark.last.index <= raft_->snapshot().last.index) {
-    // One that was sent came first.
+    // A snapshot received from a peer has superseded this one.
     if (mark.last != raft_->snapshot().last) {
-      if (const Status removed = snapshots_.remove(mark.last); !removed) (void)survives(removed.error());
+      if (const Status removed = snapshots_.remove(mark.last); !removed) (void)continue_or_crash(removed.error());
     }
     return;
   }
-  older_ = newest_;
-  newest_ = mark;
-  const LogIndex keep_from = older_.last.index.next();
+  older_snapshot_ = newest_snapshot_;
+  newest_snapshot_ = mark;
+  const LogIndex keep_from = older_snapshot_.last.index.next();
   step_once(raft::Compact{.mark = mark, .keep_from = keep_from});
   if (dead_) return;
-  // Older files go once the log says that they are not needed.
+  // Older snapshots are deleted once this log write is durable.
   if (output_.write) compact_after_ = output_.write->sequence;
-  arm();
+  arm_timer();
 }
 
 void RaftServer::install() {
-  const SnapshotMark mark = *install_;
+  const SnapshotMark mark = *pending_install_;
   const Result<std::string> state = snapshots_.load(mark.last);
   Result<RegisterMachine> machine = fail(ErrorCode::kMalformed, "not read");
   if (state) machine = RegisterMachine::decode_state(*state);
   if (!machine) {
-    die();
+    crash_and_restart();
     return;
   }
-  install_.reset();
+  pending_install_.reset();
   ASSERT_CMP(machine->applied(), ==, mark.last.index);
   machine_ = *machine;
   check_.note_state(id_, mark.last.index, machine_.digest());
-  newest_ = mark;
-  older_ = {};
-  if (const Status removed = snapshots_.remove_before(mark.last.index); !removed && !survives(removed.error())) return;
+  newest_snapshot_ = mark;
+  older_snapshot_ = {};
+  if (const Status removed = snapshots_.remove_before(mark.last.index); !removed && !continue_or_crash(removed.error()))
+    return;
   apply();
 }
 
 bool RaftServer::fill_chunk(raft::SnapshotChunk& chunk, std::string& bytes) {
-  Result<SnapshotStore::Piece> piece = snapshots_.read(chunk.mark.last, chunk.offset, knobs_.chunk_bytes);
+  Result<SnapshotStore::Chunk> piece = snapshots_.read(chunk.mark.last, chunk.offset, knobs_.chunk_bytes);
   if (!piece && piece.error().code == ErrorCode::kOutOfRange) {
-    // The peer says that it has more than there is: from the start.
+    // The peer's offset is beyond the end of the file, so restart the transfer.
     chunk.offset = 0;
     piece = snapshots_.read(chunk.mark.last, 0, knobs_.chunk_bytes);
   }
   if (!piece) {
     if (piece.error().code == ErrorCode::kCrashed || piece.error().code == ErrorCode::kIo) {
-      die();
+      crash_and_restart();
       return false;
     }
-    // Damaged here: a new one takes its place.
+    // The local snapshot is damaged, so take a new one.
     REACHED(sim_raft_damaged_snapshot_asked_for);
     snapshot_wanted_ = true;
-    world_.after_disk(node_, [this, mark = chunk.mark] {
+    world_.schedule_after_disk(node_, [this, mark = chunk.mark] {
       if (!dead_) step(raft::SnapshotUnreadable{.mark = mark});
     });
     return false;
@@ -544,33 +549,33 @@ bool RaftServer::fill_chunk(raft::SnapshotChunk& chunk, std::string& bytes) {
 }
 
 void RaftServer::store_chunk(const raft::ChunkToStore& chunk) {
-  if (install_) return;  // one at a time; what is lost is sent again
+  if (pending_install_) return;  // install one snapshot at a time; the sender retries dropped chunks
   Result<bool> whole = snapshots_.receive(chunk.mark, chunk.offset, chunk.total, chunk.bytes);
   if (!whole) {
     if (whole.error().code != ErrorCode::kMalformed && whole.error().code != ErrorCode::kUnreadable) {
-      (void)survives(whole.error());
+      (void)continue_or_crash(whole.error());
       return;
     }
     whole = false;
   }
   const uint64_t offset = *whole ? chunk.total : snapshots_.received(chunk.mark.last);
-  world_.after_disk(node_, [this, from = chunk.from, mark = chunk.mark, offset, complete = *whole] {
+  world_.schedule_after_disk(node_, [this, from = chunk.from, mark = chunk.mark, offset, complete = *whole] {
     if (dead_) return;
-    // A second transfer may have ended while this one's bytes were on their way to the disk.
-    step(raft::ChunkStored{.from = from, .mark = mark, .offset = offset, .complete = complete && !install_});
-    const bool kept = mark.last == newest_.last || mark.last == older_.last || snapshotting_ ||
-                      (install_ && install_->last == mark.last);
+    // Another transfer may have completed while this chunk was being written.
+    step(raft::ChunkStored{.from = from, .mark = mark, .offset = offset, .complete = complete && !pending_install_});
+    const bool kept = mark.last == newest_snapshot_.last || mark.last == older_snapshot_.last || snapshotting_ ||
+                      (pending_install_ && pending_install_->last == mark.last);
     if (complete && !dead_ && !kept) {
       REACHED(sim_raft_transfer_too_late);
-      if (const Status removed = snapshots_.remove(mark.last); !removed) (void)survives(removed.error());
+      if (const Status removed = snapshots_.remove(mark.last); !removed) (void)continue_or_crash(removed.error());
     }
   });
 }
 
-// --- The state.
+// --- Applying entries
 
 void RaftServer::apply() {
-  if (install_) return;
+  if (pending_install_) return;
   const raft::Log& log = raft_->log();
   const LogIndex end = std::min(raft_->status().commit, log.contiguous_last());
   while (machine_.applied() < end) {
@@ -586,7 +591,7 @@ void RaftServer::apply() {
     host_.on_reply({.client = read.client,
                     .sequence = read.sequence,
                     .index = machine_.applied(),
-                    .value = machine_.value(read.place)});
+                    .value = machine_.value(read.register_index)});
     return true;
   });
   take_snapshot();
@@ -596,15 +601,16 @@ void RaftServer::applied(const Entry& entry, const ApplyResult& result) {
   while (!proposals_.empty() && proposals_.begin()->first <= entry.index) {
     const auto [index, proposal] = *proposals_.begin();
     proposals_.erase(proposals_.begin());
-    if (index != entry.index) continue;  // covered by a snapshot: its fate was not seen
+    if (index != entry.index) continue;  // a snapshot skipped this entry, so its outcome is unknown
     ClientReply answer{.client = proposal.client, .sequence = proposal.sequence, .index = index, .result = result};
     if (proposal.term != entry.term) {
-      // Another leader's entry stands there. Asked once and here, it can never take effect.
+      // Another leader overwrote the proposal. Unless it was forwarded and so may have been duplicated, it can never
+      // take effect.
       if (proposal.origin.is_set()) continue;
       REACHED(sim_raft_proposal_overwritten);
       answer.kind = ClientReply::Kind::kRefused;
     } else if (!result.effective) {
-      continue;  // a copy; the first one's reply is the one
+      continue;  // a duplicate; only the original gets a reply
     }
     reply(proposal.origin, answer);
   }
@@ -641,12 +647,12 @@ void RaftServer::propose(const Command& command, NodeId origin) {
   if (output_.proposal->refusal == raft::Refusal::kNone) {
     proposals_[output_.proposal->first] = {
         .term = output_.proposal->term, .client = command.client, .sequence = command.sequence, .origin = origin};
-    // Alone in its cluster and on a fast disk it may have been applied already: not before its write is durable.
+    // Even in a single-node cluster, an entry cannot be applied before its write is durable.
     ASSERT_CMP(machine_.applied(), <, output_.proposal->first);
   } else {
     reply(origin, refusal);
   }
-  arm();
+  arm_timer();
 }
 
 void RaftServer::reply(NodeId origin, const ClientReply& reply) {
@@ -657,19 +663,19 @@ void RaftServer::reply(NodeId origin, const ClientReply& reply) {
   }
 }
 
-void RaftServer::read(uint32_t client, uint64_t sequence, uint8_t place) {
-  if (dead_ || raft_ == nullptr || asked_.size() >= kWaitingMax) return;
+void RaftServer::read(uint32_t client, uint64_t sequence, uint8_t register_index) {
+  if (dead_ || raft_ == nullptr || pending_read_indexes_.size() >= kWaitingMax) return;
   const uint64_t context = ++last_context_;
-  asked_[context] = {.client = client, .sequence = sequence, .place = place};
+  pending_read_indexes_[context] = {.client = client, .sequence = sequence, .register_index = register_index};
   step(raft::Read{.context = context});
 }
 
 void RaftServer::answer_reads() {
   for (const raft::ReadResult& result : output_.reads) {
-    const auto asked = asked_.find(result.context);
-    if (asked == asked_.end()) continue;
+    const auto asked = pending_read_indexes_.find(result.context);
+    if (asked == pending_read_indexes_.end()) continue;
     WaitingRead read = asked->second;
-    asked_.erase(asked);
+    pending_read_indexes_.erase(asked);
     if (result.refusal != raft::Refusal::kNone) {
       host_.on_reply({.client = read.client, .sequence = read.sequence, .kind = ClientReply::Kind::kRefused});
       continue;
@@ -689,14 +695,14 @@ raft::Refusal RaftServer::change_membership(const Membership& target) {
   if (dead_ || raft_ == nullptr) return raft::Refusal::kNotLeader;
   step_once(raft::ProposeMembership{.target = target});
   if (dead_) return raft::Refusal::kNotLeader;
-  arm();
+  arm_timer();
   return output_.proposal->refusal;
 }
 
 std::string RaftServer::describe() const {
   if (raft_ == nullptr) return fmt::format("{}: starting", id_);
   return fmt::format("{}: {} applied {} members {}{}", id_, raft::describe(raft_->status()), machine_.applied(),
-                     raft_->membership().describe(), install_ ? " installing" : "");
+                     raft_->membership().describe(), pending_install_ ? " installing" : "");
 }
 
 }  // namespace conclave::sim

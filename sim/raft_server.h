@@ -1,10 +1,8 @@
-// RaftServer: the driver of one consensus core in the simulated world, and the process around it: the log, snapshots,
-// the register machine, forwarding of writes, reads. Built at a start of its machine from what the disk holds, gone at
-// its end. Everything it does happens inside callbacks of the world.
+// A simulated server around one Raft instance, with a log, snapshots, a RegisterMachine, write forwarding and reads. It
+// is built from the disk when its machine starts, destroyed when the machine stops, and runs only in scheduler events.
 //
-// Duties of a driver, as step.h lists them, and one of its own: the boot it is given grows with every start, whatever
-// happened to the disk. In the simulator the harness counts; a product keeps the count where a restored directory
-// cannot take it back.
+// It follows the driver contract in raft/step.h. The boot number must also increase with every start, whatever happened
+// to the disk. Here the harness counts boots; a real server must keep the count safe from a restored directory.
 #pragma once
 
 #include <deque>
@@ -28,30 +26,30 @@ namespace conclave::sim {
 
 inline constexpr GroupId kRaftGroup{7};
 
-// An answer to a client, from the server it asked.
+// A server's reply to a client request.
 struct ClientReply {
   uint32_t client = 0;
   uint64_t sequence = 0;
   enum class Kind : uint8_t {
     kDone = 1,
     kRefused = 2,       // known never to take effect
-    kTryElsewhere = 3,  // not done here; a copy of the request may still take effect
+    kTryElsewhere = 3,  // rejected here, but a duplicate of the request may still take effect
   } kind = Kind::kDone;
   LogIndex index;
-  ApplyResult result;  // of a write
-  uint64_t value = 0;  // of a read
+  ApplyResult result;  // the result of a write
+  uint64_t value = 0;  // the result of a read
 };
 
-// What servers need of the harness.
+// The interface through which a RaftServer calls the test harness.
 class RaftHost {
  public:
   virtual ~RaftHost() = default;
   virtual void on_reply(const ClientReply& reply) = 0;
-  // The server that runs, or ran last, on this machine: an id is never used for two disks.
+  // Returns the id of the machine's current or most recent server. An id is never reused for another disk.
   [[nodiscard]] virtual NodeId id_of(size_t node) const = 0;
-  // A frame on its way out, for the hostile peer to learn from.
+  // Reports an outgoing frame, which the hostile peer may alter and resend.
   virtual void on_sent(size_t from, size_t to, ByteView frame) = 0;
-  // A message was refused; asked beside a hostile peer only.
+  // Reports that Raft rejected a message. Called only in runs with a hostile peer.
   virtual void on_refused() = 0;
 };
 
@@ -59,79 +57,79 @@ class RaftServer final : public env::NetworkReceiver {
  public:
   RaftServer(World& world, RaftHost& host, RaftCheck& check, const RaftKnobs& knobs, size_t node, NodeId id, Boot boot);
 
-  // Reads the disk; the core starts when the disk is done.
+  // Recovers from the disk. Raft starts once the simulated disk calls complete.
   void start();
 
-  // --- From the network.
+  // --- env::NetworkReceiver
   void on_frame(NodeId from, ByteView frame) override;
   void on_link_up(NodeId peer) override;
   void on_link_broken(NodeId peer) override;
 
-  // --- From clients of this server, and from the harness as an administrator.
+  // --- Client and administrator requests
   void write(const Command& command);
-  void read(uint32_t client, uint64_t sequence, uint8_t place);
+  void read(uint32_t client, uint64_t sequence, uint8_t register_index);
   raft::Refusal transfer(NodeId to);
   raft::Refusal change_membership(const Membership& target);
-  // Damages the records of up to `count` entries in a row on the disk, then finds them, at work or by starting again.
-  // False if there is none at rest.
-  bool suffer_holes(uint64_t count, bool found_at_work, Random& random);
-  // Damages both copies of what the log says of itself, and starts again.
-  bool suffer_loss_of_directory(Random& random);
+  // Corrupts up to `count` consecutive entries on disk, which the server then detects while running or by restarting.
+  // Returns false if no durable entry could be corrupted.
+  bool corrupt_entries(uint64_t count, bool detect_while_running, Random& random);
+  // Corrupts both copies of the log's metadata and restarts the server.
+  bool corrupt_log_metadata(Random& random);
 
-  // Null until it started.
+  // Returns null until the server has started.
   [[nodiscard]] const raft::Raft* core() const { return raft_.get(); }
   [[nodiscard]] const RegisterMachine& machine() const { return machine_; }
   [[nodiscard]] NodeId id() const { return id_; }
   [[nodiscard]] bool is_dead() const { return dead_; }
   [[nodiscard]] std::string describe() const;
-  // Says every message, write and change of role to stderr; set for the whole process.
+  // Makes all servers in this process log every message, write and role change to stderr.
   static void set_verbose(bool verbose);
 
  private:
-  struct Held {
+  struct DeferredMessage {
     WriteSequence after;
     NodeId to;
     env::Lane lane;
     std::string frame;
-    std::optional<raft::Message> vote;  // for the check: said when it leaves
+    std::optional<raft::Message> vote;  // reported to RaftCheck when the frame is sent
   };
   struct Proposal {
     Term term;
     uint32_t client = 0;
     uint64_t sequence = 0;
-    NodeId origin;  // zero: asked here
+    NodeId origin;  // the server that forwarded the write, or zero for a local client
   };
   struct WaitingRead {
     LogIndex index;
     uint32_t client = 0;
     uint64_t sequence = 0;
-    uint8_t place = 0;
+    uint8_t register_index = 0;
   };
 
   [[nodiscard]] Instant now() { return world_.machine(node_).clock.now(); }
   [[nodiscard]] SimDisk& disk() { return world_.machine(node_).disk; }
-  // The process ends; a new one starts after a while. Nothing more happens in this one.
-  void die();
-  // False, and the process ends, if nothing may follow this error.
-  bool survives(const Error& error);
+  // Stops this process and schedules a restart.
+  void crash_and_restart();
+  // Returns true if the server can continue after `error`. Otherwise it stops the process.
+  bool continue_or_crash(const Error& error);
 
   void begin();
   void step(const raft::Input& input);
   void step_once(const raft::Input& input);
   void check_step(const raft::Invariants::State& before, bool judged);
-  void say(const std::string& what) const;
-  void say_step(const raft::Input& input) const;
+  void log_verbose(const std::string& what) const;
+  void log_step(const raft::Input& input) const;
   void send_outputs();
   void send(NodeId to, env::Lane lane, std::string frame);
   bool fill_chunk(raft::SnapshotChunk& chunk, std::string& bytes);
   void store_chunk(const raft::ChunkToStore& chunk);
   void answer_reads();
-  void arm();
+  void arm_timer();
 
   void write_next();
   void batch_done(WriteSequence sequence);
-  void plan_mark();
-  void plan_scrub();
+  void schedule_empty_batch();
+  void schedule_scrub();
   void scrub();
   void install();
 
@@ -159,28 +157,28 @@ class RaftServer final : public env::NetworkReceiver {
   std::unique_ptr<raft::Raft> raft_;
   raft::Output output_;
   RegisterMachine machine_;
-  bool lease_told_ = false;
+  bool lease_reads_enabled_ = false;
 
-  std::deque<Held> held_;
+  std::deque<DeferredMessage> deferred_messages_;
   bool writing_ = false;
-  bool marked_ = true;  // the last batch is attested, or a mark is planned
+  bool last_batch_confirmed_ = true;  // an empty batch has been written or scheduled after the last batch
   uint64_t batches_ = 0;
   WriteSequence durable_;
 
-  SnapshotMark newest_;  // of the two kept
-  SnapshotMark older_;
+  SnapshotMark newest_snapshot_;  // the newer of the two retained snapshots
+  SnapshotMark older_snapshot_;
   bool snapshotting_ = false;
-  bool snapshot_wanted_ = false;  // a kept one is damaged
+  bool snapshot_wanted_ = false;  // set when a retained snapshot is found damaged
   Instant snapshot_not_before_ = Instant::min();
-  WriteSequence compact_after_;  // zero: none; then older ones go
-  std::optional<SnapshotMark> install_;
+  WriteSequence compact_after_;  // if nonzero, old snapshots are deleted once this write is durable
+  std::optional<SnapshotMark> pending_install_;
   WriteSequence install_after_;
 
   EventHandle deadline_event_;
   Instant deadline_at_ = kNever;
 
   std::map<LogIndex, Proposal> proposals_;
-  std::map<uint64_t, WaitingRead> asked_;  // by context
+  std::map<uint64_t, WaitingRead> pending_read_indexes_;  // keyed by read context
   uint64_t last_context_ = 0;
   std::vector<WaitingRead> reads_;
 };

@@ -2,8 +2,8 @@
 
 namespace conclave::sim {
 
-// "raft": the consensus core under all faults. "raft-hostile": beside a peer that lies. "raft-graphs": every graph of
-// connectivity on four and five servers (raft_graphs_suite.cc).
+// Registers the suites "raft" (all faults), "raft-hostile" (a peer sends altered messages) and "raft-graphs" (every
+// connectivity graph on four and five servers).
 void add_raft_suites();
 void add_raft_graphs_suite();
 

@@ -23,7 +23,7 @@
 namespace conclave::sim {
 namespace {
 
-// --- What a worker tells its parent: records of a length and a body. A crash leaves a seed begun and not ended.
+// --- Workers report to the parent in length-prefixed records. A seed with a start record but no result has crashed.
 
 void write_all(int descriptor, ByteView bytes) {
   while (!bytes.empty()) {
@@ -34,7 +34,7 @@ void write_all(int descriptor, ByteView bytes) {
   }
 }
 
-void tell(int descriptor, ByteView body) {
+void send_to_parent(int descriptor, ByteView body) {
   std::string record;
   ByteWriter writer(record);
   writer.fixed(static_cast<uint32_t>(body.size()));
@@ -63,7 +63,7 @@ std::string encode(const RunResult& result) {
     writer.varint(count);
   }
   writer.varint(static_cast<uint64_t>(result.simulated.count()));
-  writer.varint(static_cast<uint64_t>(result.loaded.count()));
+  writer.varint(static_cast<uint64_t>(result.time_under_load.count()));
   writer.varint(result.events);
   writer.varint(result.decisions_fired);
   for (size_t i = 0; i < kFaultKinds; ++i) writer.varint(result.faults[static_cast<FaultKind>(i)]);
@@ -87,7 +87,7 @@ RunResult decode(ByteReader& reader) {
     result.counts[std::string(name)] = reader.varint();
   }
   result.simulated = Duration(static_cast<int64_t>(reader.varint()));
-  result.loaded = Duration(static_cast<int64_t>(reader.varint()));
+  result.time_under_load = Duration(static_cast<int64_t>(reader.varint()));
   result.events = reader.varint();
   result.decisions_fired = reader.varint();
   for (size_t i = 0; i < kFaultKinds; ++i) result.faults[static_cast<FaultKind>(i)] = reader.varint();
@@ -97,12 +97,12 @@ RunResult decode(ByteReader& reader) {
   return result;
 }
 
-// --- Crashes. What the handlers need stands ready: they may not allocate.
+// --- Crash handling. The report is prepared in advance, because signal handlers must not allocate.
 
 struct CrashReport {
-  int worker_pipe = -1;  // of a worker: the parent prints
+  int worker_pipe = -1;  // set in a worker process, whose parent prints the report
   uint64_t seed = 0;
-  std::string text;  // of a single run: the report without its last line
+  std::string text;  // for a single run, the report without its final message
 };
 CrashReport crash_report;
 
@@ -113,7 +113,7 @@ void on_assertion(const std::string& message) {
     writer.fixed(kCrashed);
     writer.varint(crash_report.seed);
     writer.sized(message);
-    tell(crash_report.worker_pipe, body);
+    send_to_parent(crash_report.worker_pipe, body);
   } else {
     std::fputs((crash_report.text + message + "\n").c_str(), stdout);
     std::fflush(stdout);
@@ -122,7 +122,7 @@ void on_assertion(const std::string& message) {
 }
 
 void on_signal(int signal) {
-  // In a worker the parent sees by what it died.
+  // A worker prints nothing, because its parent sees the signal in the exit status.
   if (crash_report.worker_pipe < 0) {
     static constexpr char kText[] = "a fatal signal\n";
     (void)!::write(STDOUT_FILENO, crash_report.text.data(), crash_report.text.size());
@@ -154,7 +154,7 @@ struct Worker {
   pid_t process = -1;
   int pipe = -1;
   std::string received;
-  uint64_t next = 0;  // first seed not begun
+  uint64_t next = 0;  // the first seed that the worker has not started
   uint64_t stride = 1;
   bool in_seed = false;
   uint64_t seed = 0;
@@ -170,8 +170,8 @@ struct Worker {
     ByteWriter writer(begun);
     writer.fixed(kBegun);
     writer.varint(seed);
-    tell(pipe, begun);
-    tell(pipe, encode(run_one(options, seed)));
+    send_to_parent(pipe, begun);
+    send_to_parent(pipe, encode(run_one(options, seed)));
     if (options.last - seed < stride) break;
   }
   std::fflush(nullptr);
@@ -194,8 +194,8 @@ void launch(const RangeOptions& options, Worker& worker) {
   worker.received.clear();
 }
 
-// Takes whole records out of what was received.
-void take_records(Worker& worker, std::map<uint64_t, RunResult>& results) {
+// Parses the complete records received from a worker.
+void parse_records(Worker& worker, std::map<uint64_t, RunResult>& results) {
   size_t at = 0;
   while (worker.received.size() - at >= 4) {
     const auto size = load_le<uint32_t>(worker.received.data() + at);
@@ -223,8 +223,8 @@ void take_records(Worker& worker, std::map<uint64_t, RunResult>& results) {
   worker.received.erase(0, at);
 }
 
-// The worker's pipe is at its end. Another takes over after a crash.
-void bury(const RangeOptions& options, Worker& worker, std::map<uint64_t, RunResult>& results) {
+// Reaps a worker whose pipe has closed. If it crashed, a new worker takes over its remaining seeds.
+void reap_worker(const RangeOptions& options, Worker& worker, std::map<uint64_t, RunResult>& results) {
   ::close(worker.pipe);
   worker.pipe = -1;
   int status = 0;
@@ -272,9 +272,9 @@ std::map<uint64_t, RunResult> run_workers(const RangeOptions& options) {
       const ssize_t got = ::read(worker.pipe, chunk, sizeof(chunk));
       if (got > 0) {
         worker.received.append(chunk, static_cast<size_t>(got));
-        take_records(worker, results);
+        parse_records(worker, results);
       } else if (got == 0 || errno != EINTR) {
-        bury(options, worker, results);
+        reap_worker(options, worker, results);
       }
     }
   }
@@ -298,7 +298,7 @@ struct Summary {
   std::vector<std::string> uncovered;
 };
 
-Summary sum_up(const RangeOptions& options, const std::map<uint64_t, RunResult>& results) {
+Summary summarize(const RangeOptions& options, const std::map<uint64_t, RunResult>& results) {
   Summary sum;
   Digest digest;
   const std::vector<const Mark*> marks = sorted_marks();
@@ -306,7 +306,7 @@ Summary sum_up(const RangeOptions& options, const std::map<uint64_t, RunResult>&
   for (const auto& [seed, result] : results) {
     ++sum.runs;
     sum.failed += result.verdict == Verdict::kOk ? 0 : 1;
-    sum.invalid += options.suite->demands_load && result.verdict == Verdict::kOk && !has_enough_load(result) ? 1 : 0;
+    sum.invalid += options.suite->requires_load && result.verdict == Verdict::kOk && !has_enough_load(result) ? 1 : 0;
     sum.attempted += result.operations_attempted;
     sum.acknowledged += result.operations_acknowledged;
     sum.events += result.events;
@@ -346,7 +346,7 @@ Summary sum_up(const RangeOptions& options, const std::map<uint64_t, RunResult>&
   return sum;
 }
 
-// With three digits behind the point, without floating point.
+// Formats value / 1000 with three decimals, without floating point.
 std::string thousandths(uint64_t value) {
   return fmt::format("{}.{:03}", value / 1000, value % 1000);
 }
@@ -393,7 +393,7 @@ void print_summary(const RangeOptions& options, const std::map<uint64_t, RunResu
       json += fmt::format(R"({}"{}":[{},{}])", i == 0 ? "" : ",", to_string(kind), sum.fires[kind], sum.seeds[kind]);
     }
     json += "},\"marks\":{";
-    // Marks of one name (the same branch in several places) are one to the reader.
+    // Merge coverage marks that have the same name.
     std::map<std::string, uint64_t> by_name;
     for (size_t i = 0; i < marks.size(); ++i) by_name[marks[i]->name] += sum.marks[i];
     bool first = true;
@@ -430,7 +430,7 @@ std::string_view build_commit() {
   return CONCLAVE_COMMIT;
 }
 
-std::string command_of(const RangeOptions& options, uint64_t seed) {
+std::string reproduction_command(const RangeOptions& options, uint64_t seed) {
   std::string command = fmt::format("{} {} --seed {} --seconds {}", options.program, options.suite->name, seed,
                                     options.context.time.count() / 1'000'000'000);
   for (const auto& [name, value] : options.context.settings) command += fmt::format(" --set {}={}", name, value);
@@ -438,9 +438,9 @@ std::string command_of(const RangeOptions& options, uint64_t seed) {
   return command;
 }
 
-std::string report_of(const RangeOptions& options, const RunResult& result) {
+std::string failure_report(const RangeOptions& options, const RunResult& result) {
   std::string report = fmt::format("FAILED: {}\n  commit {}\n  seed {}\n  run `{}`\n", to_string(result.verdict),
-                                   build_commit(), result.seed, command_of(options, result.seed));
+                                   build_commit(), result.seed, reproduction_command(options, result.seed));
   if (!result.parameters.empty()) report += fmt::format("  world {}\n", result.parameters);
   return report + fmt::format("  violated: {}\n", result.message);
 }
@@ -451,7 +451,7 @@ void report_crashes(const RangeOptions& options, uint64_t seed) {
   result.verdict = Verdict::kCrash;
   crash_report.worker_pipe = -1;
   crash_report.seed = seed;
-  crash_report.text = report_of(options, result);
+  crash_report.text = failure_report(options, result);
   crash_report.text.pop_back();  // the message follows on the last line
   install_crash_handlers();
 }
@@ -487,16 +487,16 @@ std::vector<Decision> fired_before_crash(const RangeOptions& options, uint64_t s
   if (child == 0) {
     ::close(ends[0]);
     crash_report.worker_pipe = ends[1];
-    // Encoding allocates, which a signal handler should not: at worst this child dies of it and nothing is heard.
-    static constexpr auto kTell = [] {
+    // This allocates, which is unsafe in a signal handler. At worst the child dies without reporting its decisions.
+    static constexpr auto kReportDecisions = [] {
       const Decisions* decisions = running_decisions();
       if (decisions != nullptr) {
         write_all(crash_report.worker_pipe, to_text({.suite = "crashed", .decisions = decisions->fired()}));
       }
       _exit(static_cast<int>(Verdict::kCrash));
     };
-    set_assertion_hook([](const std::string&) { kTell(); });
-    for (int signal : {SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGABRT}) std::signal(signal, [](int) { kTell(); });
+    set_assertion_hook([](const std::string&) { kReportDecisions(); });
+    for (int signal : {SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGABRT}) std::signal(signal, [](int) { kReportDecisions(); });
     RunContext context = options.context;
     context.seed = seed;
     (void)run_seed(*options.suite, context);
@@ -515,7 +515,7 @@ std::vector<Decision> fired_before_crash(const RangeOptions& options, uint64_t s
   int status = 0;
   while (::waitpid(child, &status, 0) < 0 && errno == EINTR) {
   }
-  Result<Replay> replay = replay_of_text(text);
+  Result<Replay> replay = parse_replay(text);
   return replay ? std::move(replay->decisions) : std::vector<Decision>();
 }
 
@@ -523,14 +523,14 @@ Verdict run_range(const RangeOptions& options) {
   const auto began = std::chrono::steady_clock::now();
   const std::map<uint64_t, RunResult> results = run_workers(options);
   const auto wall = std::chrono::duration_cast<std::chrono::milliseconds>(std::chrono::steady_clock::now() - began);
-  const Summary sum = sum_up(options, results);
+  const Summary sum = summarize(options, results);
   Verdict verdict = Verdict::kOk;
-  // Ten say enough; the summary counts all.
+  // Print only the first ten failures. The summary counts them all.
   size_t printed = 0;
   for (const auto& [seed, result] : results) {
     if (result.verdict == Verdict::kOk) continue;
     if (verdict == Verdict::kOk) verdict = result.verdict;
-    if (printed++ < 10) fmt::print("{}\n", report_of(options, result));
+    if (printed++ < 10) fmt::print("{}\n", failure_report(options, result));
   }
   if (verdict == Verdict::kOk && options.coverage && !sum.uncovered.empty()) verdict = Verdict::kCoverage;
   print_summary(options, results, sum, static_cast<uint64_t>(wall.count()), verdict);

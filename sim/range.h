@@ -1,5 +1,5 @@
-// A range of seeds: worker processes, what they report, and the summary of all. Results are put in order of their
-// seeds, so that the summary does not depend on the number of workers.
+// Runs a range of seeds in worker processes and summarizes the results. Results are sorted by seed, so the summary does
+// not depend on the number of workers.
 #pragma once
 
 #include <map>
@@ -11,41 +11,42 @@
 
 namespace conclave::sim {
 
-// By name, then file, then line.
+// Returns all REACHED coverage marks, sorted by name, file and line.
 [[nodiscard]] std::vector<const Mark*> sorted_marks();
 
 struct RangeOptions {
   const Suite* suite = nullptr;
-  RunContext context;  // but for the seed
+  RunContext context;  // the seed is overwritten for each run
   uint64_t first = 1;
   uint64_t last = 1;
   uint64_t jobs = 1;
   bool twice = false;  // run each seed again and compare
   bool coverage = false;
-  uint64_t coverage_fires = 1;  // each expected kind must fire so often
-  uint64_t coverage_seeds = 1;  // in so many seeds
+  uint64_t coverage_fires = 1;  // each expected kind of fault must fire at least this often
+  uint64_t coverage_seeds = 1;  // each expected kind of fault must fire in at least this many seeds
   bool json = false;
-  std::string program;  // as called, for the line that reproduces
+  std::string program;  // argv[0], for printing the command that reproduces a failure
 };
 
-// The line that runs this seed again.
-[[nodiscard]] std::string command_of(const RangeOptions& options, uint64_t seed);
+// Returns the command line that reruns this seed.
+[[nodiscard]] std::string reproduction_command(const RangeOptions& options, uint64_t seed);
 // Commit this was built from, or "unknown".
 [[nodiscard]] std::string_view build_commit();
-// What a failing run prints: commit, seed, command, first violated invariant.
-[[nodiscard]] std::string report_of(const RangeOptions& options, const RunResult& result);
+// Formats the report of a failed run: commit, seed, command and first violated invariant.
+[[nodiscard]] std::string failure_report(const RangeOptions& options, const RunResult& result);
 
-// Runs `body` in a child process; its exit code, or kCrash if it died of a signal or of an alarm after `seconds_max`
-// (0: no alarm). Output of the child goes to the null device if `quiet`.
+// Runs `body` in a child process and returns its verdict. Returns kCrash if the child dies from a signal or exceeds a
+// nonzero `seconds_max`. `quiet` discards the child's output.
 [[nodiscard]] Verdict run_in_child(const std::function<Verdict()>& body, unsigned seconds_max, bool quiet);
 
-// What fired in a run that ends in a crash. Empty if nothing was heard of it.
+// Reruns a crashing seed and returns the decisions that fired, or nothing if the child could not report them.
 [[nodiscard]] std::vector<Decision> fired_before_crash(const RangeOptions& options, uint64_t seed);
 
-// Installs what turns an ASSERT or a fatal signal into the report and exit code 4.
+// Installs handlers that print the failure report and exit with code 4 on a failed ASSERT or a fatal signal.
 void report_crashes(const RangeOptions& options, uint64_t seed);
 
-// Runs all; prints failures and the summary to stdout; the verdict of the first seed that failed, else of coverage.
+// Runs all seeds and prints the failures and a summary. Returns the verdict of the first failed seed, or else that of
+// the coverage check.
 [[nodiscard]] Verdict run_range(const RangeOptions& options);
 
 }  // namespace conclave::sim

@@ -9,7 +9,7 @@
 namespace conclave::sim {
 namespace {
 
-// Fails in the way its seed says.
+// A fake suite whose kind of failure depends on the seed.
 RunResult misbehave(RunContext& context) {
   RunResult result;
   result.simulated = std::chrono::seconds(1);
@@ -44,7 +44,7 @@ RunResult misbehave(RunContext& context) {
   return result;
 }
 
-const Suite kSuite{.name = "misbehave", .run = &misbehave, .demands_load = true};
+const Suite kSuite{.name = "misbehave", .run = &misbehave, .requires_load = true};
 
 struct Outcome {
   Verdict verdict;
@@ -59,12 +59,12 @@ Outcome run(uint64_t first, uint64_t last, uint64_t jobs, bool twice = false, bo
   std::fflush(stdout);
   return {verdict, testing::internal::GetCapturedStdout()};
 }
-// Without the lines that hold times.
-std::string timeless(const std::string& output) {
+// Strips the output lines that contain timings.
+std::string without_timings(const std::string& output) {
   return output.substr(output.find("fault "));
 }
 
-TEST(Range, GoodSeedsAreGood) {
+TEST(Range, PassingSeedsGiveOk) {
   const Outcome outcome = run(8, 20, 2);
   EXPECT_EQ(outcome.verdict, Verdict::kOk);
   EXPECT_NE(outcome.output.find("ok: suite misbehave, 13 seeds, 0 failed, 0 invalid"), std::string::npos)
@@ -100,7 +100,7 @@ TEST(Range, TheSummaryDoesNotDependOnTheNumberOfWorkers) {
   const Outcome four = run(8, 40, 4);
   const auto digest = [](const std::string& output) { return output.substr(output.rfind("digest ")); };
   EXPECT_EQ(digest(one.output), digest(four.output));
-  EXPECT_EQ(timeless(one.output).substr(0, 60), timeless(four.output).substr(0, 60));
+  EXPECT_EQ(without_timings(one.output).substr(0, 60), without_timings(four.output).substr(0, 60));
 }
 
 TEST(Range, QuietRunsAndMissingFaultsFailCoverage) {
@@ -109,12 +109,12 @@ TEST(Range, QuietRunsAndMissingFaultsFailCoverage) {
   EXPECT_EQ(run(8, 8, 1, false, true).verdict, Verdict::kOk);
 }
 
-TEST(Range, WhatFiredBeforeACrashIsHeardOf) {
+TEST(Range, ReportsDecisionsFiredBeforeACrash) {
   RangeOptions options{.suite = &kSuite};
   EXPECT_EQ(fired_before_crash(options, 3), (std::vector<Decision>{{"test.kill", 0, 0}}));
 }
 
-TEST(Load, FewerThanFiftyASecondOrHalfAcknowledgedIsNothing) {
+TEST(Load, RequiresFiftyOperationsASecondAndHalfAcknowledged) {
   RunResult result;
   result.simulated = std::chrono::seconds(10);
   result.operations_attempted = 500;
@@ -124,7 +124,7 @@ TEST(Load, FewerThanFiftyASecondOrHalfAcknowledgedIsNothing) {
   EXPECT_FALSE(has_enough_load(result));
   result.operations_acknowledged = result.operations_attempted = 499;
   EXPECT_FALSE(has_enough_load(result));
-  result.loaded = std::chrono::seconds(5);
+  result.time_under_load = std::chrono::seconds(5);
   EXPECT_TRUE(has_enough_load(result));
 }
 

@@ -11,7 +11,7 @@ std::string encode(const Command& command) {
   writer.varint(command.client);
   writer.varint(command.sequence);
   writer.fixed(static_cast<uint8_t>(command.kind));
-  writer.fixed(command.place);
+  writer.fixed(command.register_index);
   writer.varint(command.value);
   writer.varint(command.expected);
   return bytes;
@@ -23,10 +23,11 @@ Result<Command> decode_command(ByteView bytes) {
   const uint64_t client = reader.varint();
   command.sequence = reader.varint();
   const auto kind = reader.fixed<uint8_t>();
-  command.place = reader.fixed<uint8_t>();
+  command.register_index = reader.fixed<uint8_t>();
   command.value = reader.varint();
   command.expected = reader.varint();
-  if (!reader.finished() || client >= kRegisterClientsMax || kind < 1 || kind > 4 || command.place >= kRegisters) {
+  if (!reader.finished() || client >= kRegisterClientsMax || kind < 1 || kind > 4 ||
+      command.register_index >= kRegisters) {
     return fail(ErrorCode::kMalformed, "not a command");
   }
   command.client = static_cast<uint32_t>(client);
@@ -44,21 +45,21 @@ ApplyResult RegisterMachine::apply(const Entry& entry) {
   if (sequences_.size() <= command->client) sequences_.resize(command->client + 1);
   if (command->sequence <= sequences_[command->client]) return {};
   sequences_[command->client] = command->sequence;
-  uint64_t& place = registers_[command->place];
-  ApplyResult result{.effective = true, .success = true, .before = place};
+  uint64_t& register_index = registers_[command->register_index];
+  ApplyResult result{.effective = true, .success = true, .before = register_index};
   switch (command->kind) {
     case CommandKind::kPut:
-      place = command->value;
+      register_index = command->value;
       break;
     case CommandKind::kCompareAndSet:
-      result.success = place == command->expected;
-      if (result.success) place = command->value;
+      result.success = register_index == command->expected;
+      if (result.success) register_index = command->value;
       break;
     case CommandKind::kAppend: {
       Digest digest;
-      digest.add(place);
+      digest.add(register_index);
       digest.add(command->value);
-      place = digest.value();
+      register_index = digest.value();
       break;
     }
     case CommandKind::kClockLease:

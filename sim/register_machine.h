@@ -1,9 +1,8 @@
-// RegisterMachine: the state machine the simulated servers replicate: a few registers, each a number, written by put,
-// compare-and-set and append, and one setting of the cluster. Small enough to be its own model: the history of a run is
-// judged by replaying the committed log through another instance.
+// The state machine of the raft suites: a few integer registers with put, compare-and-set and append, plus one cluster
+// setting. It also serves as its own model, since the checker replays the committed log on a second instance.
 //
-// A command carries (client, sequence): one applied before, or overtaken by a later one of its client, does nothing. So
-// a frame that the network delivers twice is no second effect.
+// Each command carries (client, sequence) and is ignored unless it is newer than the client's last, so duplicates are
+// harmless.
 #pragma once
 
 #include <array>
@@ -17,56 +16,56 @@
 namespace conclave::sim {
 
 inline constexpr size_t kRegisters = 6;
-// Clients of one run; a command of another does nothing.
+// Commands from clients with ids beyond this limit are ignored.
 inline constexpr size_t kRegisterClientsMax = 64;
 
 enum class CommandKind : uint8_t {
   kPut = 1,
   kCompareAndSet = 2,
-  kAppend = 3,      // the register becomes a hash of what it was and the value: its number tells all that was appended
-  kClockLease = 4,  // value 1: reads on the leader's clock lease are on
+  kAppend = 3,      // hashes the value into the register, so the result depends on every append
+  kClockLease = 4,  // a value of 1 enables leader lease reads
 };
 
 struct Command {
   uint32_t client = 0;
-  uint64_t sequence = 0;  // of the client, growing
+  uint64_t sequence = 0;  // increases with each command of the client
   CommandKind kind = CommandKind::kPut;
-  uint8_t place = 0;      // which register
+  uint8_t register_index = 0;
   uint64_t value = 0;     // unique in the run
-  uint64_t expected = 0;  // of compare-and-set
+  uint64_t expected = 0;  // used by kCompareAndSet
   friend bool operator==(const Command&, const Command&) = default;
 };
 
 [[nodiscard]] std::string encode(const Command& command);
-// kMalformed.
+// Fails with kMalformed.
 [[nodiscard]] Result<Command> decode_command(ByteView bytes);
 
 struct ApplyResult {
-  bool effective = false;  // false: repeated, overtaken or not a command
-  bool success = false;    // compare-and-set: it was as expected
-  uint64_t before = 0;     // the register's number before
+  bool effective = false;  // false for a duplicate, an outdated command or an entry without a command
+  bool success = false;    // whether a compare-and-set found the expected value
+  uint64_t before = 0;     // the register's previous value
   friend bool operator==(const ApplyResult&, const ApplyResult&) = default;
 };
 
 class RegisterMachine {
  public:
-  // Entries in the order of their indexes, each once.
+  // Each entry must be applied exactly once, in index order.
   ApplyResult apply(const Entry& entry);
 
   [[nodiscard]] LogIndex applied() const { return applied_; }
-  [[nodiscard]] uint64_t value(size_t place) const { return registers_[place]; }
+  [[nodiscard]] uint64_t value(size_t register_index) const { return registers_[register_index]; }
   [[nodiscard]] bool clock_lease() const { return clock_lease_; }
-  // Of the whole state but the index.
+  // Returns a hash of the state, excluding the applied index.
   [[nodiscard]] uint64_t digest() const;
 
-  // The same bytes on every server at the same index.
+  // The encoding is identical on all servers at the same index.
   [[nodiscard]] std::string encode_state() const;
   [[nodiscard]] static Result<RegisterMachine> decode_state(ByteView bytes);
 
  private:
   LogIndex applied_;
   std::array<uint64_t, kRegisters> registers_{};
-  std::vector<uint64_t> sequences_;  // newest applied, by client
+  std::vector<uint64_t> sequences_;  // the last applied sequence number of each client
   bool clock_lease_ = false;
 };
 

@@ -54,8 +54,8 @@ uint64_t RunContext::setting(const std::string& name, uint64_t otherwise) const 
 }
 
 bool has_enough_load(const RunResult& result) {
-  const Duration loaded = result.loaded == Duration(0) ? result.simulated : result.loaded;
-  const auto tenths = static_cast<uint64_t>(to_milliseconds(loaded) / 100);
+  const Duration time_under_load = result.time_under_load == Duration(0) ? result.simulated : result.time_under_load;
+  const auto tenths = static_cast<uint64_t>(to_milliseconds(time_under_load) / 100);
   return result.operations_attempted >= 5 * tenths && result.operations_acknowledged * 2 >= result.operations_attempted;
 }
 
@@ -123,15 +123,15 @@ void run_two_phases(World& world, Nemesis& nemesis, const TwoPhases& phases, Run
   nemesis.start();
   const Instant safe_until = began + phases.safety;
   while (world.now() < safe_until) {
-    world.run_for(std::min(phases.look_every, Duration(safe_until - world.now())));
-    if (look() || (phases.is_over && phases.is_over())) return finish();
+    world.run_for(std::min(phases.poll_interval, Duration(safe_until - world.now())));
+    if (look() || (phases.should_stop_early && phases.should_stop_early())) return finish();
   }
   std::vector<bool> core;
-  if (phases.choose_core) {
-    core = phases.choose_core();
+  if (phases.choose_machines_to_heal) {
+    core = phases.choose_machines_to_heal();
     nemesis.heal(core);
   } else {
-    core = nemesis.heal_core();
+    core = nemesis.heal_majority();
   }
   if (phases.on_healed) phases.on_healed(core);
   if (!phases.has_converged) return finish();
@@ -140,12 +140,13 @@ void run_two_phases(World& world, Nemesis& nemesis, const TwoPhases& phases, Run
   while (!phases.has_converged()) {
     if (world.now() >= live_until) {
       result.verdict = Verdict::kLiveness;
-      result.message = fmt::format("not converged {} ms after the core was healed{}{}", to_milliseconds(liveness_max),
-                                   phases.excuse ? ": " : "", phases.excuse ? phases.excuse() : "");
+      result.message =
+          fmt::format("not converged {} ms after the core was healed{}{}", to_milliseconds(liveness_max),
+                      phases.describe_stall ? ": " : "", phases.describe_stall ? phases.describe_stall() : "");
       return finish();
     }
-    world.run_for(phases.look_every);
-    if (look() || (phases.is_over && phases.is_over())) return finish();
+    world.run_for(phases.poll_interval);
+    if (look() || (phases.should_stop_early && phases.should_stop_early())) return finish();
   }
   finish();
 }

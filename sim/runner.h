@@ -1,8 +1,7 @@
-// Runs: a suite is a function from a seed to a result; the runner takes it over a range of seeds, in worker processes,
-// and sums up. Also the shape most suites share: a phase of safety under faults, then a core is healed and must be
-// live.
+// A suite is a function from a seed to a result. This file has the suite registry and the structure that most suites
+// share: a safety phase under faults, then a liveness phase in which a healed majority (the "core") must make progress.
 //
-// A suite builds its World from RunContext and never looks at anything else: the same context gives the same result.
+// A suite must depend only on its RunContext, so that the same context always gives the same result.
 #pragma once
 
 #include <functional>
@@ -20,51 +19,51 @@
 
 namespace conclave::sim {
 
-// Also the exit code of `simulate`.
+// The result of a run, which is also the exit code of `simulate`.
 enum class Verdict : uint8_t {
   kOk = 0,
   kUsage = 1,
   kSafety = 2,
   kLiveness = 3,
   kCrash = 4,     // an ASSERT or a signal
-  kCoverage = 5,  // of a range: something never happened, or runs were too quiet to count
-  kDiverged = 6,  // of a seed run twice: the digests differ
+  kCoverage = 5,  // a range of seeds missed an expected event or had too little load
+  kDiverged = 6,  // two runs of the same seed gave different digests
 };
 [[nodiscard]] std::string_view to_string(Verdict verdict);
 
 struct RunContext {
   uint64_t seed = 0;
-  // Simulated time of the phase under faults.
+  // The simulated duration of the safety phase.
   Duration time = std::chrono::seconds(60);
   bool verbose = false;  // the suite may print what happens to stderr
-  // `--set name=value`, for what a suite lets one choose (a planted bug).
+  // Suite-specific options from `--set name=value`.
   std::map<std::string, std::string> settings;
-  // Made for this run; the suite gives it to its World.
+  // Created by the runner for this run. The suite passes it to its World.
   Decisions* decisions = nullptr;
 
-  // The number of a setting, or `otherwise`.
+  // Returns the numeric value of a setting, or `otherwise` if it is not set.
   [[nodiscard]] uint64_t setting(const std::string& name, uint64_t otherwise) const;
 };
 
 struct RunResult {
   Verdict verdict = Verdict::kOk;
-  std::string message;     // of a failure: the first violated invariant; one line
-  std::string parameters;  // describe() of the swarm
+  std::string message;     // on failure, one line that describes the first violated invariant
+  std::string parameters;  // the SwarmParameters as text
   uint64_t digest = 0;
   uint64_t operations_attempted = 0;
   uint64_t operations_acknowledged = 0;
-  Duration simulated{};  // true time that passed
-  // Time in which operations were attempted; zero: all of it.
-  Duration loaded{};
+  Duration simulated{};  // the total simulated time
+  // The simulated time during which clients were active. Zero means the whole run.
+  Duration time_under_load{};
   uint64_t events = 0;
-  // What else the suite counts; summed by name over a range and printed.
+  // Suite-specific counters, which are summed over a range of seeds and printed.
   std::map<std::string, uint64_t> counts;
 
   // Filled in by the runner.
   uint64_t seed = 0;
   FaultCounters faults;
   uint64_t decisions_fired = 0;
-  std::vector<uint64_t> marks;  // hits of each, in the order of sorted_marks()
+  std::vector<uint64_t> marks;  // the hit count of each coverage mark, in the order of sorted_marks()
 };
 
 // False for a run that proves nothing: fewer than 50 operations a simulated second, or less than half acknowledged.
@@ -76,7 +75,7 @@ struct Suite {
   std::string name;
   std::string description;
   RunResult (*run)(RunContext& context) = nullptr;
-  // For --coverage: kinds that must fire, and marks that must be hit (those whose file contains one of these texts).
+  // For --coverage: the kinds of fault that must fire, and path fragments of the files whose REACHED marks must be hit.
   FaultSet expected;
   std::vector<std::string> mark_files;
   // Marks that only a long range must hit (kLongRange seeds or more).
@@ -84,53 +83,54 @@ struct Suite {
   // Names in RunResult::counts whose sums must be above zero.
   std::vector<std::string> expected_counts;
   // Runs without enough load count as invalid.
-  bool demands_load = false;
-  // The range of seeds if none is given, from 1.
+  bool requires_load = false;
+  // Without --seeds, the seeds from 1 to this one are run.
   uint64_t last_seed = 10;
 };
 
-// For main(): all suites, in the order they were added. Names are unique.
+// The suite registry. Names must be unique, and all_suites() keeps the registration order.
 void add_suite(Suite suite);
 [[nodiscard]] std::span<const Suite> all_suites();
 [[nodiscard]] const Suite* find_suite(std::string_view name);
 
-// --- Two phases.
+// --- The safety and liveness phases
 
 struct TwoPhases {
   Duration safety = std::chrono::seconds(60);
-  // After the core is healed, all must have converged within this, and what the amount of state alone costs: asked when
-  // the core is healed. May be empty.
+  // After healing, the cluster must converge within liveness_max plus liveness_extra(). The optional callback allows
+  // for the size of the state and is called once, at healing.
   Duration liveness_max = std::chrono::seconds(30);
   std::function<Duration()> liveness_extra;
-  // How often is_violated and has_converged are asked. Checks that must see each event belong into the harness.
-  Duration look_every = std::chrono::milliseconds(50);
+  // How often `violation` and `has_converged` are polled. Checks that must see every event belong in the harness.
+  Duration poll_interval = std::chrono::milliseconds(50);
   // The first violated invariant, or empty.
   std::function<std::string()> violation;
-  // Between the phases, with the core just healed: the harness demands its last operations from now on. May be empty.
+  // Optional. Called right after healing, so that the harness can start its final operations.
   std::function<void(const std::vector<bool>& core)> on_healed;
-  // Everything that must complete did. Empty: no liveness is demanded.
+  // Returns whether all required work has completed. If unset, liveness is not checked.
   std::function<bool()> has_converged;
-  // Why not, for the report. May be empty.
-  std::function<std::string()> excuse;
-  // Who is healed; empty: the nemesis chooses.
-  std::function<std::vector<bool>()> choose_core;
-  // The run ends here and is good so far: what would follow proves nothing. May be empty.
-  std::function<bool()> is_over;
+  // Optional. Explains in the failure report why the cluster has not converged.
+  std::function<std::string()> describe_stall;
+  // Chooses the machines to heal. If unset, the nemesis chooses.
+  std::function<std::vector<bool>()> choose_machines_to_heal;
+  // Optional. Returns true to end the run early and successfully, when continuing would prove nothing.
+  std::function<bool()> should_stop_early;
 };
 // Runs the world through both phases. Sets verdict, message, digest, simulated, events.
 void run_two_phases(World& world, Nemesis& nemesis, const TwoPhases& phases, RunResult& result);
 
-// --- Pieces of the command, for tests.
+// --- Building blocks of the `simulate` command, exposed for tests
 
-// One run in this process. With a replay its decisions hold; `fired` receives what fired, if not null.
+// Runs one seed in this process, following `replay` if given. If `fired` is not null, it receives the decisions that
+// fired.
 [[nodiscard]] RunResult run_seed(const Suite& suite, const RunContext& context, const Replay* replay = nullptr,
                                  std::vector<Decision>* fired = nullptr);
 
-// Those of the run that is going on in this process; null between runs. For the report of a crash.
+// Returns the decisions of the current run, for crash reports, or null between runs.
 [[nodiscard]] const Decisions* running_decisions();
 
-// The smallest list the search finds for which `fails` is still true, given that it is for all of them: delta debugging
-// (each trial leaves out a part, parts get smaller), 1-minimal at its end. Order is kept.
+// Reduces `decisions` by delta debugging to a subsequence for which `fails` is still true. `fails` must be true for the
+// full list. Unless `trials_max` is reached, no single decision can be removed from the result.
 [[nodiscard]] std::vector<Decision> shrink(std::vector<Decision> decisions,
                                            const std::function<bool(const std::vector<Decision>&)>& fails,
                                            uint64_t trials_max = 10'000);

@@ -10,7 +10,7 @@ void Gate::open() {
   ASSERT(!open_);
   open_ = true;
   frozen_ = false;
-  ++life_;
+  ++incarnation_;
 }
 
 void Gate::close() {
@@ -29,7 +29,7 @@ void Gate::thaw() {
   frozen_ = false;
   for (uint32_t slot : waiting_) {
     if (!scheduler_.slots_[slot].callback) {
-      scheduler_.release(slot);  // cancelled while it waited
+      scheduler_.release(slot);  // the event was cancelled while the gate was frozen
       if (scheduler_.cancelled_ > 0) --scheduler_.cancelled_;
     } else {
       scheduler_.push(scheduler_.now_, slot);
@@ -40,7 +40,7 @@ void Gate::thaw() {
 
 void Gate::drop_waiting() {
   for (uint32_t slot : waiting_) {
-    if (scheduler_.slots_[slot].callback) --scheduler_.live_;
+    if (scheduler_.slots_[slot].callback) --scheduler_.pending_count_;
     scheduler_.release(slot);
   }
   waiting_.clear();
@@ -49,19 +49,19 @@ void Gate::drop_waiting() {
 EventHandle Scheduler::add(Instant at, Gate* gate, Callback callback) {
   if (at == kNever) return {};
   ASSERT(gate == nullptr || gate->open_);
-  uint32_t slot = free_;
+  uint32_t slot = first_free_slot_;
   if (slot == UINT32_MAX) {
     slot = static_cast<uint32_t>(slots_.size());
     slots_.emplace_back();
   } else {
-    free_ = slots_[slot].next_free;
+    first_free_slot_ = slots_[slot].next_free;
   }
   Slot& made = slots_[slot];
   made.callback = std::move(callback);
   made.gate = gate;
-  made.life = gate == nullptr ? 0 : gate->life_;
+  made.incarnation = gate == nullptr ? 0 : gate->incarnation_;
   push(std::max(at, now_), slot);
-  ++live_;
+  ++pending_count_;
   return {slot, made.generation};
 }
 
@@ -74,17 +74,17 @@ void Scheduler::release(uint32_t slot) {
   Slot& freed = slots_[slot];
   freed.callback.reset();
   ++freed.generation;
-  freed.next_free = free_;
-  free_ = slot;
+  freed.next_free = first_free_slot_;
+  first_free_slot_ = slot;
 }
 
 bool Scheduler::cancel(EventHandle handle) {
   if (handle.slot >= slots_.size()) return false;
   Slot& slot = slots_[handle.slot];
   if (slot.generation != handle.generation || !slot.callback) return false;
-  // The slot is freed when its turn comes: taking it out of the middle of the heap would cost more.
+  // The slot is freed lazily when it reaches the top of the heap, which is cheaper than removing it now.
   slot.callback.reset();
-  --live_;
+  --pending_count_;
   ++cancelled_;
   if (cancelled_ > 1024 && cancelled_ > heap_.size() / 2) sweep_cancelled();
   return true;
@@ -112,9 +112,9 @@ bool Scheduler::run_one(Instant end) {
       continue;
     }
     if (Gate* gate = slot.gate; gate != nullptr) {
-      if (gate->life_ != slot.life || !gate->open_) {
+      if (gate->incarnation_ != slot.incarnation || !gate->open_) {
         release(entry.slot);
-        --live_;
+        --pending_count_;
         continue;
       }
       if (gate->frozen_) {
@@ -123,10 +123,10 @@ bool Scheduler::run_one(Instant end) {
       }
     }
     now_ = entry.at;
-    // Out of its slot first: the callback may schedule, and the slots may move.
+    // Move the callback out first, because it may schedule events and so reallocate slots_.
     Callback callback = std::move(slot.callback);
     release(entry.slot);
-    --live_;
+    --pending_count_;
     ++events_run_;
     callback();
     return true;

@@ -1,8 +1,7 @@
-// The event core: what happens next, and when. One heap ordered by (time, order of scheduling), so that a run is the
-// same every time. Owns virtual time; knows nothing of nodes but their gates.
+// The discrete-event scheduler, which owns simulated time. Events are ordered by time and then by scheduling order, so
+// runs are deterministic.
 //
-// A Gate is the life of one node as its events see it: events scheduled through a gate are dropped when that life ends
-// and wait while the node is frozen.
+// A Gate ties events to one node's process. They are dropped when the process ends and deferred while it is frozen.
 #pragma once
 
 #include <cstddef>
@@ -16,15 +15,13 @@
 
 namespace conclave::sim {
 
-// A move-only function without arguments. What it captures lies inside it up to 48 bytes, so that an event costs no
-// allocation.
+// A move-only function without arguments. Captures of up to 48 bytes are stored inline, so most events do not allocate.
 class Callback {
  public:
   Callback() = default;
   template <class F>
     requires(!std::is_same_v<std::remove_cvref_t<F>, Callback> && std::is_invocable_v<F&>)
-  Callback(
-      F&& function) {  // NOLINT(bugprone-forwarding-reference-overload,google-explicit-constructor): a lambda is one
+  Callback(F&& function) {  // NOLINT(bugprone-forwarding-reference-overload,google-explicit-constructor): for lambdas
     using Function = std::remove_cvref_t<F>;
     if constexpr (sizeof(Function) <= kInlineBytes && alignof(Function) <= alignof(void*) &&
                   std::is_nothrow_move_constructible_v<Function>) {
@@ -86,7 +83,7 @@ class Callback {
   const Operations* operations_ = nullptr;
 };
 
-// Names an event that was scheduled. A handle of an event that ran, was cancelled or was dropped is harmless.
+// Identifies a scheduled event. It is safe to use after the event has run or been cancelled or dropped.
 struct EventHandle {
   uint32_t slot = UINT32_MAX;
   uint32_t generation = 0;
@@ -94,26 +91,26 @@ struct EventHandle {
 
 class Scheduler;
 
-// One node's life. Starts closed; outlives every event scheduled through it.
+// Controls whether one node's events run. A gate starts closed and must outlive every event scheduled through it.
 class Gate {
  public:
   explicit Gate(Scheduler& scheduler) : scheduler_(scheduler) {}
   Gate(const Gate&) = delete;
   Gate& operator=(const Gate&) = delete;
 
-  // A new life; must not be open.
+  // Starts a new incarnation of the process. The gate must be closed.
   void open();
-  // The life ends: its events never run. Also thaws.
+  // Ends the current incarnation, drops its events and clears the frozen state.
   void close();
-  // Events of this life wait. The clock goes on.
+  // Defers the node's events until thaw(), while time keeps advancing.
   void freeze();
-  // Those that waited run now, in their old order, before anything scheduled later.
+  // Releases the deferred events. They run in their original order, before any event scheduled later.
   void thaw();
 
   [[nodiscard]] bool is_open() const { return open_; }
   [[nodiscard]] bool is_frozen() const { return frozen_; }
-  // Grows with each open(); 0 before the first.
-  [[nodiscard]] uint64_t life() const { return life_; }
+  // Returns the number of open() calls so far.
+  [[nodiscard]] uint64_t incarnation() const { return incarnation_; }
   [[nodiscard]] size_t waiting() const { return waiting_.size(); }
 
  private:
@@ -123,13 +120,13 @@ class Gate {
   Scheduler& scheduler_;
   bool open_ = false;
   bool frozen_ = false;
-  uint64_t life_ = 0;
-  std::vector<uint32_t> waiting_;  // slots whose time came while frozen
+  uint64_t incarnation_ = 0;
+  std::vector<uint32_t> waiting_;  // the slots of events that came due while the gate was frozen
 };
 
 class Scheduler {
  public:
-  // Not zero, so that an instant forgotten at zero is seen; the same in each run.
+  // Time starts at a fixed nonzero value, which exposes uninitialized instants.
   static constexpr Instant kStart = Instant(Duration(int64_t{1'000'000'000'000}));
 
   Scheduler() = default;
@@ -137,24 +134,23 @@ class Scheduler {
   Scheduler& operator=(const Scheduler&) = delete;
 
   [[nodiscard]] Instant now() const { return now_; }
-  // Where now() stands, for those who only stamp.
+  // Returns a pointer to the current time, for code that needs only timestamps.
   [[nodiscard]] const Instant* now_address() const { return &now_; }
-  // At `at`, or now if that has passed; events of one instant run in the order they were scheduled. kNever is never: no
-  // event is made.
+  // Schedules `callback` at `at`, or now if that is in the past. Simultaneous events run in scheduling order. With
+  // kNever, nothing is scheduled.
   EventHandle schedule(Instant at, Callback callback) { return add(at, nullptr, std::move(callback)); }
-  // The same for a node: dropped if the life that scheduled it has ended, waits while it is frozen. The gate must be
-  // open.
+  // Schedules an event of a node, whose gate must be open. The event is dropped if the gate closes first.
   EventHandle schedule(Gate& gate, Instant at, Callback callback) { return add(at, &gate, std::move(callback)); }
-  // True if the event had still been to come.
+  // Returns true if the event was still pending.
   bool cancel(EventHandle handle);
 
   // Runs the next event if it is due at or before `end`; false if there is none.
   bool run_one(Instant end);
-  // Runs all that is due at or before `end`; time is `end` afterwards.
+  // Runs all events due at or before `end`, then advances the time to `end`.
   void run_until(Instant end);
   [[nodiscard]] uint64_t events_run() const { return events_run_; }
-  // Events to come, those waiting at frozen gates included.
-  [[nodiscard]] size_t pending() const { return live_; }
+  // Returns the number of pending events, including those deferred by frozen gates.
+  [[nodiscard]] size_t pending() const { return pending_count_; }
 
  private:
   friend class Gate;
@@ -164,9 +160,9 @@ class Scheduler {
     uint32_t slot;
   };
   struct Slot {
-    Callback callback;  // empty: cancelled or free
+    Callback callback;  // empty if the event was cancelled or the slot is free
     Gate* gate = nullptr;
-    uint64_t life = 0;
+    uint64_t incarnation = 0;
     uint32_t generation = 0;
     uint32_t next_free = UINT32_MAX;
   };
@@ -180,11 +176,11 @@ class Scheduler {
   Instant now_ = kStart;
   uint64_t sequence_ = 0;
   uint64_t events_run_ = 0;
-  size_t live_ = 0;
+  size_t pending_count_ = 0;
   size_t cancelled_ = 0;  // entries of the heap whose event was cancelled
   std::vector<Entry> heap_;
   std::vector<Slot> slots_;
-  uint32_t free_ = UINT32_MAX;
+  uint32_t first_free_slot_ = UINT32_MAX;
 };
 
 }  // namespace conclave::sim

@@ -19,7 +19,7 @@ TEST(Scheduler, RunsByTimeThenByOrderOfScheduling) {
   scheduler.schedule(at, [&] { trace += 'a'; });
   scheduler.schedule(at, [&] {
     trace += 'b';
-    scheduler.schedule(scheduler.now() - milliseconds(5), [&] { trace += 'c'; });  // the past is now
+    scheduler.schedule(scheduler.now() - milliseconds(5), [&] { trace += 'c'; });  // an event in the past runs now
   });
   scheduler.run_until(at);
   EXPECT_EQ(trace, "abc");
@@ -38,7 +38,7 @@ TEST(Scheduler, CancelledEventsNeverRunAndOldHandlesAreHarmless) {
   EXPECT_FALSE(scheduler.cancel(handle));
   scheduler.run_until(scheduler.now() + milliseconds(2));
   EXPECT_EQ(ran, 0);
-  const EventHandle later = scheduler.schedule(scheduler.now(), [&] { ++ran; });  // takes the same slot
+  const EventHandle later = scheduler.schedule(scheduler.now(), [&] { ++ran; });  // reuses the cancelled event's slot
   EXPECT_FALSE(scheduler.cancel(handle));
   scheduler.run_until(scheduler.now());
   EXPECT_EQ(ran, 1);
@@ -83,7 +83,7 @@ TEST(Gate, EventsWaitWhileFrozenAndKeepTheirOrder) {
   EXPECT_EQ(trace, "abc");
 }
 
-TEST(Gate, EventsOfAnEndedLifeAreDropped) {
+TEST(Gate, ClosingDropsPendingEvents) {
   Scheduler scheduler;
   Gate gate(scheduler);
   gate.open();

@@ -14,9 +14,9 @@ constexpr Duration kHashingMean = std::chrono::milliseconds(20);
 
 }  // namespace
 
-class ServiceHost::Wire final : public net::ServerCall {
+class ServiceHost::SimulatedCall final : public net::ServerCall {
  public:
-  Wire(ServiceHost& host, ServiceCall call)
+  SimulatedCall(ServiceHost& host, ServiceCall call)
       : host_(host), call_(std::move(call)), bearer_("Bearer " + call_.credentials.token) {}
 
   std::string_view path() const override { return call_.path; }
@@ -77,7 +77,7 @@ ServiceHost::ServiceHost(World& world, NodeCheck& check, size_t node, node::Repl
 }
 
 ServiceHost::~ServiceHost() {
-  for (const auto& [id, wire] : wires_) wire->cancel();
+  for (const auto& [id, wire] : calls_) wire->cancel();
 }
 
 api::AccessOptions ServiceHost::access_options() {
@@ -103,38 +103,38 @@ api::AccessOptions ServiceHost::access_options() {
 // --- Calls.
 
 void ServiceHost::open(uint64_t id, ServiceCall call) {
-  Wire& wire = *(wires_[id] = std::make_unique<Wire>(*this, std::move(call)));
+  SimulatedCall& wire = *(calls_[id] = std::make_unique<SimulatedCall>(*this, std::move(call)));
   wire.handler = service_->open(wire);
   ASSERT_MSG(wire.handler != nullptr, "{} is not served", wire.path());
   wake_();
 }
 
-ServiceHost::Wire* ServiceHost::find_open(uint64_t id) {
-  const auto found = wires_.find(id);
-  return found == wires_.end() || found->second->has_ended ? nullptr : found->second.get();
+ServiceHost::SimulatedCall* ServiceHost::find_open(uint64_t id) {
+  const auto found = calls_.find(id);
+  return found == calls_.end() || found->second->has_ended ? nullptr : found->second.get();
 }
 
 void ServiceHost::send(uint64_t id, const std::string& message) {
-  if (Wire* wire = find_open(id)) wire->handler->on_message(message);
+  if (SimulatedCall* wire = find_open(id)) wire->handler->on_message(message);
   wake_();
 }
 
 void ServiceHost::half_close(uint64_t id) {
-  if (Wire* wire = find_open(id)) wire->handler->on_half_close();
+  if (SimulatedCall* wire = find_open(id)) wire->handler->on_half_close();
   wake_();
 }
 
 void ServiceHost::cancel(uint64_t id) {
-  if (Wire* wire = find_open(id)) wire->cancel();
+  if (SimulatedCall* wire = find_open(id)) wire->cancel();
   wake_();
 }
 
-// --- Turns.
+// --- Event loop
 
 bool ServiceHost::turn_end(Instant now) {
   if (service_->has_leisure_work()) service_->work_at_leisure();
   service_->turn_end(now);
-  std::erase_if(wires_, [](const auto& entry) { return entry.second->has_ended; });
+  std::erase_if(calls_, [](const auto& entry) { return entry.second->has_ended; });
   return service_->has_work() || service_->has_leisure_work();
 }
 
@@ -142,7 +142,7 @@ Instant ServiceHost::next_deadline() const {
   return service_->next_deadline();
 }
 
-// --- The replica's answers.
+// --- Replica callbacks
 
 void ServiceHost::on_write_applied(node::Ticket ticket, const keyspace::Reply& reply) {
   service_->on_write_applied(ticket, reply);

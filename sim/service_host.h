@@ -1,5 +1,5 @@
-// ServiceHost: the product's whole api::Service on a simulated server. It stands in for net::Server: it opens a handler
-// for each call and ends it as the wire would. It also shows NodeCheck what the replica applies.
+// Runs the real api::Service on a simulated server. It replaces net::Server by opening and closing a handler for each
+// call, and reports applied entries to NodeCheck.
 #pragma once
 
 #include <functional>
@@ -20,16 +20,16 @@ class Service;
 
 namespace conclave::sim {
 
-// What a client shows with a call.
+// The credentials that a client presents with a call.
 struct Credentials {
   std::string token;
   bool as_bearer = false;   // the token travels in `authorization` instead of `token`
-  std::string certificate;  // its common name
+  std::string certificate;  // the common name of the client certificate
   bool is_member = false;   // the certificate is a server's
   bool is_local = false;    // the call comes through the local socket
 };
 
-// The callbacks run in events of their own, never inside the server's turn.
+// A simulated RPC. Its callbacks run as separate scheduler events, never from inside the server.
 struct ServiceCall {
   std::string path;
   Credentials credentials;
@@ -42,7 +42,7 @@ struct ServiceCall {
 
 class ServiceHost final : private node::ReplicaClients {
  public:
-  // Becomes the replica's clients. `wake` asks the server for a turn.
+  // Registers itself for the replica's callbacks. `wake` schedules an iteration of the server's event loop.
   ServiceHost(World& world, NodeCheck& check, size_t node, node::Replica& replica, api::ServiceOptions options,
               std::function<void()> wake);
   ~ServiceHost() override;
@@ -53,12 +53,12 @@ class ServiceHost final : private node::ReplicaClients {
   void half_close(uint64_t id);
   void cancel(uint64_t id);
 
-  // Returns whether another turn is due at once.
+  // Finishes an event loop iteration. Returns whether another one is needed immediately.
   [[nodiscard]] bool turn_end(Instant now);
   [[nodiscard]] Instant next_deadline() const;
 
  private:
-  class Wire;
+  class SimulatedCall;
 
   void on_write_applied(node::Ticket ticket, const keyspace::Reply& reply) override;
   void on_write_refused(node::Ticket ticket, node::RequestRefusal refusal) override;
@@ -76,7 +76,7 @@ class ServiceHost final : private node::ReplicaClients {
   void on_role_changed(const raft::Status& status) override;
 
   [[nodiscard]] api::AccessOptions access_options();
-  [[nodiscard]] Wire* find_open(uint64_t id);
+  [[nodiscard]] SimulatedCall* find_open(uint64_t id);
 
   World& world_;
   NodeCheck& check_;
@@ -85,7 +85,7 @@ class ServiceHost final : private node::ReplicaClients {
   const std::function<void()> wake_;
   Random random_;
   std::unique_ptr<api::Service> service_;
-  std::map<uint64_t, std::unique_ptr<Wire>> wires_;
+  std::map<uint64_t, std::unique_ptr<SimulatedCall>> calls_;
 };
 
 }  // namespace conclave::sim

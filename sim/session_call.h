@@ -1,6 +1,5 @@
-// SessionCall: an operation asked by a call of its own at some simulated server, as the single calls of conclave.v1 are
-// served, whose client ends it without having read an answer: what waits is taken back there, while the client may have
-// asked again elsewhere.
+// Simulates a unary conclave.v1 call that the client cancels without reading the response. The server then withdraws
+// the pending operation, while the client may already have retried it on another server.
 #pragma once
 
 #include <memory>
@@ -17,7 +16,7 @@ class SessionCall final : public SessionSink, public std::enable_shared_from_thi
  public:
   SessionCall(World& world, NodeCluster& cluster, Random random, size_t node);
   void begin(const v1::SessionIdentity& identity, const v1::SessionRequest& request);
-  // The server learns of it a little later.
+  // Cancels the call. The server notices after a short delay.
   void end();
 
   // SessionSink
@@ -25,17 +24,17 @@ class SessionCall final : public SessionSink, public std::enable_shared_from_thi
   void on_stream_lost() override { stream_ = 0; }
 
  private:
-  // At the server, if it lives on.
-  void later(std::function<void()> step);
+  // Runs `step` on the server after a delay, unless the server has stopped by then.
+  void run_on_server(std::function<void()> step);
 
   World& world_;
   NodeCluster& cluster_;
   Random random_;
   const size_t node_;
-  const uint64_t life_;
+  const uint64_t incarnation_;
   layers::StreamId stream_ = 0;
   v1::SessionRequest request_;
-  bool is_introduced_ = false;
+  bool is_identified_ = false;
 };
 
 }  // namespace conclave::sim

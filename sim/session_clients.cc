@@ -9,60 +9,61 @@ namespace {
 
 using std::chrono::seconds;
 
-constexpr Duration kMeddleMean = seconds(4);
-constexpr Duration kAtRest = seconds(2);
-constexpr Duration kOperateMean = seconds(1);
-constexpr Duration kUsePoolsMean = std::chrono::milliseconds(150);
-constexpr Duration kUseQueuesMean = std::chrono::milliseconds(100);
+constexpr Duration kMeanManualDeletionInterval = seconds(4);
+constexpr Duration kPoolQuietPeriod = seconds(2);
+constexpr Duration kMeanOperatorInterval = seconds(1);
+constexpr Duration kMeanPoolChangeInterval = std::chrono::milliseconds(150);
+constexpr Duration kMeanQueueChangeInterval = std::chrono::milliseconds(100);
 
 }  // namespace
 
-// Says what happens to claims and sessions in the one history.
-class SessionClients::Story final : public NodeCheck::Observer {
+// Logs the committed changes to claims and sessions.
+class SessionClients::HistoryLogger final : public NodeCheck::Observer {
  public:
-  explicit Story(const SessionScene& scene) : scene_(scene) {}
-  void on_command(const NodeCheck::Commanded& command) override { by_ = command.header; }
+  explicit HistoryLogger(const SessionContext& context) : context_(context) {}
+  void on_command(const NodeCheck::AppliedCommand& command) override { command_header_ = command.header; }
   void on_event(int64_t revision, const NodeCheck::Event& event) override {
     if (ClaimHistory::name_of(event.key).empty()) return;
-    scene_.say(fmt::format("revision {}: {} {} '{}' on {:x} by {:x}/{} in term {}", revision,
-                           event.is_put ? "put" : "deleted", event.key, event.value, event.lease.value(),
-                           by_.session.value(), by_.sequence, by_.term));
+    context_.log_verbose(fmt::format("revision {}: {} {} '{}' on {:x} by {:x}/{} in term {}", revision,
+                                     event.is_put ? "put" : "deleted", event.key, event.value, event.lease.value(),
+                                     command_header_.session.value(), command_header_.sequence, command_header_.term));
   }
   void on_lease_ended(LeaseId lease, bool expired) override {
-    scene_.say(fmt::format("{:x} {}", lease.value(), expired ? "has ended by its time" : "was revoked"));
+    context_.log_verbose(fmt::format("{:x} {}", lease.value(), expired ? "has expired" : "was revoked"));
   }
 
  private:
-  const SessionScene& scene_;
-  keyspace::CommandHeader by_;
+  const SessionContext& context_;
+  keyspace::CommandHeader command_header_;
 };
 
-SessionClients::SessionClients(World& world, NodeCluster& cluster, NodeCheck& check, LockCheck& recipes,
+SessionClients::SessionClients(World& world, NodeCluster& cluster, NodeCheck& check, LockCheck& etcd_lock_check,
                                const NodeKnobs& knobs, RunResult& result)
-    : layers_(check, recipes, {.clocks_lie = world.parameters().enabled[FaultKind::kDriftBeyondBound]}),
+    : layers_(check, etcd_lock_check,
+              {.unbounded_clock_drift = world.parameters().enabled[FaultKind::kDriftBeyondBound]}),
       groups_(check),
-      pools_(check,
-             {.clocks_lie = world.parameters().enabled[FaultKind::kDriftBeyondBound], .delay = knobs.pool_delay}),
-      queues_(check, {.clocks_lie = world.parameters().enabled[FaultKind::kDriftBeyondBound]}),
-      scene_{.world = world,
-             .cluster = cluster,
-             .knobs = knobs,
-             .result = result,
-             .layers = layers_,
-             .groups = groups_,
-             .pools = pools_,
-             .queues = queues_,
-             .random = world.decisions().generator("node.sessions")},
-      operator_(scene_, world.decisions().generator("node.sessions.operator")) {
+      pools_(check, {.unbounded_clock_drift = world.parameters().enabled[FaultKind::kDriftBeyondBound],
+                     .delay = knobs.pool_delay}),
+      queues_(check, {.unbounded_clock_drift = world.parameters().enabled[FaultKind::kDriftBeyondBound]}),
+      context_{.world = world,
+               .cluster = cluster,
+               .knobs = knobs,
+               .result = result,
+               .layers = layers_,
+               .groups = groups_,
+               .pools = pools_,
+               .queues = queues_,
+               .random = world.decisions().generator("node.sessions")},
+      operator_(context_, world.decisions().generator("node.sessions.operator")) {
   if (NodeServer::is_verbose()) {
-    story_ = std::make_unique<Story>(scene_);
-    check.add_observer(*story_);
+    history_logger_ = std::make_unique<HistoryLogger>(context_);
+    check.add_observer(*history_logger_);
   }
   for (uint64_t i = 0; i < knobs.session_clients; ++i) {
-    processes_.push_back(std::make_unique<SessionProcess>(scene_, i, scene_.random.fork()));
+    processes_.push_back(std::make_unique<SessionProcess>(context_, i, context_.random.fork()));
   }
   for (uint64_t i = 0; i < knobs.group_watchers; ++i) {
-    watchers_.push_back(std::make_unique<GroupWatcher>(world, cluster, groups_, scene_.random.fork(),
+    watchers_.push_back(std::make_unique<GroupWatcher>(world, cluster, groups_, context_.random.fork(),
                                                        fmt::format("group{}", i % knobs.groups)));
   }
 }
@@ -72,11 +73,11 @@ SessionClients::~SessionClients() = default;
 void SessionClients::start() {
   for (const auto& process : processes_) process->start();
   for (const auto& watcher : watchers_) watcher->start();
-  if (scene_.knobs.pools > 0) use_pools();
-  if (scene_.knobs.queues > 0) use_queues();
-  if (processes_.empty() || scene_.knobs.trouble_mean == Duration()) return;
-  meddle();
-  operate();
+  if (context_.knobs.pools > 0) mutate_pools();
+  if (context_.knobs.queues > 0) mutate_queues();
+  if (processes_.empty() || context_.knobs.client_fault_interval == Duration()) return;
+  delete_claim_or_session();
+  run_operator_action();
 }
 
 SessionOwner* SessionClients::draw_owner() {
@@ -86,51 +87,53 @@ SessionOwner* SessionClients::draw_owner() {
       if (!owner->is_over()) able.push_back(owner.get());
     }
   }
-  return able.empty() ? nullptr : able[scene_.random.below(able.size())];
+  return able.empty() ? nullptr : able[context_.random.below(able.size())];
 }
 
-void SessionClients::operate() {
-  if (scene_.closing) return;
-  if (SessionOwner* owner = draw_owner()) operator_.act(*owner);
-  scene_.world.scheduler().schedule(scene_.world.now() + scene_.random.exponential(kOperateMean),
-                                    [this] { operate(); });
+void SessionClients::run_operator_action() {
+  if (context_.closing) return;
+  if (SessionOwner* owner = draw_owner()) operator_.do_random_action(*owner);
+  context_.world.scheduler().schedule(context_.world.now() + context_.random.exponential(kMeanOperatorInterval),
+                                      [this] { run_operator_action(); });
 }
 
-void SessionClients::meddle() {
-  if (scene_.closing) return;
+void SessionClients::delete_claim_or_session() {
+  if (context_.closing) return;
   if (SessionOwner* drawn = draw_owner()) {
     SessionOwner& owner = *drawn;
-    const size_t node = scene_.cluster.pick_server();
-    if (scene_.random.chance(1, 4)) {
-      ++scene_.result.counts["sessions revoked by hand"];
-      scene_.cluster.call(
-          node, [lease = LeaseId(owner.id())](NodeServer& server) { server.revoke(lease, [](const NodeAnswer&) {}); });
+    const size_t node = context_.cluster.pick_server();
+    if (context_.random.chance(1, 4)) {
+      ++context_.result.counts["sessions revoked by hand"];
+      context_.cluster.call(node, [lease = LeaseId(owner.id())](NodeServer& server) {
+        server.revoke(lease, [](const NodeResponse&) {});
+      });
     } else if (const auto held = owner.draw_held()) {
-      ++scene_.result.counts["claims deleted by hand"];
-      scene_.cluster.call(node, [key = ClaimHistory::key_of(held->name, owner.id())](NodeServer& server) {
-        server.erase(key, [](const NodeAnswer&) {});
+      ++context_.result.counts["claims deleted by hand"];
+      context_.cluster.call(node, [key = ClaimHistory::key_of(held->name, owner.id())](NodeServer& server) {
+        server.erase(key, [](const NodeResponse&) {});
       });
     }
   }
-  scene_.world.scheduler().schedule(scene_.world.now() + scene_.random.exponential(kMeddleMean), [this] { meddle(); });
+  context_.world.scheduler().schedule(context_.world.now() + context_.random.exponential(kMeanManualDeletionInterval),
+                                      [this] { delete_claim_or_session(); });
 }
 
-void SessionClients::use_pools() {
-  const uint64_t draw = scene_.closing ? 0 : scene_.random.below(32);
-  const std::string pool = fmt::format("pool{}", scene_.random.below(scene_.knobs.pools));
-  const std::string item = fmt::format("i{}", scene_.random.below(scene_.knobs.items));
-  const std::string worker = fmt::format("w{}", scene_.random.below(kWorkerNames));
-  const std::string value = NodeCheck::kWrittenAgain + scene_.cluster.next_value();
+void SessionClients::mutate_pools() {
+  const uint64_t draw = context_.closing ? 0 : context_.random.below(32);
+  const std::string pool = fmt::format("pool{}", context_.random.below(context_.knobs.pools));
+  const std::string item = fmt::format("i{}", context_.random.below(context_.knobs.items));
+  const std::string worker = fmt::format("w{}", context_.random.below(kWorkerNames));
+  const std::string value = NodeCheck::kRepeatableValuePrefix + context_.cluster.next_value();
   v1::PoolSettings settings;
-  settings.set_delay_ms(static_cast<uint32_t>(to_milliseconds(scene_.knobs.pool_delay)));
-  settings.set_rejoin_ms(static_cast<uint32_t>(to_milliseconds(scene_.knobs.pool_rejoin)));
-  scene_.cluster.call(scene_.cluster.pick_server(), [=](NodeServer& server) {
-    const auto pass_over = [](const NodeAnswer&) {};
-    const auto write = [&server, pass_over](const std::string& command) {
-      server.command({.kind = keyspace::CommandKind::kInternal}, command, pass_over);
+  settings.set_delay_ms(static_cast<uint32_t>(to_milliseconds(context_.knobs.pool_delay)));
+  settings.set_rejoin_ms(static_cast<uint32_t>(to_milliseconds(context_.knobs.pool_rejoin)));
+  context_.cluster.call(context_.cluster.pick_server(), [=](NodeServer& server) {
+    const auto ignore_response = [](const NodeResponse&) {};
+    const auto write = [&server, ignore_response](const std::string& command) {
+      server.command({.kind = keyspace::CommandKind::kInternal}, command, ignore_response);
     };
-    if (draw >= 16) return server.put(layers::item_key(pool, item), value, {}, pass_over);
-    if (draw >= 8) return server.erase(layers::item_key(pool, item), pass_over);
+    if (draw >= 16) return server.put(layers::item_key(pool, item), value, {}, ignore_response);
+    if (draw >= 8) return server.erase(layers::item_key(pool, item), ignore_response);
     server.inspect([=](const keyspace::View& view) {
       if (!view.get(layers::pool_key(pool))) return write(layers::encode_create_pool(pool, settings));
       const auto owned = layers::owner_of_item(view, pool, item);
@@ -140,55 +143,55 @@ void SessionClients::use_pools() {
       if (draw == 1 && view.revision().value() % 4 == 0) write(layers::encode_end_pool(view, pool));
     });
   });
-  scene_.world.scheduler().schedule(scene_.world.now() + scene_.random.exponential(kUsePoolsMean),
-                                    [this] { use_pools(); });
+  context_.world.scheduler().schedule(context_.world.now() + context_.random.exponential(kMeanPoolChangeInterval),
+                                      [this] { mutate_pools(); });
 }
 
-void SessionClients::use_queues() {
-  if (scene_.closing) return;
-  const uint64_t draw = scene_.random.below(16);
-  const std::string queue = fmt::format("queue{}", scene_.random.below(scene_.knobs.queues));
-  const std::string task = fmt::format("t{}", scene_.random.below(scene_.knobs.tasks));
-  const std::string value = NodeCheck::kWrittenAgain + scene_.cluster.next_value();
-  scene_.cluster.call(scene_.cluster.pick_server(), [=](NodeServer& server) {
-    const auto pass_over = [](const NodeAnswer&) {};
-    if (draw >= 2) return server.put(layers::item_key(queue, task), value, {}, pass_over);
-    if (draw == 1) return server.erase(layers::item_key(queue, task), pass_over);
+void SessionClients::mutate_queues() {
+  if (context_.closing) return;
+  const uint64_t draw = context_.random.below(16);
+  const std::string queue = fmt::format("queue{}", context_.random.below(context_.knobs.queues));
+  const std::string task = fmt::format("t{}", context_.random.below(context_.knobs.tasks));
+  const std::string value = NodeCheck::kRepeatableValuePrefix + context_.cluster.next_value();
+  context_.cluster.call(context_.cluster.pick_server(), [=](NodeServer& server) {
+    const auto ignore_response = [](const NodeResponse&) {};
+    if (draw >= 2) return server.put(layers::item_key(queue, task), value, {}, ignore_response);
+    if (draw == 1) return server.erase(layers::item_key(queue, task), ignore_response);
     server.inspect([=, &server](const keyspace::View& view) {
       layers::CommandBuilder retry;
       if (!layers::add_retry(view, queue, task, retry)) return;
-      server.command({.kind = keyspace::CommandKind::kInternal}, retry.build(), pass_over);
+      server.command({.kind = keyspace::CommandKind::kInternal}, retry.build(), ignore_response);
     });
   });
-  scene_.world.scheduler().schedule(scene_.world.now() + scene_.random.exponential(kUseQueuesMean),
-                                    [this] { use_queues(); });
+  context_.world.scheduler().schedule(context_.world.now() + context_.random.exponential(kMeanQueueChangeInterval),
+                                      [this] { mutate_queues(); });
 }
 
-void SessionClients::begin_liveness() {
-  scene_.closing = true;
-  for (const auto& process : processes_) process->begin_liveness();
-  for (const auto& watcher : watchers_) watcher->begin_liveness();
+void SessionClients::begin_liveness_phase() {
+  context_.closing = true;
+  for (const auto& process : processes_) process->begin_liveness_phase();
+  for (const auto& watcher : watchers_) watcher->begin_liveness_phase();
 }
 
-void SessionClients::move_strays() {
+void SessionClients::reconnect_stranded_clients() {
   for (const auto& process : processes_) {
-    if (process->server() != SIZE_MAX && !scene_.cluster.is_told(process->server())) process->move();
+    if (process->server() != SIZE_MAX && !context_.cluster.is_caught_up(process->server())) process->switch_server();
   }
   for (const auto& watcher : watchers_) {
-    if (watcher->server() != SIZE_MAX && !scene_.cluster.is_told(watcher->server())) watcher->move();
+    if (watcher->server() != SIZE_MAX && !context_.cluster.is_caught_up(watcher->server())) watcher->switch_server();
   }
-  if (scene_.closing) close_if_idle();
+  if (context_.closing) close_if_idle();
 }
 
-// All at once: who closes earlier leaves nothing to see for those who observe.
+// Closes all sessions together once all are idle, so that observers can first catch up with the final state.
 void SessionClients::close_if_idle() {
   for (const auto& process : processes_) {
     for (const auto& owner : process->owners()) {
-      if (!owner->is_over() && (!owner->is_idle() || !owner->why_misled().empty())) return;
+      if (!owner->is_over() && (!owner->is_idle() || !owner->describe_stale_membership().empty())) return;
     }
   }
-  if (!layers_.leaders().who_is_behind().empty() || !layers_.who_is_not_told().empty()) return;
-  if (!why_pools_are_not_at_rest().empty() || !queues_.why_unsettled().empty()) return;
+  if (!layers_.leaders().describe_lagging_observer().empty() || !layers_.describe_unnotified_client().empty()) return;
+  if (!describe_pool_activity().empty() || !queues_.describe_pending_assignment().empty()) return;
   for (const auto& process : processes_) {
     process->step([&process] {
       for (const auto& owner : process->owners()) owner->close();
@@ -196,14 +199,15 @@ void SessionClients::close_if_idle() {
   }
 }
 
-// All are served, and then nothing is written for them any more.
-std::string SessionClients::why_pools_are_not_at_rest() const {
-  if (scene_.knobs.pools == 0) return {};
-  if (std::string why = pools_.why_unsettled(); !why.empty()) return why;
-  return scene_.world.now() < pools_.last_decision() + kAtRest ? "something is decided of pools still" : "";
+// Returns "" once all pool items are assigned and the leader has stopped making changes.
+std::string SessionClients::describe_pool_activity() const {
+  if (context_.knobs.pools == 0) return {};
+  if (std::string why = pools_.describe_pending_assignment(); !why.empty()) return why;
+  return context_.world.now() < pools_.last_decision() + kPoolQuietPeriod ? "the leader is still reassigning pool items"
+                                                                          : "";
 }
 
-std::string SessionClients::why_not_done() const {
+std::string SessionClients::describe_pending_work() const {
   if (processes_.empty()) return {};
   bool are_over = true;
   for (const auto& process : processes_) {
@@ -211,49 +215,49 @@ std::string SessionClients::why_not_done() const {
       are_over = are_over && owner->is_over();
       if (owner->is_over()) continue;
       if (!owner->is_idle()) return process->describe() + ": " + owner->describe();
-      if (const std::string misled = owner->why_misled(); !misled.empty()) return misled;
+      if (const std::string misled = owner->describe_stale_membership(); !misled.empty()) return misled;
     }
   }
   for (const auto& watcher : watchers_) {
-    if (const std::string behind = watcher->why_behind(); !behind.empty()) return behind;
+    if (const std::string behind = watcher->describe_lag(); !behind.empty()) return behind;
   }
-  if (are_over) return layers_.what_is_open();
-  if (const std::string behind = layers_.leaders().who_is_behind(); !behind.empty()) return behind;
-  if (const std::string pools = why_pools_are_not_at_rest(); !pools.empty()) return pools;
-  if (const std::string queues = queues_.why_unsettled(); !queues.empty()) return queues;
-  const std::string not_told = layers_.who_is_not_told();
-  return not_told.empty() ? "sessions are to close" : not_told;
+  if (are_over) return layers_.describe_unfinished_work();
+  if (const std::string behind = layers_.leaders().describe_lagging_observer(); !behind.empty()) return behind;
+  if (const std::string pools = describe_pool_activity(); !pools.empty()) return pools;
+  if (const std::string queues = queues_.describe_pending_assignment(); !queues.empty()) return queues;
+  const std::string not_told = layers_.describe_unnotified_client();
+  return not_told.empty() ? "sessions have not closed yet" : not_told;
 }
 
 void SessionClients::count(RunResult& result) const {
   if (processes_.empty()) return;
   result.counts["claims granted to sessions"] = layers_.granted();
-  result.counts["locks held back"] = layers_.held_back();
+  result.counts["locks held back"] = layers_.delayed_locks();
   result.counts["leaders seen"] = layers_.leaders().leaders_seen();
   result.counts["vacancies seen"] = layers_.leaders().vacancies_seen();
   result.counts["leaders that may have been missed"] = layers_.leaders().skips();
   result.counts["elections judged"] = layers_.candidates().elections();
   result.counts["candidates passed over"] = layers_.candidates().passed_over();
-  result.counts["candidates back from the line"] = layers_.candidates().returned();
+  result.counts["candidates back from the line"] = layers_.candidates().restored_candidacies();
   result.counts["sessions killed"] = layers_.operators().killed();
   result.counts["claims forced"] = layers_.operators().forced();
-  if (scene_.knobs.groups > 0) {
+  if (context_.knobs.groups > 0) {
     result.counts["members joined"] = groups_.joins();
     result.counts["members replaced"] = groups_.replacements();
-    result.counts["changes told to watchers of groups"] = groups_.told();
+    result.counts["changes told to watchers of groups"] = groups_.changes_delivered();
   }
-  if (scene_.knobs.pools > 0) {
+  if (context_.knobs.pools > 0) {
     result.counts["items given to workers"] = pools_.grants();
-    result.counts["items asked back"] = pools_.asked_back();
+    result.counts["items asked back"] = pools_.return_requests();
     result.counts["late writes refused by token"] = pools_.refused_writes();
   }
-  if (scene_.knobs.queues > 0) {
-    result.counts["tasks handed out"] = queues_.handed_out();
+  if (context_.knobs.queues > 0) {
+    result.counts["tasks handed out"] = queues_.assigned();
     result.counts["tasks done"] = queues_.done();
     result.counts["tasks ended by a transaction"] = queues_.done_by_transaction();
-    result.counts["tasks moved to a dead queue"] = queues_.buried();
+    result.counts["tasks moved to a dead queue"] = queues_.dead_lettered();
   }
-  result.counts["owners told that they were forced"] = layers_.operators().told_forced();
+  result.counts["owners told that they were forced"] = layers_.operators().force_notifications();
 }
 
 }  // namespace conclave::sim

@@ -1,6 +1,5 @@
-// SessionClients: the clients of sessions of one run (sim/session_process.h), their operator
-// (sim/session_operator.h), and who deletes claims and revokes sessions by hand. What clients do and are told is judged
-// by LayersCheck.
+// The session workload of one run: client processes (sim/session_process.h), an operator (sim/session_operator.h), and
+// manual deletions of claims and sessions. LayersCheck verifies the results.
 #pragma once
 
 #include <memory>
@@ -21,41 +20,41 @@ class NodeCluster;
 
 class SessionClients {
  public:
-  // `cluster` carries what is asked; all of them outlive this.
-  SessionClients(World& world, NodeCluster& cluster, NodeCheck& check, LockCheck& recipes, const NodeKnobs& knobs,
-                 RunResult& result);
+  // Requests are sent through `cluster`. All arguments must outlive this object.
+  SessionClients(World& world, NodeCluster& cluster, NodeCheck& check, LockCheck& etcd_lock_check,
+                 const NodeKnobs& knobs, RunResult& result);
   ~SessionClients();
   SessionClients(const SessionClients&) = delete;
   SessionClients& operator=(const SessionClients&) = delete;
 
   void start();
-  // From now on nothing disturbs them. What they wait for must come; each session gets one lock more; then all close.
-  void begin_liveness();
-  // To other servers: those whose server has left, or is told nothing any more.
-  void move_strays();
-  [[nodiscard]] std::string why_not_done() const;
+  // Stops client faults. Pending operations must complete, each session acquires one more lock, and then all close.
+  void begin_liveness_phase();
+  // Reconnects the clients whose server has left the cluster or no longer receives updates.
+  void reconnect_stranded_clients();
+  [[nodiscard]] std::string describe_pending_work() const;
   void count(RunResult& result) const;
 
  private:
-  class Story;
+  class HistoryLogger;
 
-  // One that is not over; null: there is none.
+  // Returns a random session that has not ended, or null.
   [[nodiscard]] SessionOwner* draw_owner();
-  void meddle();
-  // Makes and ends pools and their items, moves items and drains workers.
-  void use_pools();
-  // Puts tasks, puts them again, deletes some, and has those that failed tried again.
-  void use_queues();
-  void operate();
+  void delete_claim_or_session();
+  // Randomly creates and deletes pools and items, moves items and drains workers.
+  void mutate_pools();
+  // Randomly puts, overwrites and deletes tasks, and retries failed ones.
+  void mutate_queues();
+  void run_operator_action();
   void close_if_idle();
-  [[nodiscard]] std::string why_pools_are_not_at_rest() const;
+  [[nodiscard]] std::string describe_pool_activity() const;
 
   LayersCheck layers_;
   GroupCheck groups_;
   PoolCheck pools_;
   QueueCheck queues_;
-  SessionScene scene_;
-  std::unique_ptr<Story> story_;  // of a verbose run
+  SessionContext context_;
+  std::unique_ptr<HistoryLogger> history_logger_;  // set only in verbose runs
   std::vector<std::unique_ptr<SessionProcess>> processes_;
   std::vector<std::unique_ptr<GroupWatcher>> watchers_;
   SessionOperator operator_;

@@ -12,28 +12,28 @@ using std::chrono::milliseconds;
 
 constexpr Duration kDelayMin = microseconds(50);
 constexpr Duration kDelayMean = microseconds(200);
-// Until an end learns that there is no other.
-constexpr Duration kLearnMean = milliseconds(100);
+// The mean time until one side notices that the stream is broken.
+constexpr Duration kMeanBreakDetectionDelay = milliseconds(100);
 
 }  // namespace
 
 SessionLink::SessionLink(World& world, NodeCluster& cluster, Random random, size_t node, Client& client)
     : world_(world), cluster_(cluster), random_(random), node_(node), client_(&client) {}
 
-bool SessionLink::server_lives() const {
-  return world_.is_running(node_) && world_.machine(node_).gate.life() == life_;
+bool SessionLink::is_server_alive() const {
+  return world_.is_running(node_) && world_.machine(node_).gate.incarnation() == incarnation_;
 }
 
 void SessionLink::connect() {
-  life_ = world_.machine(node_).gate.life();
-  if (!server_lives()) {
-    tell_down(random_.exponential(kLearnMean));
+  incarnation_ = world_.machine(node_).gate.incarnation();
+  if (!is_server_alive()) {
+    notify_link_down(random_.exponential(kMeanBreakDetectionDelay));
     return;
   }
   push_to_server([this] {
-    stream_ = cluster_.server(node_)->open_sessions(shared_from_this());
+    stream_ = cluster_.server(node_)->open_session_stream(shared_from_this());
     if (stream_ == 0) {
-      tell_down(kDelayMin);
+      notify_link_down(kDelayMin);
       return;
     }
     push_to_client([this] {
@@ -44,7 +44,7 @@ void SessionLink::connect() {
 
 void SessionLink::send(const v1::SessionRequest& request) {
   push_to_server([this, request] {
-    if (stream_ != 0) cluster_.server(node_)->ask_sessions(stream_, request);
+    if (stream_ != 0) cluster_.server(node_)->send_session_request(stream_, request);
   });
 }
 
@@ -54,9 +54,9 @@ void SessionLink::on_response(v1::SessionResponse&& response) {
   });
 }
 
-// --- Ends.
+// --- Closing the stream
 
-void SessionLink::hang_up() {
+void SessionLink::disconnect() {
   if (client_ == nullptr) return;
   unreachable_until_ = client_->unreachable_until(node_);
   client_ = nullptr;
@@ -64,14 +64,14 @@ void SessionLink::hang_up() {
   to_client_.steps.clear();
   if (random_.coin()) cut(to_server_);
   to_server_.is_cut = true;
-  close_at_server(random_.coin() ? kDelayMin : random_.exponential(kLearnMean));
+  close_at_server(random_.coin() ? kDelayMin : random_.exponential(kMeanBreakDetectionDelay));
 }
 
-void SessionLink::break_off() {
+void SessionLink::break_connection() {
   cut(to_server_);
   cut(to_client_);
-  close_at_server(random_.exponential(kLearnMean));
-  tell_down(random_.exponential(kLearnMean));
+  close_at_server(random_.exponential(kMeanBreakDetectionDelay));
+  notify_link_down(random_.exponential(kMeanBreakDetectionDelay));
 }
 
 void SessionLink::on_stream_lost() {
@@ -80,7 +80,7 @@ void SessionLink::on_stream_lost() {
   to_server_.steps.clear();
   if (random_.coin()) cut(to_client_);
   to_client_.is_cut = true;
-  tell_down(random_.exponential(kLearnMean));
+  notify_link_down(random_.exponential(kMeanBreakDetectionDelay));
 }
 
 void SessionLink::cut(Lane& lane) {
@@ -89,29 +89,29 @@ void SessionLink::cut(Lane& lane) {
   lane.steps.resize(kept);
 }
 
-// Behind what still arrives.
+// Closes the server's side after the messages in flight have arrived.
 void SessionLink::close_at_server(Duration after) {
-  if (!server_lives()) return;
+  if (!is_server_alive()) return;
   const Instant at = std::max(to_server_.last, world_.now()) + after;
   to_server_.last = at;
   to_server_.steps.emplace_back(at, [this] {
-    if (stream_ != 0) cluster_.server(node_)->close_sessions(stream_);
+    if (stream_ != 0) cluster_.server(node_)->close_session_stream(stream_);
     stream_ = 0;
   });
-  plan_at_server(at);
+  schedule_at_server(at);
 }
 
-void SessionLink::tell_down(Duration after) {
+void SessionLink::notify_link_down(Duration after) {
   const Instant at = std::max(to_client_.last, world_.now()) + after;
   to_client_.last = at;
   to_client_.steps.emplace_back(at, [this] {
     to_client_.steps.clear();
     if (Client* client = std::exchange(client_, nullptr)) client->on_link_down();
   });
-  plan_at_client(at);
+  schedule_at_client(at);
 }
 
-// --- The two ways.
+// --- Message delivery
 
 Instant SessionLink::arrival(Lane& lane) {
   lane.last = std::max(lane.last, world_.now() + kDelayMin + random_.exponential(kDelayMean));
@@ -119,24 +119,24 @@ Instant SessionLink::arrival(Lane& lane) {
 }
 
 void SessionLink::push_to_server(std::function<void()> step) {
-  if (to_server_.is_cut || !server_lives()) return;
+  if (to_server_.is_cut || !is_server_alive()) return;
   const Instant at = arrival(to_server_);
   to_server_.steps.emplace_back(at, std::move(step));
-  plan_at_server(at);
+  schedule_at_server(at);
 }
 
 void SessionLink::push_to_client(std::function<void()> step) {
   if (to_client_.is_cut) return;
   const Instant at = arrival(to_client_);
   to_client_.steps.emplace_back(at, std::move(step));
-  plan_at_client(at);
+  schedule_at_client(at);
 }
 
-void SessionLink::plan_at_server(Instant at) {
+void SessionLink::schedule_at_server(Instant at) {
   world_.scheduler().schedule(world_.machine(node_).gate, at, [self = shared_from_this()] { self->pump_to_server(); });
 }
 
-void SessionLink::plan_at_client(Instant at) {
+void SessionLink::schedule_at_client(Instant at) {
   world_.scheduler().schedule(at, [self = shared_from_this()] { self->pump_to_client(); });
 }
 
@@ -144,7 +144,7 @@ void SessionLink::pump_to_server() {
   while (!to_server_.steps.empty() && to_server_.steps.front().first <= world_.now()) {
     const Instant until = client_ == nullptr ? unreachable_until_ : client_->unreachable_until(node_);
     if (until > world_.now()) {
-      plan_at_server(until);
+      schedule_at_server(until);
       return;
     }
     const std::function<void()> step = std::move(to_server_.steps.front().second);
@@ -158,7 +158,7 @@ void SessionLink::pump_to_client() {
     if (client_->is_paused()) return;
     const Instant until = client_->unreachable_until(node_);
     if (until > world_.now()) {
-      plan_at_client(until);
+      schedule_at_client(until);
       return;
     }
     const std::function<void()> step = std::move(to_client_.steps.front().second);

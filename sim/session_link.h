@@ -1,7 +1,6 @@
-// SessionLink: one stream of sessions between a simulated client and a server, as a connection carries it: in order
-// both ways, each message after a time of its own. It breaks when either end does, or by itself: then of what is under
-// way each side still gets some beginning, and learns at a moment of its own that there is no more. While the two
-// cannot reach each other what is sent waits.
+// A simulated session stream between a client and a server. Messages arrive in order after random delays, and wait
+// while the two cannot reach each other. When the stream breaks, each side receives a prefix of the messages in flight
+// and notices the break at a different time.
 #pragma once
 
 #include <deque>
@@ -24,24 +23,24 @@ class SessionLink final : public SessionSink, public std::enable_shared_from_thi
     virtual ~Client() = default;
     virtual void on_link_up() = 0;
     virtual void on_link_response(const v1::SessionResponse& response) = 0;
-    // Nothing comes after it.
+    // This is the last callback of the link.
     virtual void on_link_down() = 0;
-    // It takes nothing now; whoever pauses it calls pump() afterwards.
+    // A paused client receives nothing. Call pump() after resuming it.
     [[nodiscard]] virtual bool is_paused() const = 0;
-    // Zero: it is reached.
+    // Returns when `node` becomes reachable again, or zero if it is reachable.
     [[nodiscard]] virtual Instant unreachable_until(size_t node) const = 0;
   };
 
   SessionLink(World& world, NodeCluster& cluster, Random random, size_t node, Client& client);
-  // Asks for the stream; on_link_up() or on_link_down() follows, or nothing if the server ends first.
+  // Opens the stream. on_link_up() or on_link_down() follows, unless the server stops first.
   void connect();
   [[nodiscard]] size_t node() const { return node_; }
   void send(const v1::SessionRequest& request);
-  // Nothing more is told to the client.
-  void hang_up();
-  // It breaks by itself.
-  void break_off();
-  // The client takes what has arrived.
+  // Closes the stream from the client's side. The client gets no more callbacks.
+  void disconnect();
+  // Breaks the stream as a network failure would.
+  void break_connection();
+  // Delivers the messages that have arrived to the client.
   void pump() { pump_to_client(); }
 
   // SessionSink
@@ -50,7 +49,7 @@ class SessionLink final : public SessionSink, public std::enable_shared_from_thi
 
  private:
   struct Lane {
-    std::deque<std::pair<Instant, std::function<void()>>> steps;  // and when each arrives
+    std::deque<std::pair<Instant, std::function<void()>>> steps;  // pending deliveries with their arrival times
     Instant last{};
     bool is_cut = false;
   };
@@ -58,23 +57,23 @@ class SessionLink final : public SessionSink, public std::enable_shared_from_thi
   [[nodiscard]] Instant arrival(Lane& lane);
   void push_to_server(std::function<void()> step);
   void push_to_client(std::function<void()> step);
-  void plan_at_server(Instant at);
-  void plan_at_client(Instant at);
+  void schedule_at_server(Instant at);
+  void schedule_at_client(Instant at);
   void pump_to_server();
   void pump_to_client();
-  // Some of what is under way is lost, and all that follows.
+  // Drops a random suffix of the messages in flight, and all later messages.
   void cut(Lane& lane);
   void close_at_server(Duration after);
-  void tell_down(Duration after);
-  [[nodiscard]] bool server_lives() const;
+  void notify_link_down(Duration after);
+  [[nodiscard]] bool is_server_alive() const;
 
   World& world_;
   NodeCluster& cluster_;
   Random random_;
   const size_t node_;
-  Client* client_;               // null: it has hung up
-  Instant unreachable_until_{};  // once it has
-  uint64_t life_ = 0;            // of the server
+  Client* client_;               // null after the client has disconnected
+  Instant unreachable_until_{};  // copied from the client when it disconnects
+  uint64_t incarnation_ = 0;     // the server incarnation that this link is connected to
   layers::StreamId stream_ = 0;
   Lane to_server_;
   Lane to_client_;

@@ -1,6 +1,6 @@
-// SessionOperator: somebody who looks after a cluster in which sessions are: ends their claims by decision, at once or
-// after asking, asks for releases, kills sessions. Each by a call of its own at some server, as inspection serves it,
-// that may end anywhere on its way. What it asks for and is told goes to LayersCheck.
+// A simulated operator who force-releases claims (immediately or after a grace period), requests releases and kills
+// sessions. Each action is a separate call to a random server and may be interrupted at any point. Requests and results
+// are reported to LayersCheck.
 #pragma once
 
 #include <functional>
@@ -14,32 +14,32 @@ namespace conclave::sim {
 
 class SessionOperator {
  public:
-  SessionOperator(SessionScene& scene, Random random) : scene_(scene), random_(random) {}
+  SessionOperator(SessionContext& context, Random random) : context_(context), random_(random) {}
   SessionOperator(const SessionOperator&) = delete;
   SessionOperator& operator=(const SessionOperator&) = delete;
 
-  // Something, at random.
-  void act(SessionOwner& owner);
+  // Performs a random action on the session of `owner`.
+  void do_random_action(SessionOwner& owner);
 
  private:
-  struct Force {
+  struct ForcedRelease {
     std::string name;
     int64_t token = 0;
     std::string reason;
     bool now = false;
-    bool is_given_up = false;  // its call ends before the owner's time is over
+    bool is_abandoned = false;  // the call is cancelled during the grace period
   };
 
   void kill(int64_t session);
   void request(const std::string& name);
-  void force_release(Force force);
-  void look_at_owner(const Force& force, NodeServer& server, size_t node, const keyspace::View& view);
-  void wait(const Force& force, size_t node, const layers::OwnedClaim& claim, Duration time);
-  void write_force(const Force& force, NodeServer& server, const layers::OwnedClaim& claim);
-  // Each once.
+  void force_release(ForcedRelease force);
+  void inspect_owner(const ForcedRelease& force, NodeServer& server, size_t node, const keyspace::View& view);
+  void wait(const ForcedRelease& force, size_t node, const layers::OwnedClaim& claim, Duration time);
+  void write_force(const ForcedRelease& force, NodeServer& server, const layers::OwnedClaim& claim);
+  // Returns a text that is unique within the run.
   [[nodiscard]] std::string next_note();
 
-  SessionScene& scene_;
+  SessionContext& context_;
   Random random_;
   uint64_t notes_ = 0;
 };

@@ -1,7 +1,6 @@
-// SessionOwner: one session of a simulated process (sim/session_process.h), and what its owner does with it at random:
-// acquires and releases locks, tries, waits, gives up, campaigns, proclaims, resigns, hands over, observes, closes, and
-// lets go when it is asked to.
-// What it does and is told goes to LayersCheck. Gone with the process, or when the session is over.
+// Drives one session of a simulated client process (sim/session_process.h). It randomly acquires, tries, cancels and
+// releases locks, takes part in elections, responds to release requests and closes the session. Its actions and events
+// are reported to LayersCheck. It lives until the session or the process ends.
 #pragma once
 
 #include <functional>
@@ -27,8 +26,8 @@ namespace conclave::sim {
 class NodeCluster;
 class SessionOwner;
 
-// What all of a run's owners and processes share.
-struct SessionScene {
+// The state shared by all session clients of a run.
+struct SessionContext {
   World& world;
   NodeCluster& cluster;
   const NodeKnobs& knobs;
@@ -38,104 +37,104 @@ struct SessionScene {
   PoolCheck& pools;
   QueueCheck& queues;
   Random random;
-  bool closing = false;  // nobody begins anew
-  // Who campaigns, by name and by the number it had at first.
+  bool closing = false;  // set in the liveness phase, when no new work starts
+  // The current candidates, keyed by election name and original session id.
   std::map<std::pair<std::string, int64_t>, const SessionOwner*> candidates;
 
-  // Names shared with clients of the recipe, one below another, and some of their own.
+  // Returns a random lock name. Some names are shared with clients of etcd's recipe, and some are nested in others.
   [[nodiscard]] std::string draw_lock();
   [[nodiscard]] std::string draw_election();
-  // To stderr, of a verbose run.
-  void say(const std::string& what) const;
+  // Prints a line to stderr if the run is verbose.
+  void log_verbose(const std::string& what) const;
 };
 
-class SessionOwner final : public LayersCheck::Mind, public PoolWorker::Owner {
+class SessionOwner final : public LayersCheck::ClientView, public PoolWorker::Owner {
  public:
-  // Its process.
+  // The client process that the session belongs to.
   class Process {
    public:
     virtual ~Process() = default;
     [[nodiscard]] virtual Instant now() = 0;
-    // Once the process runs; what came of it goes out.
+    // Runs `what` once the process is not paused, then sends the resulting requests.
     virtual void step(const std::function<void()>& what) = 0;
   };
 
-  SessionOwner(SessionScene& scene, Process& process, Random random);
+  SessionOwner(SessionContext& context, Process& process, Random random);
   ~SessionOwner() override;
   SessionOwner(const SessionOwner&) = delete;
   SessionOwner& operator=(const SessionOwner&) = delete;
 
-  // --- LayersCheck::Mind
+  // --- LayersCheck::ClientView
   [[nodiscard]] bool is_safe() const override { return core_.is_safe(process_.now()); }
   [[nodiscard]] bool holds(const std::string& name, int64_t token) const override { return core_.holds(name, token); }
 
   [[nodiscard]] client::SessionCore& core() { return core_; }
-  // As its client knows it: until it is opened, another with each asking.
+  // Returns the session id. It changes with every attempt to open the session, until one succeeds.
   [[nodiscard]] int64_t id() const { return id_; }
-  // After whatever may have asked again.
-  void follow_id();
-  void take(const client::SessionEvent& event);
-  // Nothing new; what is held is let go, what is waited for is waited for, and one lock more is taken.
-  void begin_liveness();
+  // Updates id(). Call this after anything that may have retried opening the session.
+  void refresh_id();
+  void handle_event(const client::SessionEvent& event);
+  // Stops random operations, releases all locks, waits for pending operations, and acquires one final lock.
+  void begin_liveness_phase();
   void close();
 
   [[nodiscard]] bool is_over() const;
-  // Over, and no server is to be told of it any more.
+  // Returns whether the session has ended and has nothing more to send to a server.
   [[nodiscard]] bool is_done() const;
-  // While closing: it has had its last lock.
-  [[nodiscard]] bool is_idle() const { return operations_.empty() && held_.empty() && had_last_; }
+  // Returns whether the session has acquired and released its final lock.
+  [[nodiscard]] bool is_idle() const { return operations_.empty() && held_.empty() && acquired_final_lock_; }
   [[nodiscard]] std::optional<client::HeldClaim> draw_held();
   [[nodiscard]] std::string describe() const;
-  // Something it believes to be a member of, and is not; empty: nothing.
-  [[nodiscard]] std::string why_misled() const;
+  // Describes a group membership that the client wrongly believes it has, or returns "".
+  [[nodiscard]] std::string describe_stale_membership() const;
 
  private:
-  using Wish = LayersCheck::Wish;
-  struct Held {
+  using OperationSpec = LayersCheck::OperationSpec;
+  struct HeldLock {
     int64_t token = 0;
     bool leads = false;
   };
 
   // --- PoolWorker::Owner
-  [[nodiscard]] client::SessionCore& its_core() override { return core_; }
+  [[nodiscard]] client::SessionCore& session_core() override { return core_; }
   [[nodiscard]] Instant now() override { return process_.now(); }
-  void plan(Duration after, std::function<void()> step) override;
+  void schedule(Duration after, std::function<void()> step) override;
   void note_pool_operation(uint64_t operation, const std::string& name) override {
-    note(operation, {.kind = Wish::Kind::kMember, .names = {name}});
+    note(operation, {.kind = OperationSpec::Kind::kMember, .names = {name}});
   }
 
-  void note(uint64_t operation, Wish wish);
-  void act();
-  void begin_something();
+  void note(uint64_t operation, OperationSpec spec);
+  void do_random_action();
+  void start_random_operation();
   void acquire();
   void acquire_many();
-  void acquire_last();
+  void acquire_final_lock();
   void campaign();
   void cancel_one();
   void observe_one();
   void proclaim_one();
   void join();
   void change_membership();
-  void hold(const std::string& name, const Held& held);
-  void let_go(const std::string& name, int64_t token);
-  void heed(const client::ReleaseWanted& wanted);
-  void hand_over(const std::string& name, int64_t token);
+  void hold(const std::string& name, const HeldLock& held);
+  void release_claim(const std::string& name, int64_t token);
+  void on_release_requested(const client::ReleaseWanted& wanted);
+  void transfer_leadership(const std::string& name, int64_t token);
   void on_ended(const client::OperationEnded& ended);
 
-  SessionScene& scene_;
+  SessionContext& context_;
   Process& process_;
   Random random_;
   client::SessionCore core_;
   int64_t id_;
-  std::shared_ptr<bool> lives_ = std::make_shared<bool>(true);
-  std::map<uint64_t, Wish> operations_;
-  std::map<std::string, Held> held_;
+  std::shared_ptr<bool> alive_token_ = std::make_shared<bool>(true);
+  std::map<uint64_t, OperationSpec> operations_;
+  std::map<std::string, HeldLock> held_;
   std::set<std::string> observed_;
-  std::map<std::string, int64_t> memberships_;  // by the name that session_core.h has for one
-  std::unique_ptr<PoolWorker> worker_;          // null: there are no pools
-  std::unique_ptr<QueueWorker> consumer_;       // null: there are no queues
-  bool had_last_ = false;
-  std::optional<Instant> over_at_;  // true time
+  std::map<std::string, int64_t> memberships_;  // keyed by SessionCore's name for the membership
+  std::unique_ptr<PoolWorker> worker_;          // null if the run has no pools
+  std::unique_ptr<QueueWorker> consumer_;       // null if the run has no queues
+  bool acquired_final_lock_ = false;
+  std::optional<Instant> ended_at_;  // when the session ended, in true time
 };
 
 }  // namespace conclave::sim

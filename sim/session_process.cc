@@ -13,50 +13,51 @@ using std::chrono::milliseconds;
 using std::chrono::seconds;
 
 constexpr Duration kPauseMean = milliseconds(400);
-// A keep-alive that is due so soon goes with the others.
-constexpr Duration kKeptTogether = milliseconds(200);
-// A deadline that stays although its time has come is looked at again after this.
-constexpr Duration kLookAgain = microseconds(100);
+// Keep-alives that are due within this time are sent in the same batch.
+constexpr Duration kKeepAliveBatchWindow = milliseconds(200);
+// The delay before rechecking a deadline that has passed but is still pending.
+constexpr Duration kRecheckDelay = microseconds(100);
 
-// What is done once and never refused for the state it meets: a second one is the same, whatever became of the first.
-bool may_be_sent_twice(const v1::SessionRequest& request) {
+// Returns whether a request is idempotent, so that a duplicate has the same result as the original.
+bool is_idempotent(const v1::SessionRequest& request) {
   return request.has_release() || request.has_resign() || request.has_cancel();
 }
 
 }  // namespace
 
-SessionProcess::SessionProcess(SessionScene& scene, size_t number, Random random)
-    : scene_(scene),
+SessionProcess::SessionProcess(SessionContext& context, size_t number, Random random)
+    : context_(context),
       number_(number),
       random_(random),
-      clock_(scene.world.scheduler(), Instant(random_.between(seconds(1), Duration(seconds(1'000'000)))), draw_drift()),
-      patience_(random_.between(milliseconds(300), Duration(seconds(3)))) {}
+      clock_(context.world.scheduler(), Instant(random_.between(seconds(1), Duration(seconds(1'000'000)))),
+             draw_drift()),
+      response_timeout_(random_.between(milliseconds(300), Duration(seconds(3)))) {}
 
 void SessionProcess::start() {
-  while (owners_.size() < scene_.knobs.sessions_per_client) add_session();
+  while (owners_.size() < context_.knobs.sessions_per_client) add_session();
   after(random_.exponential(kPauseMean), [this] { connect(); });
-  plan_trouble();
+  schedule_fault();
 }
 
-void SessionProcess::begin_liveness() {
-  is_quiet_ = true;
+void SessionProcess::begin_liveness_phase() {
+  faults_stopped_ = true;
   unreachable_.clear();
   resume();
-  for (const auto& owner : owners_) owner->begin_liveness();
-  move();
+  for (const auto& owner : owners_) owner->begin_liveness_phase();
+  switch_server();
 }
 
 std::string SessionProcess::describe() const {
   return fmt::format("client {} of server {}{}", number_, server_, is_up_ ? "" : ", not connected");
 }
 
-// What the product bears.
+// Returns a random clock drift within the supported bound.
 int32_t SessionProcess::draw_drift() {
   return static_cast<int32_t>(random_.below(2 * kDriftBoundPpm + 1)) - kDriftBoundPpm;
 }
 
 void SessionProcess::after(Duration pause, std::function<void()> what) {
-  scene_.world.scheduler().schedule(scene_.world.now() + pause, std::move(what));
+  context_.world.scheduler().schedule(context_.world.now() + pause, std::move(what));
 }
 
 void SessionProcess::step(const std::function<void()>& what) {
@@ -65,10 +66,10 @@ void SessionProcess::step(const std::function<void()>& what) {
     return;
   }
   what();
-  settle();
+  flush_sessions();
 }
 
-// --- Its sessions.
+// --- Sessions
 
 SessionOwner* SessionProcess::find(int64_t session) {
   const auto found = std::ranges::find_if(owners_, [&](const auto& owner) { return owner->id() == session; });
@@ -76,10 +77,10 @@ SessionOwner* SessionProcess::find(int64_t session) {
 }
 
 void SessionProcess::add_session() {
-  owners_.push_back(std::make_unique<SessionOwner>(scene_, *this, random_.fork()));
+  owners_.push_back(std::make_unique<SessionOwner>(context_, *this, random_.fork()));
   SessionOwner& owner = *owners_.back();
-  scene_.layers.note_session(owner.id(), owner);
-  ++scene_.result.counts["sessions"];
+  context_.layers.note_session(owner.id(), owner);
+  ++context_.result.counts["sessions"];
   if (is_up_) owner.core().on_connected(now());
 }
 
@@ -87,80 +88,80 @@ void SessionProcess::replace_sessions() {
   const size_t before = owners_.size();
   std::erase_if(owners_, [&](const auto& owner) {
     if (!owner->is_done()) return false;
-    scene_.layers.note_forgotten(owner->id());
+    context_.layers.note_forgotten(owner->id());
     return true;
   });
   for (size_t gone = owners_.size(); gone < before; ++gone) {
     after(random_.exponential(kPauseMean), [this] {
-      if (scene_.closing || owners_.size() >= scene_.knobs.sessions_per_client) return;
+      if (context_.closing || owners_.size() >= context_.knobs.sessions_per_client) return;
       step([this] { add_session(); });
     });
   }
 }
 
-void SessionProcess::settle() {
-  if (is_settling_ || is_paused_) return;
-  is_settling_ = true;
+void SessionProcess::flush_sessions() {
+  if (is_flushing_ || is_paused_) return;
+  is_flushing_ = true;
   for (bool again = true; again;) {
     again = false;
     for (const auto& owner : owners_) {
-      owner->follow_id();
+      owner->refresh_id();
       for (const v1::SessionRequest& request : owner->core().take_requests()) send(request);
       for (const client::SessionEvent& event : owner->core().take_events()) {
-        scene_.layers.note_told(owner->id(), event, scene_.world.now());
-        owner->take(event);
+        context_.layers.note_received(owner->id(), event, context_.world.now());
+        owner->handle_event(event);
         again = true;
       }
     }
   }
-  for (const auto& owner : owners_) scene_.layers.note_believes(owner->id(), scene_.world.now());
-  is_settling_ = false;
+  for (const auto& owner : owners_) context_.layers.check_client_beliefs(owner->id(), context_.world.now());
+  is_flushing_ = false;
   replace_sessions();
-  arm();
+  arm_timer();
 }
 
 // --- The stream.
 
 void SessionProcess::connect() {
   if (link_ != nullptr) return;
-  server_ = scene_.cluster.pick_server(server_);
-  link_ = std::make_shared<SessionLink>(scene_.world, scene_.cluster, random_.fork(), server_, *this);
+  server_ = context_.cluster.pick_server(server_);
+  link_ = std::make_shared<SessionLink>(context_.world, context_.cluster, random_.fork(), server_, *this);
   connecting_since_ = now();
   link_->connect();
-  arm();
+  arm_timer();
 }
 
 void SessionProcess::reconnect() {
   after(random_.between(milliseconds(5), Duration(milliseconds(300))), [this] { connect(); });
 }
 
-void SessionProcess::move() {
-  if (link_ != nullptr) link_->hang_up();
+void SessionProcess::switch_server() {
+  if (link_ != nullptr) link_->disconnect();
   link_.reset();
-  go_down();
+  handle_disconnect();
   reconnect();
 }
 
-void SessionProcess::go_down() {
+void SessionProcess::handle_disconnect() {
   keep_alives_.clear();
   unanswered_.clear();
   if (!std::exchange(is_up_, false)) return;
   for (const auto& owner : owners_) owner->core().on_disconnected(now());
-  settle();
+  flush_sessions();
 }
 
 void SessionProcess::on_link_up() {
   is_up_ = true;
   for (const auto& owner : owners_) {
-    scene_.layers.note_connected(owner->id());
+    context_.layers.note_connected(owner->id());
     owner->core().on_connected(now());
   }
-  settle();
+  flush_sessions();
 }
 
 void SessionProcess::on_link_down() {
   link_.reset();
-  go_down();
+  handle_disconnect();
   reconnect();
 }
 
@@ -171,67 +172,68 @@ Instant SessionProcess::unreachable_until(size_t node) const {
 
 void SessionProcess::on_link_response(const v1::SessionResponse& response) {
   if (response.has_kept()) {
-    take_kept(response);
+    handle_keep_alive_response(response);
   } else if (SessionOwner* owner = find(response.session())) {
-    scene_.say(fmt::format("{:x} < server {}: {}", owner->id(), server_, response.ShortDebugString()));
+    context_.log_verbose(fmt::format("{:x} < server {}: {}", owner->id(), server_, response.ShortDebugString()));
     unanswered_.erase({response.session(), response.sequence()});
-    scene_.layers.note_response(owner->id(), response);
+    context_.layers.note_response(owner->id(), response);
     owner->core().on_response(now(), response);
   }
-  settle();
+  flush_sessions();
   if (client::asks_to_move(response)) {
-    ++scene_.result.counts["clients asked to move"];
-    move();
+    ++context_.result.counts["clients asked to move"];
+    switch_server();
   }
 }
 
-// Into what other clients may ask.
-void SessionProcess::alter(v1::SessionRequest& request) {
-  if (is_quiet_ || scene_.knobs.trouble_mean == Duration()) return;
+// Occasionally modifies a request to cover options that other client libraries may use.
+void SessionProcess::vary_request(v1::SessionRequest& request) {
+  if (faults_stopped_ || context_.knobs.client_fault_interval == Duration()) return;
   if (request.has_acquire() && !request.acquire().try_() && random_.chance(1, 20)) {
     request.mutable_acquire()->set_up_to_ms(1 + random_.below(500));
   }
-  // One that has seen more than there is now: the cluster was restored from something older.
+  // Claim to have seen a future index, as a client would after the cluster was restored from a backup.
   if (request.has_attach() && random_.chance(1, 100)) request.mutable_attach()->mutable_place()->set_index(UINT32_MAX);
 }
 
 void SessionProcess::send(v1::SessionRequest request) {
   if (!is_up_) return;
-  alter(request);
-  scene_.say(fmt::format("{:x} > server {}: {}", request.session(), server_, request.ShortDebugString()));
-  ++scene_.result.operations_attempted;
-  scene_.layers.note_request(request.session(), request);
-  scene_.groups.note_request(request.session(), request);
-  scene_.pools.note_request(request.session(), request);
-  scene_.queues.note_request(request.session(), request);
+  vary_request(request);
+  context_.log_verbose(fmt::format("{:x} > server {}: {}", request.session(), server_, request.ShortDebugString()));
+  ++context_.result.operations_attempted;
+  context_.layers.note_request(request.session(), request);
+  context_.groups.note_request(request.session(), request);
+  context_.pools.note_request(request.session(), request);
+  context_.queues.note_request(request.session(), request);
   if (request.has_attach()) incarnations_[request.session()] = request.attach().incarnation();
   const bool claims = request.has_acquire() || request.has_campaign();
-  if (claims && !request.again() && !is_quiet_ && scene_.knobs.trouble_mean != Duration() && random_.chance(1, 30)) {
-    ask_by_call(request);
+  if (claims && !request.again() && !faults_stopped_ && context_.knobs.client_fault_interval != Duration() &&
+      random_.chance(1, 30)) {
+    send_as_unary_call(request);
     return;
   }
   link_->send(request);
-  if (!may_be_sent_twice(request)) return;
+  if (!is_idempotent(request)) return;
   if (request.sequence() != 0) unanswered_[{request.session(), request.sequence()}] = request;
   if (random_.chance(1, 20)) link_->send(request);
 }
 
-// By a call of its own that ends without an answer, as one that is cancelled or whose connection breaks: what became of
-// it is not known, and it is asked again on the stream.
-void SessionProcess::ask_by_call(const v1::SessionRequest& request) {
+// Sends the request as a unary call that ends without a response. Its outcome is unknown, so it is retried on the
+// stream.
+void SessionProcess::send_as_unary_call(const v1::SessionRequest& request) {
   SessionOwner* owner = find(request.session());
-  const size_t node = random_.coin() ? server_ : scene_.cluster.pick_server(server_);
-  if (owner == nullptr || unreachable_until(node) > scene_.world.now() || !scene_.world.is_running(node)) {
+  const size_t node = random_.coin() ? server_ : context_.cluster.pick_server(server_);
+  if (owner == nullptr || unreachable_until(node) > context_.world.now() || !context_.world.is_running(node)) {
     link_->send(request);
     return;
   }
-  ++scene_.result.counts["calls ended without an answer"];
+  ++context_.result.counts["calls ended without an answer"];
   const auto known = incarnations_.find(request.session());
   v1::SessionIdentity identity;
   identity.set_session(request.session());
   identity.set_secret(owner->core().options().secret);
   identity.set_incarnation(known == incarnations_.end() ? 1 : known->second);
-  auto call = std::make_shared<SessionCall>(scene_.world, scene_.cluster, random_.fork(), node);
+  auto call = std::make_shared<SessionCall>(context_.world, context_.cluster, random_.fork(), node);
   call->begin(identity, request);
   after(random_.exponential(milliseconds(100)),
         [this, call, session = request.session(), sequence = request.sequence()] {
@@ -248,12 +250,12 @@ void SessionProcess::ask_by_call(const v1::SessionRequest& request) {
         });
 }
 
-void SessionProcess::send_again() {
+void SessionProcess::resend_request() {
   if (!is_up_ || unanswered_.empty()) return;
   auto one = unanswered_.begin();
   std::advance(one, random_.below(unanswered_.size()));
   link_->send(one->second);
-  ++scene_.result.counts["requests sent again"];
+  ++context_.result.counts["requests sent again"];
 }
 
 void SessionProcess::send_keep_alives() {
@@ -267,7 +269,7 @@ void SessionProcess::send_keep_alives() {
   KeepAlive& sent = keep_alives_[last_keep_alive_];
   sent.sent = now();
   for (const auto& owner : owners_) {
-    if (!is_due(now() + kKeptTogether)(owner)) continue;
+    if (!is_due(now() + kKeepAliveBatchWindow)(owner)) continue;
     keep.add_sessions(owner->id());
     sent.sessions.push_back(owner->id());
     owner->core().on_keep_alive_sent(now());
@@ -275,7 +277,7 @@ void SessionProcess::send_keep_alives() {
   link_->send(request);
 }
 
-void SessionProcess::take_kept(const v1::SessionResponse& response) {
+void SessionProcess::handle_keep_alive_response(const v1::SessionResponse& response) {
   const auto found = keep_alives_.find(response.kept().id());
   if (found == keep_alives_.end()) return;
   const KeepAlive sent = std::move(found->second);
@@ -289,34 +291,34 @@ void SessionProcess::take_kept(const v1::SessionResponse& response) {
     Kept kept = Kept::kRenewed;
     if (names(response.kept().failed(), id)) kept = Kept::kFailed;
     if (names(response.kept().gone(), id)) kept = Kept::kGone;
-    if (kept == Kept::kGone) scene_.layers.note_gone(id);
+    if (kept == Kept::kGone) context_.layers.note_reported_gone(id);
     failed = failed || kept == Kept::kFailed;
     owner->core().on_kept(now(), sent.sent, kept);
   }
-  // Elsewhere it may go better.
-  if (failed && random_.chance(1, 3)) after(Duration(), [this] { move(); });
+  // After a failure, sometimes try another server.
+  if (failed && random_.chance(1, 3)) after(Duration(), [this] { switch_server(); });
 }
 
-// --- Its time.
+// --- Timers
 
-bool SessionProcess::waits_in_vain() {
-  if (link_ != nullptr && !is_up_ && now() >= connecting_since_ + patience_) return true;
-  return !keep_alives_.empty() && now() >= keep_alives_.begin()->second.sent + patience_;
+bool SessionProcess::has_timed_out() {
+  if (link_ != nullptr && !is_up_ && now() >= connecting_since_ + response_timeout_) return true;
+  return !keep_alives_.empty() && now() >= keep_alives_.begin()->second.sent + response_timeout_;
 }
 
-void SessionProcess::arm() {
-  scene_.world.cancel(timer_);
+void SessionProcess::arm_timer() {
+  context_.world.cancel(timer_);
   if (is_paused_) return;
   Instant next = kNever;
   for (const auto& owner : owners_) {
     next = std::min(next, owner->core().next_deadline());
     if (is_up_) next = std::min(next, owner->core().keep_alive_at());
   }
-  if (link_ != nullptr && !is_up_) next = std::min(next, connecting_since_ + patience_);
-  if (!keep_alives_.empty()) next = std::min(next, keep_alives_.begin()->second.sent + patience_);
+  if (link_ != nullptr && !is_up_) next = std::min(next, connecting_since_ + response_timeout_);
+  if (!keep_alives_.empty()) next = std::min(next, keep_alives_.begin()->second.sent + response_timeout_);
   if (next == kNever) return;
-  const Instant at = std::max(clock_.to_true(next), scene_.world.now() + kLookAgain);
-  timer_ = scene_.world.scheduler().schedule(at, [this] { wake(); });
+  const Instant at = std::max(clock_.to_true_time(next), context_.world.now() + kRecheckDelay);
+  timer_ = context_.world.scheduler().schedule(at, [this] { wake(); });
 }
 
 void SessionProcess::wake() {
@@ -325,22 +327,22 @@ void SessionProcess::wake() {
     if (owner->core().next_deadline() <= now()) owner->core().tick(now());
   }
   send_keep_alives();
-  if (waits_in_vain()) move();
-  settle();
+  if (has_timed_out()) switch_server();
+  flush_sessions();
 }
 
-// --- What happens to it.
+// --- Fault injection
 
-void SessionProcess::plan_trouble() {
-  if (scene_.knobs.trouble_mean == Duration()) return;
-  after(random_.exponential(scene_.knobs.trouble_mean), [this] {
-    if (is_quiet_) return;
-    meet_trouble();
-    plan_trouble();
+void SessionProcess::schedule_fault() {
+  if (context_.knobs.client_fault_interval == Duration()) return;
+  after(random_.exponential(context_.knobs.client_fault_interval), [this] {
+    if (faults_stopped_) return;
+    inject_fault();
+    schedule_fault();
   });
 }
 
-void SessionProcess::meet_trouble() {
+void SessionProcess::inject_fault() {
   switch (random_.below(12)) {
     case 0:
     case 1:
@@ -350,50 +352,50 @@ void SessionProcess::meet_trouble() {
       pause(random_.exponential(seconds(4)));
       break;
     case 3:
-      for (size_t node = 0; node < scene_.world.size(); ++node) cut_off(node);
+      for (size_t node = 0; node < context_.world.size(); ++node) cut_off(node);
       break;
     case 4:
-      for (size_t node = 0; node < scene_.world.size(); ++node) {
+      for (size_t node = 0; node < context_.world.size(); ++node) {
         if (random_.coin()) cut_off(node);
       }
       break;
     case 5:
     case 6:
-      ++scene_.result.counts["streams broken"];
-      if (link_ != nullptr) link_->break_off();
+      ++context_.result.counts["streams broken"];
+      if (link_ != nullptr) link_->break_connection();
       break;
     case 7:
     case 8:
-      ++scene_.result.counts["clients moved"];
-      if (!is_paused_) move();
+      ++context_.result.counts["clients moved"];
+      if (!is_paused_) switch_server();
       break;
     case 9:
-      begin_anew();
+      restart();
       break;
     case 10:
       clock_.set_drift(draw_drift());
-      arm();
+      arm_timer();
       break;
     default:
-      send_again();
+      resend_request();
   }
 }
 
 void SessionProcess::cut_off(size_t node) {
-  ++scene_.result.counts["clients cut off from a server"];
-  unreachable_[node] = scene_.world.now() + random_.exponential(seconds(2));
+  ++context_.result.counts["clients cut off from a server"];
+  unreachable_[node] = context_.world.now() + random_.exponential(seconds(2));
 }
 
 void SessionProcess::pause(Duration time) {
   if (std::exchange(is_paused_, true)) return;
-  ++scene_.result.counts["clients paused"];
-  arm();
+  ++context_.result.counts["clients paused"];
+  arm_timer();
   after(time, [this, number = ++pauses_] {
     if (number == pauses_) resume();
   });
 }
 
-// What it sees first may be its timers or what arrived meanwhile.
+// Ends a pause. Expired timers and received messages are handled in either order.
 void SessionProcess::resume() {
   if (!std::exchange(is_paused_, false)) return;
   ++pauses_;
@@ -403,18 +405,18 @@ void SessionProcess::resume() {
   wake();
 }
 
-// The process ends, and another takes its place that knows nothing.
-void SessionProcess::begin_anew() {
-  ++scene_.result.counts["clients begun anew"];
+// Restarts the process, which forgets all its sessions.
+void SessionProcess::restart() {
+  ++context_.result.counts["clients begun anew"];
   is_paused_ = false;
   ++pauses_;
   waiting_.clear();
-  for (const auto& owner : owners_) scene_.layers.note_forgotten(owner->id());
+  for (const auto& owner : owners_) context_.layers.note_forgotten(owner->id());
   owners_.clear();
-  if (link_ != nullptr) link_->hang_up();
+  if (link_ != nullptr) link_->disconnect();
   link_.reset();
-  go_down();
-  while (owners_.size() < scene_.knobs.sessions_per_client) add_session();
+  handle_disconnect();
+  while (owners_.size() < context_.knobs.sessions_per_client) add_session();
   reconnect();
 }
 

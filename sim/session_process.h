@@ -1,6 +1,6 @@
-// SessionProcess: a simulated program with the client library: a clock of its own, and one stream to some server, by
-// which its sessions are attached, kept alive together, and ask. It goes to another server when it hears nothing; and
-// it is paused, cut off from servers, moved, and begun anew with no memory of its sessions.
+// A simulated program that uses the client library. It has its own clock and one stream to a server, which carries the
+// requests and keep-alives of all its sessions. It fails over when the server is silent. The simulation pauses it, cuts
+// it off from servers, moves it, and restarts it without its sessions.
 #pragma once
 
 #include <functional>
@@ -18,13 +18,13 @@ namespace conclave::sim {
 
 class SessionProcess final : public SessionLink::Client, public SessionOwner::Process {
  public:
-  SessionProcess(SessionScene& scene, size_t number, Random random);
+  SessionProcess(SessionContext& context, size_t number, Random random);
 
   void start();
-  // Nothing disturbs it any more.
-  void begin_liveness();
-  // To another server.
-  void move();
+  // Stops injecting faults into this process.
+  void begin_liveness_phase();
+  // Reconnects to another server.
+  void switch_server();
 
   // --- SessionLink::Client
   void on_link_up() override;
@@ -36,7 +36,7 @@ class SessionProcess final : public SessionLink::Client, public SessionOwner::Pr
   [[nodiscard]] Instant now() override { return clock_.now(); }
   void step(const std::function<void()>& what) override;
 
-  // That it asks; SIZE_MAX: none yet.
+  // Returns the current server, or SIZE_MAX before the first connection.
   [[nodiscard]] size_t server() const { return server_; }
   [[nodiscard]] const std::vector<std::unique_ptr<SessionOwner>>& owners() const { return owners_; }
   [[nodiscard]] std::string describe() const;
@@ -52,52 +52,53 @@ class SessionProcess final : public SessionLink::Client, public SessionOwner::Pr
   [[nodiscard]] SessionOwner* find(int64_t session);
   void add_session();
   void replace_sessions();
-  // Whatever was asked goes out, and whatever was told is taken.
-  void settle();
-  void arm();
+  // Sends the queued requests and handles the queued events of all sessions.
+  void flush_sessions();
+  void arm_timer();
   void wake();
 
   // --- The stream.
   void connect();
   void reconnect();
-  void go_down();
+  void handle_disconnect();
   void send(v1::SessionRequest request);
-  void alter(v1::SessionRequest& request);
-  void ask_by_call(const v1::SessionRequest& request);
-  void send_again();
+  void vary_request(v1::SessionRequest& request);
+  void send_as_unary_call(const v1::SessionRequest& request);
+  void resend_request();
   void send_keep_alives();
-  void take_kept(const v1::SessionResponse& response);
-  [[nodiscard]] bool waits_in_vain();
+  void handle_keep_alive_response(const v1::SessionResponse& response);
+  [[nodiscard]] bool has_timed_out();
 
-  // --- What happens to it.
-  void plan_trouble();
-  void meet_trouble();
+  // --- Fault injection
+  void schedule_fault();
+  void inject_fault();
   void cut_off(size_t node);
   void pause(Duration time);
   void resume();
-  void begin_anew();
+  void restart();
 
-  SessionScene& scene_;
+  SessionContext& context_;
   const size_t number_;
   Random random_;
   NodeClock clock_;
-  const Duration patience_;  // for an answer
+  const Duration response_timeout_;
   std::vector<std::unique_ptr<SessionOwner>> owners_;
   std::shared_ptr<SessionLink> link_;
   size_t server_ = SIZE_MAX;
   bool is_up_ = false;
   Instant connecting_since_{};
-  std::map<size_t, Instant> unreachable_;  // until when, true time
+  std::map<size_t, Instant> unreachable_;  // the true time until which each server is unreachable
   std::map<uint64_t, KeepAlive> keep_alives_;
   uint64_t last_keep_alive_ = 0;
-  std::map<std::pair<int64_t, uint64_t>, v1::SessionRequest> unanswered_;  // of those that may be sent again
-  std::map<int64_t, uint64_t> incarnations_;                               // of sessions attached before
+  // unanswered requests that are safe to resend
+  std::map<std::pair<int64_t, uint64_t>, v1::SessionRequest> unanswered_;
+  std::map<int64_t, uint64_t> incarnations_;  // the last incarnation of each attached session
   EventHandle timer_;
-  bool is_settling_ = false;
+  bool is_flushing_ = false;
   bool is_paused_ = false;
-  bool is_quiet_ = false;
+  bool faults_stopped_ = false;
   uint64_t pauses_ = 0;
-  std::vector<std::function<void()>> waiting_;  // steps whose time came during a pause
+  std::vector<std::function<void()>> waiting_;  // steps that came due during a pause
 };
 
 }  // namespace conclave::sim

@@ -1,14 +1,14 @@
-// The client's end of a stream of sessions at a simulated server.
+// The receiving end of a session stream from a simulated server.
 #pragma once
 
 #include "api/sessions_host.h"
 
 namespace conclave::sim {
 
-// Told within the server's turn.
+// The callbacks run synchronously inside the server's event loop.
 class SessionSink : public api::SessionsHost::Listener {
  public:
-  // The stream is gone, with the server.
+  // Called when the stream ends because the server has stopped.
   virtual void on_stream_lost() = 0;
 };
 

@@ -6,7 +6,7 @@ namespace conclave::sim {
 
 std::vector<Decision> shrink(std::vector<Decision> decisions,
                              const std::function<bool(const std::vector<Decision>&)>& fails, uint64_t trials_max) {
-  // A failure that needs no fault at all is the commonest answer.
+  // Try the empty list first, because many failures need no fault at all.
   if (decisions.empty() || fails({})) return {};
   size_t parts = 2;
   uint64_t trials = 1;

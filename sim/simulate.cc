@@ -32,8 +32,8 @@ bool parse_range(const std::string& text, uint64_t& first, uint64_t& last) {
   return high.ec == std::errc() && high.ptr == end && first <= last;
 }
 
-// "primitives" is what the suite of the layers was called before.
-std::string present_name(const std::string& suite) {
+// "primitives" is accepted as an alias for the layers suite.
+std::string resolve_alias(const std::string& suite) {
   return suite == "primitives" ? "layers" : suite;
 }
 
@@ -50,7 +50,7 @@ void print_run(const RunResult& result) {
       result.operations_attempted, result.operations_acknowledged, result.decisions_fired, result.digest);
 }
 
-// In this process, so that a debugger sees it.
+// Runs one seed without forking, so that it can be debugged.
 Verdict run_single(const RangeOptions& options, uint64_t seed, const Replay* replay) {
   RunContext context = options.context;
   context.seed = seed;
@@ -63,7 +63,7 @@ Verdict run_single(const RangeOptions& options, uint64_t seed, const Replay* rep
       result.message = fmt::format("the same seed gave digest {:016x}, then {:016x}", result.digest, again.digest);
     }
   }
-  if (result.verdict != Verdict::kOk) fmt::print("{}\n", report_of(options, result));
+  if (result.verdict != Verdict::kOk) fmt::print("{}\n", failure_report(options, result));
   fmt::print("world {}\n", result.parameters);
   print_run(result);
   return result.verdict;
@@ -109,7 +109,7 @@ Verdict shrink_seed(const RangeOptions& options, uint64_t seed, const std::strin
 
 int simulate_main(int argc, char** argv) {
   CLI::App app("Runs Conclave in a simulated world.");
-  std::string suite = "node";  // the product
+  std::string suite = "node";  // the default suite
   std::string seeds;
   uint64_t seed = 0;
   uint64_t seconds = 60;
@@ -119,22 +119,22 @@ int simulate_main(int argc, char** argv) {
   RangeOptions options;
   bool shrinks = false;
   bool lists = false;
-  app.add_option("suite", suite, "what to run");
+  app.add_option("suite", suite, "the suite to run (default: node)");
   app.add_flag("--list", lists, "print the suites");
-  app.add_option("--seeds", seeds, "range of seeds, A-B; without, the suite's own");
-  CLI::Option* single = app.add_option("--seed", seed, "one seed, in this process");
-  app.add_option("--seconds", seconds, "simulated seconds of the phase under faults")->check(CLI::Range(1, 1'000'000));
+  app.add_option("--seeds", seeds, "range of seeds, as FIRST-LAST (default: depends on the suite)");
+  CLI::Option* single = app.add_option("--seed", seed, "run a single seed without forking");
+  app.add_option("--seconds", seconds, "simulated seconds of fault injection")->check(CLI::Range(1, 1'000'000));
   app.add_option("--jobs", options.jobs, "worker processes")->check(CLI::Range(1, 256));
   app.add_flag("--twice", options.twice, "run each seed twice and compare digests");
   app.add_flag("--json", options.json, "print one JSON object as the last line");
   app.add_flag("--coverage", options.coverage, "fail if an expected fault or mark never happened");
   app.add_option("--coverage-fires", options.coverage_fires, "how often each expected fault must fire");
-  app.add_option("--coverage-seeds", options.coverage_seeds, "in how many seeds");
+  app.add_option("--coverage-seeds", options.coverage_seeds, "in how many seeds each expected fault must fire");
   app.add_flag("--shrink", shrinks, "find the fewest decisions that make --seed fail");
   app.add_option("--out", shrink_path, "file that --shrink writes");
-  app.add_option("--replay", replay_path, "run with the decisions of a file");
-  app.add_option("--set", settings, "name=value, for the suite");
-  app.add_flag("--verbose", options.context.verbose, "the suite says what happens");
+  app.add_option("--replay", replay_path, "replay the fault decisions in this file");
+  app.add_option("--set", settings, "a suite-specific setting, as name=value");
+  app.add_flag("--verbose", options.context.verbose, "print a trace of the run to stderr");
   try {
     app.parse(argc, argv);
   } catch (const CLI::ParseError& error) {
@@ -145,13 +145,13 @@ int simulate_main(int argc, char** argv) {
     for (const Suite& each : all_suites()) fmt::print("{:<16}{}\n", each.name, each.description);
     return 0;
   }
-  suite = present_name(suite);
+  suite = resolve_alias(suite);
   options.suite = find_suite(suite);
   if (options.suite == nullptr) return usage(fmt::format("no suite '{}'; --list prints them", suite));
   options.program = argv[0];
   for (const std::string& each : settings) {
     const size_t equals = each.find('=');
-    if (equals == std::string::npos) return usage(fmt::format("--set {}: not name=value", each));
+    if (equals == std::string::npos) return usage(fmt::format("--set {}: expected name=value", each));
     options.context.settings[each.substr(0, equals)] = each.substr(equals + 1);
   }
   options.context.time = std::chrono::seconds(seconds);
@@ -160,10 +160,10 @@ int simulate_main(int argc, char** argv) {
     std::stringstream text;
     text << file.rdbuf();
     if (!file) return usage(fmt::format("cannot read {}", replay_path));
-    const Result<Replay> replay = replay_of_text(text.str());
+    const Result<Replay> replay = parse_replay(text.str());
     if (!replay) return usage(fmt::format("{}: {}", replay_path, replay.error().message));
-    if (present_name(replay->suite) != suite)
-      return usage(fmt::format("{} is of suite {}", replay_path, replay->suite));
+    if (resolve_alias(replay->suite) != suite)
+      return usage(fmt::format("{} belongs to suite {}", replay_path, replay->suite));
     options.context.time = std::chrono::seconds(replay->seconds);
     return static_cast<int>(run_single(options, replay->seed, &*replay));
   }
@@ -176,7 +176,7 @@ int simulate_main(int argc, char** argv) {
     options.first = 1;
     options.last = options.suite->last_seed;
   } else if (!parse_range(seeds, options.first, options.last)) {
-    return usage(fmt::format("--seeds {}: not A-B", seeds));
+    return usage(fmt::format("--seeds {}: expected FIRST-LAST", seeds));
   }
   return static_cast<int>(run_range(options));
 }

@@ -10,10 +10,10 @@
 namespace conclave::sim {
 namespace {
 
-// crc 4, bytes used 4, total bytes of state 8, term 8, index 8, sector number 8.
+// The sector header: CRC (4 bytes), bytes used (4), total state size (8), term (8), index (8), sector number (8).
 constexpr size_t kHeaderBytes = 40;
 constexpr size_t kDataBytes = kSectorBytes - kHeaderBytes;
-// Two at a time: one from the leader, one pulled from a neighbour.
+// Allows one transfer from the leader and one repair from another peer at the same time.
 constexpr size_t kTransfersMax = 2;
 
 std::string file_of(Position last, ByteView content) {
@@ -35,8 +35,8 @@ std::string file_of(Position last, ByteView content) {
   return file;
 }
 
-// The data of a sector, or nothing if it is not the one it should be.
-bool sector_is_sound(ByteView sector, Position last, uint64_t number) {
+// Returns whether the sector has a valid checksum and is sector `number` of the snapshot at `last`.
+bool is_valid_sector(ByteView sector, Position last, uint64_t number) {
   return sector.size() == kSectorBytes && load_le<uint32_t>(&sector.front()) == crc32c(sector.substr(4)) &&
          load_le<uint64_t>(sector.data() + 16) == last.term.value() &&
          load_le<uint64_t>(sector.data() + 24) == last.index.value() &&
@@ -76,17 +76,17 @@ Result<std::string> SnapshotStore::check(const std::string& path, Position last,
   std::string content;
   for (int attempt = 0;; ++attempt) {
     content.clear();
-    // A read may go astray once; damage stays.
+    // Retrying distinguishes a misdirected read from permanent damage.
     const Status status = file->read(0, std::span<char>(bytes));
     if (!status && status.error().code != ErrorCode::kUnreadable) return std::unexpected(status.error());
-    bool sound = status.has_value();
-    for (uint64_t number = 0; sound && number * kSectorBytes < size; ++number) {
+    bool valid = status.has_value();
+    for (uint64_t number = 0; valid && number * kSectorBytes < size; ++number) {
       const ByteView sector = ByteView(bytes).substr(number * kSectorBytes, kSectorBytes);
-      sound = sector_is_sound(sector, last, number);
-      if (sound) content += sector.substr(kHeaderBytes, load_le<uint32_t>(sector.data() + 4));
+      valid = is_valid_sector(sector, last, number);
+      if (valid) content += sector.substr(kHeaderBytes, load_le<uint32_t>(sector.data() + 4));
     }
-    sound = sound && content.size() == load_le<uint64_t>(bytes.data() + 8);
-    if (sound) break;
+    valid = valid && content.size() == load_le<uint64_t>(bytes.data() + 8);
+    if (valid) break;
     if (attempt == 2) return fail(ErrorCode::kMalformed, "{}: damaged", path);
   }
   ByteReader reader(content);
@@ -110,7 +110,7 @@ Result<std::vector<SnapshotMark>> SnapshotStore::open() {
       }
       continue;
     }
-    // What is in the cache only is made durable before it is believed.
+    // Sync first, so that recovery does not rely on data that is only in the page cache.
     auto file = disk_.open(name, {.mode = env::OpenMode::kWrite});
     if (!file && file.error().code == ErrorCode::kNotFound) continue;
     if (!file) return std::unexpected(file.error());
@@ -165,10 +165,10 @@ Result<std::string> SnapshotStore::load(Position last) {
   return check(name_of(last, kWhole), last, nullptr);
 }
 
-Result<SnapshotStore::Piece> SnapshotStore::read(Position last, uint64_t offset, uint64_t bytes_max) {
+Result<SnapshotStore::Chunk> SnapshotStore::read(Position last, uint64_t offset, uint64_t bytes_max) {
   const std::string name = name_of(last, kWhole);
   ASSIGN_OR_RETURN(const auto file, disk_.open(name, {}));
-  Piece piece;
+  Chunk piece;
   ASSIGN_OR_RETURN(piece.total, file->size());
   if (offset > piece.total) return fail(ErrorCode::kOutOfRange, "{}: at {} of {}", name, offset, piece.total);
   const uint64_t bytes = std::min(bytes_max, piece.total - offset);
@@ -178,7 +178,7 @@ Result<SnapshotStore::Piece> SnapshotStore::read(Position last, uint64_t offset,
   std::string sectors((last_sector - first + 1) * kSectorBytes, '\0');
   RETURN_IF_ERROR(file->read(first * kSectorBytes, std::span<char>(sectors)));
   for (uint64_t number = first; number <= last_sector; ++number) {
-    if (!sector_is_sound(ByteView(sectors).substr((number - first) * kSectorBytes, kSectorBytes), last, number)) {
+    if (!is_valid_sector(ByteView(sectors).substr((number - first) * kSectorBytes, kSectorBytes), last, number)) {
       return fail(ErrorCode::kMalformed, "{}: sector {} damaged", name, number);
     }
   }
@@ -226,7 +226,7 @@ Result<bool> SnapshotStore::receive(const SnapshotMark& mark, uint64_t offset, u
     auto file = disk_.open(name, {.mode = env::OpenMode::kWrite});
     if (!file && file.error().code == ErrorCode::kNotFound) {
       file = disk_.open(name, {.mode = env::OpenMode::kCreate});
-      // The name was lost under a transfer that had begun.
+      // If the file disappeared during the transfer, start over.
       if (have > 0) partial_[mark.last] = 0;
       if (have > 0 && file) return false;
     }

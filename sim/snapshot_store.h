@@ -1,6 +1,6 @@
-// SnapshotStore: the snapshots of one simulated server as files: written beside, synced, renamed, the directory synced;
-// and the snapshots it is being sent, as far as they came. A file is a row of 512-byte sectors, each of which names the
-// snapshot and its place and checks itself, so that a piece can be served alone and never wrongly.
+// Stores the snapshots of a RaftServer, including partly received ones. A snapshot is written to a temporary file,
+// synced and renamed. Each 512-byte sector carries the snapshot's identity, its own position and a checksum, so any
+// chunk can be verified alone.
 #pragma once
 
 #include <map>
@@ -17,36 +17,36 @@ class SnapshotStore {
  public:
   explicit SnapshotStore(env::Disk& disk) : disk_(disk) {}
 
-  // Finds what is there, syncs it, removes what is damaged or half made. Marks of the sound ones, ascending.
+  // Syncs the existing files and removes damaged or incomplete ones. Returns the valid snapshots in ascending order.
   Result<std::vector<SnapshotMark>> open();
 
-  // A new one; durable under its name once the disk is done. kNoSpace: nothing was left behind.
+  // Writes a new snapshot. On kNoSpace, no file is left behind.
   Status write(const SnapshotMark& mark, ByteView state);
-  // The state. kMalformed, kUnreadable, kNotFound.
+  // Returns the snapshot's state. Fails with kMalformed, kUnreadable or kNotFound.
   Result<std::string> load(Position last);
-  // Up to `bytes_max` bytes of the file, checked; `total` is its size.
-  struct Piece {
+  // A verified chunk of a snapshot file. `total` is the size of the whole file.
+  struct Chunk {
     std::string bytes;
     uint64_t total = 0;
   };
-  Result<Piece> read(Position last, uint64_t offset, uint64_t bytes_max);
-  // Of all snapshots whose index is less than `index`, and of all transfers that are not beyond it.
+  Result<Chunk> read(Position last, uint64_t offset, uint64_t bytes_max);
+  // Removes the snapshots below `index` and the partial transfers at or below it.
   Status remove_before(LogIndex index);
   Status remove(Position last);
 
-  // --- A transfer. Bytes of it that are there.
+  // Returns how many bytes of an incoming snapshot have been stored.
   [[nodiscard]] uint64_t received(Position last) const;
-  // Stores a piece that continues what is there (another is ignored). True once it is whole, sound and under its name.
-  // On kMalformed the transfer starts again.
+  // Stores the next chunk of an incoming snapshot and ignores chunks at other offsets. Returns true once the file is
+  // complete, verified and renamed. On kMalformed the transfer must restart.
   Result<bool> receive(const SnapshotMark& mark, uint64_t offset, uint64_t total, ByteView bytes);
 
  private:
   static std::string name_of(Position last, std::string_view kind);
-  // The mark and the state, if each sector of the file is what it should be.
+  // Verifies every sector of the file, then returns the state and sets `mark`.
   Result<std::string> check(const std::string& path, Position last, SnapshotMark* mark);
 
   env::Disk& disk_;
-  std::map<Position, uint64_t> partial_;  // bytes
+  std::map<Position, uint64_t> partial_;  // the bytes received so far for each transfer
 };
 
 }  // namespace conclave::sim

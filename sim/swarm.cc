@@ -11,13 +11,13 @@ using std::chrono::microseconds;
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-// Frames or calls out of a million: the most a run draws.
+// Returns the highest rate that a run may use for a fault, per million frames or disk calls.
 uint32_t rate_max(FaultKind kind) {
   switch (kind) {
     case FaultKind::kMessageLost:
       return 200'000;
     case FaultKind::kMessageDelayed:
-      // Each holds up its lane for seconds: a tenth of a per cent of a busy link's frames and it hardly ever moves.
+      // Each delayed frame blocks its lane for seconds, so a rate of 0.1% would almost stop a busy link.
       return 500;
     case FaultKind::kMessageReplayed:
       return 100'000;
@@ -50,8 +50,8 @@ uint32_t rate_max(FaultKind kind) {
   }
 }
 
-// Looks of the nemesis out of a thousand.
-uint32_t nemesis_max(FaultKind kind) {
+// Returns the highest rate that a run may use for a fault, per thousand nemesis ticks.
+uint32_t nemesis_rate_max(FaultKind kind) {
   switch (kind) {
     case FaultKind::kLinkClogged:
     case FaultKind::kLinkCut:
@@ -101,7 +101,7 @@ SwarmLimits SwarmLimits::everything() {
   return limits;
 }
 
-SwarmParameters calm_swarm(uint64_t seed, size_t nodes) {
+SwarmParameters fault_free_parameters(uint64_t seed, size_t nodes) {
   SwarmParameters parameters;
   parameters.seed = seed;
   parameters.nodes = nodes;
@@ -112,15 +112,15 @@ SwarmParameters calm_swarm(uint64_t seed, size_t nodes) {
 
 SwarmParameters draw_swarm(uint64_t seed, const SwarmLimits& limits) {
   Random random(seed ^ 0x5377'6172'6d00'0000ULL);
-  // Five and three most often: what people run.
+  // Favour clusters of three and five nodes, which are the most common in practice.
   static constexpr uint32_t kSizeWeights[] = {0, 1, 1, 5, 2, 5, 1, 2};
   uint32_t weights[8] = {};
   for (size_t n = limits.nodes_min; n <= limits.nodes_max && n < 8; ++n) weights[n] = kSizeWeights[n];
-  SwarmParameters parameters = calm_swarm(seed, random.weighted(weights));
+  SwarmParameters parameters = fault_free_parameters(seed, random.weighted(weights));
   parameters.knobs_seed = random.next();
   parameters.bounded = !random.chance(limits.unbounded_percent, 100);
 
-  // A third of the runs has few kinds on, a third half of them, a third most.
+  // Runs enable few, half or most of the fault kinds, with equal probability.
   static constexpr uint64_t kOnPercent[] = {15, 50, 80};
   const uint64_t on_percent = kOnPercent[random.below(3)];
   for (size_t i = 0; i < kFaultKinds; ++i) {
@@ -129,11 +129,12 @@ SwarmParameters draw_swarm(uint64_t seed, const SwarmLimits& limits) {
     const uint32_t percent = static_cast<uint32_t>(1 + random.below(100));
     parameters.enabled[kind] = on;
     if (!on) continue;
-    // The square makes low rates as likely as high ones.
+    // Squaring skews the distribution towards low rates.
     const uint32_t scale = percent * percent;
     parameters.network.per_million[kind] = parameters.disk.per_million[kind] =
         rate_max(kind) == 0 ? 0 : 1 + rate_max(kind) / 10'000 * scale + rate_max(kind) % 10'000 * scale / 10'000;
-    parameters.nemesis.per_thousand[kind] = nemesis_max(kind) == 0 ? 0 : 1 + nemesis_max(kind) * percent / 100;
+    parameters.nemesis.per_thousand[kind] =
+        nemesis_rate_max(kind) == 0 ? 0 : 1 + nemesis_rate_max(kind) * percent / 100;
   }
 
   static constexpr Duration kDelays[] = {microseconds(100), milliseconds(1), milliseconds(5), milliseconds(30)};
@@ -141,7 +142,7 @@ SwarmParameters draw_swarm(uint64_t seed, const SwarmLimits& limits) {
   parameters.network.delay_mean = kDelays[random.below(4)];
   parameters.network.long_delay_max = random.between(milliseconds(100), seconds(10));
   parameters.network.replay_delay_max = random.between(milliseconds(100), seconds(20));
-  parameters.network.replay_across_lives = random.coin();
+  parameters.network.replay_across_restarts = random.coin();
   static constexpr size_t kQueues[] = {16, 64, 256, 1024};
   parameters.network.queue_frames_max =
       parameters.enabled[FaultKind::kQueueFull] ? kQueues[random.below(2)] : kQueues[2 + random.below(2)];
@@ -152,8 +153,8 @@ SwarmParameters draw_swarm(uint64_t seed, const SwarmLimits& limits) {
   parameters.disk.write_mean = random.between(microseconds(5), microseconds(50));
 
   parameters.nemesis.tick_mean = random.between(milliseconds(200), seconds(2));
-  parameters.nemesis.episode_mean = random.between(milliseconds(200), seconds(5));
-  parameters.nemesis.restart_mean = random.between(milliseconds(50), seconds(2));
+  parameters.nemesis.mean_fault_duration = random.between(milliseconds(200), seconds(5));
+  parameters.nemesis.mean_downtime = random.between(milliseconds(50), seconds(2));
 
   std::vector<size_t> order(parameters.nodes);
   std::iota(order.begin(), order.end(), size_t{0});
@@ -163,13 +164,28 @@ SwarmParameters draw_swarm(uint64_t seed, const SwarmLimits& limits) {
   return parameters;
 }
 
+std::vector<size_t> shuffle_damageable_last(const SwarmParameters& parameters, Random& random) {
+  std::vector<size_t> order(parameters.nodes);
+  std::iota(order.begin(), order.end(), size_t{0});
+  random.shuffle(std::span<size_t>(order));
+  // Partition manually, because std::stable_partition allocates a buffer of unspecified size.
+  std::vector<size_t> damageable;
+  std::erase_if(order, [&](size_t node) {
+    if (!parameters.damageable[node]) return false;
+    damageable.push_back(node);
+    return true;
+  });
+  order.insert(order.end(), damageable.begin(), damageable.end());
+  return order;
+}
+
 std::string describe(const SwarmParameters& parameters) {
   std::string text = fmt::format(
       "nodes={} regime={} delay={}us+{}us sync={}us tick={}ms episode={}ms restart={}ms queue={} damageable=",
       parameters.nodes, parameters.bounded ? "bounded" : "unbounded", parameters.network.delay_min.count() / 1000,
       parameters.network.delay_mean.count() / 1000, parameters.disk.sync_mean.count() / 1000,
-      to_milliseconds(parameters.nemesis.tick_mean), to_milliseconds(parameters.nemesis.episode_mean),
-      to_milliseconds(parameters.nemesis.restart_mean), parameters.network.queue_frames_max);
+      to_milliseconds(parameters.nemesis.tick_mean), to_milliseconds(parameters.nemesis.mean_fault_duration),
+      to_milliseconds(parameters.nemesis.mean_downtime), parameters.network.queue_frames_max);
   for (bool damageable : parameters.damageable) text += damageable ? '1' : '0';
   for (size_t i = 0; i < kFaultKinds; ++i) {
     const auto kind = static_cast<FaultKind>(i);

@@ -1,5 +1,5 @@
-// Swarm: one seed chooses what kind of world a run has. Each run turns a subset of the fault kinds on and draws how
-// hard they strike; a world with everything on at once hides what a world with two things on shows.
+// Swarm testing: each seed enables a random subset of the fault kinds, at random rates. Enabling all faults at once
+// would hide bugs that appear only when a few are enabled.
 #pragma once
 
 #include <cstdint>
@@ -12,12 +12,12 @@
 
 namespace conclave::sim {
 
-// How often the nemesis (nemesis.h) begins something, and how long it lasts.
+// How often the nemesis (nemesis.h) starts a fault, and how long faults last.
 struct NemesisOptions {
-  Duration tick_mean = std::chrono::milliseconds(500);  // between two looks at what to do
-  PerFault<uint32_t> per_thousand;                      // chance of each kind at each look
-  Duration episode_mean = std::chrono::seconds(2);
-  Duration restart_mean = std::chrono::milliseconds(500);  // how long a machine stays down
+  Duration tick_mean = std::chrono::milliseconds(500);  // the mean time between chances to start a fault
+  PerFault<uint32_t> per_thousand;                      // the probability of each kind of fault per tick
+  Duration mean_fault_duration = std::chrono::seconds(2);
+  Duration mean_downtime = std::chrono::milliseconds(500);  // how long a machine stays down
   int32_t drift_beyond_ppm = 50'000;
 };
 
@@ -28,26 +28,28 @@ struct SwarmParameters {
   NetworkOptions network;
   DiskOptions disk;
   NemesisOptions nemesis;
-  // Machines that faults which destroy durable data may strike. Bounded regime: a minority at most, so that a good copy
-  // of everything is left and liveness can be demanded. Unbounded: all; then only safety can.
+  // The machines that may lose durable data. In a `bounded` run they are a minority, so a good copy of everything
+  // survives and liveness is checked. Otherwise all machines may, and only safety is checked.
   std::vector<bool> damageable;
   bool bounded = true;
-  // For the harness's own knobs (batch sizes, queue limits, snapshot intervals): an independent seed.
+  // An independent seed for the suite's own settings, such as batch sizes, queue limits and snapshot intervals.
   uint64_t knobs_seed = 0;
 };
 
 struct SwarmLimits {
   size_t nodes_min = 1;
   size_t nodes_max = 7;
-  FaultSet allowed;                 // kinds never allowed are never on
-  uint32_t unbounded_percent = 10;  // of the runs
+  FaultSet allowed;                 // only these kinds of fault may be enabled
+  uint32_t unbounded_percent = 10;  // the percentage of runs in which every machine may lose data
   static SwarmLimits everything();
 };
 
 [[nodiscard]] SwarmParameters draw_swarm(uint64_t seed, const SwarmLimits& limits);
-// A calm world: no faults, short delays.
-[[nodiscard]] SwarmParameters calm_swarm(uint64_t seed, size_t nodes);
-// One line of a failure's report.
+// Returns parameters with no faults and short delays.
+[[nodiscard]] SwarmParameters fault_free_parameters(uint64_t seed, size_t nodes);
+// Returns all machines in random order, except that those that may lose data come last.
+[[nodiscard]] std::vector<size_t> shuffle_damageable_last(const SwarmParameters& parameters, Random& random);
+// Formats the parameters as one line for a failure report.
 [[nodiscard]] std::string describe(const SwarmParameters& parameters);
 
 }  // namespace conclave::sim

@@ -34,7 +34,7 @@ TEST(Swarm, TheSeedChoosesAllAndSeedsDiffer) {
   }
 }
 
-TEST(Swarm, WhatIsNotAllowedIsNeverOn) {
+TEST(Swarm, DisallowedFaultsAreNeverEnabled) {
   SwarmLimits limits = SwarmLimits::everything();
   limits.allowed[FaultKind::kLostDisk] = false;
   limits.nodes_min = limits.nodes_max = 5;
@@ -45,15 +45,15 @@ TEST(Swarm, WhatIsNotAllowedIsNeverOn) {
   }
 }
 
-TEST(Faults, NamesGoBothWays) {
+TEST(Faults, NamesRoundTrip) {
   std::set<std::string_view> names;
   for (size_t i = 0; i < kFaultKinds; ++i) {
     const auto kind = static_cast<FaultKind>(i);
     names.insert(to_string(kind));
-    EXPECT_EQ(fault_kind_of(to_string(kind)), kind);
+    EXPECT_EQ(parse_fault_kind(to_string(kind)), kind);
   }
   EXPECT_EQ(names.size(), kFaultKinds);
-  EXPECT_EQ(fault_kind_of("earthquake"), std::nullopt);
+  EXPECT_EQ(parse_fault_kind("earthquake"), std::nullopt);
 }
 
 TEST(Digest, DependsOnOrderAndOnWhereBytesEnd) {
@@ -67,7 +67,7 @@ TEST(Digest, DependsOnOrderAndOnWhereBytesEnd) {
   EXPECT_NE(digest({"ab", "c"}), digest({"c", "ab"}));
   EXPECT_NE(digest({"12345678x"}), digest({"12345678y"}));
   EXPECT_NE(digest({""}), digest({}));
-  // The same on every compiler.
+  // The digest must be the same with every compiler.
   EXPECT_EQ(digest({"conclave", "sim"}), 0xcc060aff03e67128ULL);
 }
 

@@ -26,7 +26,7 @@ uint64_t TraceImage::hash() const {
   };
   const auto mix_bytes = [&](ByteView bytes) {
     mix(bytes.size());
-    // Two checksums of different seeds: one alone is linear, and images differ by few bytes.
+    // Combine two CRCs with different seeds into one 64-bit word.
     mix((uint64_t{crc32c(bytes, 1)} << 32) | crc32c(bytes, 0x5bd1e995));
   };
   for (const auto& [path, content] : files) {
@@ -134,7 +134,7 @@ void TraceDisk::apply(const NameChange& change, Names& names, std::set<std::stri
       names[change.path] = change.inode;
       return;
     case NameChange::Kind::kRename: {
-      // The file's first name may not have been kept: the new one may be, alone.
+      // The rename may survive even if the file's creation did not.
       names.erase(change.path);
       names[change.to] = change.inode;
       return;
@@ -148,7 +148,7 @@ void TraceDisk::apply(const NameChange& change, Names& names, std::set<std::stri
   }
 }
 
-// Files that a kept name can lead to, in a fixed order.
+// Returns the files with unsynced changes that could survive a crash, in a fixed order.
 std::vector<std::shared_ptr<TraceDisk::Inode>> TraceDisk::unsynced_inodes() const {
   std::vector<std::shared_ptr<Inode>> inodes;
   const auto add = [&](const std::shared_ptr<Inode>& inode) {

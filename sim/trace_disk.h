@@ -1,7 +1,6 @@
-// TraceDisk: a small disk in memory that stops at every storage call and can show every state a loss of power at that
-// moment may leave: any subset of the sectors written since the last sync of their file, any of the names not synced,
-// any change of size not synced. For enumerating crashes of small logs; the simulator's own disk (disk.h) draws faults
-// instead.
+// An in-memory disk for enumerating the crash states of small logs. It calls a hook at every storage call and can
+// produce any state that a power loss could leave there: any subset of the unsynced sectors, name changes and size
+// changes. SimDisk (disk.h) injects random faults instead.
 #pragma once
 
 #include <cstdint>
@@ -18,42 +17,41 @@
 
 namespace conclave::sim {
 
-// What lies on the disk: contents by path, directories apart.
+// The content of a disk: its files by path, and its directories.
 struct TraceImage {
   std::map<std::string, std::string> files;
   std::set<std::string> directories;
 
-  // 64 bits over names and contents: two images with the same are counted as one.
+  // Returns a 64-bit hash of the names and contents, used to deduplicate images.
   [[nodiscard]] uint64_t hash() const;
 };
 
 class TraceDisk final : public env::Disk {
  public:
   TraceDisk() = default;
-  // All of the image is durable.
+  // Starts with `image` as the durable content.
   explicit TraceDisk(const TraceImage& image);
 
-  // Called in the middle of each storage call: its effect is under way and nothing of it is promised. Not called by
-  // reads.
+  // The hook runs during each storage call except reads, when the call's effect has begun but is not yet durable.
   void set_hook(std::function<void(std::string_view call)> hook) { hook_ = std::move(hook); }
 
-  // What a loss of power now may or may not keep, one bit each: sectors, names, sizes.
+  // Returns the number of unsynced changes (sectors, names and sizes), each of which may or may not survive a power
+  // loss.
   [[nodiscard]] size_t unsynced() const;
-  // The disk after a loss of power that kept the unsynced pieces for which `kept` has a true. Sizes follow the sectors
-  // kept.
+  // Returns the disk after a power loss in which unsynced change i survives if kept[i] is true.
   [[nodiscard]] TraceImage crash(const std::vector<bool>& kept) const;
-  // As above, but of the unsynced piece `torn` only bytes before `cut` are new (or only those from `cut` on). Nothing
-  // where that piece is no sector.
+  // Like crash(), but change number `torn`, if it is a sector, is written only before byte `cut` (with `keep_front`) or
+  // only from there on.
   [[nodiscard]] TraceImage crash_torn(const std::vector<bool>& kept, size_t torn, size_t cut, bool keep_front) const;
-  // Everything as the running program sees it.
+  // Returns the content as the running program sees it, including unsynced changes.
   [[nodiscard]] TraceImage current() const;
-  // Storage calls made so far, reads apart.
+  // Returns the number of storage calls so far, excluding reads.
   [[nodiscard]] uint64_t calls() const { return calls_; }
-  // Bytes free from now on; writes that need more fail with kNoSpace.
+  // Sets the capacity. Writes that exceed it fail with kNoSpace.
   void set_capacity(uint64_t bytes) { capacity_ = bytes; }
   // Reads that touch this sector fail with kUnreadable.
   void make_unreadable(std::string_view path, size_t sector) { unreadable_.emplace(std::string(path), sector); }
-  // The storage call after `count` more fails with this; the disk then keeps whatever was under way.
+  // Lets `count` more storage calls succeed and fails the next with `code`. Unsynced changes are kept.
   void fail_after(uint64_t count, ErrorCode code) {
     fail_in_ = static_cast<int64_t>(count);
     fail_code_ = code;
@@ -76,7 +74,7 @@ class TraceDisk final : public env::Disk {
     std::set<size_t> unsynced_sectors;
     bool unsynced_size = false;
   };
-  // A name not synced: exactly one of these.
+  // An unsynced change to a directory entry.
   struct NameChange {
     enum class Kind : uint8_t { kCreate, kRename, kRemove, kDirectory } kind = Kind::kCreate;
     std::string path;

@@ -1,6 +1,6 @@
-// The suite node-upkeep: what happens to servers that are well but for one thing that operators live with: a full disk
-// while leaders change, a member removed under load, all servers ended together. Writes may stop for no longer than an
-// election takes, and nobody may wait for an answer that will not come.
+// Registers the suite `node-upkeep`, which tests routine incidents on healthy servers: a full disk during leader
+// changes, removing a member under load, and stopping all servers together. Writes may stall only as long as an
+// election takes, and no request may hang.
 #pragma once
 
 namespace conclave::sim {

@@ -20,7 +20,7 @@ World::World(const SwarmParameters& parameters, Decisions& decisions)
         if (destroys_durable_data(kind)) options.per_million[kind] = 0;
       }
     }
-    // Each machine's clock has a zero of its own, hours apart: who compares instants of two machines fails at once.
+    // Give the clocks epochs that are hours apart, so that code that compares instants across machines fails quickly.
     const Instant zero = Instant(std::chrono::hours(1 + decisions.generator("world.zero", node).below(1000)));
     machines_.push_back(std::make_unique<Machine>(scheduler_, decisions_, node, options, digest_, zero));
   }
@@ -56,21 +56,21 @@ void World::crash(size_t node, CrashMode mode) {
   crashed.disk.crash(mode);
   if (host_ != nullptr) host_->on_stop(node);
   if (mode == CrashMode::kPowerLoss) {
-    // A machine that starts anew counts from a new zero.
+    // A reboot gives the monotonic clock a new epoch.
     const Instant zero = Instant(std::chrono::seconds(decisions_.generator("world.reboot", node).fork().below(1000)) +
-                                 std::chrono::seconds(1000 * crashed.gate.life()));
+                                 std::chrono::seconds(1000 * crashed.gate.incarnation()));
     crashed.clock.restart(zero);
   }
 }
 
 void World::request_crash(size_t node, CrashMode mode, Duration down) {
-  const uint64_t life = machines_[node]->gate.life();
-  scheduler_.schedule(scheduler_.now(), [this, node, mode, down, life] {
-    if (!is_running(node) || machines_[node]->gate.life() != life) return;
+  const uint64_t incarnation = machines_[node]->gate.incarnation();
+  scheduler_.schedule(scheduler_.now(), [this, node, mode, down, incarnation] {
+    if (!is_running(node) || machines_[node]->gate.incarnation() != incarnation) return;
     crash(node, mode);
     if (down == Duration::max()) return;
-    scheduler_.schedule(scheduler_.now() + down, [this, node, life] {
-      if (!is_running(node) && machines_[node]->gate.life() == life) start(node);
+    scheduler_.schedule(scheduler_.now() + down, [this, node, incarnation] {
+      if (!is_running(node) && machines_[node]->gate.incarnation() == incarnation) start(node);
     });
   });
 }
@@ -83,12 +83,12 @@ void World::thaw(size_t node) {
   machines_[node]->gate.thaw();
 }
 
-EventHandle World::at_local(size_t node, Instant local, Callback callback) {
+EventHandle World::schedule_at_local_time(size_t node, Instant local, Callback callback) {
   Machine& machine = *machines_[node];
-  return scheduler_.schedule(machine.gate, machine.clock.to_true(local), std::move(callback));
+  return scheduler_.schedule(machine.gate, machine.clock.to_true_time(local), std::move(callback));
 }
 
-EventHandle World::after_disk(size_t node, Callback callback) {
+EventHandle World::schedule_after_disk(size_t node, Callback callback) {
   Machine& machine = *machines_[node];
   return scheduler_.schedule(machine.gate, std::max(scheduler_.now(), machine.disk.busy_until()), std::move(callback));
 }

@@ -1,13 +1,12 @@
-// World: everything around the nodes of one run, in one thread. Owns true time, the machines (gate, clock, disk) and
-// the network; knows nothing of what runs on the machines. A harness implements Host, builds its node in on_start from
-// the machine's disk, and lets it act only inside callbacks of the world.
+// World is the single-threaded environment of one run. It owns true time, the machines (gate, clock and disk) and the
+// network, but knows nothing about the software under test. A harness implements Host, builds its node from the disk in
+// on_start(), and runs it only inside scheduler events.
 //
-// Inside a node's callback:
-//   - time is machine(i).clock.now(); a deadline of that clock is scheduled with at_local();
-//   - disk calls return at once; what waits for them is scheduled with after_disk();
-//   - if a disk call gave kCrashed, or the node decides to end, return from it and call crash() (or request_crash(),
-//   which
-//     is safe from anywhere: it happens when the callback is over).
+// Inside a node's event:
+// - Read the time from machine(i).clock, and set timers with schedule_at_local_time().
+// - Disk calls return immediately. Schedule their completion with schedule_after_disk().
+// - To stop the node, for example after kCrashed, call request_crash(), which takes effect after the event. crash() is
+//   safe only once the node's code has returned.
 #pragma once
 
 #include <cstdint>
@@ -27,9 +26,9 @@ namespace conclave::sim {
 class Host {
  public:
   virtual ~Host() = default;
-  // The machine runs, its gate is open, its disk holds what survived. Builds the node and attaches it to the network.
+  // Called when a machine starts. The host builds the node from the disk and attaches it to the network.
   virtual void on_start(size_t node) = 0;
-  // The process is gone: destroys the node and its files. It is detached already; nothing it does reaches anybody.
+  // Called when a process has ended and is detached from the network. The host destroys the node and its file handles.
   virtual void on_stop(size_t node) = 0;
 };
 
@@ -40,7 +39,7 @@ struct Machine {
   Gate gate;
   NodeClock clock;
   SimDisk disk;
-  // The machine may start again; false once a harness has retired it.
+  // A harness clears this to keep the machine from ever restarting.
   bool may_start = true;
 };
 
@@ -52,7 +51,7 @@ class World {
   World(const World&) = delete;
   World& operator=(const World&) = delete;
 
-  // The host and its nodes must be gone before the world is (declare them after it).
+  // The host and its nodes must be destroyed before the world, so declare them after it.
   void set_host(Host* host) { host_ = host; }
   [[nodiscard]] size_t size() const { return machines_.size(); }
   [[nodiscard]] const SwarmParameters& parameters() const { return parameters_; }
@@ -64,21 +63,20 @@ class World {
   Machine& machine(size_t node) { return *machines_[node]; }
   [[nodiscard]] bool is_running(size_t node) const { return machines_[node]->gate.is_open(); }
 
-  // --- Life. start: must not run. crash: no effect if it does not run.
+  // start() requires a stopped machine. crash() does nothing to a stopped machine.
   void start(size_t node);
   void start_all();
   void crash(size_t node, CrashMode mode);
-  // After the current event, then starts again after `down`; Duration::max(): never.
+  // Crashes the machine after the current event and restarts it after `down`, or never if that is Duration::max().
   void request_crash(size_t node, CrashMode mode, Duration down);
   void freeze(size_t node);
   void thaw(size_t node);
 
-  // --- Events of a node; dropped at its death, waiting while it is frozen.
-  // When its clock shows `local` or more, at this rate: after a change of drift it may come early or late, so the node
-  // asks its clock again.
-  EventHandle at_local(size_t node, Instant local, Callback callback);
-  // When the calls made on its disk so far are done.
-  EventHandle after_disk(size_t node, Callback callback);
+  // Schedules an event for when the node's clock reaches `local`. If the drift changes, the event may be early or late,
+  // so the node must check its clock. The event is dropped if the node crashes and deferred while it is frozen.
+  EventHandle schedule_at_local_time(size_t node, Instant local, Callback callback);
+  // Schedules an event for when the node's disk has completed all calls made so far.
+  EventHandle schedule_after_disk(size_t node, Callback callback);
   bool cancel(EventHandle handle) { return scheduler_.cancel(handle); }
 
   void run_for(Duration time) { scheduler_.run_until(scheduler_.now() + time); }

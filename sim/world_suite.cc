@@ -18,7 +18,7 @@ constexpr uint64_t kRecordBytes = 64;
 constexpr uint64_t kSnapshotEvery = 8;
 constexpr size_t kReadBytes = 16384;
 
-// A record says which it is in each of its words: anything else in its place is seen.
+// Every word of a record depends on its node and number, so misplaced data is detected.
 std::string record_of(size_t node, uint64_t number) {
   std::string record;
   ByteWriter writer(record);
@@ -36,7 +36,7 @@ class Appender final : public env::NetworkReceiver {
   void on_link_up(NodeId peer) override;
   void on_link_broken(NodeId peer) override;
 
-  // True if the disk could be opened; else the machine is told to die.
+  // Recovers from the disk. On failure, requests a crash and returns false.
   bool recover();
   void schedule_tick();
 
@@ -44,27 +44,27 @@ class Appender final : public env::NetworkReceiver {
   void tick();
   void append();
   void snapshot();
-  // False, and the machine ends, if the status means that nothing may follow.
-  bool survive(const Status& status);
-  void check_heard();
+  // Returns true if the node can continue after `status`. Otherwise it requests a crash.
+  bool continue_or_crash(const Status& status);
+  void check_may_receive();
 
   WorldCheck& check_;
   size_t node_;
   std::unique_ptr<env::DirectoryLock> lock_;
   std::unique_ptr<env::File> log_;
   uint64_t records_ = 0;
-  uint64_t snapshot_ = 0;  // written by this process; acknowledged with the append that caused it
+  uint64_t snapshot_ = 0;  // the last snapshot written, acknowledged together with the append that triggered it
   bool writing_ = false;
   Instant last_seen_{};
 };
 
-// What was promised, and whether it was kept.
+// Tracks what each node has acknowledged and checks that it survives.
 class WorldCheck final : public Host {
  public:
   WorldCheck(World& world, bool acknowledges_early, RunResult& result)
       : world_(world), acknowledges_early_(acknowledges_early), result_(result), machines_(world.size()) {
     world_.set_host(this);
-    heard_.assign(world.size() * world.size(), 0);
+    frames_received_.assign(world.size() * world.size(), 0);
     last_number_.assign(world.size() * world.size(), 0);
   }
   ~WorldCheck() override { world_.set_host(nullptr); }
@@ -83,7 +83,7 @@ class WorldCheck final : public Host {
   }
   [[nodiscard]] const std::string& violation() const { return violation_; }
 
-  // Compares what a machine reads at its start with the truth, and with what it had acknowledged.
+  // These compare what a restarted machine reads with what it had acknowledged and with the undamaged bytes.
   void check_recovered(size_t node, uint64_t records, uint64_t snapshot);
   void check_file(size_t node, env::File& file, const std::string& path);
 
@@ -92,20 +92,20 @@ class WorldCheck final : public Host {
       if (!core[node]) continue;
       if (machines_[node].appends_since_heal < 5) return false;
       for (size_t peer = 0; peer < core.size(); ++peer) {
-        if (core[peer] && peer != node && heard_[peer * core.size() + node] == 0) return false;
+        if (core[peer] && peer != node && frames_received_[peer * core.size() + node] == 0) return false;
       }
     }
     return true;
   }
-  void begin_liveness() {
+  void begin_liveness_phase() {
     for (auto& each : machines_) each.appends_since_heal = 0;
-    std::ranges::fill(heard_, 0);
+    std::ranges::fill(frames_received_, 0);
   }
 
   struct MachineState {
     std::unique_ptr<Appender> appender;
-    uint64_t acknowledged = 0;  // records
-    uint64_t snapshot = 0;      // newest acknowledged
+    uint64_t acknowledged = 0;  // the number of acknowledged records
+    uint64_t snapshot = 0;      // the newest acknowledged snapshot
     uint64_t pings = 0;
     uint64_t appends_since_heal = 0;
   };
@@ -113,8 +113,8 @@ class WorldCheck final : public Host {
   const bool acknowledges_early_;
   RunResult& result_;
   std::vector<MachineState> machines_;
-  std::vector<uint64_t> heard_;        // per (from, to), since the core was healed
-  std::vector<uint64_t> last_number_;  // of pings, per (from, to)
+  std::vector<uint64_t> frames_received_;  // frames received since healing, per (from, to)
+  std::vector<uint64_t> last_number_;      // the last ping number, per (from, to)
 
  private:
   std::string violation_;
@@ -131,15 +131,15 @@ void WorldCheck::check_file(size_t node, env::File& file, const std::string& pat
     truth.resize(got.size());
     const uint64_t misdirected = world_.decisions().counters()[FaultKind::kMisdirectedRead];
     const Status status = file.read(offset, std::span<char>(got));
-    if (!disk.truth(path, offset, std::span<char>(truth))) violate(fmt::format("node {}: {} has no truth", node, path));
+    if (!disk.truth(path, offset, std::span<char>(truth)))
+      violate(fmt::format("node {}: {} has no pristine content", node, path));
     const bool damaged = disk.is_damaged(path, offset, got.size());
     if (!status) {
       if (status.error().code == ErrorCode::kCrashed) return;
-      if (!damaged)
-        violate(fmt::format("node {}: {} at {} unreadable, the atlas knows of nothing", node, path, offset));
+      if (!damaged) violate(fmt::format("node {}: {} at {} unreadable, but no fault is recorded", node, path, offset));
       REACHED(sim_world_read_damage);
     } else if (world_.decisions().counters()[FaultKind::kMisdirectedRead] == misdirected && (got == truth) == damaged) {
-      violate(fmt::format("node {}: {} at {} reads {}, the atlas says {}", node, path, offset,
+      violate(fmt::format("node {}: {} at {} reads {}, the fault overlay says {}", node, path, offset,
                           got == truth ? "well" : "wrong", damaged ? "damaged" : "sound"));
     }
   }
@@ -169,10 +169,10 @@ void WorldCheck::check_recovered(size_t node, uint64_t records, uint64_t snapsho
 
 Appender::Appender(WorldCheck& check, size_t node) : check_(check), node_(node) {}
 
-bool Appender::survive(const Status& status) {
+bool Appender::continue_or_crash(const Status& status) {
   if (status) return true;
   if (status.error().code == ErrorCode::kNoSpace) return true;
-  // After a failed write or sync the cache may lie: only a new start of the machine tells what is on the platter.
+  // After a failed write or sync the page cache cannot be trusted, so reboot to see what is durable.
   check_.world_.request_crash(node_, CrashMode::kPowerLoss, milliseconds(100));
   return false;
 }
@@ -189,34 +189,35 @@ bool Appender::recover() {
   if (auto file = disk.open("snapshot", {})) {
     check_.check_file(node_, **file, "snapshot");
     char raw[8];
-    // A name in place before its bytes are durable would be a file without content.
-    if (disk.true_size("snapshot").value_or(0) < sizeof(raw)) {
+    // The file was synced before its rename, so it must not be empty.
+    if (disk.pristine_size("snapshot").value_or(0) < sizeof(raw)) {
       check_.violate(fmt::format("node {}: the snapshot was renamed after its sync, but is empty", node_));
     }
     if ((*file)->read(0, raw)) snapshot = load_le<uint64_t>(raw);
-    // Damage shows as a wrong number; the truth is what the check is about.
+    // Unless the file is damaged, use its true content, because the read above may have been faulty.
     if (disk.truth("snapshot", 0, raw) && !disk.is_damaged("snapshot", 0, 8)) snapshot = load_le<uint64_t>(raw);
   }
   auto log = disk.open("log", {.mode = env::OpenMode::kWrite});
   if (log) {
     log_ = std::move(*log);
     check_.check_file(node_, *log_, "log");
-    records_ = disk.true_size("log").value_or(0) / kRecordBytes;
+    records_ = disk.pristine_size("log").value_or(0) / kRecordBytes;
     check_.check_recovered(node_, records_, snapshot);
   } else if (log.error().code == ErrorCode::kNotFound) {
     check_.check_recovered(node_, 0, snapshot);
     auto made = disk.open("log", {.mode = env::OpenMode::kCreate});
-    if (!made) return survive(std::unexpected(made.error()));
+    if (!made) return continue_or_crash(std::unexpected(made.error()));
     log_ = std::move(*made);
   } else {
-    return survive(std::unexpected(log.error()));
+    return continue_or_crash(std::unexpected(log.error()));
   }
-  // What an earlier process left in the cache only, and its name, are made durable before anything is built on them.
-  if (!survive(log_->resize(records_ * kRecordBytes)) || !survive(log_->sync()) || !survive(disk.sync_directory(""))) {
+  // Sync the log and its directory entry before building on data that may be only in the page cache.
+  if (!continue_or_crash(log_->resize(records_ * kRecordBytes)) || !continue_or_crash(log_->sync()) ||
+      !continue_or_crash(disk.sync_directory(""))) {
     return false;
   }
   const Status removed = disk.remove("snapshot.new");
-  return removed || removed.error().code == ErrorCode::kNotFound || survive(removed);
+  return removed || removed.error().code == ErrorCode::kNotFound || continue_or_crash(removed);
 }
 
 void Appender::schedule_tick() {
@@ -224,17 +225,17 @@ void Appender::schedule_tick() {
   const Instant local = world.machine(node_).clock.now();
   if (local < last_seen_) check_.violate(fmt::format("node {}: its clock went back", node_));
   last_seen_ = local;
-  world.at_local(node_, local + milliseconds(10), [this] { tick(); });
+  world.schedule_at_local_time(node_, local + milliseconds(10), [this] { tick(); });
 }
 
-void Appender::check_heard() {
+void Appender::check_may_receive() {
   const Gate& gate = check_.world_.machine(node_).gate;
   if (gate.is_frozen() || !gate.is_open())
     check_.violate(fmt::format("node {}: heard something while frozen or dead", node_));
 }
 
 void Appender::tick() {
-  check_heard();
+  check_may_receive();
   World& world = check_.world_;
   if (!writing_) append();
   if (!world.is_running(node_)) return;
@@ -256,37 +257,37 @@ void Appender::append() {
   ++check_.result_.operations_attempted;
   const std::string record = record_of(node_, records_);
   if (check_.acknowledges_early_) {
-    if (!survive(log_->write(records_ * kRecordBytes, record))) return;
+    if (!continue_or_crash(log_->write(records_ * kRecordBytes, record))) return;
     check_.machines_[node_].acknowledged = ++records_;
     ++check_.result_.operations_acknowledged;
     return;
   }
   const Status status = log_->write_durable(records_ * kRecordBytes, record);
-  if (!survive(status)) return;
-  if (!status) return;  // no space: tried again
+  if (!continue_or_crash(status)) return;
+  if (!status) return;  // the disk is full; retry on the next tick
   ++records_;
   if (records_ % kSnapshotEvery == 0) snapshot();
   writing_ = true;
-  world.after_disk(node_, [this] {
-    check_heard();
+  world.schedule_after_disk(node_, [this] {
+    check_may_receive();
     writing_ = false;
     auto& machine = check_.machines_[node_];
     machine.acknowledged = records_;
-    // Not the greater of both: after its log was lost a machine counts from the start again.
+    // Do not take the maximum, because a machine that lost its log counts from zero again.
     if (snapshot_ > 0) machine.snapshot = snapshot_;
     ++machine.appends_since_heal;
     ++check_.result_.operations_acknowledged;
   });
 }
 
-// Written beside, synced, renamed, and the directory synced: the way every file is replaced.
+// Replaces the snapshot atomically: write a temporary file, sync it, rename it and sync the directory.
 void Appender::snapshot() {
   SimDisk& disk = check_.world_.machine(node_).disk;
   char raw[8];
   store_le(raw, records_);
   auto file = disk.open("snapshot.new", {.mode = env::OpenMode::kCreate});
   const auto step = [this](const Status& status) {
-    // Without space for it the next one is due later; the mark is not moved back, so this machine ends too.
+    // Any error, even a full disk, crashes the machine, so that the missing snapshot is never acknowledged.
     if (!status) check_.world_.request_crash(node_, CrashMode::kPowerLoss, milliseconds(100));
     return status.has_value();
   };
@@ -302,10 +303,10 @@ void Appender::snapshot() {
 }
 
 void Appender::on_frame(NodeId from_id, ByteView frame) {
-  check_heard();
+  check_may_receive();
   World& world = check_.world_;
   const size_t from = SimNetwork::index_of(from_id);
-  // A frame that came while this machine was frozen waited here, whatever became of the link since.
+  // Skip this check if machines can freeze, because a buffered frame may be delivered after its link has closed.
   if (!world.parameters().enabled[FaultKind::kFreeze] && !world.network().is_open(from, node_)) {
     check_.violate(fmt::format("node {}: heard {} over a closed link", node_, from));
   }
@@ -328,16 +329,16 @@ void Appender::on_frame(NodeId from_id, ByteView frame) {
     return;
   }
   ++check_.result_.operations_acknowledged;
-  ++check_.heard_[pair];
+  ++check_.frames_received_[pair];
 }
 
 void Appender::on_link_up(NodeId peer) {
-  check_heard();
+  check_may_receive();
   if (!check_.world_.is_running(SimNetwork::index_of(peer))) REACHED(sim_world_link_up_to_the_dead);
 }
 
 void Appender::on_link_broken(NodeId) {
-  check_heard();
+  check_may_receive();
 }
 
 RunResult run(RunContext& context, bool acknowledges_early) {
@@ -349,7 +350,7 @@ RunResult run(RunContext& context, bool acknowledges_early) {
     parameters.nemesis.per_thousand[FaultKind::kPowerLoss] = 500;
   }
   if (context.setting("calm", 0) != 0) {
-    parameters = calm_swarm(context.seed, context.setting("nodes", 3));
+    parameters = fault_free_parameters(context.seed, context.setting("nodes", 3));
   }
   result.parameters = describe(parameters);
   World world(parameters, *context.decisions);
@@ -363,7 +364,7 @@ RunResult run(RunContext& context, bool acknowledges_early) {
                   .on_healed =
                       [&](const std::vector<bool>& healed) {
                         core = healed;
-                        check.begin_liveness();
+                        check.begin_liveness_phase();
                       },
                   .has_converged = [&] { return acknowledges_early || check.has_converged(core); }},
                  result);
@@ -380,11 +381,14 @@ RunResult run_canary(RunContext& context) {
 }  // namespace
 
 void add_world_suites() {
-  Suite world{.name = "world", .description = "the simulated world holds its promises", .run = &run_world};
+  Suite world{
+      .name = "world", .description = "a self-test of the simulated disk, network and clocks", .run = &run_world};
   world.expected = SwarmLimits::everything().allowed;
   world.mark_files = {"sim/disk", "sim/world"};
   add_suite(std::move(world));
-  add_suite({.name = "canary", .description = "acknowledges before its sync: must fail", .run = &run_canary});
+  add_suite({.name = "canary",
+             .description = "nodes that acknowledge before syncing; this suite must fail",
+             .run = &run_canary});
 }
 
 }  // namespace conclave::sim

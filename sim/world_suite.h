@@ -1,6 +1,6 @@
-// Suites that prove the world itself: `world` runs simple nodes that append to a log, keep a snapshot and echo each
-// other, and holds the world to its promises; `canary` is the same with nodes that acknowledge before their sync, and
-// must fail.
+// Suites that test the simulator itself. `world` runs simple nodes that append to a log, keep a snapshot and ping each
+// other, and checks the guarantees of the simulated disk and network. `canary` uses nodes that acknowledge before
+// syncing, and must fail.
 #pragma once
 
 namespace conclave::sim {

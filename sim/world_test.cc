@@ -11,7 +11,7 @@ namespace {
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-struct Silent final : env::NetworkReceiver {
+struct NullReceiver final : env::NetworkReceiver {
   void on_frame(NodeId, ByteView) override { ++frames; }
   void on_link_up(NodeId) override {}
   void on_link_broken(NodeId) override {}
@@ -26,17 +26,17 @@ struct TraceHost final : Host {
   }
   void on_stop(size_t node) override { trace += fmt::format("-{} ", node); }
   World& world;
-  std::vector<Silent> receivers;
+  std::vector<NullReceiver> receivers;
   std::string trace;
 };
 
 TEST(World, StartsCrashesAndStartsAgain) {
   Decisions decisions(1);
-  World world(calm_swarm(1, 3), decisions);
+  World world(fault_free_parameters(1, 3), decisions);
   TraceHost host(world);
   world.start_all();
   int ticks = 0;
-  world.at_local(1, world.machine(1).clock.now() + milliseconds(10), [&] { ++ticks; });
+  world.schedule_at_local_time(1, world.machine(1).clock.now() + milliseconds(10), [&] { ++ticks; });
   world.request_crash(1, CrashMode::kPowerLoss, milliseconds(50));
   EXPECT_TRUE(world.is_running(1));
   world.run_for(milliseconds(40));
@@ -52,19 +52,19 @@ TEST(World, StartsCrashesAndStartsAgain) {
 
 TEST(World, LocalDeadlinesAndDiskCompletionsWaitForAFrozenNode) {
   Decisions decisions(1);
-  World world(calm_swarm(1, 1), decisions);
+  World world(fault_free_parameters(1, 1), decisions);
   TraceHost host(world);
   world.start_all();
   world.machine(0).clock.set_drift(5000);
   const Instant deadline = world.machine(0).clock.now() + seconds(1);
   std::string trace;
-  world.at_local(0, deadline, [&] {
+  world.schedule_at_local_time(0, deadline, [&] {
     EXPECT_GE(world.machine(0).clock.now(), deadline);
     trace += "deadline ";
   });
   auto file = world.machine(0).disk.open("f", {.mode = env::OpenMode::kCreate});
   ASSERT_TRUE(file && (*file)->write_durable(0, "x"));
-  world.after_disk(0, [&] { trace += "disk "; });
+  world.schedule_after_disk(0, [&] { trace += "disk "; });
   world.freeze(0);
   world.run_for(seconds(2));
   EXPECT_EQ(trace, "");
@@ -75,14 +75,14 @@ TEST(World, LocalDeadlinesAndDiskCompletionsWaitForAFrozenNode) {
 
 TEST(Nemesis, HealingMendsTheCoreAndLeavesTheRest) {
   Decisions decisions(5);
-  SwarmParameters parameters = calm_swarm(5, 5);
+  SwarmParameters parameters = fault_free_parameters(5, 5);
   for (FaultKind kind : {FaultKind::kPowerLossAll, FaultKind::kFreeze, FaultKind::kPartition, FaultKind::kLinkCut,
                          FaultKind::kHungDisk, FaultKind::kNoSpace}) {
     parameters.enabled[kind] = true;
     parameters.nemesis.per_thousand[kind] = 500;
   }
-  parameters.nemesis.episode_mean = seconds(100);
-  parameters.nemesis.restart_mean = seconds(100);
+  parameters.nemesis.mean_fault_duration = seconds(100);
+  parameters.nemesis.mean_downtime = seconds(100);
   World world(parameters, decisions);
   TraceHost host(world);
   world.start_all();
@@ -90,7 +90,7 @@ TEST(Nemesis, HealingMendsTheCoreAndLeavesTheRest) {
   nemesis.start();
   world.run_for(seconds(20));
   EXPECT_GT(world.network().connectivity().closed_count(), 0U);
-  const std::vector<bool> core = nemesis.heal_core();
+  const std::vector<bool> core = nemesis.heal_majority();
   size_t members = 0;
   for (size_t node = 0; node < 5; ++node) {
     if (!core[node]) continue;
