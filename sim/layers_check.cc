@@ -597,7 +597,7 @@ std::string LayersCheck::describe_unnotified_client() const {
 std::string LayersCheck::describe_unfinished_work() const {
   if (!records_.empty()) return fmt::format("record {} is left", *records_.begin());
   for (const auto& [id, session] : sessions_) {
-    if (session.exists) return label(id) + " stands";
+    if (session.exists) return label(id) + " still exists";
     if (session.client_view == nullptr) continue;
     for (const auto& [number, operation] : session.operations) {
       if (!operation.outcome) return fmt::format("operation {} of {} has not ended", number, label(id));

@@ -33,8 +33,10 @@ void PoolWorker::do_random_action(uint64_t pools) {
     // Return all items of the previous pool first. The server lists an item until it is returned, so a worker that
     // rejoined too early would mistake the item for a new assignment.
     if (!items_.owned().empty() || !stale_item_returns_.empty()) return;
-    serve(fmt::format("pool{}", random_.below(pools)), fmt::format("w{}", random_.below(kWorkerNames)),
-          random_.chance(1, 3));
+    // Draw in separate statements, because compilers evaluate arguments in different orders.
+    const bool if_free = random_.chance(1, 3);
+    const std::string worker = fmt::format("w{}", random_.below(kWorkerNames));
+    serve(fmt::format("pool{}", random_.below(pools)), worker, if_free);
   } else if (token_ == 0) {
     if (random_.chance(1, 8)) owner_.session_core().cancel(owner_.now(), join_operation_);
   } else if (random_.chance(1, 3)) {

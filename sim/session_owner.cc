@@ -38,7 +38,9 @@ std::string SessionContext::draw_election() {
 void SessionContext::log_verbose(const std::string& what) const {
   if (!NodeServer::is_verbose()) return;
   const int64_t at = (world.now() - Scheduler::kStart).count() / 1000;
-  std::fputs(fmt::format("{:>12} {}\n", at, what).c_str(), stderr);
+  std::string line = fmt::format("{:>12} {}\n", at, what);
+  std::ranges::replace(line, '\0', '/');  // the name of a group membership contains a zero byte
+  std::fputs(line.c_str(), stderr);
 }
 
 SessionOwner::SessionOwner(SessionContext& context, Process& process, Random random)

@@ -23,14 +23,25 @@ bool is_idempotent(const v1::SessionRequest& request) {
   return request.has_release() || request.has_resign() || request.has_cancel();
 }
 
+// Returns a random clock drift within the supported bound.
+int32_t draw_drift(Random& random) {
+  return static_cast<int32_t>(random.below(2 * kDriftBoundPpm + 1)) - kDriftBoundPpm;
+}
+
+NodeClock draw_clock(const Scheduler& scheduler, Random& random) {
+  // Draw in separate statements, because compilers evaluate arguments in different orders.
+  const int32_t drift = draw_drift(random);
+  const Instant zero(random.between(seconds(1), Duration(seconds(1'000'000))));
+  return {scheduler, zero, drift};
+}
+
 }  // namespace
 
 SessionProcess::SessionProcess(SessionContext& context, size_t number, Random random)
     : context_(context),
       number_(number),
       random_(random),
-      clock_(context.world.scheduler(), Instant(random_.between(seconds(1), Duration(seconds(1'000'000)))),
-             draw_drift()),
+      clock_(draw_clock(context.world.scheduler(), random_)),
       response_timeout_(random_.between(milliseconds(300), Duration(seconds(3)))) {}
 
 void SessionProcess::start() {
@@ -49,11 +60,6 @@ void SessionProcess::begin_liveness_phase() {
 
 std::string SessionProcess::describe() const {
   return fmt::format("client {} of server {}{}", number_, server_, is_up_ ? "" : ", not connected");
-}
-
-// Returns a random clock drift within the supported bound.
-int32_t SessionProcess::draw_drift() {
-  return static_cast<int32_t>(random_.below(2 * kDriftBoundPpm + 1)) - kDriftBoundPpm;
 }
 
 void SessionProcess::after(Duration pause, std::function<void()> what) {
@@ -373,7 +379,7 @@ void SessionProcess::inject_fault() {
       restart();
       break;
     case 10:
-      clock_.set_drift(draw_drift());
+      clock_.set_drift(draw_drift(random_));
       arm_timer();
       break;
     default:

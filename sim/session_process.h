@@ -47,7 +47,6 @@ class SessionProcess final : public SessionLink::Client, public SessionOwner::Pr
     std::vector<int64_t> sessions;
   };
 
-  [[nodiscard]] int32_t draw_drift();
   void after(Duration pause, std::function<void()> what);
   [[nodiscard]] SessionOwner* find(int64_t session);
   void add_session();
