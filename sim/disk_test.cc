@@ -288,9 +288,9 @@ TEST_F(SimDiskTest, CorruptionIsListedAndCanBeSwitchedOff) {
   EXPECT_EQ(disk_.damage(), (std::vector<DamagedRange>{{"f", 1024, 512, FaultKind::kCorruptSector, true}}));
   EXPECT_TRUE(disk_.is_damaged("f", 1500, 1));
   EXPECT_FALSE(disk_.is_damaged("f", 1536, 512));
-  std::string truth(512, '?');
-  ASSERT_TRUE(disk_.truth("f", 1024, truth));
-  EXPECT_EQ(truth, sectors(1, 'a'));
+  std::string pristine(512, '?');
+  ASSERT_TRUE(disk_.truth("f", 1024, pristine));
+  EXPECT_EQ(pristine, sectors(1, 'a'));
   disk_.set_faults_visible(false);
   EXPECT_EQ(read(*file, 1024, 512), sectors(1, 'a'));
   disk_.set_faults_visible(true);
@@ -320,9 +320,9 @@ TEST_F(SimDiskTest, ALostWriteLeavesTheOldContent) {
   wait_for_disk();
   EXPECT_EQ(disk_.damage(), (std::vector<DamagedRange>{{"f", 0, 512, FaultKind::kStaleSector, true}}));
   EXPECT_EQ(read(*file, 0, 512), sectors(1, 'a'));
-  std::string truth(512, '?');
-  ASSERT_TRUE(disk_.truth("f", 0, truth));
-  EXPECT_EQ(truth, sectors(1, 'b'));
+  std::string pristine(512, '?');
+  ASSERT_TRUE(disk_.truth("f", 0, pristine));
+  EXPECT_EQ(pristine, sectors(1, 'b'));
 }
 
 TEST_F(SimDiskTest, AMisdirectedWriteDamagesTwoPlaces) {
@@ -365,9 +365,9 @@ TEST_F(SimDiskTest, ALyingSyncIsBelievedUntilPowerIsLost) {
   for (size_t sector = 0; sector < 4; ++sector) {
     EXPECT_EQ(disk_.is_damaged("f", sector * 512, 512), found[sector * 512] == 'a') << sector;
   }
-  std::string truth(4 * 512, '?');
-  ASSERT_TRUE(disk_.truth("f", 0, truth));
-  EXPECT_EQ(truth, sectors(4, 'b'));
+  std::string pristine(4 * 512, '?');
+  ASSERT_TRUE(disk_.truth("f", 0, pristine));
+  EXPECT_EQ(pristine, sectors(4, 'b'));
 }
 
 TEST_F(SimDiskTest, AfterAFailedSyncTheNextSucceedsAndMeansNothing) {
@@ -500,9 +500,9 @@ TEST_F(SimDiskTest, RandomDamageStaysWithinFilesAndIsAllListed) {
     auto file = open(path);
     for (int sector = 0; sector < count; ++sector) {
       const auto offset = static_cast<uint64_t>(sector) * 512;
-      std::string truth(512, '?');
-      ASSERT_TRUE(disk_.truth(path, offset, truth));
-      EXPECT_EQ(read(*file, offset, 512) != truth, disk_.is_damaged(path, offset, 512)) << path << sector;
+      std::string pristine(512, '?');
+      ASSERT_TRUE(disk_.truth(path, offset, pristine));
+      EXPECT_EQ(read(*file, offset, 512) != pristine, disk_.is_damaged(path, offset, 512)) << path << sector;
     }
   }
 }

@@ -125,22 +125,23 @@ void WorldCheck::check_file(size_t node, env::File& file, const std::string& pat
   const Result<uint64_t> size = file.size();
   if (!size) return;
   std::string got;
-  std::string truth;
+  std::string pristine;
   for (uint64_t offset = 0; offset < *size; offset += kReadBytes) {
     got.resize(std::min<uint64_t>(kReadBytes, *size - offset));
-    truth.resize(got.size());
+    pristine.resize(got.size());
     const uint64_t misdirected = world_.decisions().counters()[FaultKind::kMisdirectedRead];
     const Status status = file.read(offset, std::span<char>(got));
-    if (!disk.truth(path, offset, std::span<char>(truth)))
+    if (!disk.truth(path, offset, std::span<char>(pristine)))
       violate(fmt::format("node {}: {} has no pristine content", node, path));
     const bool damaged = disk.is_damaged(path, offset, got.size());
     if (!status) {
       if (status.error().code == ErrorCode::kCrashed) return;
       if (!damaged) violate(fmt::format("node {}: {} at {} unreadable, but no fault is recorded", node, path, offset));
       REACHED(sim_world_read_damage);
-    } else if (world_.decisions().counters()[FaultKind::kMisdirectedRead] == misdirected && (got == truth) == damaged) {
+    } else if (world_.decisions().counters()[FaultKind::kMisdirectedRead] == misdirected &&
+               (got == pristine) == damaged) {
       violate(fmt::format("node {}: {} at {} reads {}, the fault overlay says {}", node, path, offset,
-                          got == truth ? "well" : "wrong", damaged ? "damaged" : "sound"));
+                          got == pristine ? "well" : "wrong", damaged ? "damaged" : "sound"));
     }
   }
 }
