@@ -1,7 +1,7 @@
 find_package(spdlog REQUIRED)
 conclave_library(conclave_server
   SOURCES admin_socket.cc audit.cc background_thread.cc
-          begin_anew.cc bootstrap.cc build.cc certificates.cc change_log.cc client_urls.cc cluster_view.cc conditions.cc
+          begin_anew.cc bootstrap.cc build.cc certificates.cc change_log.cc client_ports.cc client_urls.cc cluster_formation.cc local_storage.cc peer_network.cc preflight.cc startup_calls.cc cluster_view.cc conditions.cc
           crowded_ports.cc data_directory.cc descriptors.cc findings.cc generation.cc identity.cc introduction.cc log.cc open_ports.cc peer_book.cc plan.cc process.cc recover.cc restore.cc round_trips.cc server.cc slow_writes.cc small_file.cc storage_threads.cc unmet_peers.cc
   DEPENDS conclave_api conclave_net conclave_node conclave_env conclave_proto
   PRECOMPILES node/replica.h)

@@ -1,0 +1,188 @@
+#include "server/cluster_formation.h"
+
+#include <algorithm>
+#include <utility>
+#include <vector>
+
+#include "api/members.h"
+#include "server/log.h"
+#include "server/recover.h"
+
+namespace conclave::server {
+namespace {
+
+// An empty server that hears from a leader waits this long before it concludes that its disk was lost. If an init is in
+// progress, the request to bootstrap arrives within this time.
+constexpr Duration kJoinDelay = std::chrono::seconds(1);
+
+Membership initial_membership(const Plan& plan) {
+  std::vector<NodeId> voters;
+  voters.reserve(plan.servers.size());
+  for (const JoinEntry& server : plan.servers) voters.push_back(node_id_of(server.name));
+  std::ranges::sort(voters);
+  return Membership::of_voters(voters);
+}
+
+}  // namespace
+
+ClusterFormation::ClusterFormation(Dependencies dependencies, const GenerationRecord& generation, bool data_lost)
+    : options_(dependencies.options),
+      plan_(dependencies.plan),
+      loop_(dependencies.loop),
+      random_(dependencies.random),
+      storage_(dependencies.storage),
+      peers_(dependencies.peers),
+      start_replica_(std::move(dependencies.start_replica)),
+      recovered_(storage_.take_recovered()),
+      recovered_with_peers_(recovered_ && membership_of(recovered_->recovered).members().size() > 1),
+      is_added_(identity_.node != node_id_of(options_.name)),
+      data_lost_(data_lost),
+      is_empty_(!recovered_),
+      bootstrap_(make_bootstrap()),
+      generation_(make_generation(generation)) {
+  if (is_added_ || data_lost_) peers_.directory().expect_added();
+}
+
+Bootstrap ClusterFormation::make_bootstrap() {
+  std::vector<std::pair<NodeId, std::string>> names;
+  for (const JoinEntry& server : plan_.servers) {
+    const NodeId id = node_id_of(server.name);
+    if (id != identity_.node && server.name != options_.name) names.emplace_back(id, server.name);
+  }
+  return Bootstrap(identity_.node, std::move(names), identity_.boot.value() << 16,
+                   {.send = std::bind_front(&PeerNetwork::send_control_frame, &peers_),
+                    .state = [this] { return bootstrap_state(); },
+                    .begin = [this](NodeId coordinator) { create_cluster(coordinator); },
+                    .trouble = [this](NodeId peer) { return peers_.link_problem(peer); }});
+}
+
+Generation ClusterFormation::make_generation(const GenerationRecord& on_disk) {
+  const auto peer_ids = [this] {
+    std::vector<NodeId> peers;
+    for (const net::PeerLinkState& link : peers_.links().states()) peers.push_back(link.id);
+    return peers;
+  };
+  return Generation({.number = recovered_ ? on_disk.number : 0, .has_data = on_disk.has_data},
+                    {.send = std::bind_front(&PeerNetwork::send_control_frame, &peers_),
+                     .peers = peer_ids,
+                     .state = [this] { return replica_ == nullptr ? BootstrapState::kEmpty : bootstrap_state(); },
+                     .keep = std::bind_front(&LocalStorage::save_generation, &storage_)});
+}
+
+void ClusterFormation::start() {
+  if (recovered_) {
+    generation_.note_data();
+    start_replica(*std::exchange(recovered_, std::nullopt));
+    if (is_standalone_despite_join()) {
+      log_warning("alone_beside_join",
+                  "this server is a cluster of its own, which began without --join: the servers that --join names now "
+                  "are no members. Add them by `conclave member add`, or start this one with an empty directory");
+    }
+  } else if (is_added_) {
+    log_info("waits_to_join", "waits for a leader to reach it: it must have been added (`conclave member add`)",
+             {{"cluster", fmt::format("{:016x}", identity_.cluster.value())}});
+  } else if (options_.join.empty() && !data_lost_) {
+    create_cluster(NodeId());
+  } else if (data_lost_) {
+    log_info("waits_for_readmission", "waits for a leader to re-admit it");
+  } else {
+    log_info("waits_for_init", "waits for `conclave init`, asked once of any server");
+  }
+}
+
+void ClusterFormation::start_replica(node::FoundReplica state) {
+  is_empty_ = false;
+  replica_ = &start_replica_(std::move(state));
+}
+
+void ClusterFormation::create_cluster(NodeId coordinator) {
+  if (!is_empty_ || creating_) return;
+  creating_ = true;
+  // Before the first entry: whoever has data knows of which cluster it is.
+  generation_.begin(coordinator, random_.next());
+  storage_.add(
+      node::PersistJob{.group = kRaftGroup,
+                       .sequence = WriteSequence(1),
+                       .batch = node::Storage::bootstrap_batch(kRaftGroup, identity_.node, initial_membership(plan_))});
+}
+
+void ClusterFormation::on_storage_result(const node::StorageResult& result) {
+  if (!creating_ || !std::holds_alternative<node::Persisted>(result)) return;
+  log_info("cluster_begun", options_.join.empty() ? "a new cluster of this server alone" : "a new cluster begins");
+  generation_.note_data();
+  start_replica({.recovered = node::Storage::bootstrap_state(kRaftGroup, identity_.node, initial_membership(plan_)),
+                 .keyspace = std::make_unique<keyspace::Keyspace>()});
+  generation_.look();
+  bootstrap_.begun();
+}
+
+// A leader treats this empty server as a member. Either the server was just added, or it has lost its disk.
+void ClusterFormation::on_leader_contact(NodeId leader) {
+  if (joining_ || creating_) return;
+  joining_ = true;
+  loop_.call_at(is_added_ ? loop_.now() : loop_.now() + kJoinDelay, [this, leader] {
+    if (replica_ != nullptr || creating_) return;
+    if (is_added_) {
+      log_info("joined", "a leader reaches this server: it joins the cluster");
+    } else {
+      log_warning("disk_lost",
+                  "a leader knows this server as a member, but its directory is empty: asks to be re-admitted");
+      data_lost_ = true;
+    }
+    peers_.directory().expect_added();
+    generation_.join(leader);
+    node::FoundReplica found{.recovered = {.group = kRaftGroup}, .keyspace = std::make_unique<keyspace::Keyspace>()};
+    start_replica(std::move(found));
+  });
+}
+
+WaitsFor ClusterFormation::waits_for() const {
+  if (replica_ != nullptr) return WaitsFor::kNothing;
+  if (is_added_) return WaitsFor::kAddition;
+  return data_lost_ ? WaitsFor::kReadmission : WaitsFor::kInit;
+}
+
+BootstrapState ClusterFormation::bootstrap_state() const {
+  if (data_lost_ || is_added_) return BootstrapState::kLed;
+  if (replica_ == nullptr) return BootstrapState::kEmpty;
+  return replica_->raft().status().term > Term(1) ? BootstrapState::kLed : BootstrapState::kBegun;
+}
+
+bool ClusterFormation::is_complete() const {
+  if (replica_ == nullptr || !replica_->raft().status().leader.is_set()) return false;
+  return std::ranges::all_of(replica_->raft().membership().members(), [this](const Member& member) {
+    return replica_->keyspace().record(api::member_record_key(member.id)) != nullptr;
+  });
+}
+
+bool ClusterFormation::is_standalone_despite_join() const {
+  return replica_ != nullptr && !is_added_ && plan_.servers.size() > 1 &&
+         replica_->raft().membership().members().size() == 1 && identity_.cluster != cluster_id_of(plan_.servers);
+}
+
+void ClusterFormation::init(Instant deadline, std::function<void(const Bootstrap::Outcome&)> done) {
+  // Reconnect first, so that an error describes the links as they are now.
+  peers_.links().try_now();
+  bootstrap_.init(loop_.now(), deadline, std::move(done));
+}
+
+std::optional<std::string> ClusterFormation::init_failure(const Bootstrap::Outcome& outcome) const {
+  // The server that reported an existing cluster may only have lost its data. If that cluster were running, its leader
+  // would have contacted this server by now.
+  if (replica_ == nullptr && !joining_) {
+    if (is_added_) return "this server waits for the leader of a running cluster: add it with `conclave member add`";
+    return fmt::format(
+        "no cluster has begun, and none can: {} has data of a cluster, or had data that is lost, and no leader is "
+        "there. "
+        "`conclave recover plan` says what its directory still holds. Where nobody needs that, start it with an empty "
+        "directory, then ask again",
+        outcome.said_by.empty() ? options_.name : outcome.said_by);
+  }
+  if (!is_standalone_despite_join()) return std::nullopt;
+  return fmt::format(
+      "{0} is a cluster of its own, which began without --join, and the other servers are waiting. Add them with "
+      "`conclave member add`, or start {0} with an empty directory and try again",
+      options_.name);
+}
+
+}  // namespace conclave::server

@@ -1,0 +1,179 @@
+#include "server/peer_network.h"
+
+#include <algorithm>
+#include <functional>
+
+#include "server/introduction.h"
+#include "server/log.h"
+
+namespace conclave::server {
+
+PeerNetwork::PeerNetwork(const Plan& plan, const Identity& identity)
+    : plan_(plan),
+      identity_(identity),
+      directory_(plan.servers, identity.name),
+      round_trips_(identity.boot.value() << 16, std::bind_front(&PeerNetwork::send_control_frame, this)) {
+  directory_.set_self(identity.node);
+}
+
+Status PeerNetwork::listen(net::Loop& loop, env::NetworkReceiver& receiver, std::shared_ptr<const net::TlsContext> tls,
+                           net::OnTlsRefused on_tls_refused) {
+  ASSIGN_OR_RETURN(links_, net::PeerLinks::listen(loop, receiver,
+                                                  {.cluster = identity_.cluster,
+                                                   .self = identity_.node,
+                                                   .boot = identity_.boot,
+                                                   .features = {.highest = uint16_t{node::kFeatureLevelMax}},
+                                                   .address = plan_.peer_listen.host,
+                                                   .port = plan_.peer_listen.port,
+                                                   .peers = directory_.wanted(),
+                                                   .tls = std::move(tls),
+                                                   .is_known = [this](NodeId id) { return directory_.is_known(id); },
+                                                   .on_tls_refused = std::move(on_tls_refused)}));
+  return {};
+}
+
+void PeerNetwork::on_link_up(Instant now, NodeId peer) {
+  round_trips_.on_link_up(now, peer);
+  announce_addresses(peer);
+}
+
+bool PeerNetwork::on_frame(Instant now, NodeId from, ByteView frame) {
+  if (frame.starts_with(kIntroductionFrame)) {
+    if (directory_.on_introduction(frame)) links_->set_peers(directory_.wanted());
+  } else if (frame.starts_with(kWhereaboutsFrame)) {
+    if (directory_.on_whereabouts(from, frame)) links_->set_peers(directory_.wanted());
+  } else if (frame.starts_with(kPingFrame)) {
+    round_trips_.on_frame(now, from, frame);
+  } else {
+    return false;
+  }
+  return true;
+}
+
+bool PeerNetwork::sync_with_membership(const Membership& newest, uint64_t records_version) {
+  const Membership& applied = directory_.applied_membership();
+  const bool settled = directory_.is_settled();
+  if (settled == link_inputs_.settled && link_inputs_.records == records_version && newest == link_inputs_.newest &&
+      applied == link_inputs_.applied) {
+    return false;
+  }
+  link_inputs_ = {.newest = newest, .applied = applied, .records = records_version, .settled = settled};
+  if (settled) directory_.settle();
+  links_->set_peers(directory_.wanted());
+  for (const net::PeerLinkState& link : links_->states()) {
+    if (link.connected) announce_addresses(link.id);
+  }
+  return true;
+}
+
+void PeerNetwork::poll(Instant now) {
+  log_unreachable_peers(now);
+  log_lost_peers(now);
+  round_trips_.look(now, links_->states());
+}
+
+net::Address PeerNetwork::own_address() const {
+  return {.host = plan_.self.host, .port = plan_.self.port == 0 ? links_->port() : plan_.self.port};
+}
+
+void PeerNetwork::announce_addresses(NodeId to) {
+  const bool settled = directory_.is_settled();
+  links_->send(to, env::Lane::kConsensus,
+               settled ? encode_introduction(directory_.wanted()) : encode_whereabouts(own_address()));
+}
+
+net::PeerAddress PeerNetwork::address_of(NodeId peer) const {
+  const std::vector<net::PeerAddress> peers = directory_.wanted();
+  const auto found = std::ranges::find(peers, peer, &net::PeerAddress::id);
+  return found == peers.end() ? net::PeerAddress{.id = peer} : *found;
+}
+
+Bootstrap::Trouble PeerNetwork::link_problem(NodeId peer) const {
+  const std::vector<net::PeerLinkState> links = links_->states();
+  const auto link = std::ranges::find(links, peer, &net::PeerLinkState::id);
+  if (link == links.end()) return {};
+  return {.why = why_unmet(*link, address_of(peer)), .refusals = is_refused_for_good(*link) ? link->refusals : 0};
+}
+
+void PeerNetwork::log_unreachable_peers(Instant now) {
+  const std::vector<net::PeerLinkState> links = links_->states();
+  for (const net::PeerLinkState& link : unmet_peers_.look(now, links)) {
+    const net::PeerAddress address = address_of(link.id);
+    // Before a leader is heard a server is looked for under both ids that it may have.
+    const bool has_another_id = std::ranges::any_of(links, [&](const net::PeerLinkState& other) {
+      return other.connected && !address.name.empty() && address_of(other.id).name == address.name;
+    });
+    if (has_another_id) continue;
+    const std::string why = why_unmet(link, address);
+    const LogFields fields = {{"member", fmt::format("{:x}", link.id.value())}, {"name", address.name}, {"why", why}};
+    if (link.is_heard) {
+      log_warning(
+          "peer_moved",
+          "another server reaches this one and is not found where it is looked for. If it has moved, say where it "
+          "is now: in its own --join, or by `conclave member update NAME=HOST:PORT`",
+          fields);
+    } else {
+      log_warning("peer_not_reached", "another server is not reached", fields);
+    }
+  }
+}
+
+void PeerNetwork::log_lost_peers(Instant now) {
+  const auto name = [this](NodeId id) {
+    const std::string known = address_of(id).name;
+    return known.empty() ? fmt::format("{:x}", id.value()) : known;
+  };
+  const LostPeers::News news = lost_peers_.look(now, links_->states());
+  for (const NodeId id : news.lost) {
+    log_warning("member_lost", "another server is not reached any more",
+                {{"name", name(id)}, {"why", link_problem(id).why}});
+  }
+  for (const auto& [id, after] : news.back) {
+    log_info("member_back", "another server is reached again",
+             {{"name", name(id)}, {"after_ms", fmt::format("{}", to_milliseconds(after))}});
+  }
+}
+
+// Whether this server was removed while it was away. The last configuration it applied was committed, so of every
+// majority of its voters one has it, and does not know a member of it only because a later one was committed without
+// it.
+bool PeerNetwork::is_refused_by_majority() const {
+  if (directory_.is_settled()) return false;
+  const Membership& membership = directory_.applied_membership();
+  if (membership.is_joint() || !membership.contains(identity_.node)) return false;
+  size_t voters = 0;
+  size_t refusals = 0;
+  const std::vector<net::PeerLinkState> links = links_->states();
+  for (const Member& member : membership.members()) {
+    if (member.role != MemberRole::kVoter) continue;
+    ++voters;
+    const auto link = std::ranges::find(links, member.id, &net::PeerLinkState::id);
+    if (link != links.end() && !link->connected && link->refusals > 0 && link->refusal == net::PeerVerdict::kStranger) {
+      ++refusals;
+    }
+  }
+  return refusals > voters / 2;
+}
+
+void PeerNetwork::log_incompatible_peer() {
+  for (const net::PeerLinkState& link : links_->states()) {
+    if (logged_incompatibility_ || link.refusals == 0 || link.refusal != net::PeerVerdict::kFeatures) continue;
+    logged_incompatibility_ = true;
+    log_error("builds_apart", "this build and another server's know no feature level in common",
+              {{"member", fmt::format("{:x}", link.id.value())}});
+  }
+}
+
+void PeerNetwork::log_refusal_as_non_member() {
+  if (directory_.is_settled() || logged_refusal_) return;
+  for (const net::PeerLinkState& link : links_->states()) {
+    if (link.refusals == 0 || link.refusal != net::PeerVerdict::kStranger) continue;
+    logged_refusal_ = true;
+    log_warning("unknown_to_others",
+                "other servers do not know this one as a member: it was removed while it was away, or is not added yet "
+                "(`conclave member add`)");
+    break;
+  }
+}
+
+}  // namespace conclave::server

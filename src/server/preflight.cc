@@ -1,0 +1,58 @@
+#include "server/preflight.h"
+
+#include <utility>
+
+#include "net/server.h"
+#include "server/client_urls.h"
+#include "server/log.h"
+
+namespace conclave::server {
+
+Result<TlsContexts> load_tls(const ServerOptions& options, bool has_peers) {
+  TlsContexts loaded;
+  if (options.client_tls != net::TlsFiles()) {
+    ASSIGN_OR_RETURN(loaded.client,
+                     net::TlsContext::load(net::TlsRole::kServer, options.client_tls, net::server_protocols()));
+  }
+  if (options.peer_tls != net::TlsFiles()) {
+    ASSIGN_OR_RETURN(loaded.peer, net::TlsContext::load(net::TlsRole::kPeer, options.peer_tls, {}));
+    if (has_peers && !loaded.peer->names_member(options.name)) {
+      return fail(
+          ErrorCode::kInvalidArgument,
+          "certificate {}: it does not name this server, '{}': the others would refuse it. `conclave cert issue {} "
+          "--peer` makes one",
+          options.peer_tls.certificate, options.name, options.name);
+    }
+  }
+  return loaded;
+}
+
+Result<PortReservations> reserve_ports(net::Loop& loop, const ServerOptions& options, const Plan& plan) {
+  PortReservations ports;
+  const auto reserve = [&](const Address& address) -> Status {
+    if (address.port == 0) return {};
+    ASSIGN_OR_RETURN(auto held, net::HeldPort::take(loop, address.host, address.port));
+    ports.push_back(std::move(held));
+    return {};
+  };
+  RETURN_IF_ERROR(reserve(options.client_listen));
+  if (options.ops_listen) RETURN_IF_ERROR(reserve(*options.ops_listen));
+  if (const Status held = reserve(plan.peer_listen); !held) {
+    if (options.join.empty() || options.peer_listen) return std::unexpected(held.error());
+    return fail(held.error().code, "{}; --peer-listen says where to listen, where that is not what --join says",
+                held.error().message);
+  }
+  // As Debian has it of a machine's own name: 127.0.1.1.
+  const bool is_loopback_by_name = plan.peer_listen.port != 0 && ports.back()->is_loopback() &&
+                                   !is_loopback(plan.peer_listen.host) && plan.servers.size() > 1;
+  if (is_loopback_by_name) {
+    log_warning(
+        "peer_port_is_local",
+        "the name at which this server listens for the others is this machine's loopback here: no other machine "
+        "reaches it. --peer-listen says where to listen",
+        {{"name", plan.peer_listen.host}});
+  }
+  return ports;
+}
+
+}  // namespace conclave::server

@@ -1,0 +1,27 @@
+// The checks that run before a server touches its data directory, so that a failed start leaves nothing behind.
+#pragma once
+
+#include <memory>
+#include <vector>
+
+#include "net/loop.h"
+#include "net/tcp.h"
+#include "net/tls.h"
+#include "server/plan.h"
+#include "server/server.h"
+
+namespace conclave::server {
+
+// A context is null if its port has no certificate.
+struct TlsContexts {
+  std::shared_ptr<const net::TlsContext> client;
+  std::shared_ptr<const net::TlsContext> peer;
+};
+// Reads the certificates. If the server has peers, its peer certificate must name it. Safe to call from any thread.
+[[nodiscard]] Result<TlsContexts> load_tls(const ServerOptions& options, bool has_peers);
+
+using PortReservations = std::vector<std::unique_ptr<net::HeldPort>>;
+// Fails if one of the server's ports is in use. The caller keeps the result until it listens on the ports.
+[[nodiscard]] Result<PortReservations> reserve_ports(net::Loop& loop, const ServerOptions& options, const Plan& plan);
+
+}  // namespace conclave::server

@@ -1,0 +1,107 @@
+#include "server/startup_calls.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "api/status.h"
+#include "conclave/v1/cluster.pb.h"
+
+namespace conclave::server {
+namespace {
+
+// Init waits this long for the first leader, and then responds anyway.
+constexpr Duration kFirstLeaderTimeout = std::chrono::seconds(5);
+// Init responds this long before the client's deadline, so that the client learns the cause of a failure.
+constexpr Duration kResponseMargin = std::chrono::milliseconds(500);
+
+constexpr uint32_t kGrpcFailedPrecondition = 9;
+constexpr uint32_t kGrpcUnavailable = 14;
+
+class RejectedCall final : public net::CallHandler {
+ public:
+  RejectedCall(net::ServerCall& call, net::GrpcStatus status) : call_(call), status_(std::move(status)) {}
+  // At its first message: who streams may never end his half.
+  void on_message(ByteView) override { call_.finish(status_); }
+  void on_half_close() override { call_.finish(status_); }
+  void on_cancel() override {}
+
+ private:
+  net::ServerCall& call_;
+  net::GrpcStatus status_;
+};
+
+class InitCall final : public net::CallHandler {
+ public:
+  InitCall(net::ServerCall& call, net::Loop& loop, ClusterFormation& formation)
+      : call_(&call), loop_(loop), formation_(formation) {}
+  ~InitCall() override { *alive_ = false; }
+  void on_message(ByteView) override {}
+  void on_half_close() override {
+    const Instant deadline = call_->deadline();
+    if (deadline != kNever) respond_by_ = deadline - kResponseMargin;
+    formation_.init(respond_by_, [this, alive = alive_](const Bootstrap::Outcome& outcome) {
+      if (*alive && call_ != nullptr) on_outcome(outcome);
+    });
+  }
+  void on_cancel() override { call_ = nullptr; }
+
+ private:
+  void on_outcome(const Bootstrap::Outcome& outcome) {
+    if (!outcome.error.empty()) {
+      // Another server could say no more, unless this is about to pass.
+      call_->finish(
+          {.code = outcome.unreachable ? kGrpcUnavailable : kGrpcFailedPrecondition, .message = outcome.error});
+      return;
+    }
+    outcome_ = outcome;
+    wait_for_leader(std::min(loop_.now() + kFirstLeaderTimeout, respond_by_));
+  }
+  // Whoever began a cluster wants to use it: the answer comes when it can be, and every server has told its addresses.
+  void wait_for_leader(Instant deadline) {
+    const Instant now = loop_.now();
+    if (!formation_.is_complete() && now < deadline) {
+      loop_.call_at(now + std::chrono::milliseconds(10), [this, deadline, alive = alive_] {
+        if (*alive && call_ != nullptr) wait_for_leader(deadline);
+      });
+      return;
+    }
+    if (std::optional<std::string> failure = formation_.init_failure(outcome_)) {
+      call_->finish({.code = kGrpcFailedPrecondition, .message = std::move(*failure)});
+      return;
+    }
+    v1::InitResponse response;
+    response.set_cluster_id(formation_.cluster_id().value());
+    response.set_already(outcome_.already);
+    call_->send(response.SerializeAsString());
+    call_->finish({});
+  }
+
+  net::ServerCall* call_;
+  net::Loop& loop_;
+  ClusterFormation& formation_;
+  Bootstrap::Outcome outcome_;
+  Instant respond_by_ = kNever;
+  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+};
+
+}  // namespace
+
+std::unique_ptr<net::CallHandler> make_init_call(net::ServerCall& call, net::Loop& loop, ClusterFormation& formation) {
+  return std::make_unique<InitCall>(call, loop, formation);
+}
+
+std::unique_ptr<net::CallHandler> make_not_ready_call(net::ServerCall& call, WaitsFor waits_for) {
+  // Clients recognize these texts by their first words (client/calls.cc).
+  const std::string why =
+      waits_for == WaitsFor::kAddition ? "this server waits for a leader to reach it: add it with `conclave member add`"
+      : waits_for == WaitsFor::kReadmission ? "this server lost its data and waits to be re-admitted"
+                                            : "the cluster has not begun: run `conclave init` once";
+  // Clients of conclave.v1 tell by its word that nothing was done, and ask again.
+  if (call.path().starts_with("/conclave.v1.")) {
+    return std::make_unique<RejectedCall>(
+        call, api::status_of(api::session_error(keyspace::GrpcCode::kUnavailable, api::kNoQuorumReason, why)));
+  }
+  return std::make_unique<RejectedCall>(call, net::GrpcStatus{.code = kGrpcUnavailable, .message = why});
+}
+
+}  // namespace conclave::server

@@ -1,0 +1,19 @@
+// Handlers for the gRPC calls that a server answers even before its replica runs.
+#pragma once
+
+#include <memory>
+#include <string_view>
+
+#include "net/server.h"
+#include "server/cluster_formation.h"
+
+namespace conclave::server {
+
+inline constexpr std::string_view kInitPath = "/conclave.v1.Cluster/Init";
+
+[[nodiscard]] std::unique_ptr<net::CallHandler> make_init_call(net::ServerCall& call, net::Loop& loop,
+                                                               ClusterFormation& formation);
+// Returns a handler that fails the call with UNAVAILABLE and explains what the server is waiting for.
+[[nodiscard]] std::unique_ptr<net::CallHandler> make_not_ready_call(net::ServerCall& call, WaitsFor waits_for);
+
+}  // namespace conclave::server
