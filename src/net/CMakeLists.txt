@@ -6,7 +6,7 @@ conclave_library(conclave_net
   SOURCES address.cc alarm.cc certificates.cc client.cc dial.cc endpoint.cc frame_memory.cc grpc_call.cc grpc_framing.cc
           gzip.cc http1.cc http1_server.cc http2_client.cc http2_request.cc http2_server.cc http2_stream.cc
           http_exchange.cc loop.cc page_guard.cc peer_frame.cc peer_links.cc peer_sender.cc request_fields.cc
-          request_head.cc server.cc tcp.cc tcp_listener.cc timer_heap.cc tls.cc tls_socket.cc unix_socket.cc
+          request_head.cc request_queue.cc server.cc tcp.cc tcp_listener.cc timer_heap.cc tls.cc tls_socket.cc unix_socket.cc
   DEPENDS conclave_base conclave_env
   PRECOMPILES net/server.h)
 target_compile_definitions(conclave_net PRIVATE ASIO_STANDALONE ASIO_NO_DEPRECATED)

@@ -64,12 +64,12 @@ class GrpcCall final : public Http2Stream, public ServerCall {
 
 GrpcCall::~GrpcCall() {
   connection_.loop().cancel(timer_);
-  (void)connection_.change_partial(reader_.held_bytes(), 0);
+  (void)connection_.quota().resize_request(reader_.held_bytes(), 0);
 }
 
 void GrpcCall::begin() {
   if (head_.is_too_large()) return end_with(kResourceExhausted, "request headers are too large");
-  if (connection_.is_full()) return end_with(kResourceExhausted, "too many unread answers on this connection");
+  if (connection_.quota().is_full()) return end_with(kResourceExhausted, "too many unread answers on this connection");
   if (const std::string_view encoding = header("grpc-encoding"); encoding == "gzip") {
     reader_.take_compressed();
   } else if (!encoding.empty() && encoding != "identity") {
@@ -98,7 +98,7 @@ void GrpcCall::on_data(ByteView piece) {
   if (handler_ == nullptr) return;
   const size_t held_before = reader_.held_bytes();
   read_messages(piece);
-  if (connection_.change_partial(held_before, reader_.held_bytes()) || handler_ == nullptr) return;
+  if (connection_.quota().resize_request(held_before, reader_.held_bytes()) || handler_ == nullptr) return;
   REACHED(net_partial_requests_full);
   end_with(kResourceExhausted, "too many unfinished request messages", kRetryAfter);
 }

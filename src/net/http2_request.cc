@@ -70,10 +70,10 @@ class Http2Request final : public Http2Stream, private HttpAnswer {
     connection_.loop().cancel(std::exchange(timer_, 0));
     if (!refusal_ && length_.value_or(request_.body.size()) != request_.body.size()) refuse(400);
     if (refusal_) return answer(*refusal_);
-    connection_.serve_in_turn(id_);
+    connection_.request_queue().push(id_);
   }
   void serve() override {
-    if (connection_.is_full()) return answer(http_refusal(503));
+    if (connection_.quota().is_full()) return answer(http_refusal(503));
     const HttpRequest request = std::exchange(request_, {});
     (void)hold(head_bytes_);  // whoever answers may keep the fields
     exchange_.begin(connection_.service(), request, *this);
@@ -146,7 +146,9 @@ class Http2Request final : public Http2Stream, private HttpAnswer {
   }
 
   // What the request takes, of what a connection and all together may.
-  [[nodiscard]] bool hold(size_t bytes) { return connection_.change_partial(std::exchange(held_, bytes), bytes); }
+  [[nodiscard]] bool hold(size_t bytes) {
+    return connection_.quota().resize_request(std::exchange(held_, bytes), bytes);
+  }
 
   void read_length(std::string_view text) {
     size_t length = 0;

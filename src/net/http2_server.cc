@@ -18,12 +18,6 @@ constexpr std::string_view kTooManyPings = "too_many_pings";  // as gRPC's clien
 constexpr Duration kDrainGrace = std::chrono::milliseconds(100);
 // A compressed message may be so many times as long when it is not, and costs nothing but itself.
 constexpr size_t kInflationUsual = 16;
-// Kept for one connection: above it new calls are refused. Reading stops long before where the socket is what is slow;
-// this is for peers that hold their HTTP/2 windows shut, whose window updates we must go on reading.
-constexpr size_t kQueuedBytesMax = size_t{64} << 20;
-// Of requests that are not whole yet, on one connection: flow control does not bound them, since a message or a body
-// must be whole to be handled. Above it the stream that brings more is ended.
-constexpr size_t kPartialBytesMax = size_t{64} << 20;
 
 std::string_view view(const uint8_t* data, size_t size) {
   return {reinterpret_cast<const char*>(data), size};
@@ -138,7 +132,7 @@ Http2Server::Http2Server(ProtocolHost& host, const ProtocolWorld& world, const S
       loop_(world.loop),
       service_(world.service),
       guard_(world.guard),
-      held_(world.held),
+      quota_(world.held),
       begun_at_(loop_.now()),
       heard_at_(loop_.now()),
       keep_alive_(options.keep_alive),
@@ -228,38 +222,6 @@ void Http2Server::close_stream(Http2Stream& stream) {
   }
   if (stream.next != nullptr) stream.next->previous = stream.previous;
   delete &stream;
-}
-
-bool Http2Server::is_full() const {
-  return queued_ > kQueuedBytesMax || held_.responses > kResponseBytesHeldMax;
-}
-
-bool Http2Server::change_partial(size_t before, size_t after) {
-  partial_ += after - before;
-  held_.requests += after - before;
-  return after <= before || (partial_ <= kPartialBytesMax && held_.requests <= kRequestBytesHeldMax);
-}
-
-void Http2Server::serve_in_turn(int32_t stream) {
-  waiting_.push_back(stream);
-  if (waiting_.size() == 1) post_serving();
-}
-
-void Http2Server::post_serving() {
-  if (!alive_) alive_ = std::make_shared<Http2Server*>(this);
-  loop_.post([at = std::weak_ptr(alive_)] {
-    if (const std::shared_ptr<Http2Server*> self = at.lock()) (*self)->serve_next();
-  });
-}
-
-void Http2Server::serve_next() {
-  Http2Stream* stream = nullptr;
-  while (stream == nullptr && !waiting_.empty()) {
-    stream = find(waiting_.front());  // null: its client took it back
-    waiting_.pop_front();
-  }
-  if (!waiting_.empty()) post_serving();
-  if (stream != nullptr) stream->serve();
 }
 
 void Http2Server::reset_malformed(int32_t stream) {
@@ -378,7 +340,7 @@ void Http2Server::drain() {
 void Http2Server::end() {
   if (std::exchange(ended_, true)) return;
   broken_ = true;
-  alive_.reset();
+  request_queue_.close();
   loop_.cancel(drain_timer_);
   loop_.cancel(keep_alive_timer_);
   // A handler told here may finish other calls of this connection: they are all still there.

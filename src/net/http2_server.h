@@ -8,7 +8,6 @@
 #include <nghttp2/nghttp2.h>
 
 #include <algorithm>
-#include <list>
 #include <memory>
 #include <span>
 #include <string>
@@ -17,10 +16,12 @@
 #include <vector>
 
 #include "net/budget.h"
+#include "net/buffer_quota.h"
 #include "net/grpc_framing.h"
 #include "net/ping_strikes.h"
 #include "net/protocol.h"
 #include "net/request_head.h"
+#include "net/request_queue.h"
 
 namespace conclave::net {
 
@@ -86,7 +87,7 @@ class Http2Server final : public Protocol {
   [[nodiscard]] bool is_over() const override {
     return broken_ || (nghttp2_session_want_read(session_) == 0 && nghttp2_session_want_write(session_) == 0);
   }
-  [[nodiscard]] size_t queued_bytes() const override { return queued_; }
+  [[nodiscard]] size_t queued_bytes() const override { return quota_.queued_bytes(); }
   [[nodiscard]] Instant patience() const override;
   [[nodiscard]] Presence presence() const override {
     if (broken_ || !asked_) return Presence::kGreeting;
@@ -107,18 +108,11 @@ class Http2Server final : public Protocol {
   void touch() { host_.touch(); }
   [[nodiscard]] std::string client() const { return host_.client(); }
   [[nodiscard]] ClientIdentity identity() const { return host_.identity(); }
-  void add_queued(size_t bytes) {
-    queued_ += bytes;
-    held_.responses += bytes;
+  BufferQuota& quota() { return quota_; }
+  RequestQueue& request_queue() { return request_queue_; }
+  Http2Stream* find(int32_t stream) {
+    return static_cast<Http2Stream*>(nghttp2_session_get_stream_user_data(session_, stream));
   }
-  void drop_queued(size_t bytes) {
-    queued_ -= bytes;
-    held_.responses -= bytes;
-  }
-  // Of answers that wait to be read: nothing more is begun.
-  [[nodiscard]] bool is_full() const;
-  // False: too much, here or on all connections.
-  [[nodiscard]] bool change_partial(size_t before, size_t after);
   void charge_inflated(size_t compressed, size_t inflated);
   // Handlers end when none of their functions is running.
   void bury(std::unique_ptr<CallHandler> handler) { buried_.push_back(std::move(handler)); }
@@ -128,24 +122,16 @@ class Http2Server final : public Protocol {
     ++speaking_;
   }
   void note_silent() { --speaking_; }
-  // Http2Stream::serve() in a later turn, one stream in each: as over HTTP/1.1, requests sent at once are not all
-  // served before somebody else is.
-  void serve_in_turn(int32_t stream);
 
  private:
   struct Callbacks;
   static Http2Server& self(void* user_data) { return *static_cast<Http2Server*>(user_data); }
-  Http2Stream* find(int32_t stream) {
-    return static_cast<Http2Stream*>(nghttp2_session_get_stream_user_data(session_, stream));
-  }
   [[nodiscard]] bool on_field(const nghttp2_frame& frame, std::string_view name, std::string_view value);
   void open_stream(int32_t id);
   void close_stream(Http2Stream& stream);
   void reset_malformed(int32_t stream);
   void on_frame(const nghttp2_frame& frame);
   void on_headers(const nghttp2_frame& frame);
-  void post_serving();
-  void serve_next();
   void on_ping(bool is_answer);
   void charge(Budget& budget, int64_t amount = 1);
   void tell_drained();
@@ -156,12 +142,10 @@ class Http2Server final : public Protocol {
   Loop& loop_;
   Service& service_;
   const PageGuard& guard_;
-  HeldBytes& held_;
+  BufferQuota quota_;
   nghttp2_session* session_ = nullptr;
   Http2Stream* streams_ = nullptr;  // owned
-  size_t queued_ = 0;
-  size_t partial_ = 0;          // of request messages
-  std::string* out_ = nullptr;  // during pump()
+  std::string* out_ = nullptr;      // during pump()
   std::vector<std::unique_ptr<CallHandler>> buried_;
   std::vector<int32_t> drained_;
   Instant begun_at_;
@@ -174,13 +158,12 @@ class Http2Server final : public Protocol {
   PingStrikes strikes_;
   int32_t heading_ = 0;  // the stream whose headers, or trailers, are not whole
   Instant heading_since_;
-  RequestHead head_;                     // what there is of the headers
-  RequestFields trailers_;               // or the rules that the trailers must keep to
-  std::list<int32_t> waiting_;           // serve_in_turn()
-  std::shared_ptr<Http2Server*> alive_;  // made when first needed
-  size_t speaking_ = 0;                  // streams that a whole message came of, or the end
-  bool asked_ = false;                   // there was such a one
-  bool established_ = false;             // the client's first SETTINGS arrived
+  RequestHead head_;        // what there is of the headers
+  RequestFields trailers_;  // or the rules that the trailers must keep to
+  RequestQueue request_queue_{*this};
+  size_t speaking_ = 0;       // streams that a whole message came of, or the end
+  bool asked_ = false;        // there was such a one
+  bool established_ = false;  // the client's first SETTINGS arrived
   bool broken_ = false;
   bool ended_ = false;
   // Opening a stream and resetting it at once, or having it reset, costs the client nothing (the "rapid reset"); a

@@ -9,7 +9,7 @@ constexpr size_t kDrainedBytes = size_t{64} << 10;
 }  // namespace
 
 Http2Stream::~Http2Stream() {
-  connection_.drop_queued(out_.size());
+  connection_.quota().drop_queued(out_.size());
   if (spoken_) connection_.note_silent();
 }
 
@@ -18,7 +18,7 @@ void Http2Stream::note_spoken() {
 }
 
 void Http2Stream::note_sent(size_t queued_before) {
-  connection_.add_queued(out_.size() - queued_before);
+  connection_.quota().add_queued(out_.size() - queued_before);
   if (out_.size() > kDrainedBytes) above_ = true;
 }
 
@@ -51,7 +51,7 @@ ssize_t Http2Stream::read(size_t length, uint32_t* flags) {
 
 void Http2Stream::take(size_t count, std::string& out) {
   out_.take(count, out);
-  connection_.drop_queued(count);
+  connection_.quota().drop_queued(count);
   if (above_ && !finished_ && out_.size() < kDrainedBytes) {
     above_ = false;
     connection_.note_drained(id_);
