@@ -98,11 +98,9 @@ class Consumer::State final : public WorkingSession {
     consume.mutable_queues()->Assign(queues_.begin(), queues_.end());
     consume.set_capacity(options_.capacity);
     consume.set_worker(options_.name);
-    operate(
-        [request = std::move(request)](LiveSessions& sessions, int64_t id, Ended ended) mutable {
-          sessions.ask_queue(id, std::move(request), std::move(ended));
-        },
-        [this](const OperationEnded& ended) { on_consuming(ended); });
+    operate([request = std::move(request)](SessionCore& core,
+                                           Instant now) mutable { return core.ask_queue(now, std::move(request)); },
+            [this](const OperationEnded& ended) { on_consuming(ended); });
   }
 
   void on_consuming(const OperationEnded& ended) {
@@ -194,23 +192,21 @@ class Consumer::State final : public WorkingSession {
       }
       return;
     }
-    operate(
-        [request = std::move(request)](LiveSessions& sessions, int64_t id, Ended ended) mutable {
-          sessions.ask_queue(id, std::move(request), std::move(ended));
-        },
-        [this, task, promise = std::move(promise)](const OperationEnded& ended) mutable {
-          {
-            const std::lock_guard lock(mutex_);
-            books_[task.queue].end_return(task.name, task.token);
-            changed_.notify_all();
-          }
-          if (!promise) return;
-          if (ended.outcome == Outcome::kDone) {
-            promise->give({});
-          } else {
-            promise->give(std::unexpected(error_of(ended)));
-          }
-        });
+    operate([request = std::move(request)](SessionCore& core,
+                                           Instant now) mutable { return core.ask_queue(now, std::move(request)); },
+            [this, task, promise = std::move(promise)](const OperationEnded& ended) mutable {
+              {
+                const std::lock_guard lock(mutex_);
+                books_[task.queue].end_return(task.name, task.token);
+                changed_.notify_all();
+              }
+              if (!promise) return;
+              if (ended.outcome == Outcome::kDone) {
+                promise->give({});
+              } else {
+                promise->give(std::unexpected(error_of(ended)));
+              }
+            });
   }
 
   [[nodiscard]] size_t tasks_with_lock() const {

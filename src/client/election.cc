@@ -19,8 +19,10 @@ std::expected<void, Error> result_of(const OperationEnded& ended) {
 std::expected<void, Error> Term::proclaim(std::string value) {
   const std::shared_ptr<HeldState> held = state_;
   return held->io().ask<void>([held, value = std::move(value)](Io& io, Promise<void> promise) mutable {
-    io.sessions().proclaim(
-        held->session(), held->claims().front(), std::move(value),
+    const HeldClaim& claim = held->claims().front();
+    io.sessions().submit(
+        held->session(),
+        [&](SessionCore& core, Instant now) { return core.proclaim(now, claim.name, claim.token, std::move(value)); },
         [promise = std::move(promise)](OperationEnded&& ended) mutable { promise.give(result_of(ended)); });
   });
 }
@@ -29,13 +31,16 @@ std::expected<void, Error> Term::transfer(int64_t to) {
   const std::shared_ptr<HeldState> held = state_;
   held->set_offered(true);
   auto transferred = held->io().ask<void>([held, to](Io& io, Promise<void> promise) {
-    io.sessions().transfer(held->session(), held->claims().front(), to,
-                           [held, promise = std::move(promise)](OperationEnded&& ended) mutable {
-                             if (ended.outcome == Outcome::kDone) {
-                               held->lose(HeldState::Over::kResigned, "TRANSFERRED", "it was transferred");
-                             }
-                             promise.give(result_of(ended));
-                           });
+    const HeldClaim& claim = held->claims().front();
+    io.sessions().submit(
+        held->session(),
+        [&](SessionCore& core, Instant now) { return core.transfer(now, claim.name, claim.token, to); },
+        [held, promise = std::move(promise)](OperationEnded&& ended) mutable {
+          if (ended.outcome == Outcome::kDone) {
+            held->lose(HeldState::Over::kResigned, "TRANSFERRED", "it was transferred");
+          }
+          promise.give(result_of(ended));
+        });
   });
   // Refused, by the cluster or before it was asked. Of what is unknown the session's end tells.
   const auto is_refusal = [](const Error& error) {

@@ -40,11 +40,15 @@ std::expected<void, Error> Membership::wait_member(std::chrono::milliseconds at_
 
 std::expected<void, Error> Membership::update(std::string value) {
   return state_->io().ask<void>([held = state_, value = std::move(value)](Io& io, Promise<void> promise) mutable {
-    io.sessions().update_member(held->session(), held->claims().front().name, std::move(value),
-                                [promise = std::move(promise)](OperationEnded&& ended) mutable {
-                                  if (ended.outcome == Outcome::kDone) return promise.give({});
-                                  promise.give(std::unexpected(error_of(ended)));
-                                });
+    io.sessions().submit(
+        held->session(),
+        [&](SessionCore& core, Instant now) {
+          return core.update_member(now, held->claims().front().name, std::move(value));
+        },
+        [promise = std::move(promise)](OperationEnded&& ended) mutable {
+          if (ended.outcome == Outcome::kDone) return promise.give({});
+          promise.give(std::unexpected(error_of(ended)));
+        });
   });
 }
 

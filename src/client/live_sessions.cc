@@ -6,6 +6,7 @@
 #include <fmt/format.h>
 
 #include "base/assert.h"
+#include "client/held_claims.h"
 
 namespace conclave::client {
 namespace {
@@ -50,12 +51,6 @@ struct LiveSessions::Live {
     on_release_wanted = options.on_release_wanted;
   }
 
-  struct Observed {
-    std::vector<std::weak_ptr<Observation::State>> by;
-    bool candidates = false;     // are asked for
-    std::optional<Leader> last;  // for who comes later
-  };
-
   const int64_t id;      // that it was made with
   int64_t known_as = 0;  // to servers
   const Duration ttl;
@@ -67,8 +62,8 @@ struct LiveSessions::Live {
 
   Instant due = kNever;
   std::map<OperationId, Ended> pending;
-  std::map<std::string, std::weak_ptr<HeldState>> held;
-  std::map<std::string, Observed> observed;
+  HeldClaims held;
+  ElectionObservers observers;
   Opened opened;
   std::string refusal;   // why access control refused it
   bool is_open = false;  // was safe once
@@ -77,32 +72,6 @@ struct LiveSessions::Live {
   bool settling = false;
   bool backlogged = false;
 };
-
-void Observation::State::tell(const Leader& leader) {
-  const std::lock_guard lock(mutex_);
-  if (!live_) return;
-  if (options_.candidates || leader.waiting == 0) return seen_(leader);
-  // Another observer of the session asked for them.
-  Leader without = leader;
-  without.candidates.clear();
-  without.waiting = 0;
-  seen_(without);
-}
-
-void Observation::State::refuse(const Error& error) {
-  const std::lock_guard lock(mutex_);
-  if (std::exchange(live_, false) && options_.on_error) options_.on_error(error);
-}
-
-void Observation::State::end() {
-  const std::lock_guard lock(mutex_);
-  live_ = false;
-}
-
-bool Observation::State::is_live() {
-  const std::lock_guard lock(mutex_);
-  return live_;
-}
 
 LiveSessions::LiveSessions(net::Loop& loop, Calls& calls, std::vector<net::Endpoint> endpoints, uint64_t seed)
     : loop_(loop), link_(loop, calls, std::move(endpoints), seed, *this) {}
@@ -213,8 +182,7 @@ void LiveSessions::set_patience() {
 
 // ---- Operations ----
 
-template <class Ask>
-OperationId LiveSessions::operate(int64_t session, Ended ended, Ask ask) {
+OperationId LiveSessions::submit(int64_t session, StartOperation start, Ended ended) {
   Live* const live = find(session);
   if (live == nullptr) {
     ended(lost_with_session());
@@ -226,29 +194,10 @@ OperationId LiveSessions::operate(int64_t session, Ended ended, Ask ask) {
            .message = fmt::format("the session has {} operations under way, the most there may be", kOperationsMax)});
     return 0;
   }
-  const OperationId operation = ask(live->core, loop_.now());
+  const OperationId operation = start(live->core, loop_.now());
   live->pending.emplace(operation, std::move(ended));
   settle(*live);
   return operation;
-}
-
-OperationId LiveSessions::acquire(int64_t session, AcquireOptions options, Ended ended) {
-  return operate(session, std::move(ended),
-                 [&](SessionCore& core, Instant now) { return core.acquire(now, std::move(options)); });
-}
-
-OperationId LiveSessions::campaign(int64_t session, std::string name, std::string value, int32_t priority,
-                                   Ended ended) {
-  return operate(session, std::move(ended), [&](SessionCore& core, Instant now) {
-    return core.campaign(now, std::move(name), std::move(value), priority);
-  });
-}
-
-OperationId LiveSessions::join(int64_t session, const std::string& group, const std::string& member, std::string value,
-                               bool if_free, Ended ended) {
-  return operate(session, std::move(ended), [&](SessionCore& core, Instant now) {
-    return core.join(now, group, member, std::move(value), if_free);
-  });
 }
 
 void LiveSessions::cancel(int64_t session, OperationId operation) {
@@ -260,7 +209,7 @@ void LiveSessions::cancel(int64_t session, OperationId operation) {
 
 void LiveSessions::release(int64_t session, HeldState::Kind kind, const HeldClaim& claim, Ended ended) {
   if (Live* const live = find(session)) live->held.erase(claim.name);
-  operate(session, std::move(ended), [&](SessionCore& core, Instant now) {
+  const auto start = [&](SessionCore& core, Instant now) {
     switch (kind) {
       case HeldState::Kind::kLock:
         return core.release(now, claim.name, claim.token);
@@ -270,73 +219,25 @@ void LiveSessions::release(int64_t session, HeldState::Kind kind, const HeldClai
         return core.leave(now, claim.name, claim.token);
     }
     UNREACHABLE();
-  });
-}
-
-void LiveSessions::proclaim(int64_t session, const HeldClaim& claim, std::string value, Ended ended) {
-  operate(session, std::move(ended), [&](SessionCore& core, Instant now) {
-    return core.proclaim(now, claim.name, claim.token, std::move(value));
-  });
-}
-
-void LiveSessions::update_member(int64_t session, const std::string& name, std::string value, Ended ended) {
-  operate(session, std::move(ended),
-          [&](SessionCore& core, Instant now) { return core.update_member(now, name, std::move(value)); });
-}
-
-void LiveSessions::transfer(int64_t session, const HeldClaim& claim, int64_t to, Ended ended) {
-  operate(session, std::move(ended),
-          [&](SessionCore& core, Instant now) { return core.transfer(now, claim.name, claim.token, to); });
+  };
+  submit(session, start, std::move(ended));
 }
 
 void LiveSessions::follow(int64_t session, Told told) {
   if (Live* const live = find(session)) live->told = std::move(told);
 }
 
-void LiveSessions::serve(int64_t session, v1::Serve serve, Ended ended) {
-  operate(session, std::move(ended), [&](SessionCore& core, Instant now) { return core.serve(now, std::move(serve)); });
-}
-
-void LiveSessions::give_back(int64_t session, const std::string& pool, const std::string& item, int64_t token,
-                             Ended ended) {
-  operate(session, std::move(ended),
-          [&](SessionCore& core, Instant now) { return core.give_back(now, pool, item, token); });
-}
-
-void LiveSessions::ask_queue(int64_t session, v1::SessionRequest request, Ended ended) {
-  operate(session, std::move(ended),
-          [&](SessionCore& core, Instant now) { return core.ask_queue(now, std::move(request)); });
-}
-
-void LiveSessions::observe(int64_t session, std::weak_ptr<Observation::State> observation) {
+void LiveSessions::observe(int64_t session, const std::weak_ptr<Observation::State>& observation) {
   Live* const live = find(session);
-  const std::shared_ptr<Observation::State> by = observation.lock();
-  if (live == nullptr || !by) return;
-  Live::Observed& observed = live->observed[by->name()];
-  const bool asks = observed.by.empty() || (by->wants_candidates() && !observed.candidates);
-  observed.by.push_back(std::move(observation));
-  if (asks) {
-    observed.candidates = observed.candidates || by->wants_candidates();
-    // What comes of the asking is told only where it is new; candidates follow.
-    if (observed.last) by->tell(*observed.last);
-    live->core.observe(loop_.now(), by->name(), observed.candidates);
-    settle(*live);
-  } else if (observed.last) {
-    by->tell(*observed.last);
-  }
+  const std::shared_ptr<Observation::State> observer = observation.lock();
+  if (live == nullptr || !observer || !live->observers.add(observer)) return;
+  live->core.observe(loop_.now(), observer->name(), observer->wants_candidates());
+  settle(*live);
 }
 
 void LiveSessions::stop_observing(int64_t session, const std::string& name) {
   Live* const live = find(session);
-  if (live == nullptr) return;
-  const auto found = live->observed.find(name);
-  if (found == live->observed.end()) return;
-  std::erase_if(found->second.by, [](const std::weak_ptr<Observation::State>& each) {
-    const auto by = each.lock();
-    return !by || !by->is_live();
-  });
-  if (!found->second.by.empty()) return;
-  live->observed.erase(found);
+  if (live == nullptr || !live->observers.remove_ended(name)) return;
   live->core.stop_observing(loop_.now(), name);
   settle(*live);
 }
@@ -347,7 +248,7 @@ bool LiveSessions::hold(const std::shared_ptr<HeldState>& held) {
   for (const HeldClaim& claim : held->claims()) {
     if (!live->core.holds(claim.name, claim.token)) return false;
   }
-  for (const HeldClaim& claim : held->claims()) live->held[claim.name] = held;
+  live->held.add(held);
   return true;
 }
 
@@ -358,9 +259,7 @@ bool LiveSessions::holds(int64_t session, const HeldClaim& claim) {
 
 std::shared_ptr<HeldState> LiveSessions::held(int64_t session, const std::string& name) {
   Live* const live = find(session);
-  if (live == nullptr) return nullptr;
-  const auto found = live->held.find(name);
-  return found == live->held.end() ? nullptr : found->second.lock();
+  return live == nullptr ? nullptr : live->held.find(name);
 }
 
 // ---- What cores ask and tell ----
@@ -412,7 +311,7 @@ void LiveSessions::publish(Live& live) {
 void LiveSessions::hand_on(Live& live, std::vector<SessionEvent> events) {
   // Losses first: a session that is safe again may have lost some of what it held (session_view.h).
   for (const SessionEvent& event : events) {
-    if (const auto* const lost = std::get_if<ClaimLost>(&event)) on_lost(live, *lost);
+    if (const auto* const lost = std::get_if<ClaimLost>(&event)) live.held.on_lost(*lost);
   }
   for (SessionEvent& event : events) {
     if (live.told) live.told(event);
@@ -427,65 +326,17 @@ void LiveSessions::hand_on(Live& live, std::vector<SessionEvent> events) {
     } else if (const auto* const wanted = std::get_if<ReleaseWanted>(&event)) {
       if (live.on_release_wanted) live.on_release_wanted(wanted->name, wanted->token, wanted->note);
     } else if (const auto* const seen = std::get_if<LeaderSeen>(&event)) {
-      on_leader(live, *seen);
+      live.observers.on_leader(*seen);
     }
-  }
-}
-
-void LiveSessions::on_lost(Live& live, const ClaimLost& lost) {
-  const auto found = live.held.find(lost.name);
-  if (found == live.held.end()) return;
-  const std::shared_ptr<HeldState> held = found->second.lock();
-  const bool is_this = held && std::ranges::any_of(held->claims(), [&](const HeldClaim& claim) {
-                         return claim.name == lost.name && claim.token == lost.token;
-                       });
-  if (!is_this) return;
-  live.held.erase(found);
-  if (const std::optional<v1::Membership> member = membership_in(lost.name)) {
-    const std::string what = fmt::format("{} of {}", member->member(), member->group());
-    return lost.by == 0 ? held->lose(HeldState::Over::kLost, "DELETED", fmt::format("the key of {} is gone", what))
-                        : held->lose(HeldState::Over::kLost, "REPLACED",
-                                     fmt::format("session {:x} is {} now", static_cast<uint64_t>(lost.by), what));
-  }
-  const bool forced = lost.reason == v1::Lost::FORCED;
-  held->lose(HeldState::Over::kLost, forced ? "FORCED" : "DELETED",
-             fmt::format("the claim on {} was {}{}{}", lost.name, forced ? "ended by decision" : "deleted",
-                         lost.note.empty() ? "" : ": ", lost.note));
-}
-
-void LiveSessions::on_leader(Live& live, const LeaderSeen& seen) {
-  const auto found = live.observed.find(seen.name);
-  if (found == live.observed.end()) return;
-  Leader leader{.name = seen.name,
-                .token = seen.token,
-                .value = seen.value,
-                .lease = seen.lease,
-                .revision = seen.revision,
-                .skipped = seen.skipped};
-  if (seen.candidates) {
-    leader.waiting = seen.candidates->waiting();
-    for (const v1::Candidate& candidate : seen.candidates->best()) {
-      leader.candidates.push_back(
-          {.session = candidate.session(), .description = candidate.description(), .priority = candidate.priority()});
-    }
-  } else if (found->second.last) {
-    leader.waiting = found->second.last->waiting;
-    leader.candidates = found->second.last->candidates;
-  }
-  found->second.last = leader;
-  found->second.last->skipped = false;  // for who begins with it
-  for (const auto& each : found->second.by) {
-    const auto observer = each.lock();
-    if (observer && (seen.is_new || observer->wants_candidates())) observer->tell(leader);
   }
 }
 
 void LiveSessions::refuse_observers(Live& live, const std::string& name, const v1::Error& error) {
-  const auto observed = live.observed.extract(name);
-  if (observed.empty()) return;
+  const ElectionObservers::Observers observers = live.observers.extract(name);
+  if (observers.empty()) return;
   live.core.stop_observing(loop_.now(), name);
   settle(live);
-  for (const auto& each : observed.mapped().by) {
+  for (const auto& each : observers) {
     if (const auto observer = each.lock()) observer->refuse({ErrorKind::kRejected, error.reason(), error.message()});
   }
 }
@@ -507,13 +358,11 @@ void LiveSessions::on_state(Live& live, const StateChanged& changed) {
       }
       break;
     case SessionState::kJeopardy:
-      for (const auto& [name, each] : live.held) {
-        if (const auto held = each.lock()) held->on_jeopardy();
-      }
+      live.held.on_jeopardy();
       break;
     case SessionState::kExpired:
-      end_all(live, HeldState::Over::kLost, "SESSION_EXPIRED",
-              fmt::format("the session has ended{}{}", changed.reason.empty() ? "" : ": ", changed.reason));
+      live.held.end_all(HeldState::Over::kLost, "SESSION_EXPIRED",
+                        fmt::format("the session has ended{}{}", changed.reason.empty() ? "" : ": ", changed.reason));
       if (live.opened) {
         loop_.cancel(std::exchange(live.timer, 0));
         std::exchange(live.opened, nullptr)(std::unexpected(Error{
@@ -524,17 +373,10 @@ void LiveSessions::on_state(Live& live, const StateChanged& changed) {
       remove(live.id);
       break;
     case SessionState::kClosed:
-      end_all(live, HeldState::Over::kClosed, "SESSION_CLOSED", "the session was closed by its owner");
+      live.held.end_all(HeldState::Over::kClosed, "SESSION_CLOSED", "the session was closed by its owner");
       break;
   }
   if (live.on_state) live.on_state(public_state(changed.state), changed.reason);
-}
-
-void LiveSessions::end_all(Live& live, HeldState::Over how, const std::string& reason, const std::string& message) {
-  const auto all = std::exchange(live.held, {});
-  for (const auto& [name, each] : all) {
-    if (const auto held = each.lock()) held->lose(how, reason, message);
-  }
 }
 
 void LiveSessions::shut() {
@@ -545,7 +387,7 @@ void LiveSessions::shut() {
       live->view->state.store(State::kExpired, std::memory_order_release);
       live->view->changed.notify_all();
     }
-    end_all(*live, HeldState::Over::kLost, "CLIENT_CLOSED", "the client has ended");
+    live->held.end_all(HeldState::Over::kLost, "CLIENT_CLOSED", "the client has ended");
     if (live->told) live->told(StateChanged{.state = SessionState::kExpired, .reason = "the client has ended"});
     if (live->opened) live->opened(std::unexpected(client_closed()));
     if (live->closed) live->closed(false);

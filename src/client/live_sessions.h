@@ -10,6 +10,7 @@
 #include <unordered_map>
 #include <vector>
 
+#include "client/election_observers.h"
 #include "client/held_state.h"
 #include "client/link.h"
 #include "client/session_core.h"
@@ -17,35 +18,6 @@
 #include "conclave/session.h"
 
 namespace conclave::client {
-
-class Observation::State {
- public:
-  State(std::shared_ptr<Io> io, int64_t session, std::string name, std::function<void(const Leader&)> seen,
-        ObserveOptions options)
-      : io_(std::move(io)),
-        session_(session),
-        name_(std::move(name)),
-        seen_(std::move(seen)),
-        options_(std::move(options)) {}
-  [[nodiscard]] const std::string& name() const { return name_; }
-  [[nodiscard]] int64_t session() const { return session_; }
-  [[nodiscard]] Io& io() const { return *io_; }
-  [[nodiscard]] bool wants_candidates() const { return options_.candidates; }
-  // The client's thread. While it runs, end() waits.
-  void tell(const Leader& leader);
-  void refuse(const Error& error);
-  void end();
-  [[nodiscard]] bool is_live();
-
- private:
-  const std::shared_ptr<Io> io_;
-  const int64_t session_;
-  const std::string name_;
-  const std::function<void(const Leader&)> seen_;
-  const ObserveOptions options_;
-  std::recursive_mutex mutex_;
-  bool live_ = true;  // under the mutex
-};
 
 class LiveSessions final : public LinkEvents {
  public:
@@ -63,23 +35,16 @@ class LiveSessions final : public LinkEvents {
   // `closed`: whether a server said so, at the latest after `timeout`.
   void close(int64_t session, Duration timeout, std::move_only_function<void(bool confirmed)> closed);
 
-  // Operations; the session may be gone, or its own queue full: `ended` says so then, before it returns.
-  OperationId acquire(int64_t session, AcquireOptions options, Ended ended);
-  OperationId campaign(int64_t session, std::string name, std::string value, int32_t priority, Ended ended);
-  OperationId join(int64_t session, const std::string& group, const std::string& member, std::string value,
-                   bool if_free, Ended ended);
+  // Starts an operation by calling `start` with the session's core. If the session is gone or has too many pending
+  // operations, calls `ended` with the error at once and returns zero.
+  using StartOperation = std::move_only_function<OperationId(SessionCore& core, Instant now)>;
+  OperationId submit(int64_t session, StartOperation start, Ended ended);
   void cancel(int64_t session, OperationId operation);
   void release(int64_t session, HeldState::Kind kind, const HeldClaim& claim, Ended ended);
-  void proclaim(int64_t session, const HeldClaim& claim, std::string value, Ended ended);
-  void transfer(int64_t session, const HeldClaim& claim, int64_t to, Ended ended);
-  void update_member(int64_t session, const std::string& name, std::string value, Ended ended);
   // Of workers and consumers. `told` hears all that the session is told, from now on.
   using Told = std::function<void(const SessionEvent& event)>;
   void follow(int64_t session, Told told);
-  void serve(int64_t session, v1::Serve serve, Ended ended);
-  void give_back(int64_t session, const std::string& pool, const std::string& item, int64_t token, Ended ended);
-  void ask_queue(int64_t session, v1::SessionRequest request, Ended ended);
-  void observe(int64_t session, std::weak_ptr<Observation::State> observation);
+  void observe(int64_t session, const std::weak_ptr<Observation::State>& observation);
   void stop_observing(int64_t session, const std::string& name);
 
   // What was granted, from then on told of its loss. False: it is lost already.
@@ -103,17 +68,12 @@ class LiveSessions final : public LinkEvents {
   struct Live;
   [[nodiscard]] Live* find(int64_t session);
   [[nodiscard]] Live* find_known_as(int64_t id);
-  template <class Ask>
-  OperationId operate(int64_t session, Ended ended, Ask ask);
   // After each use of a core: what it asks is sent, what it tells is handed on, and when it is due is noted.
   void settle(Live& live);
   void send_requests(Live& live);
   void hand_on(Live& live, std::vector<SessionEvent> events);
-  void on_lost(Live& live, const ClaimLost& lost);
-  void on_leader(Live& live, const LeaderSeen& seen);
   void refuse_observers(Live& live, const std::string& name, const v1::Error& error);
   void on_state(Live& live, const StateChanged& changed);
-  void end_all(Live& live, HeldState::Over how, const std::string& reason, const std::string& message);
   void publish(Live& live);
   void finish_closing(Live& live, bool confirmed);
   void keep_closing(Live& live);

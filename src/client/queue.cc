@@ -54,13 +54,15 @@ std::expected<void, Error> Client::put_task(const std::string& queue, const std:
   enqueue.set_delay_ms(static_cast<uint64_t>(bounded(delay).count()));
   return io_->ask<void>(
       [id = session->handle_->id, request = std::move(request)](Io& io, Promise<void> promise) mutable {
-        io.sessions().ask_queue(id, std::move(request), [promise = std::move(promise)](OperationEnded&& ended) mutable {
-          if (ended.outcome == Outcome::kDone) {
-            promise.give({});
-          } else {
-            promise.give(std::unexpected(error_of(ended)));
-          }
-        });
+        io.sessions().submit(
+            id, [&](SessionCore& core, Instant now) { return core.ask_queue(now, std::move(request)); },
+            [promise = std::move(promise)](OperationEnded&& ended) mutable {
+              if (ended.outcome == Outcome::kDone) {
+                promise.give({});
+              } else {
+                promise.give(std::unexpected(error_of(ended)));
+              }
+            });
       });
 }
 

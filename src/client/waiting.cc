@@ -28,10 +28,10 @@ class Waiting : public std::enable_shared_from_this<Waiting> {
         granted_(std::move(granted)) {}
 
   // All that follows is on the client's thread. `ask` begins the operation; zero `timeout`: none is counted here.
-  template <class Ask>
-  void begin(Duration timeout, const std::stop_token& cancel, Ask ask) {
+  void begin(Duration timeout, const std::stop_token& cancel, LiveSessions::StartOperation start) {
     const auto self = shared_from_this();
-    operation_ = ask(io_->sessions(), [self](OperationEnded&& ended) { self->on_ended(std::move(ended)); });
+    operation_ = io_->sessions().submit(session_, std::move(start),
+                                        [self](OperationEnded&& ended) { self->on_ended(std::move(ended)); });
     if (!granted_) return;  // answered already
     if (timeout > Duration::zero()) {
       timer_ = io_->loop().call_at(io_->loop().now() + timeout, [self] {
@@ -97,17 +97,15 @@ void acquire(const SessionHandle& handle, std::vector<std::string> names, bool t
     const auto standing = reentrant ? io.sessions().held(session, names.front()) : nullptr;
     if (standing && standing->options().reentrant && standing->count_one_more()) return waiting->answer(standing);
     const std::stop_token cancel = options.cancel;
-    waiting->begin(Duration::zero(), cancel, [&](LiveSessions& sessions, LiveSessions::Ended ended) {
-      return sessions.acquire(session,
-                              {.names = std::move(names),
-                               .try_once = try_once,
-                               // A try has no time of its own: it is answered as soon as there is a server.
-                               .timeout = try_once ? io.request_timeout() : limit_of(options.timeout),
-                               .lock_delay = bounded(options.lock_delay),
-                               .note = std::move(options.note),
-                               .while_holding = options.while_holding,
-                               .at_once = options.at_once},
-                              std::move(ended));
+    waiting->begin(Duration::zero(), cancel, [&](SessionCore& core, Instant now) {
+      return core.acquire(now, {.names = std::move(names),
+                                .try_once = try_once,
+                                // A try has no time of its own: it is answered as soon as there is a server.
+                                .timeout = try_once ? io.request_timeout() : limit_of(options.timeout),
+                                .lock_delay = bounded(options.lock_delay),
+                                .note = std::move(options.note),
+                                .while_holding = options.while_holding,
+                                .at_once = options.at_once});
     });
   });
 }
@@ -120,12 +118,12 @@ void campaign(const SessionHandle& handle, std::string name, std::string value, 
                                                                     .release_timeout = options.release_timeout,
                                                                     .on_end = std::move(options.on_end)},
                                                  std::move(granted));
-  handle.io->post([waiting, session = handle.id, name = std::move(name), value = std::move(value),
-                   options = std::move(options)](Io&) mutable {
-    waiting->begin(limit_of(options.timeout), options.cancel, [&](LiveSessions& sessions, LiveSessions::Ended ended) {
-      return sessions.campaign(session, std::move(name), std::move(value), options.priority, std::move(ended));
-    });
-  });
+  handle.io->post(
+      [waiting, name = std::move(name), value = std::move(value), options = std::move(options)](Io&) mutable {
+        waiting->begin(limit_of(options.timeout), options.cancel, [&](SessionCore& core, Instant now) {
+          return core.campaign(now, std::move(name), std::move(value), options.priority);
+        });
+      });
 }
 
 void join(const SessionHandle& handle, std::string group, std::string member, std::string value, JoinOptions options,
@@ -135,10 +133,10 @@ void join(const SessionHandle& handle, std::string group, std::string member, st
                                                                     .stop_in_jeopardy = options.stop_in_jeopardy,
                                                                     .release_timeout = options.leave_timeout},
                                                  std::move(granted));
-  handle.io->post([waiting, session = handle.id, group = std::move(group), member = std::move(member),
-                   value = std::move(value), options = std::move(options)](Io&) mutable {
-    waiting->begin(limit_of(options.timeout), options.cancel, [&](LiveSessions& sessions, LiveSessions::Ended ended) {
-      return sessions.join(session, group, member, std::move(value), options.if_free, std::move(ended));
+  handle.io->post([waiting, group = std::move(group), member = std::move(member), value = std::move(value),
+                   options = std::move(options)](Io&) mutable {
+    waiting->begin(limit_of(options.timeout), options.cancel, [&](SessionCore& core, Instant now) {
+      return core.join(now, group, member, std::move(value), options.if_free);
     });
   });
 }

@@ -74,11 +74,9 @@ class Worker::State final : public WorkingSession {
     request.set_weight(options_.weight);
     request.set_if_free(if_free);
     const bool drains = request.capacity() == 0;
-    operate(
-        [request = std::move(request)](LiveSessions& sessions, int64_t id, Ended ended) mutable {
-          sessions.serve(id, std::move(request), std::move(ended));
-        },
-        [this, drains](const OperationEnded& ended) { on_served(ended, drains); });
+    operate([request = std::move(request)](SessionCore& core,
+                                           Instant now) mutable { return core.serve(now, std::move(request)); },
+            [this, drains](const OperationEnded& ended) { on_served(ended, drains); });
     if (if_free) tell(fmt::format("waiting to serve '{}' as {}", pool_, options_.name));
   }
 
@@ -149,13 +147,13 @@ class Worker::State final : public WorkingSession {
       book_.begin_return(item, token);
       changed_.notify_all();
     }
-    operate([pool = pool_, item, token](LiveSessions& sessions, int64_t id,
-                                        Ended ended) { sessions.give_back(id, pool, item, token, std::move(ended)); },
-            [this, item, token](const OperationEnded&) {
-              const std::lock_guard lock(mutex_);
-              book_.end_return(item, token);
-              changed_.notify_all();
-            });
+    operate(
+        [pool = pool_, item, token](SessionCore& core, Instant now) { return core.give_back(now, pool, item, token); },
+        [this, item, token](const OperationEnded&) {
+          const std::lock_guard lock(mutex_);
+          book_.end_return(item, token);
+          changed_.notify_all();
+        });
   }
 
   const std::string pool_;

@@ -137,18 +137,18 @@ void WorkingSession::on_event(const SessionEvent& event) {
   open_at_ = BootClock::now();
 }
 
-void WorkingSession::operate(
-    std::move_only_function<void(LiveSessions& sessions, int64_t session, Ended ended)> operation, Then then) {
+void WorkingSession::operate(LiveSessions::StartOperation operation, Then then) {
   if (!session_) return;
   io_->post([id = session_->handle_->id, weak = weak_from_this(), number = sessions_, operation = std::move(operation),
              then = std::move(then)](Io& io) mutable {
-    operation(io.sessions(), id, [weak, number, then = std::move(then)](OperationEnded&& ended) mutable {
-      const auto self = weak.lock();
-      if (!self) return;
-      self->do_next([by = self.get(), number, ended = std::move(ended), then = std::move(then)]() mutable {
-        if (number == by->sessions_) then(ended);
-      });
-    });
+    io.sessions().submit(
+        id, std::move(operation), [weak, number, then = std::move(then)](OperationEnded&& ended) mutable {
+          const auto self = weak.lock();
+          if (!self) return;
+          self->do_next([by = self.get(), number, ended = std::move(ended), then = std::move(then)]() mutable {
+            if (number == by->sessions_) then(ended);
+          });
+        });
   });
 }
 

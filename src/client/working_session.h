@@ -48,8 +48,6 @@ class WorkingSession : public std::enable_shared_from_this<WorkingSession> {
   [[nodiscard]] BootClock::time_point deadline() const;
 
  protected:
-  using Ended = LiveSessions::Ended;
-
   // ---- Any thread ----
   void do_next(std::move_only_function<void()> what);
   // With the mutex.
@@ -66,8 +64,7 @@ class WorkingSession : public std::enable_shared_from_this<WorkingSession> {
   [[nodiscard]] virtual BootClock::time_point run_timers() { return BootClock::time_point::max(); }
   // An operation of the session, on the client's thread; what came of it, here, if that session stands still.
   using Then = std::move_only_function<void(const OperationEnded& ended)>;
-  void operate(std::move_only_function<void(LiveSessions& sessions, int64_t session, Ended ended)> operation,
-               Then then);
+  void operate(LiveSessions::StartOperation operation, Then then);
   void ask_again_later();
   void do_not_ask_again() { ask_at_ = BootClock::time_point::max(); }
   [[nodiscard]] bool is_starting() const { return started_.has_value(); }

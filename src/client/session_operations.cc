@@ -1,0 +1,635 @@
+#include "client/session_operations.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/mark.h"
+
+namespace conclave::client {
+namespace {
+
+using std::chrono::milliseconds;
+
+// Sequences the servers remember: none is sent while the one this far before is unanswered.
+constexpr uint64_t kWindow = 64;
+// A cluster that has just begun learns in a moment what its servers know.
+constexpr Duration kLevelPatience = milliseconds(3000);
+// How long a caller waits for the answer to a cancel before it is told that the outcome is unknown.
+constexpr Duration kCancelPatience = milliseconds(2000);
+
+// What makes the session a member of a group: a worker is one of its pool's.
+bool joins(const v1::SessionRequest& request) {
+  return request.has_join() || request.has_serve();
+}
+// Ends a membership, or what came with one.
+bool gives_up_membership(const v1::SessionRequest& request) {
+  return request.has_leave() || request.has_stop_serving();
+}
+
+}  // namespace
+
+bool is_transient(std::string_view reason) {
+  return reason == "NO_QUORUM" || reason == "OVERLOADED" || reason == "NO_SPACE";
+}
+
+// ---- Starting and sending operations ----
+
+bool SessionOperations::is_free(const Operation& operation, OperationId self) const {
+  if (!operation.claims) return true;
+  for (const std::string& name : operation.names) {
+    const auto busy = busy_.find(name);
+    if (busy != busy_.end() && busy->second != self) return false;
+  }
+  // Who came first is first.
+  for (const OperationId id : blocked_) {
+    if (id == self) return true;
+    for (const std::string& name : operations_.at(id).names) {
+      if (std::find(operation.names.begin(), operation.names.end(), name) != operation.names.end()) return false;
+    }
+  }
+  return true;
+}
+
+OperationId SessionOperations::add(Instant now, Operation operation) {
+  const OperationId id = ++last_operation_;
+  Operation& added = operations_.emplace(id, std::move(operation)).first->second;
+  added.began = now;
+  if (session_.has_ended()) {
+    end(now, id, Outcome::kLost, "SESSION_EXPIRED", "the session has ended");
+    return id;
+  }
+  if (added.claims && !is_free(added, id)) {
+    if (added.request.acquire().try_()) {
+      end(now, id, Outcome::kRejected, "WOULD_BLOCK", "the session itself has the lock");
+      return id;
+    }
+    added.stage = Stage::kBlocked;
+    blocked_.push_back(id);
+    return id;
+  }
+  if (added.claims) {
+    for (const std::string& name : added.names) busy_[name] = id;
+  }
+  flush(now);
+  return id;
+}
+
+OperationId SessionOperations::submit(Instant now, v1::SessionRequest request, std::vector<std::string> names) {
+  return add(now, {.request = std::move(request), .names = std::move(names)});
+}
+
+OperationId SessionOperations::claim(Instant now, v1::SessionRequest request, std::vector<std::string> names,
+                                     Instant deadline) {
+  return add(now, {.request = std::move(request), .names = std::move(names), .claims = true, .deadline = deadline});
+}
+
+OperationId SessionOperations::serve(Instant now, v1::Serve serve) {
+  const std::string name = worker_name(serve.pool(), serve.worker());
+  v1::SessionRequest request;
+  *request.mutable_serve() = std::move(serve);
+  if (!held_.contains(name)) return join(now, std::move(request), name);
+  // So that a session that was replaced meanwhile does not take the name back.
+  request.mutable_serve()->set_update(true);
+  return submit(now, std::move(request), {name});
+}
+
+OperationId SessionOperations::join(Instant now, v1::SessionRequest request, const std::string& name) {
+  Operation operation{.request = std::move(request), .names = {name}};
+  // A name that is being left is waited for.
+  const auto busy = busy_.find(name);
+  const auto other = busy == busy_.end() ? operations_.end() : operations_.find(busy->second);
+  const bool is_wanted = other != operations_.end() && joins(other->second.request);
+  if (!session_.has_ended() && (held_.contains(name) || is_wanted)) {
+    const OperationId id = ++last_operation_;
+    operations_.emplace(id, std::move(operation));
+    end(now, id, Outcome::kRejected, "ALREADY_MEMBER", "the session is a member under that name, or wants to be");
+    return id;
+  }
+  operation.claims = true;
+  return add(now, std::move(operation));
+}
+
+void SessionOperations::cancel(Instant now, OperationId id) {
+  const auto found = operations_.find(id);
+  if (found == operations_.end() || !found->second.claims || found->second.cancel != 0) return;
+  begin_cancel(now, id, Outcome::kCancelled, "CANCELLED");
+}
+
+void SessionOperations::begin_cancel(Instant now, OperationId id, Outcome outcome, std::string reason) {
+  Operation& operation = operations_.at(id);
+  // Nobody was ever asked for it.
+  if (operation.stage == Stage::kBlocked || operation.request.sequence() == 0) {
+    end(now, id, outcome, std::move(reason));
+    return;
+  }
+  operation.cancelled_as = outcome;
+  operation.cancelled_reason = std::move(reason);
+  operation.patience = now + kCancelPatience;
+  Operation cancel;
+  cancel.request.mutable_cancel()->set_operation(operation.request.sequence());
+  if (joins(operation.request)) {
+    const std::optional<v1::Membership> membership = membership_in(operation.names.front());
+    cancel.request.mutable_cancel()->add_names(membership->group());
+    cancel.request.mutable_cancel()->set_member(membership->member());
+  } else {
+    for (const std::string& name : operation.names) cancel.request.mutable_cancel()->add_names(name);
+  }
+  cancel.names = operation.names;
+  cancel.target = id;
+  cancel.silent = true;
+  // It is not asked again: the cancel decides what became of it.
+  unanswered_.erase(operation.request.sequence());
+  operation.cancel = last_operation_ + 1;
+  (void)add(now, std::move(cancel));
+}
+
+OperationId SessionOperations::give_up(Instant now, const std::string& name, int64_t token,
+                                       v1::SessionRequest request) {
+  const auto held = held_.find(name);
+  if (held != held_.end() && held->second == token) held_.erase(held);
+  const OperationId id = submit(now, std::move(request), {name});
+  // The name is free for others here once this is answered.
+  if (operations_.contains(id) && busy_.contains(name) && !operations_.contains(busy_.at(name))) busy_[name] = id;
+  return id;
+}
+
+void SessionOperations::release_quietly(Instant now, const std::string& name, int64_t token) {
+  v1::SessionRequest request;
+  request.mutable_release()->set_name(name);
+  request.mutable_release()->set_token(token);
+  busy_.emplace(name, 0);
+  const OperationId id = give_up(now, name, token, std::move(request));
+  const auto found = operations_.find(id);
+  if (found != operations_.end()) found->second.silent = true;
+}
+
+OperationId SessionOperations::transfer(Instant now, const std::string& name, int64_t token, int64_t to) {
+  const bool held = holds(name, token);
+  v1::SessionRequest request;
+  request.mutable_transfer()->set_name(name);
+  request.mutable_transfer()->set_token(token);
+  request.mutable_transfer()->set_to(to);
+  const OperationId id = give_up(now, name, token, std::move(request));
+  const auto found = operations_.find(id);
+  if (found != operations_.end() && held) found->second.given_up = token;
+  return id;
+}
+
+// All that may be sent now, what is asked again first: its sequences are the lowest.
+void SessionOperations::flush(Instant now) {
+  if (!session_.attached || session_.has_ended()) return;
+  for (const auto& [sequence, id] : by_sequence_) {
+    const auto found = operations_.find(id);
+    if (found == operations_.end() || found->second.stage != Stage::kToSend || found->second.again_at > now) continue;
+    if (found->second.cancel != 0) continue;
+    send(found->second);
+  }
+  for (auto& [id, operation] : operations_) {
+    if (operation.stage != Stage::kToSend || operation.request.sequence() != 0 || operation.again_at > now) continue;
+    if (!unanswered_.empty() && *unanswered_.begin() + kWindow <= last_sequence_ + 1) {
+      REACHED(client_window_full);
+      return;
+    }
+    operation.request.set_sequence(++last_sequence_);
+    by_sequence_[last_sequence_] = id;
+    unanswered_.insert(last_sequence_);
+    send(operation);
+  }
+}
+
+void SessionOperations::send(Operation& operation) {
+  // It may have been begun before the session was opened, and so had its number.
+  operation.request.set_session(session_.id);
+  operation.request.set_again(operation.in_doubt);
+  operation.in_doubt = true;
+  operation.stage = Stage::kAsked;
+  outbox_.requests.push_back(operation.request);
+}
+
+// ---- Reconnecting ----
+
+void SessionOperations::on_disconnected() {
+  for (auto& [id, operation] : operations_) {
+    if (operation.stage != Stage::kAsked) continue;
+    operation.stage = Stage::kToSend;
+    operation.again_at = Instant::min();
+  }
+}
+
+void SessionOperations::list_memberships(v1::AttachSession& attach) {
+  asked_members_.clear();
+  for (const auto& [name, token] : held_) {
+    const std::optional<v1::Membership> membership = membership_in(name);
+    if (!membership) continue;
+    *attach.add_members() = *membership;
+    asked_members_.insert(name);
+  }
+}
+
+// What is listed is so, by proof, at a place that includes all this client was told.
+void SessionOperations::reconcile(Instant now, const v1::SessionAttached& attached) {
+  std::map<std::string, const v1::Claim*> listed;
+  for (const v1::Claim& claim : attached.claims()) listed[claim.name()] = &claim;
+  // Memberships stand by the session's lease. A server that knows no groups cannot say that one does not.
+  std::set<std::string> memberships;
+  for (const v1::Membership& member : attached.members()) {
+    memberships.insert(member_name(member.group(), member.member()));
+  }
+  std::vector<HeldClaim> lost;
+  for (const auto& [name, token] : held_) {
+    if (membership_in(name)) {
+      const bool is_judged = attached.knows_members() && asked_members_.contains(name);
+      if (is_judged && !memberships.contains(name)) lost.push_back({.name = name, .token = token});
+      continue;
+    }
+    const auto claim = listed.find(name);
+    if (claim == listed.end() || claim->second->token() != token) lost.push_back({.name = name, .token = token});
+  }
+  for (const HeldClaim& claim : lost) {
+    REACHED(client_claim_lost_while_away);
+    held_.erase(claim.name);
+    outbox_.events.emplace_back(ClaimLost{.name = claim.name, .token = claim.token});
+    free_names(now, {claim.name}, 0);
+  }
+  for (auto& [id, operation] : operations_) {
+    if (operation.given_up == 0) continue;
+    const auto claim = listed.find(operation.names[0]);
+    if (claim != listed.end() && claim->second->token() == operation.given_up) continue;
+    // The server that attached it may have said why, before this.
+    if (!operation.lost) operation.lost = ClaimLost{.name = operation.names[0], .token = operation.given_up};
+  }
+  std::vector<OperationId> in_line;
+  for (const auto& [id, operation] : operations_) {
+    if (operation.stage == Stage::kInLine) in_line.push_back(id);
+  }
+  for (const OperationId id : in_line) {
+    Operation& operation = operations_.at(id);
+    if (joins(operation.request)) {
+      if (operation.cancel == 0) ask_anew(operation);
+      continue;
+    }
+    bool stands = true;
+    for (const std::string& name : operation.names) {
+      const auto claim = listed.find(name);
+      if (claim == listed.end()) {
+        stands = false;
+      } else if (claim->second->granted()) {
+        operation.granted[name] = claim->second->token();
+      }
+    }
+    if (operation.cancel != 0) continue;
+    if (stands) {
+      check_granted(now, id);
+    } else {
+      REACHED(client_wait_lost_while_away);
+      lose_operation(now, id);
+    }
+  }
+  // What nobody here knows of: left of something that was given up as unknown.
+  for (const auto& [name, claim] : listed) {
+    if (claim->token() != 0 && !busy_.contains(name)) {
+      REACHED(client_orphan_released);
+      release_quietly(now, name, claim->token());
+    }
+  }
+}
+
+// ---- Responses ----
+
+void SessionOperations::on_response(Instant now, const v1::SessionResponse& response) {
+  using What = v1::SessionResponse::WhatCase;
+  switch (response.what_case()) {
+    case What::kClaimed:
+      on_claimed(now, response.sequence(), response.claimed());
+      return;
+    case What::kJoined:
+      on_joined(now, response.sequence(), response.joined());
+      return;
+    case What::kReplaced:
+      on_replaced(now, response.replaced());
+      return;
+    case What::kCancelled:
+      on_cancelled(now, response.sequence());
+      return;
+    case What::kReleased:
+      on_done(now, response.sequence(), response.released().held());
+      return;
+    case What::kGranted:
+      on_granted(now, response.granted().name(), response.granted().token());
+      return;
+    case What::kLost:
+      on_lost(now, response.lost());
+      return;
+    case What::kReleaseRequested: {
+      const v1::ReleaseRequested& wanted = response.release_requested();
+      if (!holds(wanted.name(), wanted.token())) return;
+      outbox_.events.emplace_back(ReleaseWanted{.name = wanted.name(), .token = wanted.token(), .note = wanted.note()});
+      return;
+    }
+    default:
+      // Any other answer to an operation says that it was done; what is pushed and not known here is of a newer server.
+      if (response.sequence() != 0) on_done(now, response.sequence(), true);
+      return;
+  }
+}
+
+bool SessionOperations::on_error(Instant now, uint64_t sequence, const v1::Error& error) {
+  const std::string& reason = error.reason();
+  const OperationId id = asked_as(sequence);
+  if (id == 0) return false;
+  Operation& operation = operations_.at(id);
+  // Of one that is being taken back only the answer to that counts.
+  if (operation.cancel != 0) return false;
+  if (is_transient(reason)) {
+    // Known not done of this asking; an earlier one may be under way.
+    operation.in_doubt = operation.request.again();
+    operation.stage = Stage::kToSend;
+    operation.again_at = now + kSessionRetryDelay;
+    return false;
+  }
+  if (reason == "NOT_YET" && !operation.claims && now < operation.began + kLevelPatience) {
+    // The refusal is final, so it is asked as another one.
+    ask_anew(operation);
+    operation.in_doubt = false;
+    operation.again_at = now + kSessionRetryDelay;
+    return false;
+  }
+  if (reason == "UNKNOWN_OUTCOME" || reason == "NOT_ATTACHED") {
+    REACHED(client_operation_unknown);
+    operation.stage = Stage::kToSend;
+    operation.again_at = Instant::min();
+    return true;
+  }
+  if (reason == "NOT_MEMBER" && gives_up_membership(operation.request)) {
+    on_done(now, sequence, false);
+  } else if (reason == "NOT_MEMBER" && operation.stage == Stage::kInLine) {
+    // It waited for so long that its sequence is one of those that count as done.
+    REACHED(client_join_anew);
+    ask_anew(operation);
+    flush(now);
+  } else if (reason == "CLAIM_LOST") {
+    end(now, id, Outcome::kLost, reason, error.message());
+  } else if (operation.target != 0) {
+    // A cancel cannot be refused for what it is; if it is, the session's end takes all back.
+    end(now, id, Outcome::kUnknown, reason, error.message());
+  } else {
+    end(now, id, Outcome::kRejected, reason, error.message());
+  }
+  return false;
+}
+
+void SessionOperations::on_claimed(Instant now, uint64_t sequence, const v1::Claimed& claimed) {
+  const OperationId id = asked_as(sequence);
+  if (id == 0) return;
+  Operation& operation = operations_.at(id);
+  if (!operation.claims || operation.cancel != 0) return;
+  operation.in_doubt = false;
+  unanswered_.erase(sequence);
+  operation.stage = Stage::kInLine;
+  bool lost = false;
+  for (const v1::ClaimState& state : claimed.claims()) {
+    if (state.granted()) operation.granted[state.name()] = state.token();
+    lost = lost || (state.token() == 0 && operation.request.has_acquire());
+  }
+  if (lost) {
+    lose_operation(now, id);
+  } else {
+    check_granted(now, id);
+  }
+  flush(now);
+}
+
+void SessionOperations::on_joined(Instant now, uint64_t sequence, const v1::Joined& joined) {
+  const OperationId id = asked_as(sequence);
+  if (id == 0) return;
+  Operation& operation = operations_.at(id);
+  if (!operation.claims) return on_done(now, sequence, true);
+  if (operation.cancel != 0) return;
+  operation.in_doubt = false;
+  unanswered_.erase(sequence);
+  operation.stage = Stage::kInLine;
+  if (!joined.waits()) {
+    operation.granted[operation.names[0]] = joined.revision();
+    check_granted(now, id);
+  }
+  flush(now);
+}
+
+// Nothing of it stands, and its sequence is not to be used again: of a join that waited for long, or of what was
+// refused.
+void SessionOperations::ask_anew(Operation& operation) {
+  by_sequence_.erase(operation.request.sequence());
+  unanswered_.erase(operation.request.sequence());
+  operation.request.clear_sequence();
+  operation.stage = Stage::kToSend;
+}
+
+void SessionOperations::on_replaced(Instant now, const v1::Replaced& replaced) {
+  const std::string name = member_name(replaced.group(), replaced.member());
+  const auto held = held_.find(name);
+  if (held == held_.end()) return;
+  const int64_t token = held->second;
+  held_.erase(held);
+  outbox_.events.emplace_back(ClaimLost{.name = name, .token = token, .by = replaced.by()});
+  free_names(now, {name}, 0);
+}
+
+void SessionOperations::check_granted(Instant now, OperationId id) {
+  Operation& operation = operations_.at(id);
+  if (operation.granted.size() < operation.names.size()) return;
+  for (const auto& [name, token] : operation.granted) held_[name] = token;
+  end(now, id, Outcome::kDone);
+}
+
+// Some of what it had in line is gone: what is left is given up.
+void SessionOperations::lose_operation(Instant now, OperationId id) {
+  Operation& operation = operations_.at(id);
+  operation.granted.clear();
+  if (operation.names.size() > 1) {
+    begin_cancel(now, id, Outcome::kLost, "CLAIM_LOST");
+  } else {
+    end(now, id, Outcome::kLost, "CLAIM_LOST", "what it had in line is gone");
+  }
+}
+
+void SessionOperations::on_granted(Instant now, const std::string& name, int64_t token) {
+  const auto busy = busy_.find(name);
+  if (busy == busy_.end()) return;
+  const auto found = operations_.find(busy->second);
+  if (found == operations_.end() || found->second.stage != Stage::kInLine || found->second.cancel != 0) return;
+  found->second.granted[name] = token;
+  check_granted(now, found->first);
+}
+
+void SessionOperations::on_lost(Instant now, const v1::Lost& lost) {
+  const auto held = held_.find(lost.name());
+  if (held != held_.end() && held->second == lost.token()) {
+    held_.erase(held);
+    outbox_.events.emplace_back(
+        ClaimLost{.name = lost.name(), .token = lost.token(), .reason = lost.reason(), .note = lost.note()});
+    free_names(now, {lost.name()}, 0);
+    return;
+  }
+  const auto busy = busy_.find(lost.name());
+  if (busy == busy_.end()) return;
+  const auto found = operations_.find(busy->second);
+  // A candidacy has no token.
+  if (found != operations_.end() && lost.token() != 0 && found->second.given_up == lost.token()) {
+    found->second.lost =
+        ClaimLost{.name = lost.name(), .token = lost.token(), .reason = lost.reason(), .note = lost.note()};
+    return;
+  }
+  if (found == operations_.end() || found->second.stage != Stage::kInLine || found->second.cancel != 0) return;
+  lose_operation(now, found->first);
+}
+
+void SessionOperations::on_cancelled(Instant now, uint64_t sequence) {
+  const OperationId id = asked_as(sequence);
+  if (id == 0 || operations_.at(id).target == 0) return;
+  const OperationId target = operations_.at(id).target;
+  end(now, id, Outcome::kDone);
+  const auto found = operations_.find(target);
+  if (found == operations_.end()) return;
+  end(now, target, found->second.cancelled_as, found->second.cancelled_reason);
+}
+
+void SessionOperations::on_done(Instant now, uint64_t sequence, bool was_held) {
+  const OperationId id = asked_as(sequence);
+  if (id == 0 || operations_.at(id).claims || operations_.at(id).target != 0) return;
+  end(now, id, Outcome::kDone, {}, {}, was_held);
+}
+
+void SessionOperations::end(Instant now, OperationId id, Outcome outcome, std::string reason, std::string message,
+                            bool was_held) {
+  const auto found = operations_.find(id);
+  Operation operation = std::move(found->second);
+  operations_.erase(found);
+  if (operation.stage == Stage::kBlocked) std::erase(blocked_, id);
+  if (operation.request.sequence() != 0) {
+    unanswered_.erase(operation.request.sequence());
+    by_sequence_.erase(operation.request.sequence());
+  }
+  OperationEnded ended{.operation = id,
+                       .outcome = outcome,
+                       .reason = std::move(reason),
+                       .message = std::move(message),
+                       .was_held = was_held};
+  if (operation.claims && outcome == Outcome::kDone) {
+    for (const std::string& name : operation.names) {
+      ended.claims.push_back({.name = name, .token = operation.granted.at(name)});
+    }
+  }
+  tell_end(operation, std::move(ended));
+  if (session_.has_ended()) return;
+  // What was granted stays its session's until it is given up; and what was to be given up, where that was refused.
+  bool keeps = operation.claims && outcome == Outcome::kDone;
+  if (operation.given_up != 0 && outcome != Outcome::kDone) {
+    if (operation.lost) {
+      outbox_.events.emplace_back(*operation.lost);
+    } else {
+      keeps = true;
+      held_[operation.names[0]] = operation.given_up;
+      busy_[operation.names[0]] = 0;
+    }
+  }
+  if (!keeps) free_names(now, operation.names, id);
+  flush(now);
+}
+
+void SessionOperations::tell_end(Operation& operation, OperationEnded ended) {
+  if (operation.silent) return;
+  operation.silent = true;
+  outbox_.events.emplace_back(std::move(ended));
+}
+
+void SessionOperations::free_names(Instant now, const std::vector<std::string>& names, OperationId of) {
+  for (const std::string& name : names) {
+    const auto busy = busy_.find(name);
+    if (busy == busy_.end()) continue;
+    // Another operation may be giving it up, or have it meanwhile.
+    if (of != 0 ? busy->second == of : !operations_.contains(busy->second)) busy_.erase(busy);
+  }
+  unblock(now);
+}
+
+void SessionOperations::unblock(Instant now) {
+  for (size_t i = 0; i < blocked_.size();) {
+    const OperationId id = blocked_[i];
+    Operation& operation = operations_.at(id);
+    if (!is_free(operation, id)) {
+      ++i;
+      continue;
+    }
+    blocked_.erase(blocked_.begin() + static_cast<std::ptrdiff_t>(i));
+    operation.stage = Stage::kToSend;
+    for (const std::string& name : operation.names) busy_[name] = id;
+  }
+  flush(now);
+}
+
+void SessionOperations::end_all(const std::string& why, bool confirmed) {
+  held_.clear();
+  busy_.clear();
+  blocked_.clear();
+  by_sequence_.clear();
+  unanswered_.clear();
+  for (auto& [id, operation] : std::exchange(operations_, {})) {
+    OperationEnded ended{.operation = id, .reason = why};
+    if (operation.request.has_release() || operation.request.has_resign() || operation.request.has_give_back() ||
+        gives_up_membership(operation.request)) {
+      // It is over either way; by which of the two, nobody may be able to tell.
+      ended.outcome = operation.in_doubt ? Outcome::kUnknown : Outcome::kLost;
+    } else if (operation.request.sequence() == 0) {
+      ended.outcome = Outcome::kNotApplied;
+    } else if (!operation.claims && operation.in_doubt) {
+      ended.outcome = Outcome::kUnknown;
+    } else if (operation.claims && operation.cancel != 0) {
+      // Where no server said so, what is under way may be done yet, for as long as the session stands.
+      ended.outcome = confirmed ? operation.cancelled_as : Outcome::kUnknown;
+      ended.reason = operation.cancelled_reason;
+    } else {
+      ended.outcome = Outcome::kLost;
+    }
+    tell_end(operation, std::move(ended));
+  }
+}
+
+// ---- Timeouts ----
+
+void SessionOperations::tick(Instant now) {
+  std::vector<OperationId> late;
+  for (const auto& [id, operation] : operations_) {
+    if (operation.claims && operation.cancel == 0 && operation.deadline <= now) late.push_back(id);
+  }
+  for (const OperationId id : late) {
+    REACHED(client_acquire_timed_out);
+    begin_cancel(now, id, Outcome::kNotApplied, "TIMED_OUT");
+  }
+  for (auto& [id, operation] : operations_) {
+    if (operation.cancel == 0 || operation.patience > now || operation.silent) continue;
+    REACHED(client_cancel_unanswered);
+    operation.patience = kNever;
+    tell_end(operation, {.operation = id,
+                         .outcome = Outcome::kUnknown,
+                         .reason = operation.cancelled_reason,
+                         .message = "no server answered; it is taken back as soon as one does, or the session ends"});
+  }
+  flush(now);
+}
+
+Instant SessionOperations::next_deadline() const {
+  Instant next = kNever;
+  for (const auto& [id, operation] : operations_) {
+    if (operation.cancel == 0) {
+      next = std::min(next, operation.deadline);
+    } else if (!operation.silent) {
+      next = std::min(next, operation.patience);
+    }
+    if (operation.stage == Stage::kToSend && session_.attached && operation.again_at != Instant::min()) {
+      next = std::min(next, operation.again_at);
+    }
+  }
+  return next;
+}
+
+}  // namespace conclave::client

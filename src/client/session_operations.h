@@ -1,0 +1,125 @@
+// SessionOperations tracks one session's pending operations and the claims that they were granted. It numbers the
+// requests, resends them after a reconnect, serializes operations on the same name, and reports each outcome once.
+#pragma once
+
+#include <cstdint>
+#include <deque>
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "client/session_outbox.h"
+
+namespace conclave::client {
+
+inline constexpr Duration kSessionRetryDelay = std::chrono::milliseconds(200);
+
+// Returns whether an error with this reason means that the request had no effect and may succeed later.
+[[nodiscard]] bool is_transient(std::string_view reason);
+
+class SessionOperations {
+ public:
+  SessionOperations(const SessionStatus& session, SessionOutbox& outbox) : session_(session), outbox_(outbox) {}
+
+  // Starts an operation that neither acquires nor releases a claim.
+  OperationId submit(Instant now, v1::SessionRequest request, std::vector<std::string> names = {});
+  // Starts an acquire or a campaign, which is cancelled at `deadline`.
+  OperationId claim(Instant now, v1::SessionRequest request, std::vector<std::string> names, Instant deadline);
+  OperationId join(Instant now, v1::SessionRequest request, const std::string& name);
+  OperationId serve(Instant now, v1::Serve serve);
+  void cancel(Instant now, OperationId id);
+  OperationId give_up(Instant now, const std::string& name, int64_t token, v1::SessionRequest request);
+  OperationId transfer(Instant now, const std::string& name, int64_t token, int64_t to);
+  [[nodiscard]] bool holds(const std::string& name, int64_t token) const {
+    const auto held = held_.find(name);
+    return held != held_.end() && held->second == token && !session_.has_ended();
+  }
+
+  // Adds the session's group memberships to an attach request, so that the server verifies them.
+  void list_memberships(v1::AttachSession& attach);
+  // Brings the claims and the waiting operations in line with the server's response to an attach request.
+  void reconcile(Instant now, const v1::SessionAttached& attached);
+  void on_disconnected();
+  void on_response(Instant now, const v1::SessionResponse& response);
+  // Returns true if the session must attach again before the operation is retried.
+  [[nodiscard]] bool on_error(Instant now, uint64_t sequence, const v1::Error& error);
+  // Ends all operations because the session has ended. `confirmed` means that a server has applied the expiry.
+  void end_all(const std::string& why, bool confirmed);
+
+  void flush(Instant now);
+  void tick(Instant now);
+  [[nodiscard]] Instant next_deadline() const;
+
+ private:
+  enum class Stage : uint8_t {
+    kBlocked,  // another operation here has one of its names
+    kToSend,   // has its turn with the next chance
+    kAsked,    // sent on this stream
+    kInLine,   // stands in line for some of its names
+  };
+  struct Operation {
+    v1::SessionRequest request;
+    Stage stage = Stage::kToSend;
+    bool in_doubt = false;  // sent once, and not answered by what is proof
+    std::vector<std::string> names;
+    std::map<std::string, int64_t> granted;
+    bool claims = false;  // acquire, campaign or join
+    Instant began{};
+    Instant deadline = kNever;
+    Instant again_at = Instant::min();
+    // Being taken back: by which operation, what its caller is told then, and at the latest when.
+    OperationId cancel = 0;
+    Outcome cancelled_as = Outcome::kCancelled;
+    std::string cancelled_reason;
+    Instant patience = kNever;
+    // Of a cancel: whom.
+    OperationId target = 0;
+    bool silent = false;  // nobody is told its end
+    // Of a transfer: what it gives up, and has again if it is refused; unless that was lost meanwhile.
+    int64_t given_up = 0;
+    std::optional<ClaimLost> lost;
+  };
+
+  OperationId add(Instant now, Operation operation);
+  [[nodiscard]] bool is_free(const Operation& operation, OperationId self) const;
+  void free_names(Instant now, const std::vector<std::string>& names, OperationId of);
+  void unblock(Instant now);
+  void send(Operation& operation);
+  void end(Instant now, OperationId id, Outcome outcome, std::string reason = {}, std::string message = {},
+           bool was_held = false);
+  void tell_end(Operation& operation, OperationEnded ended);
+  void begin_cancel(Instant now, OperationId id, Outcome outcome, std::string reason);
+  void release_quietly(Instant now, const std::string& name, int64_t token);
+
+  void on_claimed(Instant now, uint64_t sequence, const v1::Claimed& claimed);
+  void on_joined(Instant now, uint64_t sequence, const v1::Joined& joined);
+  void on_replaced(Instant now, const v1::Replaced& replaced);
+  void ask_anew(Operation& operation);
+  void on_granted(Instant now, const std::string& name, int64_t token);
+  void on_lost(Instant now, const v1::Lost& lost);
+  void on_cancelled(Instant now, uint64_t sequence);
+  void on_done(Instant now, uint64_t sequence, bool was_held);
+  void check_granted(Instant now, OperationId id);
+  void lose_operation(Instant now, OperationId id);
+  [[nodiscard]] OperationId asked_as(uint64_t sequence) const {
+    const auto found = by_sequence_.find(sequence);
+    return found == by_sequence_.end() ? 0 : found->second;
+  }
+
+  const SessionStatus& session_;
+  SessionOutbox& outbox_;
+  std::map<OperationId, Operation> operations_;
+  OperationId last_operation_ = 0;
+  uint64_t last_sequence_ = 0;
+  std::map<uint64_t, OperationId> by_sequence_;
+  std::set<uint64_t> unanswered_;            // sequences sent first, and not answered
+  std::map<std::string, int64_t> held_;      // by name: granted, not given up
+  std::map<std::string, OperationId> busy_;  // names that an operation has: until it is over, and what it got given up
+  std::deque<OperationId> blocked_;
+  std::set<std::string> asked_members_;  // by the newest attachment: what it joined since is not told there
+};
+
+}  // namespace conclave::client
