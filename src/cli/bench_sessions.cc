@@ -10,6 +10,7 @@
 
 #include "base/random.h"
 #include "cli/bench.h"
+#include "conclave/reasons.h"
 #include "conclave/v1/session.pb.h"
 
 namespace conclave::cli {
@@ -134,7 +135,7 @@ class SessionLockLoad final : public BenchLoad {
     world_.meter().failed({.code = response.error().code(), .message = response.error().message()});
     const std::string& reason = response.error().reason();
     if (response.sequence() != client.request.sequence()) return;
-    if (reason != "NO_QUORUM" && reason != "OVERLOADED") return;
+    if (reason != client::reason::kNoQuorum && reason != client::reason::kOverloaded) return;
     world_.loop().call_at(world_.now() + kPauseAfterRefusal, [this, &client] { send(client); });
   }
 

@@ -7,6 +7,7 @@
 #include <fmt/format.h>
 
 #include "cli/json.h"
+#include "conclave/reasons.h"
 
 namespace conclave::cli {
 namespace {
@@ -59,7 +60,7 @@ std::string cause_in(const std::optional<v1::StatusResponse>& view) {
 Failure access_failure(std::string_view reason, std::string message) {
   return {
       kPermission, std::move(message),
-      reason == client::kUnauthenticatedReason
+      reason == client::reason::kUnauthenticated
           ? "Access control is enabled: give --user NAME (or CONCLAVE_USER) and that user's password."
           : "`conclave user get USER` shows a user's roles, and `conclave auth why USER ACTION KEY` what they allow."};
 }

@@ -194,12 +194,12 @@ class Joined {
     const std::string reason = why ? "" : why.error().reason;
     narrate(fmt::format("'{}' is no member any more{}{}", arguments_.member, why ? "" : ": ",
                         why ? "" : why.error().message));
-    if (reason == "DELETED") {
+    if (reason == client::reason::kDeleted) {
       narrate("somebody took it out: it stays out until it is started again");
       is_out_ = true;
     }
     membership_.reset();
-    if (reason != "REPLACED" && reason != "DELETED") session_.reset();
+    if (reason != client::reason::kReplaced && reason != client::reason::kDeleted) session_.reset();
     // From now on it does not take the name from another session.
     if_free_ = true;
   }
@@ -207,7 +207,7 @@ class Joined {
   std::optional<int> join() {
     if (!session_ && !open_session()) {
       if (refusal_) return give_up(*refusal_);
-      if (child_ || boot_now() < reach_until_) return {};
+      if (child_ || waits_for_alarm_ || boot_now() < reach_until_) return {};
       return report({kUnavailable, failure_, ""});
     }
     if (!asked_) {
@@ -228,12 +228,15 @@ class Joined {
     lock.unlock();
     asked_.reset();
     if (answer) {
+      was_member_ = true;
+      waits_for_alarm_ = false;
       membership_.emplace(std::move(*answer));
       on_end_.emplace(membership_->stop_token(), [this] { wakeups_.notify(); });
       if (!child_) fmt::print("{} is a member of {}\n", visible(arguments_.member), visible(arguments_.group));
       std::fflush(stdout);
       return {};
     }
+    if (wait_out_alarm(answer.error())) return {};
     if (answer.error().kind == ErrorKind::kRejected) return give_up(answer.error());
     if (answer.error().kind == ErrorKind::kLost) session_.reset();
     return {};
@@ -247,6 +250,13 @@ class Joined {
     return {};
   }
 
+  // A member that is already running keeps retrying during a CORRUPT alarm. Returns whether that applies to `error`.
+  bool wait_out_alarm(const client::Error& error) {
+    if (error.reason != client::reason::kCorrupt || (!child_ && !was_member_)) return false;
+    if (!std::exchange(waits_for_alarm_, true)) narrate(fmt::format("waiting for the cluster: {}", error.message));
+    return true;
+  }
+
   bool open_session() {
     // For people who look at sessions, as far as it fits.
     const std::string machine = fmt::format("{} pid {}", server::machine_name(), ::getpid());
@@ -258,7 +268,8 @@ class Joined {
       is_told_ = false;
       return true;
     }
-    if (client::is_access_refusal(opened.error().reason)) {
+    if (wait_out_alarm(opened.error())) return false;
+    if (client::is_access_refusal(opened.error().reason) || opened.error().reason == client::reason::kCorrupt) {
       refusal_ = opened.error();
       return false;
     }
@@ -288,6 +299,8 @@ class Joined {
   std::optional<Child> child_;
   std::optional<client::Session> session_;
   std::shared_ptr<Asked> asked_;
+  bool was_member_ = false;
+  bool waits_for_alarm_ = false;
   std::stop_source cancel_;
   std::optional<client::Membership> membership_;
   std::optional<std::stop_callback<std::function<void()>>> on_end_;
@@ -420,7 +433,7 @@ int run_wait(const Arguments& arguments) {
       print_view(*view, arguments.json);
       return static_cast<int>(kOk);
     }
-    if (view.error().reason != "TIMED_OUT") return report_of(view.error());
+    if (view.error().reason != client::reason::kTimedOut) return report_of(view.error());
     const auto there = client.view_group(arguments.group);
     return report({kNotAcquired,
                    fmt::format("'{}' has {} members, not {}", arguments.group,

@@ -240,7 +240,7 @@ std::expected<client::Hold, client::Error> Lock::ask(std::optional<Failure>& end
   }
   std::expected<client::Hold, client::Error> answer = std::move(*asked->answer);
   // A short wait may be over before a server has looked at the lock: that somebody holds it is not guessed.
-  const bool is_over = !ended && !answer && answer.error().reason == "TIMED_OUT" && now() >= limit_;
+  const bool is_over = !ended && !answer && answer.error().reason == client::reason::kTimedOut && now() >= limit_;
   return is_over ? session_->try_lock(arguments_.name, try_options) : std::move(answer);
 }
 
@@ -257,13 +257,14 @@ std::expected<client::Hold, Failure> Lock::acquire() {
       return std::move(*answer);
     }
     const client::Error& error = answer.error();
-    if (error.reason == "WOULD_BLOCK" || (error.reason == "TIMED_OUT" && now() >= limit_)) {
+    if (error.reason == client::reason::kWouldBlock || (error.reason == client::reason::kTimedOut && now() >= limit_)) {
       return std::unexpected(Failure{static_cast<ExitCode>(arguments_.not_acquired_code),
                                      fmt::format("'{}' is held by somebody else{}", arguments_.name, holder()), ""});
     }
     if (client::is_access_refusal(error.reason)) return std::unexpected(access_failure(error.reason, error.message));
     if (error.kind == ErrorKind::kRejected) {
-      return std::unexpected(Failure{error.reason == "INVALID_NAME" ? kUsage : kFalse, error.message, ""});
+      return std::unexpected(
+          Failure{error.reason == client::reason::kInvalidName ? kUsage : kFalse, error.message, ""});
     }
     if (now() >= limit_) return std::unexpected(Failure{kUnavailable, error.message, ""});
     // Its session has ended while no server could renew it: anew, at the end of the line.

@@ -23,6 +23,7 @@
 #include "cli/verbs.h"
 #include "cli/wakeups.h"
 #include "cli/with_client.h"
+#include "conclave/reasons.h"
 
 namespace conclave::cli {
 namespace {
@@ -51,7 +52,7 @@ constexpr Duration kTtlMax = 24h;
 constexpr Duration kLookAgain = 20ms;
 
 int report_of_pool(const client::Error& error) {
-  const bool is_none = error.reason == "NO_POOL";
+  const bool is_none = error.reason == client::reason::kNoPool;
   return report_of(error, is_none ? "`conclave pool create` makes one, `conclave pool status` lists them" : "");
 }
 

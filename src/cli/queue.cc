@@ -24,6 +24,7 @@
 #include "cli/verbs.h"
 #include "cli/wakeups.h"
 #include "cli/with_client.h"
+#include "conclave/reasons.h"
 #include "conclave/v1/queue.pb.h"
 #include "conclave/v1/session.pb.h"
 #include "env/posix/random.h"
@@ -60,7 +61,7 @@ constexpr Duration kLookAgain = 20ms;
 constexpr uint32_t kDeadShown = 20;
 
 int report_of_queue(const client::Error& error) {
-  const bool is_none = error.reason == "NO_QUEUE";
+  const bool is_none = error.reason == client::reason::kNoQueue;
   return report_of(error, is_none ? "its tasks are keys below its name; `conclave queue work` begins to do them" : "");
 }
 
@@ -181,7 +182,7 @@ class Work {
         told = consumer.failed(task, fmt::format("exit code {}", ended.code));
       }
       // Done by a transaction of its own it is over as well.
-      if (!told && told.error().reason != "NOT_OWNER") {
+      if (!told && told.error().reason != client::reason::kNotOwner) {
         narrate(fmt::format("'{}': {}", ended.name, told.error().message));
       }
     }
@@ -339,7 +340,7 @@ int end_ticket(const Arguments& arguments, std::string_view path, uint64_t seque
   ends.set_token(ticket->token);
   const Answer ended = endpoints.call(path, request.SerializeAsString(), Repeat::kHarmless, arguments.common.timeout);
   const std::string_view why = ended.status.message;
-  if (why.starts_with("SESSION_EXPIRED") || why.starts_with("NOT_OWNER")) {
+  if (why.starts_with(client::reason::kSessionExpired) || why.starts_with(client::reason::kNotOwner)) {
     return report({kFalse, "the ticket is over: the task has ended, or others got it after the time of --for", ""});
   }
   if (!ended.status.ok()) return report(endpoints.failure_of(ended));

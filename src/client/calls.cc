@@ -7,6 +7,7 @@
 #include <fmt/format.h>
 
 #include "client/promise.h"
+#include "conclave/reasons.h"
 #include "etcd/rpc.pb.h"
 
 namespace conclave::client {
@@ -48,14 +49,14 @@ bool is_decided(const net::GrpcStatus& status) {
 bool is_not_applied(const net::GrpcStatus& status) {
   if (status.code == kResourceExhausted) return true;
   if (status.code != kUnavailable) return false;
-  return status.message == kNoLeader || status.message.starts_with("NO_QUORUM") ||
+  return status.message == kNoLeader || status.message.starts_with(reason::kNoQuorum) ||
          std::ranges::any_of(kServesNobody, [&](std::string_view text) { return status.message.starts_with(text); });
 }
 
 // A server is there and cannot now: another attempt a little later may do.
 bool is_passing(const net::GrpcStatus& status) {
   return status.code == kUnavailable &&
-         (status.message.starts_with("etcdserver:") || status.message.starts_with("NO_QUORUM"));
+         (status.message.starts_with("etcdserver:") || status.message.starts_with(reason::kNoQuorum));
 }
 
 // It would keep a change waiting that another server can take.
@@ -67,8 +68,8 @@ bool has_no_leader(std::string_view status) {
 }  // namespace
 
 std::string reason_of(const net::GrpcStatus& status) {
-  if (is_unauthenticated(status)) return std::string(kUnauthenticatedReason);
-  if (is_permission_denied(status)) return std::string(kPermissionDeniedReason);
+  if (is_unauthenticated(status)) return std::string(reason::kUnauthenticated);
+  if (is_permission_denied(status)) return std::string(reason::kPermissionDenied);
   const size_t end = status.message.find_first_not_of("ABCDEFGHIJKLMNOPQRSTUVWXYZ_");
   if (end != 0 && status.message.size() > 2) {
     const std::string word = status.message.substr(0, end);
@@ -117,11 +118,12 @@ void Calls::call(std::string_view path, std::string request, Repeat repeat, Dura
         [this, done = std::move(done)](Answer answer) mutable {
           if (is_shut_) return done(std::unexpected(client_closed()));
           if (answer.status.ok()) return done(std::move(answer.message));
-          Error error{ErrorKind::kNotApplied, answer.status.code == kResourceExhausted ? "OVERLOADED" : "NO_SERVER",
+          Error error{ErrorKind::kNotApplied,
+                      answer.status.code == kResourceExhausted ? reason::kOverloaded : reason::kNoServer,
                       fmt::format("{}: {}", endpoints_[answer.endpoint].text(), answer.status.message)};
           if (answer.may_have_happened) {
             error.kind = ErrorKind::kOutcomeUnknown;
-            error.reason = "UNKNOWN_OUTCOME";
+            error.reason = reason::kUnknownOutcome;
           } else if (is_decided(answer.status)) {
             error.kind = ErrorKind::kRejected;
             error.reason = reason_of(answer.status);

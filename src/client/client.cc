@@ -9,6 +9,7 @@
 
 #include "base/bytes.h"
 #include "client/io.h"
+#include "client/refusals.h"
 #include "client/session_handle.h"
 #include "client/unary.h"
 #include "conclave/v1/election.pb.h"
@@ -54,12 +55,15 @@ BootClock::time_point BootClock::now() noexcept {
 std::expected<Client, Error> Client::open(const ClientOptions& options) {
   auto endpoints = net::load_endpoints(options.endpoints,
                                        {.certificate = options.certificate, .key = options.key, .ca = options.ca});
-  if (!endpoints) return std::unexpected(Error{ErrorKind::kRejected, "INVALID_OPTIONS", endpoints.error().message});
+  if (!endpoints)
+    return std::unexpected(Error{ErrorKind::kRejected, reason::kInvalidOptions, endpoints.error().message});
   if (options.request_timeout <= 0ms) {
-    return std::unexpected(Error{ErrorKind::kRejected, "INVALID_OPTIONS", "request_timeout must be more than nothing"});
+    return std::unexpected(
+        Error{ErrorKind::kRejected, reason::kInvalidOptions, "request_timeout must be more than nothing"});
   }
   if (options.user.empty() != options.password.empty()) {
-    return std::unexpected(Error{ErrorKind::kRejected, "INVALID_OPTIONS", "user and password must be given together"});
+    return std::unexpected(
+        Error{ErrorKind::kRejected, reason::kInvalidOptions, "user and password must be given together"});
   }
   if (!options.user.empty()) {
     const auto credentials = std::make_shared<const net::Credentials>(net::Credentials{options.user, options.password});
@@ -83,7 +87,7 @@ std::expected<Session, Error> Client::open_session(SessionOptions options) {
 std::expected<Session, Error> Client::open_session(const std::shared_ptr<Io>& io, SessionOptions options) {
   if (options.ttl < kTtlMin || options.ttl > kTtlMax || options.jeopardy_max < 0ms) {
     return std::unexpected(
-        Error{ErrorKind::kRejected, "INVALID_TTL", "a TTL is a second at least and 30 days at most"});
+        Error{ErrorKind::kRejected, reason::kInvalidTtl, "a TTL is a second at least and 30 days at most"});
   }
   env::PosixRandom random;
   SessionCoreOptions core{.id = static_cast<int64_t>(random.next() >> 1 | 1),
@@ -110,7 +114,7 @@ Kv Client::kv() {
 std::expected<void, Error> Client::elect(const std::string& name, const std::string& value, const ElectOptions& options,
                                          const std::function<Next(Term& term)>& body) {
   const auto stopped = [] {
-    return std::unexpected(Error{ErrorKind::kCancelled, "CANCELLED", "the election was left by its caller"});
+    return std::unexpected(Error{ErrorKind::kCancelled, reason::kCancelled, "the election was left by its caller"});
   };
   std::optional<Session> session;
   std::chrono::milliseconds length = kElectPauseFirst;
@@ -136,7 +140,7 @@ std::expected<void, Error> Client::elect(const std::string& name, const std::str
       failure = std::move(term).error();
       if (failure->kind == ErrorKind::kLost || failure->kind == ErrorKind::kOutcomeUnknown) session.reset();
     }
-    if (failure->kind == ErrorKind::kRejected || failure->reason == "CLIENT_CLOSED") {
+    if (is_permanent(*failure)) {
       return std::unexpected(std::move(*failure));
     }
     if (failure->kind == ErrorKind::kCancelled) break;

@@ -187,8 +187,8 @@ class Consumer::State final : public WorkingSession {
     }
     if (!is_its) {
       if (promise) {
-        promise->give(std::unexpected(
-            Error{ErrorKind::kRejected, "NOT_OWNER", fmt::format("'{}' is not this worker's any more", task.name)}));
+        promise->give(std::unexpected(Error{ErrorKind::kRejected, reason::kNotOwner,
+                                            fmt::format("'{}' is not this worker's any more", task.name)}));
       }
       return;
     }
@@ -268,7 +268,7 @@ bool Consumer::stop(std::chrono::milliseconds timeout) {
 std::expected<Consumer, Error> Client::consume(std::vector<std::string> queues, ConsumerOptions options) {
   if (queues.empty() || options.capacity == 0) {
     return std::unexpected(
-        Error{ErrorKind::kRejected, "INVALID_REQUEST", "name a queue, and take a task at a time at least"});
+        Error{ErrorKind::kRejected, reason::kInvalidRequest, "name a queue, and take a task at a time at least"});
   }
   if (options.name.empty()) options.name = name_of_this_process();
   auto state = std::make_shared<Consumer::State>(io_, std::move(queues), std::move(options));

@@ -5,6 +5,7 @@
 
 #include "client/io.h"
 #include "client/names.h"
+#include "conclave/reasons.h"
 
 namespace conclave::client {
 namespace {
@@ -37,7 +38,7 @@ std::expected<void, Error> Term::transfer(int64_t to) {
         [&](SessionCore& core, Instant now) { return core.transfer(now, claim.name, claim.token, to); },
         [held, promise = std::move(promise)](OperationEnded&& ended) mutable {
           if (ended.outcome == Outcome::kDone) {
-            held->lose(HeldState::Over::kResigned, "TRANSFERRED", "it was transferred");
+            held->lose(HeldState::Over::kResigned, reason::kTransferred, "it was transferred");
           }
           promise.give(result_of(ended));
         });

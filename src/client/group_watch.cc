@@ -1,4 +1,5 @@
 #include "client/group_watch.h"
+#include "conclave/reasons.h"
 
 #include <utility>
 
@@ -189,10 +190,10 @@ std::expected<void, Error> Gathering::wait(const WaitOptions& options,
   if (is_there) return {};
   if (state_->error) return std::unexpected(*state_->error);
   if (options.cancel.stop_requested()) {
-    return std::unexpected(Error{ErrorKind::kCancelled, "CANCELLED", "the wait was ended by its caller"});
+    return std::unexpected(Error{ErrorKind::kCancelled, reason::kCancelled, "the wait was ended by its caller"});
   }
   return std::unexpected(
-      Error{ErrorKind::kNotApplied, "TIMED_OUT", "the members were not as wanted in the time given"});
+      Error{ErrorKind::kNotApplied, reason::kTimedOut, "the members were not as wanted in the time given"});
 }
 
 }  // namespace conclave::client

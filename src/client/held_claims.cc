@@ -1,4 +1,5 @@
 #include "client/held_claims.h"
+#include "conclave/reasons.h"
 
 #include <algorithm>
 #include <utility>
@@ -27,12 +28,13 @@ void HeldClaims::on_lost(const ClaimLost& lost) {
   by_name_.erase(found);
   if (const std::optional<v1::Membership> member = membership_in(lost.name)) {
     const std::string what = fmt::format("{} of {}", member->member(), member->group());
-    return lost.by == 0 ? held->lose(HeldState::Over::kLost, "DELETED", fmt::format("the key of {} is gone", what))
-                        : held->lose(HeldState::Over::kLost, "REPLACED",
-                                     fmt::format("session {:x} is {} now", static_cast<uint64_t>(lost.by), what));
+    return lost.by == 0
+               ? held->lose(HeldState::Over::kLost, reason::kDeleted, fmt::format("the key of {} is gone", what))
+               : held->lose(HeldState::Over::kLost, reason::kReplaced,
+                            fmt::format("session {:x} is {} now", static_cast<uint64_t>(lost.by), what));
   }
   const bool forced = lost.reason == v1::Lost::FORCED;
-  held->lose(HeldState::Over::kLost, forced ? "FORCED" : "DELETED",
+  held->lose(HeldState::Over::kLost, forced ? reason::kForced : reason::kDeleted,
              fmt::format("the claim on {} was {}{}{}", lost.name, forced ? "ended by decision" : "deleted",
                          lost.note.empty() ? "" : ": ", lost.note));
 }

@@ -4,6 +4,7 @@
 
 #include "base/assert.h"
 #include "client/io.h"
+#include "conclave/reasons.h"
 
 namespace conclave::client {
 
@@ -40,14 +41,14 @@ std::expected<void, Error> HeldState::wait_held(std::chrono::milliseconds at_mos
   }
   if (is_over()) return std::unexpected(loss());
   if (is_held()) return {};
-  return std::unexpected(Error{ErrorKind::kNotApplied, "IN_JEOPARDY",
+  return std::unexpected(Error{ErrorKind::kNotApplied, reason::kInJeopardy,
                                "the session was not renewed in its time: whether it still stands is not known yet"});
 }
 
 Error HeldState::loss() const {
   const std::lock_guard lock(mutex_);
   if (lost_) return loss_;
-  return {ErrorKind::kLost, "RELEASED", "it was released"};
+  return {ErrorKind::kLost, reason::kReleased, "it was released"};
 }
 
 void HeldState::run(std::move_only_function<void(std::stop_token)> body) {

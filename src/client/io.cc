@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "client/group_watch.h"
+#include "conclave/reasons.h"
 #include "env/posix/random.h"
 
 namespace conclave::client {
@@ -49,7 +50,7 @@ void Io::post(std::move_only_function<void(Io&)> work) {
 }
 
 Error Io::on_client_thread() {
-  return {ErrorKind::kRejected, "ON_CLIENT_THREAD", "a call that waits was made on the client's own thread"};
+  return {ErrorKind::kRejected, reason::kOnClientThread, "a call that waits was made on the client's own thread"};
 }
 
 void Io::close() {

@@ -5,6 +5,7 @@
 
 #include "client/held_state.h"
 #include "client/unary.h"
+#include "conclave/reasons.h"
 #include "etcd/rpc.pb.h"
 
 namespace conclave::client {
@@ -119,7 +120,7 @@ std::expected<Committed, Error> Kv::commit(const Held& held, Transaction transac
   for (size_t i = 0; i < guards.size() && !answered->committed.succeeded; ++i) {
     if (!answered->when_true[i]) {
       return std::unexpected(
-          Error{ErrorKind::kLost, "DELETED", "the claim does not stand any more; nothing was changed"});
+          Error{ErrorKind::kLost, reason::kDeleted, "the claim does not stand any more; nothing was changed"});
     }
   }
   // Whoever slept past the bound meanwhile does not go on from this as its holder.
@@ -127,7 +128,7 @@ std::expected<Committed, Error> Kv::commit(const Held& held, Transaction transac
     if (!answered->committed.succeeded) return std::unexpected(after.error());
     const bool lost = after.error().kind == ErrorKind::kLost;
     return std::unexpected(Error{lost ? ErrorKind::kLost : ErrorKind::kOutcomeUnknown,
-                                 lost ? "APPLIED_THEN_LOST" : "APPLIED_IN_JEOPARDY",
+                                 lost ? reason::kAppliedThenLost : reason::kAppliedInJeopardy,
                                  "it was applied while it was held; since then: " + after.error().message});
   }
   return std::move(answered->committed);

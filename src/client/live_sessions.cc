@@ -7,6 +7,7 @@
 
 #include "base/assert.h"
 #include "client/held_claims.h"
+#include "conclave/reasons.h"
 
 namespace conclave::client {
 namespace {
@@ -39,7 +40,7 @@ State public_state(SessionState state) {
 }
 
 OperationEnded lost_with_session() {
-  return {.outcome = Outcome::kLost, .reason = "SESSION_EXPIRED", .message = "the session has ended"};
+  return {.outcome = Outcome::kLost, .reason = reason::kSessionExpired, .message = "the session has ended"};
 }
 
 }  // namespace
@@ -96,7 +97,7 @@ void LiveSessions::open(SessionCoreOptions core, const SessionOptions& options, 
   if (live_.size() >= kSessionsMax) erase_over();
   if (live_.size() >= kSessionsMax) {
     return opened(
-        std::unexpected(Error{ErrorKind::kNotApplied, "TOO_MANY_SESSIONS",
+        std::unexpected(Error{ErrorKind::kNotApplied, reason::kTooManySessions,
                               fmt::format("this client has {} sessions, the most there may be", kSessionsMax)}));
   }
   const Instant now = loop_.now();
@@ -110,7 +111,7 @@ void LiveSessions::open(SessionCoreOptions core, const SessionOptions& options, 
     late->timer = 0;
     const std::string& failure = link_.last_failure();
     std::exchange(late->opened, nullptr)(std::unexpected(
-        Error{ErrorKind::kNotApplied, "NO_SERVER",
+        Error{ErrorKind::kNotApplied, reason::kNoServer,
               fmt::format("no server opened the session in time{}{}", failure.empty() ? "" : ": ", failure)}));
     keep_closing(*late);
     late->core.close(loop_.now());
@@ -190,7 +191,7 @@ OperationId LiveSessions::submit(int64_t session, StartOperation start, Ended en
   }
   if (live->pending.size() >= kOperationsMax) {
     ended({.outcome = Outcome::kNotApplied,
-           .reason = "OVERLOADED",
+           .reason = reason::kOverloaded,
            .message = fmt::format("the session has {} operations under way, the most there may be", kOperationsMax)});
     return 0;
   }
@@ -361,7 +362,7 @@ void LiveSessions::on_state(Live& live, const StateChanged& changed) {
       live.held.on_jeopardy();
       break;
     case SessionState::kExpired:
-      live.held.end_all(HeldState::Over::kLost, "SESSION_EXPIRED",
+      live.held.end_all(HeldState::Over::kLost, reason::kSessionExpired,
                         fmt::format("the session has ended{}{}", changed.reason.empty() ? "" : ": ", changed.reason));
       if (live.opened) {
         loop_.cancel(std::exchange(live.timer, 0));
@@ -373,7 +374,7 @@ void LiveSessions::on_state(Live& live, const StateChanged& changed) {
       remove(live.id);
       break;
     case SessionState::kClosed:
-      live.held.end_all(HeldState::Over::kClosed, "SESSION_CLOSED", "the session was closed by its owner");
+      live.held.end_all(HeldState::Over::kClosed, reason::kSessionClosed, "the session was closed by its owner");
       break;
   }
   if (live.on_state) live.on_state(public_state(changed.state), changed.reason);
@@ -387,7 +388,7 @@ void LiveSessions::shut() {
       live->view->state.store(State::kExpired, std::memory_order_release);
       live->view->changed.notify_all();
     }
-    live->held.end_all(HeldState::Over::kLost, "CLIENT_CLOSED", "the client has ended");
+    live->held.end_all(HeldState::Over::kLost, reason::kClientClosed, "the client has ended");
     if (live->told) live->told(StateChanged{.state = SessionState::kExpired, .reason = "the client has ended"});
     if (live->opened) live->opened(std::unexpected(client_closed()));
     if (live->closed) live->closed(false);
@@ -428,6 +429,9 @@ void LiveSessions::on_response(Instant now, const v1::SessionResponse& response)
   if (response.sequence() == 0 && is_access_refusal(response.error().reason())) {
     if (response.has_leadership()) return refuse_observers(*live, response.leadership().name(), response.error());
     live->refusal = response.error().message();
+  }
+  if (response.sequence() == 0 && response.error().reason() == reason::kCorrupt) {
+    live->refusal = "the cluster has the CORRUPT alarm; see `conclave status`";
   }
   live->core.on_response(now, response);
   settle(*live);

@@ -1,5 +1,6 @@
 #include "client/names.h"
 
+#include "conclave/reasons.h"
 #include "conclave/session.h"
 
 namespace conclave::client {
@@ -53,9 +54,9 @@ Error error_of(const OperationEnded& ended) {
   switch (ended.outcome) {
     case Outcome::kRejected:
       // Somebody holds it now: the same may be asked again with another answer.
-      error.kind = ended.reason == "WOULD_BLOCK"                                 ? ErrorKind::kNotApplied
-                   : ended.reason == "NOT_OWNER" || ended.reason == "NOT_MEMBER" ? ErrorKind::kLost
-                                                                                 : ErrorKind::kRejected;
+      error.kind = ended.reason == reason::kWouldBlock                                       ? ErrorKind::kNotApplied
+                   : ended.reason == reason::kNotOwner || ended.reason == reason::kNotMember ? ErrorKind::kLost
+                                                                                             : ErrorKind::kRejected;
       break;
     case Outcome::kNotApplied:
       error.kind = ErrorKind::kNotApplied;
@@ -70,9 +71,10 @@ Error error_of(const OperationEnded& ended) {
     case Outcome::kUnknown:
       break;
   }
-  if (error.reason.empty()) error.reason = error.kind == ErrorKind::kCancelled ? "CANCELLED" : "UNKNOWN_OUTCOME";
+  if (error.reason.empty())
+    error.reason = error.kind == ErrorKind::kCancelled ? reason::kCancelled : reason::kUnknownOutcome;
   if (error.message.empty()) {
-    error.message = error.reason == "TIMED_OUT" && error.kind == ErrorKind::kNotApplied
+    error.message = error.reason == reason::kTimedOut && error.kind == ErrorKind::kNotApplied
                         ? "it was not granted in the time given; nothing of it is left"
                         : error.reason;
   }

@@ -138,7 +138,7 @@ Router Client::route(const std::string& pool) {
 
 std::expected<bool, Error> Client::create_pool(const std::string& pool, const PoolOptions& options) {
   if (options.shards > kShardsMax || options.delay.count() < 0 || options.rejoin.count() < 0) {
-    return std::unexpected(Error{ErrorKind::kRejected, "INVALID_REQUEST",
+    return std::unexpected(Error{ErrorKind::kRejected, reason::kInvalidRequest,
                                  "a pool has at most 100,000 items, and its times are not negative"});
   }
   v1::CreatePool request;

@@ -3,15 +3,13 @@
 
 #include <string_view>
 
+#include "conclave/error.h"
 #include "net/grpc.h"
 
 namespace conclave::client {
 
-inline constexpr std::string_view kUnauthenticatedReason = "UNAUTHENTICATED";
-inline constexpr std::string_view kPermissionDeniedReason = "PERMISSION_DENIED";
-
 [[nodiscard]] inline bool is_access_refusal(std::string_view reason) {
-  return reason == kUnauthenticatedReason || reason == kPermissionDeniedReason;
+  return reason == reason::kUnauthenticated || reason == reason::kPermissionDenied;
 }
 
 [[nodiscard]] inline bool is_wrong_password(const net::GrpcStatus& status) {
@@ -20,18 +18,25 @@ inline constexpr std::string_view kPermissionDeniedReason = "PERMISSION_DENIED";
 
 // The call named no user, or its token or password is not valid. Only the text tells: etcd uses three codes for this.
 [[nodiscard]] inline bool is_unauthenticated(const net::GrpcStatus& status) {
-  return status.message.starts_with(kUnauthenticatedReason) || is_wrong_password(status) ||
+  return status.message.starts_with(reason::kUnauthenticated) || is_wrong_password(status) ||
          status.message.ends_with("etcdserver: user name is empty") ||
          status.message.ends_with("etcdserver: invalid auth token");
 }
 
 [[nodiscard]] inline bool is_permission_denied(const net::GrpcStatus& status) {
-  return status.message.starts_with(kPermissionDeniedReason) ||
+  return status.message.starts_with(reason::kPermissionDenied) ||
          status.message.ends_with("etcdserver: permission denied");
 }
 
 [[nodiscard]] inline bool is_access_refusal(const net::GrpcStatus& status) {
   return is_unauthenticated(status) || is_permission_denied(status);
+}
+
+// Returns whether a long-running loop should stop retrying. The CORRUPT alarm is no reason to stop, because an operator
+// will clear it.
+[[nodiscard]] inline bool is_permanent(const Error& error) {
+  return (error.kind == ErrorKind::kRejected && error.reason != reason::kCorrupt) ||
+         error.reason == reason::kClientClosed;
 }
 
 }  // namespace conclave::client

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "client/session_handle.h"
+#include "conclave/reasons.h"
 
 namespace conclave::client {
 namespace {
@@ -30,11 +31,11 @@ class Once {
 };
 
 Error no_name() {
-  return {ErrorKind::kRejected, "INVALID_NAME", "a lock has a name"};
+  return {ErrorKind::kRejected, reason::kInvalidName, "a lock has a name"};
 }
 
 Error not_confirmed() {
-  return {ErrorKind::kOutcomeUnknown, "UNKNOWN_OUTCOME",
+  return {ErrorKind::kOutcomeUnknown, reason::kUnknownOutcome,
           "no server has said that the session is closed; it ends by itself"};
 }
 
@@ -93,8 +94,8 @@ std::expected<void, Error> Session::wait_safe(std::chrono::milliseconds at_most)
     view.changed.wait_for(lock, bounded(at_most), [&] { return view.now() == State::kSafe || is_final(); });
   }
   if (view.now() == State::kSafe) return {};
-  if (is_final()) return std::unexpected(Error{ErrorKind::kLost, "SESSION_EXPIRED", view.why()});
-  return std::unexpected(Error{ErrorKind::kNotApplied, "IN_JEOPARDY",
+  if (is_final()) return std::unexpected(Error{ErrorKind::kLost, reason::kSessionExpired, view.why()});
+  return std::unexpected(Error{ErrorKind::kNotApplied, reason::kInJeopardy,
                                "the session was not renewed in its time: whether it still stands is not known yet"});
 }
 
@@ -102,7 +103,8 @@ std::expected<void, Error> Session::close() {
   const State now = state();
   if (now == State::kClosed && handle_->view->close_confirmed) return {};
   if (now == State::kClosed) return std::unexpected(not_confirmed());
-  if (now == State::kExpired) return std::unexpected(Error{ErrorKind::kLost, "SESSION_EXPIRED", handle_->view->why()});
+  if (now == State::kExpired)
+    return std::unexpected(Error{ErrorKind::kLost, reason::kSessionExpired, handle_->view->why()});
   const auto closing = [id = handle_->id](Io& io, std::move_only_function<void(bool)> closed) {
     io.sessions().close(id, io.request_timeout(), std::move(closed));
   };

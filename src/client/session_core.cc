@@ -9,6 +9,7 @@
 #include "base/types.h"
 #include "client/observed_elections.h"
 #include "client/session_operations.h"
+#include "conclave/reasons.h"
 
 namespace conclave::client {
 namespace {
@@ -156,7 +157,7 @@ void SessionCore::Impl::on_kept(Instant now, Instant sent, Kept kept) {
       return;
     case Kept::kGone:
       // Its end is proposed at least; what it has stands until that is applied.
-      expire("SESSION_EXPIRED", false);
+      expire(reason::kSessionExpired, false);
       return;
     case Kept::kFailed:
       keep_alive_at_ = std::min(keep_alive_at_, now + std::min<Duration>(kSessionRetryDelay, options_.ttl / 10));
@@ -183,8 +184,8 @@ void SessionCore::Impl::on_response(Instant now, const v1::SessionResponse& resp
   if (closing_) {
     if (response.what_case() == v1::SessionResponse::kClosed ||
         (response.what_case() == v1::SessionResponse::kEnded && !asks_to_move(response)) ||
-        response.error().reason() == "SESSION_EXPIRED" || response.error().reason() == "WRONG_SECRET" ||
-        response.error().reason() == "TAKEN_OVER" || response.error().reason() == "PLACE_UNKNOWN") {
+        response.error().reason() == reason::kSessionExpired || response.error().reason() == reason::kWrongSecret ||
+        response.error().reason() == reason::kTakenOver || response.error().reason() == reason::kPlaceUnknown) {
       closing_ = false;
     } else if (response.what_case() == v1::SessionResponse::kOpened ||
                response.what_case() == v1::SessionResponse::kAttached) {
@@ -213,7 +214,7 @@ void SessionCore::Impl::on_response(Instant now, const v1::SessionResponse& resp
       on_attached(now, response.attached());
       return;
     case What::kClosed:
-      expire("CLOSED");
+      expire(reason::kClosed);
       return;
     case What::kEnded:
       on_ended(response.ended());
@@ -259,26 +260,26 @@ void SessionCore::Impl::on_ended(const v1::SessionEnded& ended) {
       session_.attached = false;
       return;
     case v1::SessionEnded::TAKEN_OVER:
-      expire("TAKEN_OVER");
+      expire(reason::kTakenOver);
       return;
     default:
-      expire("SESSION_EXPIRED");
+      expire(reason::kSessionExpired);
   }
 }
 
 void SessionCore::Impl::on_error(Instant now, uint64_t sequence, const v1::Error& error) {
   const std::string& reason = error.reason();
   if (sequence == 0) {
-    if (is_transient(reason) || reason == "UNKNOWN_OUTCOME") {
+    if (is_transient(reason) || reason == reason::kUnknownOutcome) {
       if (!session_.attached) ask_again_at_ = now + kSessionRetryDelay;
-    } else if (reason == "NOT_ATTACHED") {
+    } else if (reason == reason::kNotAttached) {
       // A pushed thing, or of what is asked again by itself.
-    } else if (!session_.attached || reason == "SESSION_EXPIRED" || reason == "TAKEN_OVER") {
+    } else if (!session_.attached || reason == reason::kSessionExpired || reason == reason::kTakenOver) {
       expire(reason);
     }
     return;
   }
-  if (reason == "SESSION_EXPIRED" || reason == "TAKEN_OVER") {
+  if (reason == reason::kSessionExpired || reason == reason::kTakenOver) {
     expire(reason);
     return;
   }
@@ -305,8 +306,8 @@ void SessionCore::Impl::close(Instant) {
 }
 
 void SessionCore::Impl::expire(std::string reason, bool is_applied) {
-  const bool proven = is_applied && reason == "SESSION_EXPIRED";
-  const std::string why = session_.state == SessionState::kClosed ? "CLOSED" : reason;
+  const bool proven = is_applied && reason == reason::kSessionExpired;
+  const std::string why = session_.state == SessionState::kClosed ? reason::kClosed : reason;
   if (session_.state != SessionState::kClosed) {
     if (session_.has_ended()) return;
     set_state(SessionState::kExpired, std::move(reason));
@@ -325,7 +326,7 @@ void SessionCore::Impl::tick(Instant now) {
   if (session_.state == SessionState::kSafe && now >= safe_until_) set_state(SessionState::kJeopardy, {});
   if (session_.state == SessionState::kJeopardy && now >= safe_until_ + options_.jeopardy_max) {
     REACHED(client_jeopardy_too_long);
-    expire("JEOPARDY");
+    expire(reason::kJeopardy);
     return;
   }
   operations_.tick(now);

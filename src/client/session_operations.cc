@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/mark.h"
+#include "conclave/reasons.h"
 
 namespace conclave::client {
 namespace {
@@ -29,7 +30,7 @@ bool gives_up_membership(const v1::SessionRequest& request) {
 }  // namespace
 
 bool is_transient(std::string_view reason) {
-  return reason == "NO_QUORUM" || reason == "OVERLOADED" || reason == "NO_SPACE";
+  return reason == reason::kNoQuorum || reason == reason::kOverloaded || reason == reason::kNoSpace;
 }
 
 // ---- Starting and sending operations ----
@@ -55,12 +56,12 @@ OperationId SessionOperations::add(Instant now, Operation operation) {
   Operation& added = operations_.emplace(id, std::move(operation)).first->second;
   added.began = now;
   if (session_.has_ended()) {
-    end(now, id, Outcome::kLost, "SESSION_EXPIRED", "the session has ended");
+    end(now, id, Outcome::kLost, reason::kSessionExpired, "the session has ended");
     return id;
   }
   if (added.claims && !is_free(added, id)) {
     if (added.request.acquire().try_()) {
-      end(now, id, Outcome::kRejected, "WOULD_BLOCK", "the session itself has the lock");
+      end(now, id, Outcome::kRejected, reason::kWouldBlock, "the session itself has the lock");
       return id;
     }
     added.stage = Stage::kBlocked;
@@ -102,7 +103,7 @@ OperationId SessionOperations::join(Instant now, v1::SessionRequest request, con
   if (!session_.has_ended() && (held_.contains(name) || is_wanted)) {
     const OperationId id = ++last_operation_;
     operations_.emplace(id, std::move(operation));
-    end(now, id, Outcome::kRejected, "ALREADY_MEMBER", "the session is a member under that name, or wants to be");
+    end(now, id, Outcome::kRejected, reason::kAlreadyMember, "the session is a member under that name, or wants to be");
     return id;
   }
   operation.claims = true;
@@ -112,7 +113,7 @@ OperationId SessionOperations::join(Instant now, v1::SessionRequest request, con
 void SessionOperations::cancel(Instant now, OperationId id) {
   const auto found = operations_.find(id);
   if (found == operations_.end() || !found->second.claims || found->second.cancel != 0) return;
-  begin_cancel(now, id, Outcome::kCancelled, "CANCELLED");
+  begin_cancel(now, id, Outcome::kCancelled, reason::kCancelled);
 }
 
 void SessionOperations::begin_cancel(Instant now, OperationId id, Outcome outcome, std::string reason) {
@@ -347,27 +348,27 @@ bool SessionOperations::on_error(Instant now, uint64_t sequence, const v1::Error
     operation.again_at = now + kSessionRetryDelay;
     return false;
   }
-  if (reason == "NOT_YET" && !operation.claims && now < operation.began + kLevelPatience) {
+  if (reason == reason::kNotYet && !operation.claims && now < operation.began + kLevelPatience) {
     // The refusal is final, so it is asked as another one.
     ask_anew(operation);
     operation.in_doubt = false;
     operation.again_at = now + kSessionRetryDelay;
     return false;
   }
-  if (reason == "UNKNOWN_OUTCOME" || reason == "NOT_ATTACHED") {
+  if (reason == reason::kUnknownOutcome || reason == reason::kNotAttached) {
     REACHED(client_operation_unknown);
     operation.stage = Stage::kToSend;
     operation.again_at = Instant::min();
     return true;
   }
-  if (reason == "NOT_MEMBER" && gives_up_membership(operation.request)) {
+  if (reason == reason::kNotMember && gives_up_membership(operation.request)) {
     on_done(now, sequence, false);
-  } else if (reason == "NOT_MEMBER" && operation.stage == Stage::kInLine) {
+  } else if (reason == reason::kNotMember && operation.stage == Stage::kInLine) {
     // It waited for so long that its sequence is one of those that count as done.
     REACHED(client_join_anew);
     ask_anew(operation);
     flush(now);
-  } else if (reason == "CLAIM_LOST") {
+  } else if (reason == reason::kClaimLost) {
     end(now, id, Outcome::kLost, reason, error.message());
   } else if (operation.target != 0) {
     // A cancel cannot be refused for what it is; if it is, the session's end takes all back.
@@ -446,9 +447,9 @@ void SessionOperations::lose_operation(Instant now, OperationId id) {
   Operation& operation = operations_.at(id);
   operation.granted.clear();
   if (operation.names.size() > 1) {
-    begin_cancel(now, id, Outcome::kLost, "CLAIM_LOST");
+    begin_cancel(now, id, Outcome::kLost, reason::kClaimLost);
   } else {
-    end(now, id, Outcome::kLost, "CLAIM_LOST", "what it had in line is gone");
+    end(now, id, Outcome::kLost, reason::kClaimLost, "what it had in line is gone");
   }
 }
 
@@ -603,7 +604,7 @@ void SessionOperations::tick(Instant now) {
   }
   for (const OperationId id : late) {
     REACHED(client_acquire_timed_out);
-    begin_cancel(now, id, Outcome::kNotApplied, "TIMED_OUT");
+    begin_cancel(now, id, Outcome::kNotApplied, reason::kTimedOut);
   }
   for (auto& [id, operation] : operations_) {
     if (operation.cancel == 0 || operation.patience > now || operation.silent) continue;

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "client/io.h"
+#include "conclave/reasons.h"
 
 namespace conclave::client {
 
@@ -24,8 +25,8 @@ template <class Response, class Request>
   Response response;
   if (!response.ParseFromString(*answer)) {
     return std::unexpected(
-        Error{repeat == Calls::Repeat::kHarmless ? ErrorKind::kNotApplied : ErrorKind::kOutcomeUnknown, "UNREADABLE",
-              "an answer that cannot be read"});
+        Error{repeat == Calls::Repeat::kHarmless ? ErrorKind::kNotApplied : ErrorKind::kOutcomeUnknown,
+              reason::kUnreadable, "an answer that cannot be read"});
   }
   return response;
 }

@@ -8,6 +8,7 @@
 
 #include "client/names.h"
 #include "client/session_handle.h"
+#include "conclave/reasons.h"
 
 namespace conclave::client {
 namespace {
@@ -58,12 +59,12 @@ class Waiting : public std::enable_shared_from_this<Waiting> {
   void on_ended(OperationEnded&& ended) {
     if (ended.outcome != Outcome::kDone) {
       if (timed_out_ && ended.outcome == Outcome::kCancelled) ended.outcome = Outcome::kNotApplied;
-      if (timed_out_) ended.reason = "TIMED_OUT";
+      if (timed_out_) ended.reason = reason::kTimedOut;
       return answer(std::unexpected(error_of(ended)));
     }
     const auto held = std::make_shared<HeldState>(io_, session_, view_, std::move(ended.claims), std::move(options_));
     if (!io_->sessions().hold(held)) {
-      held->lose(HeldState::Over::kLost, "DELETED", "the claim was lost as it was granted");
+      held->lose(HeldState::Over::kLost, reason::kDeleted, "the claim was lost as it was granted");
       return answer(std::unexpected(held->loss()));
     }
     answer(held);

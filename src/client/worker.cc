@@ -92,7 +92,7 @@ class Worker::State final : public WorkingSession {
     }
     if (is_starting() && ended.outcome == Outcome::kRejected) return fail_to_start(error_of(ended));
     // Its session's end, and that it was replaced, it is told by themselves.
-    if (ended.outcome != Outcome::kRejected || ended.reason == "NOT_MEMBER") return;
+    if (ended.outcome != Outcome::kRejected || ended.reason == reason::kNotMember) return;
     if (is_access_refusal(ended.reason) && !is_worker_) return fail_to_start(error_of(ended));
     tell(fmt::format("not serving '{}': {}", pool_, ended.message));
     if (!is_access_refusal(ended.reason)) return ask_again_later();

@@ -7,6 +7,7 @@
 
 #include <fmt/format.h>
 
+#include "client/refusals.h"
 #include "client/session_handle.h"
 #include "conclave/client.h"
 #include "env/posix/random.h"
@@ -92,7 +93,7 @@ void WorkingSession::run() {
     if (session_ && BootClock::now() >= ask_at_) ask();
   }
   session_.reset();
-  fail_to_start({ErrorKind::kCancelled, "CANCELLED", "the worker has ended"});
+  fail_to_start({ErrorKind::kCancelled, reason::kCancelled, "the worker has ended"});
   std::deque<std::move_only_function<void()>> dropped;
   const std::lock_guard lock(mutex_);
   has_ended_ = true;
@@ -104,7 +105,7 @@ void WorkingSession::open() {
   open_at_ = BootClock::now() + kAgain;
   auto opened = Client::open_session(io_, {.ttl = options_.ttl, .description = options_.description.substr(0, 256)});
   if (!opened) {
-    if (is_starting() || opened.error().kind == ErrorKind::kRejected || opened.error().reason == "CLIENT_CLOSED") {
+    if (is_starting() || is_permanent(opened.error())) {
       return fail_to_start(std::move(opened).error());
     }
     return tell(fmt::format("waiting for the cluster: {}", opened.error().message));

@@ -7,6 +7,8 @@
 #include <string>
 #include <string_view>
 
+#include "conclave/reasons.h"
+
 namespace conclave::client {
 
 // A kind exists because a caller acts differently on it.
