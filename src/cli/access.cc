@@ -21,7 +21,7 @@ namespace {
 namespace pb = etcdserverpb;
 using google::protobuf::MessageLite;
 
-// As the start of a range it is the first key; as its end, the range has no end.
+// As a range's start this means the first key, and as its end it means no upper bound.
 constexpr std::string_view kZeroKey("\0", 1);
 
 struct Arguments {
@@ -70,7 +70,7 @@ std::string etcd_path(std::string_view method) {
   return fmt::format("/etcdserverpb.Auth/{}", method);
 }
 
-// Each public method is a verb, and returns its exit code.
+// Each public method implements a subcommand and returns its exit code.
 class AccessVerbs {
  public:
   AccessVerbs(const Arguments& arguments, std::vector<Endpoint> endpoints)
@@ -333,7 +333,7 @@ class AccessVerbs {
   Endpoints endpoints_;
 };
 
-// Declares a verb and then its arguments, in the order in which they are typed.
+// Declares a subcommand and then its arguments, in the order in which they are typed.
 class Verb {
  public:
   Verb(CLI::App& parent, const char* name, const char* text, int (AccessVerbs::*run)(), int& exit_code)

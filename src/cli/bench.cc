@@ -1,4 +1,4 @@
-// `conclave bench`: the verbs, the run of a load, and what is printed.
+// Implements `conclave bench`: its flags, the run of a load, and the report.
 #include "cli/bench.h"
 
 #include <algorithm>
@@ -17,18 +17,18 @@ namespace {
 
 using namespace std::chrono_literals;
 
-// After a failed call: a server that is away is not asked ten thousand times a second.
+// This pause keeps clients from flooding a server that is down.
 constexpr Duration kPauseAfterFailure = 10ms;
 constexpr Duration kCallTimeout = 30s;
 constexpr size_t kPreparedAtOnce = 256;
-// Something that has not prepared itself by then never will.
+// The run is aborted if setting up the load takes longer than this.
 constexpr Duration kPrepareMax = 60s;
 
 double milliseconds(Duration duration) {
   return std::chrono::duration<double, std::milli>(duration).count();
 }
 
-// The measured time follows a first part in which connections are made and caches fill.
+// The warm-up is not measured. It lets connections open and caches fill.
 Duration warm_up(const BenchOptions& options) {
   return std::clamp<Duration>(options.length / 10, 200ms, 2s);
 }
@@ -111,7 +111,7 @@ struct Arguments {
 void BenchMeter::failed(const net::GrpcStatus& status) {
   if (first_error.empty()) first_error = fmt::format("{} (gRPC code {})", status.message, status.code);
   if (measuring) ++errors;
-  // The loads with sessions reword the message, so there only the code tells.
+  // The session loads rewrite the error message, so check the status code too.
   constexpr uint32_t kPermissionDenied = 7;
   if (!refusal && (client::is_access_refusal(status) || status.code == kPermissionDenied))
     refusal = access_failure(client::reason_of(status), status.message);

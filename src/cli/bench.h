@@ -1,5 +1,5 @@
-// Loads that measure a cluster: closed loops of clients over channels, all on one event loop in one thread, so light
-// that the generator is not what is measured: requests are encoded once, answers are counted and not read.
+// The load generators of `conclave bench`. Closed-loop clients share one event loop. Requests are encoded once and
+// responses are only counted, so that the generator is not the bottleneck.
 #pragma once
 
 #include <functional>
@@ -25,16 +25,16 @@ struct BenchOptions {
   size_t keys = 100'000;
   size_t value_bytes = 64;
   size_t watchers = 1000;
-  size_t waiting = 1000;  // tasks
+  size_t waiting = 1000;  // the number of tasks kept waiting in the queue
   uint64_t seed = 1;
 };
 
-// What was measured: nothing counts outside of the measured time.
+// Collects the results of a run. It counts only while `measuring` is set.
 struct BenchMeter {
   Histogram latency;
   uint64_t operations = 0;
   uint64_t errors = 0;
-  std::optional<Failure> refusal;  // by access control; it ends the load
+  std::optional<Failure> refusal;  // an access control error, which aborts the run
   std::string first_error;
   bool measuring = false;
 
@@ -46,20 +46,20 @@ struct BenchMeter {
   void failed(const net::GrpcStatus& status);
 };
 
-// The channels of a load and what it shares. One thread.
+// The loop, channels and meter that the clients of a run share. It is not thread-safe.
 class BenchWorld {
  public:
   explicit BenchWorld(const BenchOptions& options);
   [[nodiscard]] const BenchOptions& options() const { return options_; }
-  // The client's connection; connections are spread over the endpoints in turn.
+  // Returns a client's channel. Channels are assigned to the endpoints round-robin.
   [[nodiscard]] net::Channel& channel(size_t client) { return *channels_[client % channels_.size()]; }
   [[nodiscard]] net::Loop& loop() { return loop_; }
   [[nodiscard]] Instant now() { return clock_.now(); }
   [[nodiscard]] BenchMeter& meter() { return meter_; }
-  // A call whose answer is only counted as good or bad; after a failure `next` comes a little later.
+  // Makes a call and then invokes `next`. A failure is counted, and delays `next` briefly.
   void call(size_t client, std::string_view path, std::string_view request,
             std::move_only_function<void(bool ok, ByteView response)> next);
-  // `make` for each of `count` numbers, at most some hundreds at a time; `ready` when all have answered.
+  // Calls `make` for each index below `count`, with a few hundred in flight, and then calls `ready`.
   void for_each(size_t count, std::function<void(size_t index, std::function<void()> done)> make,
                 std::function<void()> ready);
 
@@ -74,7 +74,7 @@ class BenchWorld {
 class BenchLoad {
  public:
   virtual ~BenchLoad() = default;
-  // Leases, watches: whatever must stand before it begins.
+  // Sets up whatever the load needs, such as leases or watches, and then calls `ready`.
   // NOLINTNEXTLINE(performance-unnecessary-value-param): others keep it
   virtual void prepare(std::function<void()> ready) { ready(); }
   virtual void begin() = 0;
@@ -85,7 +85,7 @@ class BenchLoad {
 [[nodiscard]] std::unique_ptr<BenchLoad> make_session_lock_load(BenchWorld& world);
 [[nodiscard]] std::unique_ptr<BenchLoad> make_queue_load(BenchWorld& world);
 [[nodiscard]] std::unique_ptr<BenchLoad> make_watch_load(BenchWorld& world);
-// Attempts at writing through every endpoint in turn; each gap between two acknowledged writes is a latency.
+// Writes through all endpoints in turn, and records the gaps between acknowledged writes as latencies.
 [[nodiscard]] std::unique_ptr<BenchLoad> make_failover_load(BenchWorld& world);
 
 }  // namespace conclave::cli

@@ -25,12 +25,12 @@ constexpr std::string_view kLockPath = "/v3lockpb.Lock/Lock";
 constexpr std::string_view kUnlockPath = "/v3lockpb.Lock/Unlock";
 constexpr std::string_view kWatchPath = "/etcdserverpb.Watch/Watch";
 
-// Longer than any run: nothing here keeps leases alive.
+// The leases must outlast the run, because they are never renewed.
 int64_t lease_seconds(const BenchOptions& options) {
   return 120 + std::chrono::ceil<std::chrono::seconds>(options.length).count();
 }
 
-// Positive, and hardly ever taken.
+// Returns a positive lease id that is very unlikely to be in use.
 int64_t random_lease(Random& random) {
   return static_cast<int64_t>(random.next() >> 1 | 1);
 }
@@ -42,7 +42,7 @@ std::string grant_request(int64_t lease, int64_t seconds) {
   return request.SerializeAsString();
 }
 
-// An encoded request with the decimal digits of a key to be overwritten in it.
+// A pre-encoded request whose key digits are overwritten for each call.
 class KeyedRequest {
  public:
   static constexpr size_t kDigits = 10;
@@ -74,7 +74,7 @@ class KvLoad final : public BenchLoad {
   }
   void prepare(std::function<void()> ready) override {
     if (world_.options().workload != "get") return ready();
-    // A share of the keys is there: reads that find something and reads that do not cost about the same.
+    // Only some of the keys are created, because hits and misses cost about the same.
     world_.for_each(
         std::min<size_t>(world_.options().keys, 10'000),
         [this](size_t index, std::function<void()> done) {
@@ -126,8 +126,8 @@ class KvLoad final : public BenchLoad {
   std::unique_ptr<KeyedRequest> range_;
 };
 
-// Own: an operation is a lock and its unlock. Contended: an operation is a grant, and its latency the time since the
-// grant before it: one hand-over.
+// In the "own" workload, an operation is a lock and its unlock. In "contended", it is one grant, and its latency is the
+// time since the previous grant.
 class LockLoad final : public BenchLoad {
  public:
   explicit LockLoad(BenchWorld& world) : world_(world), contended_(world.options().workload == "contended") {
@@ -208,7 +208,7 @@ bool has_events(ByteView message) {
   return false;
 }
 
-// The next put follows the last delivery of the one before.
+// Each put is sent after all watchers have received the previous one.
 class WatchLoad final : public BenchLoad {
  public:
   explicit WatchLoad(BenchWorld& world) : world_(world) {
@@ -262,9 +262,8 @@ class WatchLoad final : public BenchLoad {
   Instant from_;
 };
 
-// A write at a time; when there is no answer for a while another attempt goes to the next endpoint, and the first
-// answer of any ends the gap. So neither a server that is gone nor one that waits for a dead leader hides that another
-// serves.
+// Sends one write at a time. If it is slow, another attempt goes to the next endpoint, and the first success ends the
+// gap. A dead or leaderless server therefore cannot hide that another one is serving.
 class FailoverLoad final : public BenchLoad {
  public:
   explicit FailoverLoad(BenchWorld& world) : world_(world) {}
@@ -276,7 +275,7 @@ class FailoverLoad final : public BenchLoad {
  private:
   static constexpr Duration kPatience = 20ms;
   static constexpr Duration kAttemptMax = 5s;
-  // Gaps from here on are told one by one.
+  // Gaps of at least this length are printed individually.
   static constexpr Duration kToldFrom = 50ms;
 
   void next() {

@@ -1,4 +1,4 @@
-// The load of `conclave bench queue`: tasks that are put, handed out and done, with so many waiting all the time.
+// The load of `conclave bench queue`, which puts and completes tasks while keeping the queue's length constant.
 #include <algorithm>
 #include <memory>
 #include <string>
@@ -22,11 +22,11 @@ constexpr std::string_view kSessionPath = "/conclave.v1.Sessions/Session";
 constexpr std::string_view kTxnPath = "/etcdserverpb.KV/Txn";
 constexpr std::string_view kPutPath = "/etcdserverpb.KV/Put";
 constexpr size_t kPutAtOnce = 100;
-// Of one worker at a time: what a session may have under way.
+// A worker takes as many tasks as a session may have operations in flight.
 constexpr uint32_t kCapacity = 64;
 
-// An operation is a task, from the moment its worker hears of it until it is done. For each another is put, so that as
-// many wait as at first. Sessions live longer than the run and are not renewed; they end by themselves.
+// An operation lasts from a task's assignment to its completion. Each completed task is replaced by a new one. The
+// sessions outlast the run without renewal, and then expire.
 class QueueLoad final : public BenchLoad {
  public:
   explicit QueueLoad(BenchWorld& world) : world_(world) {
@@ -61,7 +61,7 @@ class QueueLoad final : public BenchLoad {
     int64_t session = 0;
     uint64_t sequence = 0;
     std::function<void()> opened;
-    std::unordered_map<uint64_t, Instant> began;  // by the sequence that ends the task
+    std::unordered_map<uint64_t, Instant> began;  // keyed by the sequence number of the task's done request
   };
 
   [[nodiscard]] std::string next_task() { return fmt::format("{}/{:010}", queue_, ++tasks_); }

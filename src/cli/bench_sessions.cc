@@ -1,4 +1,4 @@
-// The load of `conclave bench locks`: locks by sessions of Conclave's own, many on a stream.
+// The load of `conclave bench locks`, which uses native sessions, many on each stream.
 #include <algorithm>
 #include <memory>
 #include <string>
@@ -21,8 +21,8 @@ using namespace std::chrono_literals;
 constexpr std::string_view kSessionPath = "/conclave.v1.Sessions/Session";
 constexpr Duration kPauseAfterRefusal = 10ms;
 
-// Own: an operation is an acquire and its release. Contended: an operation is a grant, and its latency the time since
-// the grant before it: one hand-over. Sessions live longer than the run and are not renewed; they end by themselves.
+// In the "own" workload, an operation is an acquire and its release. In "contended", it is one grant, and its latency
+// is the time since the previous grant. The sessions outlast the run without renewal, and then expire.
 class SessionLockLoad final : public BenchLoad {
  public:
   explicit SessionLockLoad(BenchWorld& world) : world_(world), contended_(world.options().workload == "contended") {
@@ -74,8 +74,8 @@ class SessionLockLoad final : public BenchLoad {
     size_t stream = 0;
     std::string name;
     uint64_t sequence = 0;
-    v1::SessionRequest request;  // the last, until it is answered
-    int64_t token = 0;           // it holds, or is about to release; zero: it waits
+    v1::SessionRequest request;  // the pending request, kept for retries
+    int64_t token = 0;           // zero while the client waits for the lock
     Instant from{};
     std::function<void()> opened;
   };
@@ -94,7 +94,7 @@ class SessionLockLoad final : public BenchLoad {
     send(client);
   }
   void granted(Client& client, int64_t token) {
-    // Of a claim granted at once the push may come too.
+    // An immediate grant may be reported twice, by the response and by a notification.
     if (client.token != 0) return;
     client.token = token;
     if (contended_) {
@@ -129,8 +129,7 @@ class SessionLockLoad final : public BenchLoad {
       acquire(client);
     }
   }
-  // What is known not done is asked again a little later; of what is not, the client stops, and the rest shows the
-  // error.
+  // Retries a request that was definitely not applied. After any other error, this client stops.
   void on_error(Client& client, const v1::SessionResponse& response) {
     world_.meter().failed({.code = response.error().code(), .message = response.error().message()});
     const std::string& reason = response.error().reason();

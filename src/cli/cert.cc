@@ -1,4 +1,4 @@
-// `conclave cert init|issue`: a CA of one's own and certificates for servers, peers and clients, as files. Offline.
+// Implements `conclave cert init|issue`, which creates a CA and certificates offline.
 #include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -21,7 +21,7 @@ namespace conclave::cli {
 namespace {
 
 constexpr int64_t kDaySeconds = 86'400;
-// Some clocks are a little slow; what was just issued is good there too.
+// Certificates are backdated so that machines with a slow clock accept them immediately.
 constexpr int64_t kBackdateSeconds = 300;
 
 struct Arguments {
@@ -42,7 +42,7 @@ bool exists(const std::string& path) {
   return ::lstat(path.c_str(), &found) == 0;
 }
 
-// Whole or not at all, and never readable by others on the way there.
+// Writes the file atomically. The temporary file is never more accessible than `mode` allows.
 Status write_file(const std::string& path, const std::string& text, mode_t mode) {
   const std::string temporary = path + ".tmp";
   const auto failed = [&](int error) {
@@ -61,7 +61,7 @@ Status write_file(const std::string& path, const std::string& text, mode_t mode)
   return {};
 }
 
-// `base`.pem and `base`.key. The key first: a certificate without one misleads.
+// Writes `base`.key and then `base`.pem, so that a certificate never exists without its key.
 int write_pair(const std::string& base, const net::KeyedCertificate& made, bool force) {
   const std::string certificate = base + ".pem";
   const std::string key = base + ".key";
@@ -91,12 +91,11 @@ int init(const Arguments& arguments) {
   return write_pair(base, *made, arguments.force);
 }
 
-// As lists are written everywhere: one flag with commas, or one for each.
+// Accepts both repeated flags and comma-separated lists.
 Result<std::vector<std::string>> hosts_of(const std::vector<std::string>& given) {
   std::vector<std::string> hosts;
   for (const std::string& list : given) {
     for (const std::string_view item : net::items_of(list)) {
-      // A name for all hosts of a domain.
       const bool is_wildcard = item.starts_with("*.");
       ASSIGN_OR_RETURN(const std::string host, net::parse_host(is_wildcard ? item.substr(2) : item));
       hosts.push_back(is_wildcard ? "*." + host : host);

@@ -25,8 +25,8 @@ constexpr int kNotExecutable = 126;
 constexpr int kNotFoundCommand = 127;
 constexpr int kFirstFile = STDERR_FILENO + 1;
 
-// While this lives the terminal may be given away from the background: the kernel stops who does so, unless it has
-// blocked that signal.
+// Blocks SIGTTOU while it exists. Otherwise the kernel would stop a background process that changes the terminal's
+// foreground group.
 class TerminalChange {
  public:
   TerminalChange() {
@@ -47,16 +47,16 @@ struct Becoming {
   char* const* arguments;
   char** environment;
   pid_t parent;
-  int terminal;  // to be taken; -1: none
+  int terminal;  // the terminal to take over, or -1
   std::span<const int> files;
   bool has_all_files;
 };
 
-// Between fork and exec: this process has threads, so nothing that may take a lock.
+// This runs between fork and exec in a multi-threaded process, so it must not take any lock.
 [[noreturn]] void become(const Becoming& what) {
   setpgid(0, 0);
   prctl(PR_SET_PDEATHSIG, SIGKILL);
-  if (getppid() != what.parent) _exit(kNotExecutable);  // it died before that took hold
+  if (getppid() != what.parent) _exit(kNotExecutable);  // The parent died before prctl() took effect.
   if (what.terminal >= 0) {
     const TerminalChange change;
     tcsetpgrp(what.terminal, getpid());
@@ -94,7 +94,7 @@ std::vector<int> open_files() {
     std::from_chars(name.data(), name.data() + name.size(), file);
     if (file >= kFirstFile) files.push_back(file);
   }
-  // The one by which they were listed is closed by now.
+  // Drop the descriptor of the directory listing, which is closed by now.
   std::erase_if(files, [](int file) { return fcntl(file, F_GETFD) == -1; });
   std::ranges::sort(files);
   return files;
@@ -119,7 +119,7 @@ Result<Child> Child::start(const ChildOptions& options) {
 
   adopt_orphans();
   const pid_t home_group = options.home_group == 0 ? getpgrp() : options.home_group;
-  // Not by standard input, which may be another file: who asks for a password opens the terminal itself.
+  // Use /dev/tty, because a command can prompt for a password there even if standard input is redirected.
   static const int terminal = open("/dev/tty", O_RDWR | O_CLOEXEC | O_NOCTTY);
   const bool has_terminal = options.gets_terminal && terminal >= 0 && tcgetpgrp(terminal) == home_group;
   const std::vector<int> no_files;
@@ -133,7 +133,7 @@ Result<Child> Child::start(const ChildOptions& options) {
   const pid_t pid = fork();
   if (pid < 0) return fail(ErrorCode::kIo, "no process can be started: {}", std::generic_category().message(errno));
   if (pid == 0) become(what);
-  setpgid(pid, pid);  // whoever is first, it is done when either goes on
+  setpgid(pid, pid);  // Parent and child both set the group, to avoid a race.
   return Child(pid, terminal, home_group, has_terminal);
 }
 
@@ -161,7 +161,8 @@ std::optional<int> Child::ended(std::map<pid_t, int>* others) {
     } else if (WSTOPSIG(status) == SIGTTIN || WSTOPSIG(status) == SIGTTOU) {
       offer_terminal();
     } else if (has_terminal_) {
-      // Stopped from its terminal: nobody could wake it, since the terminal is its own; a holder does not sleep.
+      // The command was stopped from the terminal. Resume it, because the shell cannot, and a lock holder must keep
+      // running.
       signal(SIGCONT);
     }
   }
@@ -169,8 +170,8 @@ std::optional<int> Child::ended(std::map<pid_t, int>* others) {
 }
 
 bool Child::family_lives() const {
-  // While anything is left, this process has a child: what loses its parent becomes one (adopt_orphans). So the kernel
-  // can be asked, where a list of processes could miss one that starts while it is read.
+  // This process adopts orphans, so it has a child as long as any descendant lives. Asking the kernel avoids the race
+  // of scanning /proc.
   siginfo_t ignored{};
   return waitid(P_ALL, 0, &ignored, WEXITED | WNOHANG | WNOWAIT) == 0;
 }

@@ -1,6 +1,6 @@
-// Child: a command in a process group of its own, which dies with this process. No shell is involved; standard input
-// and output are inherited. Started and waited for by the thread that lives as long as the process: the kernel ties the
-// child's life to it. A process has one at a time: all that it has started counts as the command's.
+// Child runs a command in its own process group, without a shell and with inherited standard streams. The kernel kills
+// it when the starting thread exits, so start it from the main thread. Every descendant of this process counts as part
+// of the command.
 #pragma once
 
 #include <sys/types.h>
@@ -15,41 +15,42 @@
 namespace conclave::cli {
 
 struct ChildOptions {
-  std::vector<std::string> command;      // as for execvp
-  std::vector<std::string> environment;  // NAME=VALUE, added to this process's
-  // The group that has the terminal while the command does not need it; zero: this process's.
+  std::vector<std::string> command;      // the argument vector for execvp()
+  std::vector<std::string> environment;  // NAME=VALUE entries, added to the inherited environment
+  // The process group that owns the terminal when the command does not. Zero means this process's group.
   pid_t home_group = 0;
-  bool gets_terminal = true;  // where the home group has it
-  // The command gets these files and the standard ones, and none that this process has opened since. Nothing: all.
+  bool gets_terminal = true;  // applies only if that group is in the foreground
+  // The descriptors that the command inherits besides the standard ones. If unset, it inherits all.
   std::optional<std::vector<int>> files{};
 };
 
-// Those that are open now, in order, without the standard ones.
+// Returns the open descriptors above 2, in ascending order.
 [[nodiscard]] std::vector<int> open_files();
 
 class Child {
  public:
   [[nodiscard]] static Result<Child> start(const ChildOptions& options);
 
-  // Its process group has the same number.
+  // The pid is also the id of the command's process group.
   [[nodiscard]] pid_t pid() const { return pid_; }
-  // To all that the command has started. A stopped process that is asked to end is continued, so that it can.
+  // Signals the command and all its descendants. After a terminating signal, stopped processes are continued so that
+  // they can exit.
   void signal(int number) const;
-  // Its exit code as a shell has it (128 and the number for a signal), once it has ended. Reaps whatever else has
-  // ended, and tells those of `others`.
+  // Returns the exit code, or 128 plus the signal number, once the command has ended. It also reaps other children, and
+  // stores their codes in `others`.
   [[nodiscard]] std::optional<int> ended(std::map<pid_t, int>* others = nullptr);
-  // Whether anything that the command has started is left; what has ended counts until ended() has reaped it.
+  // Returns whether any descendant remains, including those that are not reaped yet.
   [[nodiscard]] bool family_lives() const;
-  // Gives it the terminal, where the home group has that: what waits for it goes on.
+  // Moves the command to the foreground and continues it, if `home_group` has the terminal.
   bool offer_terminal();
-  // Gives the terminal back to the home group.
+  // Returns the terminal to `home_group`.
   void take_terminal_back() const;
 
  private:
   Child(pid_t pid, int terminal, pid_t home_group, bool has_terminal)
       : pid_(pid), terminal_(terminal), home_group_(home_group), has_terminal_(has_terminal) {}
   pid_t pid_;
-  int terminal_;  // open for as long as this process lives; -1: there is none
+  int terminal_;  // never closed; -1 if there is no terminal
   pid_t home_group_;
   bool has_terminal_;
 };

@@ -1,4 +1,4 @@
-// Children and their guardian: what ends when, and with which code.
+// Tests how Child and Guardian end commands and report exit codes.
 #include <gtest/gtest.h>
 
 #include <fcntl.h>
@@ -23,7 +23,7 @@ namespace {
 
 using namespace std::chrono_literals;
 
-// Polled, since the tests' main program takes no signals.
+// Polls for the exit, because the test program does not handle SIGCHLD.
 std::optional<int> wait_for(Child& child, Duration limit = 20s) {
   env::PosixClock clock;
   for (const Instant end = clock.now() + limit; clock.now() < end; std::this_thread::sleep_for(2ms)) {
@@ -71,7 +71,7 @@ TEST(Children, HaveAGroupThatSignalsReach) {
   EXPECT_EQ(wait_for(child), 128 + SIGTERM);
 }
 
-// A command that ignores SIGTERM, once it does.
+// Starts a command, and waits until it ignores SIGTERM.
 Child start_stubborn(const std::string& command = "") {
   int ready[2];
   EXPECT_EQ(pipe(ready), 0);
@@ -92,7 +92,7 @@ TEST(Children, ThatIgnoreTermEndByKill) {
   EXPECT_EQ(wait_for(child), 128 + SIGKILL);
 }
 
-// As timeout, setsid, su and many runtimes do.
+// timeout, setsid, su and many runtimes move their children to another process group.
 TEST(Children, AreFoundInWhateverGroupAndEnvironmentTheyAre) {
   Child child = start({"sh", "-c", "setsid sleep 1000 & env -i setsid -f /bin/sleep 1000; sleep 0.2"});
   EXPECT_EQ(wait_for(child), 0);
@@ -107,7 +107,7 @@ TEST(Children, AreFoundInWhateverGroupAndEnvironmentTheyAre) {
   EXPECT_FALSE(child.family_lives());
 }
 
-// A process that ends after it was listed can no longer be read: it is left out, and nothing fails.
+// A process that exits during the scan of /proc is skipped without an error.
 TEST(Children, AreCountedWhileOthersComeAndGo) {
   Child child = start({"sh", "-c", "while :; do /bin/true & /bin/true & wait; done"});
   env::PosixClock clock;
@@ -129,7 +129,7 @@ TEST(Children, ThatAreStoppedCanEnd) {
   EXPECT_EQ(wait_for(child), 128 + SIGTERM);
 }
 
-// As nohup has it.
+// nohup relies on this behaviour.
 TEST(Children, IgnoreWhatWasIgnoredBefore) {
   const auto before = ::signal(SIGHUP, SIG_IGN);
   Child child = start({"sh", "-c", "kill -HUP $$; exit 5"});
@@ -151,9 +151,9 @@ TEST(Children, GetNoFilesButThoseThatWereThere) {
   close(own);
 }
 
-// ---- A guardian is the process that was started: here a child of the test ----
+// ---- Guardians. Each test forks a process that becomes the guardian. ----
 
-// `wrapper` runs beside its guardian, whose pid this is.
+// Runs `wrapper` under a guardian, and returns the guardian's pid.
 pid_t start_guarded(const std::function<int(const Guardian&)>& wrapper) {
   const pid_t pid = fork();
   if (pid != 0) return pid;
@@ -199,16 +199,16 @@ TEST(Guardians, EndAsTheWrapperDoesAndPassSignalsOn) {
   close(ready[1]);
 }
 
-// Nobody who is told to end knows of the other one, and what the command has set loose is found by both.
+// Whichever of the two processes survives must kill the command and its detached descendants.
 TEST(Guardians, EitherEndsTheCommandWhenTheOtherIsKilled) {
-  // Often: what is set loose may change its parent while it is looked for.
+  // Repeat the test, because a detached process may be reparented during the scan.
   for (int round = 0; round < 20; ++round) {
     const bool is_guardian_killed = round % 2 == 1;
     int told[2];
     ASSERT_EQ(pipe(told), 0);
     const pid_t guarded = start_guarded([&](const Guardian& guardian) {
       close(told[0]);
-      // Holds the pipe open for as long as any of it lives.
+      // The command's processes inherit the pipe, so it closes when the last of them dies.
       Child child = start({"sh", "-c", "env -i setsid -f /bin/sleep 1000; trap '' TERM; while :; do sleep 0.01; done"});
       guardian.order({.has_command = true});
       while (family_of_this_process().size() < 2) std::this_thread::sleep_for(2ms);

@@ -57,7 +57,7 @@ std::vector<Children::Ended> Children::take_ended() {
     const bool was_asked = found->second.is_asked || found->second.is_killed;
     out.push_back(
         {.name = found->first, .code = code, .was_asked = was_asked, .ran_too_long = found->second.ran_too_long});
-    kill(-pid, SIGKILL);  // what it has left
+    kill(-pid, SIGKILL);  // Kill any processes that the command left behind.
     running_.erase(found);
   }
   return out;

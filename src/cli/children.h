@@ -1,5 +1,5 @@
-// Children: the commands that a worker runs beside each other, one for each thing that it was given. None of them runs
-// longer than the worker's session is known to stand: the guardian sees to that where this process cannot.
+// ChildSupervisor runs one command for each item or task of a worker. It ends them before the worker's session can
+// expire, and the guardian does so if this process is stuck.
 #pragma once
 
 #include <sys/types.h>
@@ -16,26 +16,26 @@ namespace conclave::cli {
 
 class Children {
  public:
-  // `ttl` is the session's. A command that runs longer than `run_max` is ended, unless that is zero.
+  // `ttl` is the session's TTL. A command that runs longer than `run_max` is terminated, unless that is zero.
   Children(const Guardian& guardian, Duration ttl, Duration run_max = {});
 
   [[nodiscard]] Result<void> start(const std::string& name, std::vector<std::string> command,
                                    std::vector<std::string> environment);
   [[nodiscard]] bool runs(const std::string& name) const { return running_.contains(name); }
   [[nodiscard]] size_t count() const { return running_.size(); }
-  // SIGTERM; and then SIGKILL.
+  // Sends SIGTERM. kill_all() sends SIGKILL.
   void ask_to_end(const std::string& name);
   void kill_all();
 
   struct Ended {
     std::string name;
-    int code = 0;            // as a shell has it
-    bool was_asked = false;  // to end
+    int code = 0;  // the exit code, or 128 plus the signal number
+    bool was_asked = false;
     bool ran_too_long = false;
   };
   [[nodiscard]] std::vector<Ended> take_ended();
 
-  // The session stands until then. Ends what must not run any longer, and tells when to look again.
+  // Signals the commands that must end before the session's `deadline`, and returns when to call this again.
   [[nodiscard]] Instant keep_time(Instant now, Instant deadline);
 
  private:

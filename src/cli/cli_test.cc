@@ -1,4 +1,4 @@
-// What the verbs are made of, where it needs no server: durations, endpoints, JSON, tables.
+// Tests the helpers that need no server: durations, endpoints, JSON and tables.
 #include <gtest/gtest.h>
 
 #include <netinet/in.h>
@@ -119,7 +119,7 @@ TEST(Prefixes, EndAfterTheirLastKey) {
   EXPECT_EQ(end_of_prefix("\xff\xff"), std::string(1, '\0'));
 }
 
-// A port where nobody listens, for as long as the object lives: bound, and never listened on.
+// Binds a port without listening, so that connections to it are refused.
 class DeadPort {
  public:
   DeadPort() : socket_(socket(AF_INET, SOCK_STREAM, 0)) {

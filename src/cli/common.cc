@@ -53,8 +53,8 @@ Result<std::shared_ptr<const net::Credentials>> load_credentials(const Common& c
 
 }  // namespace
 
-// The library's own way to read variables would do so for every verb of the program, and verbs share what they fill in:
-// the variable would win over the flag.
+// CLI11's environment support is not used here. It would apply to every subcommand, and since they share their targets,
+// a variable would override the flag.
 void add_common(CLI::App& verb, Common& common) {
   verb.add_option_function<std::string>(
           "--endpoints",
@@ -107,7 +107,7 @@ Result<std::vector<Endpoint>> load_endpoints(const Common& common) {
   if (!endpoints && common.endpoints.empty() && !parse_endpoints(list)) {
     return fail(endpoints.error().code, "CONCLAVE_ENDPOINTS: {}", endpoints.error().message);
   }
-  // The local socket needs no password: it is the way back in when the password is lost.
+  // The local socket needs no password, so that it works when the password is lost.
   const auto is_local = [](const Endpoint& endpoint) { return endpoint.host.starts_with("unix:"); };
   if (!endpoints || std::ranges::all_of(*endpoints, is_local)) return endpoints;
   if (!common.credentials) {

@@ -1,5 +1,5 @@
-// What every verb that asks a server understands: --endpoints, --timeout, --cacert, --cert, --key, --user,
-// --password-file; what most verbs have, -o; and durations as flags.
+// The flags that commands share: the connection flags (--endpoints, --timeout, TLS and login), the output format, and
+// durations.
 #pragma once
 
 #include <memory>
@@ -16,7 +16,7 @@ class Option;
 
 namespace conclave::cli {
 
-// As typed; empty where it was not.
+// The connection flags as typed. A flag that was not given is empty.
 struct Common {
   std::string endpoints{};
   Duration timeout = std::chrono::seconds(5);
@@ -28,14 +28,13 @@ struct Common {
 };
 
 void add_common(CLI::App& verb, Common& common);
-// Flags win over CONCLAVE_ENDPOINTS, _CACERT, _CERT, _KEY, _USER and _PASSWORD. A variable that is empty counts as not
-// set.
+// Flags override CONCLAVE_ENDPOINTS, _CACERT, _CERT, _KEY, _USER and _PASSWORD. An empty variable counts as unset.
 [[nodiscard]] std::string endpoint_list(const Common& common);
 [[nodiscard]] net::TlsFiles tls_files(const Common& common);
 [[nodiscard]] Result<std::vector<Endpoint>> load_endpoints(const Common& common);
-// -o, --output: a table for people or JSON for programs.
+// Adds -o and --output, which choose between a table and JSON.
 void add_output(CLI::App& verb, bool& json);
-// A flag that takes a duration; the target's value is the default.
+// Adds a flag that takes a duration. The current value of `target` is its default.
 CLI::Option* add_duration(CLI::App& verb, const std::string& name, Duration& target, const std::string& text);
 
 }  // namespace conclave::cli

@@ -42,7 +42,7 @@ std::vector<CLI::Option*> configurable(CLI::App& verb) {
   return options;
 }
 
-// Set as if the command line had said so.
+// Sets the option as if it had been given on the command line.
 void set(CLI::Option& option, const std::string& value, const std::string& where) {
   option.clear();
   option.add_result(value);
@@ -121,7 +121,7 @@ std::optional<std::string> own_environment(const std::string& name) {
 
 std::vector<std::string> misspelt_variables(CLI::App& verb) {
   constexpr std::string_view kPrefix = "CONCLAVE_";
-  // Of the other verbs, and what `conclave lock` tells its command.
+  // These variables belong to other subcommands, or are set by `conclave lock` for its child.
   std::vector<std::string> known = {
       "CONCLAVE_CONFIG", "CONCLAVE_ENDPOINTS", "CONCLAVE_CACERT",  "CONCLAVE_CERT",        "CONCLAVE_KEY",
       "CONCLAVE_TOKEN",  "CONCLAVE_RESOURCE",  "CONCLAVE_SESSION", "CONCLAVE_DEADLINE_MS", "CONCLAVE_USER"};

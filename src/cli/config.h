@@ -1,6 +1,6 @@
-// Configuration of a verb: each of its flags may also stand in the environment (--client-listen:
-// CONCLAVE_CLIENT_LISTEN) or in a TOML file (client_listen), which --config or CONCLAVE_CONFIG names. A flag wins over
-// the environment, that over the file, that over the default. Says of each value where it is from.
+// Lets each flag of a command, such as --client-listen, also come from the environment (CONCLAVE_CLIENT_LISTEN) or from
+// a TOML file (client_listen) named by --config or CONCLAVE_CONFIG. The precedence is flag, environment, file, default.
+// The source of each value is recorded.
 #pragma once
 
 #include <functional>
@@ -18,8 +18,8 @@ class App;
 
 namespace conclave::cli {
 
-// A key of the file and its value as text. kInvalidArgument with the place: no TOML, tables, or values that are not
-// text, an integer or a boolean.
+// One value of the file, as text. parse_config() accepts only top-level strings, integers and booleans, and otherwise
+// fails with kInvalidArgument and the position.
 struct ConfigValue {
   std::string text;
   uint32_t line = 0;
@@ -29,21 +29,20 @@ using ConfigFile = std::map<std::string, ConfigValue, std::less<>>;
 
 enum class Source : uint8_t { kDefault, kFile, kEnvironment, kFlag };
 struct Setting {
-  std::string name;   // as in a file
-  std::string value;  // of one that is not set, the default; of a flag, true or false
+  std::string name;   // spelled as in the file
+  std::string value;  // the effective value; "true" or "false" for a switch
   Source source = Source::kDefault;
-  std::string where;  // for people: "--data", "CONCLAVE_DATA", "FILE:3", "default"
+  std::string where;  // for example "--data", "CONCLAVE_DATA", "FILE:3" or "default"
 };
 
-// Adds --config. The verb's flags are made without environment names.
+// Adds --config. The command's flags must not use CLI11's own environment support.
 void add_config(CLI::App& verb);
-// For the verb's callback, when the command line is parsed: fills in what it left open. Throws CLI::ParseError for a
-// file that cannot be read, a key that is no flag (with the one that is meant, if one is close) and what a flag would
-// refuse.
+// After the command line is parsed, settle() fills in the unset flags from the environment and the file. It throws
+// CLI::ParseError for an unreadable file, an unknown key or an invalid value.
 using Environment = std::function<std::optional<std::string>(const std::string& name)>;
 std::vector<Setting> settle(CLI::App& verb, const Environment& environment);
-// What the command line said: taken before settle(), and said again to a verb made anew, whose settle() then reads the
-// environment and the file of that time.
+// A flag from the command line. The flags are captured before settle() and replayed on a reload, so that only the
+// environment and the file are read again.
 struct Given {
   std::string flag;
   std::vector<std::string> values;
@@ -52,7 +51,7 @@ struct Given {
 void give(CLI::App& verb, const std::vector<Given>& all);
 [[nodiscard]] std::optional<std::string> own_environment(const std::string& name);
 
-// Lines for people: of variables that look like settings of `verb` and are none.
+// Returns a warning for each CONCLAVE_ variable that matches no setting.
 [[nodiscard]] std::vector<std::string> misspelt_variables(CLI::App& verb);
 
 }  // namespace conclave::cli

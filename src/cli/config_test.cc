@@ -25,7 +25,7 @@ class ConfigTest : public ::testing::Test {
     });
   }
   ~ConfigTest() override { std::filesystem::remove(path_); }
-  // What it says against the command line, if anything.
+  // Returns the parse error, or an empty string.
   std::string parse(const std::string& file, const std::string& arguments = "") {
     std::ofstream(path_, std::ios::trunc) << file;
     try {
@@ -92,7 +92,7 @@ TEST_F(ConfigTest, WhatCannotBeIsSaidWithItsPlace) {
   }
 }
 
-// As a server does at SIGHUP: what the command line said stands, the file is of now.
+// A reload on SIGHUP keeps the original flags and rereads the file.
 TEST_F(ConfigTest, TheCommandLineIsSaidAgainToAVerbMadeAnew) {
   std::vector<Given> said;
   verb_.callback([&] {

@@ -13,7 +13,7 @@ struct Unit {
   std::string_view name;
   Duration length;
 };
-// Longer names before those they begin with.
+// "ms" must come before "m", because the first matching prefix wins.
 constexpr Unit kUnits[] = {{"ms", 1ms}, {"us", 1us}, {"ns", 1ns}, {"s", 1s}, {"m", 1min}, {"h", 1h}, {"d", 24h}};
 constexpr Duration kLongest = 24h * 366;
 
@@ -48,7 +48,7 @@ Result<Duration> parse_duration(std::string_view text) {
 }
 
 std::string flag_text(Duration duration) {
-  // The largest unit of which it is a whole number.
+  // Use the largest unit that divides the duration evenly.
   const Unit* best = nullptr;
   for (const Unit& unit : kUnits) {
     const bool fits = duration % unit.length == Duration::zero();

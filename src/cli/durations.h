@@ -1,5 +1,5 @@
-// Durations as people write them, the same in every flag: 250ms, 10s, 1m30s, 2h. A bare number is refused: nobody
-// remembers which unit it was.
+// Parses and formats the durations of all flags: 250ms, 10s, 1m30s, 2h. A number without a unit is rejected as
+// ambiguous.
 #pragma once
 
 #include <string>
@@ -10,10 +10,10 @@
 
 namespace conclave::cli {
 
-// Not negative, at most a year.
+// Accepts durations from zero to one year.
 [[nodiscard]] Result<Duration> parse_duration(std::string_view text);
 [[nodiscard]] std::string describe(Duration duration);
-// As parse_duration takes it.
+// Formats a duration so that parse_duration() accepts it.
 [[nodiscard]] std::string flag_text(Duration duration);
 
 }  // namespace conclave::cli

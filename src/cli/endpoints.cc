@@ -33,9 +33,9 @@ enum GrpcCode : uint32_t {
 };
 
 constexpr std::string_view kClusterStatusPath = "/conclave.v1.Cluster/Status";
-// Of one server among several: what it asks its leader takes less.
+// The timeout for each of several servers. It exceeds the time that a server waits for its leader's view.
 constexpr Duration kViewPatience = 1500ms;
-// To say why something has failed.
+// The timeout for fetching the cluster's status to explain an error.
 constexpr Duration kCausePatience = 1s;
 constexpr Duration kElectionPause = 200ms;
 
@@ -50,7 +50,7 @@ std::string cause_in(const std::optional<v1::StatusResponse>& view) {
   if (!view || view->has_quorum()) return "";
   for (const v1::Finding& finding : view->findings()) {
     if (finding.severity() != "critical") continue;
-    // Others may see more than one that is cut off.
+    // Name the reporting server, because a partitioned server may have a different view than the others.
     return fmt::format("{}{}. {}", view->seen_by().empty() ? "" : "as " + view->seen_by() + " sees it, ",
                        finding.text(), finding.what_to_do());
   }
@@ -68,7 +68,8 @@ Failure access_failure(std::string_view reason, std::string message) {
 Endpoints::Endpoints(std::vector<Endpoint> endpoints)
     : endpoints_(std::move(endpoints)), io_(client::Io::start(endpoints_, Duration::zero())) {
   if (endpoints_.empty() || !endpoints_.front().credentials) return;
-  // A login needs a quorum, and operators need these commands most when there is none.
+  // Send the password with each call. A login needs a quorum, and operators need these commands most when there is
+  // none.
   const net::Credentials& credentials = *endpoints_.front().credentials;
   on_loop([&] { calls().authorize_with("Basic " + base64(credentials.user + ":" + credentials.password)); });
 }
@@ -92,7 +93,7 @@ Answer Endpoints::call_at(size_t endpoint, std::string_view path, std::string_vi
           promise.give(Answer{.status = status, .message = std::string(response), .endpoint = endpoint});
         });
   });
-  return std::move(*answer);  // the client ends after its calls
+  return std::move(*answer);  // This always has a value, because the client outlives its calls.
 }
 
 Answer Endpoints::call(std::string_view path, std::string_view request, Repeat repeat, Duration timeout) {
@@ -109,8 +110,8 @@ std::optional<v1::StatusResponse> Endpoints::view(Duration timeout) {
   size_t first = 0;
   on_loop([&] { first = calls().preferred(); });
   std::optional<v1::StatusResponse> best;
-  std::optional<v1::StatusResponse> before;  // of the round before
-  // After an election there is a leader in a moment. Where a majority is down, there is none to wait for.
+  std::optional<v1::StatusResponse> before;  // the result of the previous round
+  // Retry while an election may be in progress, but not if a majority is down.
   while (true) {
     for (size_t i = 0; i < size(); ++i) {
       const Duration left = std::min<Duration>(end - clock_.now(), size() == 1 ? timeout : kViewPatience);

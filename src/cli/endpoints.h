@@ -1,5 +1,5 @@
-// Endpoints: the servers a command may ask, through the client library, and what to tell people where it failed. Never
-// says that a write failed when it may have happened.
+// Endpoints makes blocking calls to the cluster for a command, and turns errors into messages and exit codes. It never
+// reports a write as failed if it may have been applied.
 #pragma once
 
 #include <expected>
@@ -30,13 +30,13 @@ using net::parse_endpoints;
 using Repeat = client::Calls::Repeat;
 using Answer = client::Calls::Answer;
 
-// Where the whole cluster is at fault, in one line; otherwise empty.
+// Describes a critical problem of the whole cluster in one line, or returns an empty string.
 [[nodiscard]] std::string cause_in(const std::optional<v1::StatusResponse>& view);
 
 // Exit code 77, with a hint that fits the reason, which is UNAUTHENTICATED or PERMISSION_DENIED.
 [[nodiscard]] Failure access_failure(std::string_view reason, std::string message);
 
-// Made and used by one thread, besides the loop's own.
+// One thread creates and uses this object. The calls themselves run on an internal loop thread.
 class Endpoints {
  public:
   explicit Endpoints(std::vector<Endpoint> endpoints);
@@ -44,12 +44,12 @@ class Endpoints {
   Endpoints& operator=(const Endpoints&) = delete;
   ~Endpoints();
 
-  // Waits for the answer, at most `timeout` for all attempts together.
+  // Blocks for at most `timeout`, including all retries.
   [[nodiscard]] Answer call(std::string_view path, std::string_view request, Repeat repeat, Duration timeout);
-  // One attempt at one endpoint.
+  // Makes a single attempt at one endpoint.
   [[nodiscard]] Answer call_at(size_t endpoint, std::string_view path, std::string_view request, Duration timeout);
 
-  // The same, with messages. The failure is worded and has the exit code.
+  // Like call(), but serializes the request, parses the response, and converts an error to a Failure.
   template <class Response>
   std::expected<Response, Failure> ask(std::string_view path, const google::protobuf::MessageLite& request,
                                        Repeat repeat, Duration timeout) {
@@ -62,12 +62,12 @@ class Endpoints {
 
   [[nodiscard]] size_t size() const { return endpoints_.size(); }
   [[nodiscard]] const Endpoint& at(size_t index) const { return endpoints_[index]; }
-  // Asks how the cluster stands, where that may be why.
+  // Converts an error to a Failure, fetching the cluster's status if that may explain it.
   [[nodiscard]] Failure failure_of(const Answer& answer);
-  // Tells the server's own words, or why it could not be asked.
+  // Converts an error to a Failure without contacting the cluster again.
   [[nodiscard]] Failure as_told(const Answer& answer) const;
-  // As its leader sees it, from whichever server says so; without a leader, as one of its servers does. Nothing: none
-  // answers, or not in these words.
+  // Returns the leader's view of the cluster, or some server's view if there is no leader. Returns nullopt if no server
+  // responds or supports the call.
   [[nodiscard]] std::optional<v1::StatusResponse> view(Duration timeout);
   // Set if access control refused the last view().
   [[nodiscard]] const std::optional<Failure>& view_refusal() const { return view_refusal_; }
@@ -76,7 +76,7 @@ class Endpoints {
 
   // Runs `work` on the loop's thread and waits until it is done.
   void on_loop(std::move_only_function<void()> work);
-  // On the loop's thread only.
+  // Use these only on the loop's thread.
   [[nodiscard]] net::Loop& loop() { return io_->loop(); }
   [[nodiscard]] client::Calls& calls() { return io_->calls(); }
 

@@ -1,5 +1,4 @@
-// Failure: why a verb ends without having done its work: the exit code, what happened and, if there is something to be
-// done about it, what.
+// Failure describes why a command failed: the exit code, a message and an optional hint.
 #pragma once
 
 #include <string>
@@ -16,13 +15,13 @@ struct Failure {
   std::string hint;
 };
 
-// Tells it on stderr; the exit code.
+// Prints the failure to stderr and returns its exit code.
 int report(const Failure& failure);
-// Of a wrong argument.
+// Returns the failure for an invalid argument.
 [[nodiscard]] Failure usage_failure(const Error& error);
-// Without what would command a terminal or begin a line: texts and keys may be anybody's.
+// Escapes control characters, so that untrusted text cannot control the terminal or forge a line.
 [[nodiscard]] std::string visible(std::string_view text);
-// Tells what goes on, on stderr.
+// Prints a progress message to stderr.
 void narrate(std::string_view text);
 
 }  // namespace conclave::cli

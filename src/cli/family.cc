@@ -19,19 +19,19 @@ namespace {
 struct Process {
   pid_t pid = 0;
   pid_t parent = 0;
-  bool has_ended = false;  // and waits to be told so
+  bool has_ended = false;  // true for a zombie
 };
 
 struct CloseDirectory {
   void operator()(DIR* directory) const { ::closedir(directory); }
 };
 
-// False: it is gone.
+// Returns false if the process no longer exists.
 bool read_state(Process& process) {
-  // "PID (NAME) STATE PARENT ...", where the name may hold anything.
+  // The format is "PID (NAME) STATE PARENT ...", and NAME may contain any character.
   std::ifstream file(fmt::format("/proc/{}/stat", process.pid), std::ios::binary);
   std::string stat;
-  std::getline(file, stat, '\0');  // empty if the process has just ended: does not throw
+  std::getline(file, stat, '\0');  // leaves `stat` empty if the process has just exited
   const size_t name_end = stat.rfind(')');
   if (name_end == std::string::npos || stat.size() < name_end + 5) return false;
   const char state = stat[name_end + 2];
@@ -55,7 +55,7 @@ std::vector<pid_t> look(pid_t except) {
       if (process.parent == family[i]) family.push_back(process.pid);
     }
   }
-  // A process that has ended counts no more, but its children do: they may have been read before it ended.
+  // Zombies are dropped only now, because their children may still have been listed under them.
   std::erase_if(all, [](const Process& process) { return !process.has_ended; });
   std::erase_if(family, [&](pid_t pid) {
     return pid == ::getpid() || pid == except || std::ranges::find(all, pid, &Process::pid) != all.end();
@@ -71,7 +71,7 @@ void adopt_orphans() {
 
 std::vector<pid_t> family_of_this_process(pid_t except) {
   std::vector<pid_t> family = look(except);
-  // One whose parent ended and was buried during the look is missed by it. The next finds it with its new parent.
+  // A scan misses a process whose parent is reaped during the scan. A second scan finds it under its new parent.
   return family.empty() ? look(except) : family;
 }
 

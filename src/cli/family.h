@@ -1,5 +1,5 @@
-// Family: all that this process has started, and all that those have started in turn, in whatever group, session or
-// environment. Nobody gets away: what loses its parent comes to the nearest one above that adopts (adopt_orphans).
+// Finds all descendants of this process, whatever their process group or session. After adopt_orphans(), a process
+// cannot escape by losing its parent.
 #pragma once
 
 #include <sys/types.h>
@@ -8,10 +8,10 @@
 
 namespace conclave::cli {
 
-// Whatever loses its parent below this process becomes its child, and must be waited for.
+// Makes this process a subreaper. Orphaned descendants become its children, and it must reap them.
 void adopt_orphans();
 
-// As the system has them now, without those that have ended, and without `except` itself.
+// Returns the live descendants of this process, omitting the process `except`.
 [[nodiscard]] std::vector<pid_t> family_of_this_process(pid_t except = 0);
 
 }  // namespace conclave::cli

@@ -8,7 +8,7 @@
 namespace conclave::cli {
 namespace {
 
-// Far more than a server takes in one request, or than a certificate or a configuration has.
+// This is far larger than any valid request, certificate or configuration file.
 constexpr size_t kFileBytesMax = size_t{64} << 20;
 
 }  // namespace

@@ -1,4 +1,4 @@
-// Files: whole ones as text, as people name them on a command line.
+// Reads whole files that are named on the command line.
 #pragma once
 
 #include <cstdio>
@@ -8,9 +8,9 @@
 
 namespace conclave::cli {
 
-// kIo, with the reason: there is none, it is a directory, it is too large.
+// Fails with kIo if the file is missing, is a directory or is too large.
 [[nodiscard]] Result<std::string> read_file(const std::string& path);
-// The rest of an open file; `name` is for the error.
+// Reads an open file to its end. `name` is used in error messages.
 [[nodiscard]] Result<std::string> read_rest(std::FILE& file, const std::string& name);
 
 }  // namespace conclave::cli

@@ -1,5 +1,4 @@
-// `conclave group`: makes a command a member of a group for as long as it runs and is well; shows, watches and awaits
-// who is there.
+// Implements `conclave group`, which keeps a command in a group while it is healthy, and shows or waits for members.
 #include <fcntl.h>
 #include <signal.h>
 #include <spawn.h>
@@ -44,7 +43,7 @@ struct Arguments {
   std::string check;
   Duration check_every = 2s;
   size_t members = 0;
-  Duration wait{-1};  // negative: for ever
+  Duration wait{-1};  // negative means no limit
   bool json = false;
   std::vector<std::string> command;
 };
@@ -52,7 +51,7 @@ struct Arguments {
 constexpr Duration kTtlMin = 2s;
 constexpr Duration kTtlMax = 24h;
 constexpr Duration kCheckMin = 100ms;
-// Of one try to open a session: a signal is seen within that time.
+// Each attempt to open a session is this short, so that signals are handled promptly.
 constexpr Duration kOpenTry = 1s;
 constexpr Duration kAskAgain = 500ms;
 
@@ -64,7 +63,7 @@ int with_group(const Arguments& arguments, Duration request_timeout, Use use) {
 
 // ---- join ----
 
-// `sh -c CHECK`, one at a time, each with as long as there is between two.
+// Runs `sh -c CHECK` periodically. A check times out when the next one is due.
 class Check {
  public:
   Check(std::string command, Duration every) : command_(std::move(command)), every_(every) {}
@@ -74,7 +73,7 @@ class Check {
 
   [[nodiscard]] bool is_well() const { return is_well_; }
   [[nodiscard]] Instant next() const { return command_.empty() ? kNever : at_; }
-  // What has ended, by pid. True: it is well now and was not before, or the other way round.
+  // `ended` has the exit codes of reaped processes. Returns true if the health state has changed.
   [[nodiscard]] bool step(const std::map<pid_t, int>& ended) {
     if (command_.empty()) return false;
     const bool before = is_well_;
@@ -150,7 +149,7 @@ class Joined {
       const Instant again = membership_ || !check_.is_well() || is_out_ ? kNever : boot_now() + kAskAgain;
       const Wakeup wakeup = wakeups_.wait(std::min(check_.next(), again), !child_);
       if (is_ending_signal(wakeup.signal) || wakeup.input_ended) {
-        // First it leaves, then it finishes: nobody new is sent to it.
+        // Leave the group before stopping the command, so that no new clients are sent to it.
         is_out_ = true;
         leave();
         if (!child_) return kOk;
@@ -164,10 +163,10 @@ class Joined {
   }
 
  private:
-  // The answer to a join, once there is one.
+  // Passes the result of a join from the client's thread to the main thread.
   struct Asked {
     std::mutex mutex;
-    std::optional<std::expected<client::Membership, client::Error>> answer;  // under the mutex
+    std::optional<std::expected<client::Membership, client::Error>> answer;  // guarded by the mutex
   };
 
   std::optional<int> step() {
@@ -200,7 +199,7 @@ class Joined {
     }
     membership_.reset();
     if (reason != client::reason::kReplaced && reason != client::reason::kDeleted) session_.reset();
-    // From now on it does not take the name from another session.
+    // When rejoining, wait for the name instead of taking it from another session.
     if_free_ = true;
   }
 
@@ -242,7 +241,7 @@ class Joined {
     return {};
   }
 
-  // A command that already runs goes on outside the group.
+  // A command that is already running continues outside the group.
   std::optional<int> give_up(const client::Error& error) {
     if (!child_) return report_of(error);
     narrate(fmt::format("'{}' cannot join: {}", arguments_.member, error.message));
@@ -258,7 +257,7 @@ class Joined {
   }
 
   bool open_session() {
-    // For people who look at sessions, as far as it fits.
+    // The description helps operators to identify the session. It is shortened if it is too long.
     const std::string machine = fmt::format("{} pid {}", server::machine_name(), ::getpid());
     const std::string whole = fmt::format("{}: {} of {}", machine, arguments_.member, arguments_.group);
     auto opened = client_.open_session({.ttl = milliseconds_of(arguments_.ttl),
@@ -305,7 +304,7 @@ class Joined {
   std::optional<client::Membership> membership_;
   std::optional<std::stop_callback<std::function<void()>>> on_end_;
   bool if_free_ = false;
-  bool is_out_ = false;  // for good
+  bool is_out_ = false;
   bool is_told_ = false;
   std::string failure_;
   std::optional<client::Error> refusal_;
@@ -321,7 +320,7 @@ int run_join(const Arguments& arguments) {
 
 // ---- leave, view, watch, wait ----
 
-// By the key: whoever it is, it is a member no more.
+// Removes a member by deleting its key, whichever session owns it.
 int run_leave(const Arguments& arguments) {
   return with_group(arguments, arguments.common.timeout, [&](client::Client& client) {
     const auto view = client.view_group(arguments.group);
@@ -401,7 +400,7 @@ int run_watch(const Arguments& arguments) {
   return with_group(arguments, arguments.common.timeout, [&](client::Client& client) {
     std::mutex mutex;
     std::optional<client::Error> error;
-    // So that it is known at once where there is nobody to ask.
+    // Fail immediately if the cluster is unreachable. The watch alone would retry forever.
     if (const auto first = client.view_group(arguments.group); !first) return report_of(first.error());
     const client::GroupWatch watch = client.watch_group(arguments.group,
                                                         [&](const client::GroupChange& change) {

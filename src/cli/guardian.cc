@@ -22,7 +22,7 @@ void signal_family(pid_t wrapper, int number) {
   for (const pid_t pid : family_of_this_process(wrapper)) kill(pid, number);
 }
 
-// Again and again while there are any: what is being killed may be starting others.
+// Kills repeatedly, because a dying process may still start new ones.
 void kill_family(pid_t wrapper) {
   constexpr timespec kPause{.tv_nsec = 10'000'000};
   for (int round = 0; round < 100 && !family_of_this_process(wrapper).empty(); ++round) {
@@ -31,7 +31,7 @@ void kill_family(pid_t wrapper) {
   }
 }
 
-// The guardian's life. Ends with the wrapper.
+// The guardian's main loop. It exits when the wrapper does.
 [[noreturn]] void guard(const Wakeups& wakeups, int pipe, pid_t wrapper) {
   env::PosixClock clock;
   GuardianOrder order;
@@ -82,7 +82,7 @@ Result<Guardian> Guardian::start() {
     close(ends[1]);
     guard(*wakeups, ends[0], wrapper);
   }
-  // Out of reach of what is sent to the guardian's group: it passes that on.
+  // Leave the guardian's process group, so that the wrapper gets only the signals that the guardian forwards.
   setpgid(0, 0);
   prctl(PR_SET_PDEATHSIG, SIGCHLD);
   close(ends[0]);
@@ -100,7 +100,7 @@ Guardian::~Guardian() {
 }
 
 void Guardian::order(const GuardianOrder& order) const {
-  (void)!write(pipe_, &order, sizeof(order));  // smaller than PIPE_BUF: whole or not at all
+  (void)!write(pipe_, &order, sizeof(order));  // A write below PIPE_BUF is atomic.
   its_wakeups_->notify();
 }
 

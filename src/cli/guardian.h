@@ -1,7 +1,7 @@
-// Guardian: the process that was started, while its work is done by a child of it, the wrapper, which starts the
-// command. The guardian passes signals on and ends with the wrapper's exit code, so that nobody notices that they are
-// two. But whichever of them is stopped, stuck or killed, the other one ends the command in time, and both find all
-// that the command has started (family.h).
+// The guardian is a watchdog for commands that run under a session. The original process becomes the guardian and forks
+// the wrapper, which holds the session and starts the command. The guardian forwards signals and exits with the
+// wrapper's code, so the two look like one process. If either is stopped, stuck or killed, the other ends the command
+// and its descendants in time.
 #pragma once
 
 #include <sys/types.h>
@@ -14,8 +14,8 @@
 
 namespace conclave::cli {
 
-// SIGTERM to all that the command has started at the first instant, SIGKILL at the second. Should the wrapper end
-// before it has said that there is no command any more: SIGKILL at once.
+// Tells the guardian when to send SIGTERM and SIGKILL to the command's processes. If the wrapper exits while
+// `has_command` is set, the guardian kills them at once.
 struct GuardianOrder {
   bool has_command = false;
   Instant terminate_at = kNever;
@@ -24,18 +24,18 @@ struct GuardianOrder {
 
 class Guardian {
  public:
-  // Forks, before this process has threads. Returns in the new process, which is the wrapper.
+  // Forks, and returns only in the child, which is the wrapper. Call it before starting any thread.
   [[nodiscard]] static Result<Guardian> start();
   Guardian(Guardian&& other) noexcept;
   Guardian& operator=(Guardian&&) = delete;
   ~Guardian();
 
-  // The newest order holds.
+  // Replaces the previous deadlines.
   void order(const GuardianOrder& order) const;
   [[nodiscard]] pid_t pid() const { return pid_; }
   // The process group to which the terminal belongs.
   [[nodiscard]] pid_t group() const { return group_; }
-  // False once it was killed, of which SIGCHLD tells. Then nobody waits for this process any more.
+  // Returns false once the guardian has died. The wrapper receives SIGCHLD when that happens.
   [[nodiscard]] bool is_there() const;
 
  private:

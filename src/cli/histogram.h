@@ -1,5 +1,4 @@
-// Histogram: how often each latency came, with at most 1 % error in the latency, in a fixed amount of memory. Buckets
-// are as wide as 1/128 of the power of two they lie in. One thread.
+// A fixed-size latency histogram with at most 1% error. Each power of two has 128 buckets. It is not thread-safe.
 #pragma once
 
 #include <array>
@@ -11,13 +10,13 @@ namespace conclave::cli {
 
 class Histogram {
  public:
-  // Negative counts as zero.
+  // A negative value counts as zero.
   void add(Duration value);
   void merge(const Histogram& other);
   [[nodiscard]] uint64_t count() const { return count_; }
-  // The smallest recorded bound that at least this share (0 to 1) of the values does not exceed; zero without values.
+  // Returns the quantile for `share` (0 to 1), rounded up to its bucket's bound. It is zero for an empty histogram.
   [[nodiscard]] Duration at(double share) const;
-  // Exact.
+  // The maximum and the mean are exact.
   [[nodiscard]] Duration max() const { return Duration(static_cast<int64_t>(max_)); }
   [[nodiscard]] Duration mean() const;
 

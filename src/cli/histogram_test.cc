@@ -50,7 +50,7 @@ TEST(Histogram, IsWithinOnePercentOfTheTruth) {
   Histogram histogram;
   std::vector<int64_t> values;
   for (int i = 0; i < 200'000; ++i) {
-    // From a microsecond to a minute, each order of magnitude alike.
+    // The values are spread evenly over the orders of magnitude from a microsecond to a minute.
     const int64_t value = static_cast<int64_t>(random.between(1'000, 1'999)) << random.below(25);
     values.push_back(value);
     histogram.add(Duration(value));

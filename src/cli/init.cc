@@ -1,4 +1,4 @@
-// `conclave init`: begins a new cluster of the servers that were started with --join. Once; asked again it says so.
+// Implements `conclave init`, which creates a cluster from the servers that were started with --join.
 #include <memory>
 #include <string>
 #include <thread>
@@ -21,7 +21,7 @@ struct Arguments {
   bool json = false;
 };
 
-// It is typed, or stands in a script, right behind the lines that start them.
+// Init waits this long for the servers, because scripts often run it right after starting them.
 constexpr Duration kStartPatience = std::chrono::seconds(10);
 
 void wait_for_servers(Endpoints& endpoints) {
@@ -42,9 +42,9 @@ int run(const Arguments& arguments) {
   if (!parsed) return report(usage_failure(parsed.error()));
   Endpoints endpoints(std::move(*parsed));
   wait_for_servers(endpoints);
-  // Asked again of a cluster that has begun it answers the same.
+  // Init is idempotent, so it can be retried.
   const Answer answer = endpoints.call("/conclave.v1.Cluster/Init", {}, Repeat::kHarmless, arguments.common.timeout);
-  // It knows best why nothing has begun.
+  // The server's own message is the best explanation.
   if (!answer.status.ok()) return report(endpoints.as_told(answer));
   v1::InitResponse begun;
   if (!begun.ParseFromString(answer.message)) return report(endpoints.unreadable_answer(answer.endpoint));

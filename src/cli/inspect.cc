@@ -135,7 +135,7 @@ void print_json(const wal::LogInspection& log) {
 }
 
 int inspect_wal(const Arguments& arguments) {
-  // The data directory, or the log's own directory in it.
+  // Accept either the data directory or its log subdirectory.
   std::filesystem::path path = arguments.path;
   std::error_code ignored;
   if (!std::filesystem::exists(path / wal::kLogDirectory, ignored)) {

@@ -1,5 +1,4 @@
-// JSON as the command line writes it: one document, 64-bit integers as strings, since many readers round them. Writes
-// only, and keeps no tree.
+// Writes the JSON output of commands. 64-bit integers are written as strings, because many parsers would round them.
 #pragma once
 
 #include <cstdint>
@@ -11,10 +10,10 @@
 
 namespace conclave::cli {
 
-// A quoted string. The text must be UTF-8.
+// Returns `text`, which must be UTF-8, as a JSON string.
 [[nodiscard]] std::string json_text(std::string_view text);
 [[nodiscard]] std::string base64(std::string_view bytes);
-// As the servers' own JSON has it.
+// Formats a message as the servers' JSON API does.
 [[nodiscard]] std::string json_message(const google::protobuf::Message& message);
 
 template <class T>
@@ -30,7 +29,7 @@ class JsonList {
     text_ += element;
   }
   void field(std::string_view name, const std::string& value) { add(fmt::format("{}:{}", json_text(name), value)); }
-  // Bytes under their name; if they are not text, in base64 under NAME_base64.
+  // Adds the bytes as field NAME if they are UTF-8, and otherwise in base64 as NAME_base64.
   void bytes_field(std::string_view name, std::string_view bytes);
   [[nodiscard]] std::string array() const { return '[' + text_ + ']'; }
   [[nodiscard]] std::string object() const { return '{' + text_ + '}'; }

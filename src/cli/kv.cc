@@ -40,7 +40,7 @@ struct Arguments {
   [[nodiscard]] bool json() const { return output == "json"; }
 };
 
-// The library's own names the largest number there is, in 309 digits.
+// CLI11's own validator prints a 309-digit upper bound in its error message.
 const CLI::Validator kNotNegative(
     [](const std::string& text) { return text.starts_with('-') ? std::string("must not be negative") : std::string(); },
     "");
@@ -60,7 +60,7 @@ std::string json_of(const mvccpb::KeyValue& kv) {
   return fields.object();
 }
 
-// The key, or all that begin with it: with an empty one, all there are.
+// Selects the key, or all keys with that prefix. An empty prefix selects every key.
 template <class Request>
 void set_range(const Arguments& arguments, Request& request) {
   request.set_key(arguments.key);
@@ -198,7 +198,8 @@ int watch(const Arguments& arguments) {
                                    [&](const etcdserverpb::WatchResponse& response) {
                                      print_events(arguments, response, seen);
                                      const bool over = std::ferror(stdout) != 0;
-                                     if (over && errno == EPIPE) std::clearerr(stdout);  // nobody reads any more
+                                     // A closed pipe is not an error.
+                                     if (over && errno == EPIPE) std::clearerr(stdout);
                                      if (over || (arguments.count != 0 && seen >= arguments.count)) ended = true;
                                      wakeups.notify();
                                    },
@@ -212,7 +213,7 @@ int watch(const Arguments& arguments) {
   int signal = 0;
   while (!ended && !is_ending_signal(signal)) signal = wakeups.wait(kNever).signal;
   endpoints->on_loop([&] { feed.reset(); });
-  // A script that waits for a number of events must not take this for success.
+  // A script that waits for a number of events must not mistake an interruption for success.
   if (!ended && arguments.count != 0) return 128 + signal;
   return code;
 }

@@ -1,5 +1,5 @@
-// `conclave lock`: waits for its turn, then runs the command, or just holds. The lock is given back only when nothing
-// of the command runs any more, and the command is ended before its session can end.
+// Implements `conclave lock`, which acquires a lock and optionally runs a command. The lock is released only after all
+// of the command's processes have exited, and the command is killed before the session can expire.
 #include <signal.h>
 #include <unistd.h>
 
@@ -38,8 +38,8 @@ struct Arguments {
   Common common;
   std::string name;
   Duration ttl = 15s;
-  Duration wait{-1};   // negative: for ever
-  Duration grace{-1};  // negative: the default
+  Duration wait{-1};   // negative means no limit
+  Duration grace{-1};  // negative selects the default
   Duration lock_delay{0};
   std::string note;
   bool try_once = false;
@@ -49,13 +49,13 @@ struct Arguments {
   std::vector<std::string> command;
 };
 
-// A wait that is longer than this is told.
+// A message is printed if acquiring the lock takes longer than this.
 constexpr Duration kTellAfter = 200ms;
-// Where no server could do it: asked again after this.
+// The delay before retrying when the cluster is unavailable.
 constexpr Duration kAskAgain = 200ms;
-// Of one try to open a session: a signal is seen within that time.
+// Each attempt to open a session is this short, so that signals are handled promptly.
 constexpr Duration kOpenTry = 1s;
-// How long what a command left running has to end before it is killed.
+// Processes that the command left behind get this long between SIGTERM and SIGKILL.
 constexpr Duration kLeftoversGrace = 1s;
 constexpr Duration kTtlMin = 2s;
 constexpr Duration kTtlMax = 24h;
@@ -63,13 +63,13 @@ constexpr Duration kLockDelayMax = 60s;
 constexpr size_t kNoteBytesMax = 256;
 constexpr uint32_t kAtOnceMax = 1000;
 
-// The times that follow from the session's end.
+// How long before the session's deadline the command is signalled.
 struct Times {
-  Duration grace;   // SIGTERM so long before the end
-  Duration margin;  // SIGKILL so long before the end: what two clocks may differ in one TTL, and a scheduler's delay
+  Duration grace;   // for SIGTERM
+  Duration margin;  // for SIGKILL; covers clock drift during one TTL, and scheduling delay
 };
 
-// For people who look at who holds it: "HOST pid PID: COMMAND", as far as that fits and is text.
+// Returns the session description "HOST pid PID: COMMAND", truncated to valid text that fits.
 std::string describe_holder(const std::vector<std::string>& command, pid_t pid) {
   std::string text = fmt::format("{} pid {}", server::machine_name(), pid);
   if (!command.empty()) text += ":";
@@ -107,21 +107,21 @@ class Lock {
       return acquired.error().code;
     }
     client::Hold hold = std::move(*acquired);
-    // So that the main thread looks again.
+    // Wake the main thread when the lock is lost.
     const std::stop_callback lost(hold.stop_token(), [this] { wakeups_.notify(); });
     const int code = arguments_.command.empty() ? keep(hold) : run_command(hold);
-    // The command was killed with the guardian and may have left work under way elsewhere. The delay is for that, and
-    // follows only a session that expires.
+    // The command was killed along with the guardian, and may have requests in flight elsewhere. Exit without
+    // releasing, because the lock delay applies only if the session expires.
     if (is_abandoned() && arguments_.lock_delay > Duration::zero()) std::_Exit(code);
     release(hold);
     return code;
   }
 
  private:
-  // The answer to a request for the lock, once there is one.
+  // Passes the result of the acquire from the client's thread to the main thread.
   struct Asked {
     std::mutex mutex;
-    std::optional<std::expected<client::Hold, client::Error>> answer;  // under the mutex
+    std::optional<std::expected<client::Hold, client::Error>> answer;  // guarded by the mutex
     [[nodiscard]] bool is_answered() {
       const std::lock_guard lock(mutex);
       return answer.has_value();
@@ -135,17 +135,17 @@ class Lock {
   [[nodiscard]] static Instant deadline_of(const client::Hold& hold) {
     return Instant(hold.deadline().time_since_epoch());
   }
-  // The exit code of who is ended by a signal while he waits; it has said nothing.
+  // Returns a silent failure with the signal's exit code if the wait should be aborted.
   [[nodiscard]] std::optional<Failure> ended_by(const Wakeup& wakeup) {
     if (is_abandoned()) return Failure{static_cast<ExitCode>(128 + SIGKILL), "", ""};
     if (!is_ending_signal(wakeup.signal)) return {};
     return Failure{static_cast<ExitCode>(128 + wakeup.signal), "", ""};
   }
 
-  // The guardian was killed, so nobody waits for this process any more.
+  // Returns whether the guardian was killed, which to the user means that this command was killed.
   [[nodiscard]] bool is_abandoned() const { return guardian_ != nullptr && !guardian_->is_there(); }
 
-  // ": HOST pid PID: COMMAND (NOTE)", as far as that is known.
+  // Describes the current holder as ": HOST pid PID: COMMAND (NOTE)", omitting unknown parts.
   [[nodiscard]] std::string holder();
   std::expected<void, Failure> open_session();
   std::expected<client::Hold, client::Error> ask(std::optional<Failure>& ended);
@@ -157,13 +157,13 @@ class Lock {
   void release(client::Hold& hold);
 
   const Arguments& arguments_;
-  const std::vector<int> files_;  // that the command gets
+  const std::vector<int> files_;  // the descriptors that the command inherits
   const std::vector<Endpoint> endpoints_;
   const Times times_;
   const Wakeups& wakeups_;
   const Guardian* guardian_;
-  const Instant limit_;        // of waiting for others
-  const Instant reach_until_;  // of waiting for a first answer
+  const Instant limit_;        // the deadline for acquiring the lock
+  const Instant reach_until_;  // the deadline for the first response from a server
   bool is_told_ = false;
   bool is_there_ = false;  // a server of the cluster has answered
   client::Client client_;
@@ -178,8 +178,8 @@ std::string Lock::holder() {
   return fmt::format(": {}{}", owner.description, owner.note.empty() ? "" : fmt::format(" ({})", owner.note));
 }
 
-// Goes on while there is time: servers may be starting again, or lack their quorum. Where no server ever answers, the
-// endpoints may be wrong, and it ends sooner.
+// Retries until the deadline, because servers may be restarting or lack a quorum. It gives up sooner if no server has
+// ever responded, since the endpoints may be wrong.
 std::expected<void, Failure> Lock::open_session() {
   while (true) {
     auto opened = client_.open_session(
@@ -239,7 +239,8 @@ std::expected<client::Hold, client::Error> Lock::ask(std::optional<Failure>& end
     }
   }
   std::expected<client::Hold, client::Error> answer = std::move(*asked->answer);
-  // A short wait may be over before a server has looked at the lock: that somebody holds it is not guessed.
+  // A short wait can expire before a server has seen the request. Try once more, to learn whether the lock is really
+  // held.
   const bool is_over = !ended && !answer && answer.error().reason == client::reason::kTimedOut && now() >= limit_;
   return is_over ? session_->try_lock(arguments_.name, try_options) : std::move(answer);
 }
@@ -267,13 +268,13 @@ std::expected<client::Hold, Failure> Lock::acquire() {
           Failure{error.reason == client::reason::kInvalidName ? kUsage : kFalse, error.message, ""});
     }
     if (now() >= limit_) return std::unexpected(Failure{kUnavailable, error.message, ""});
-    // Its session has ended while no server could renew it: anew, at the end of the line.
+    // The session expired during an outage. Open a new one and queue again.
     if (error.kind == ErrorKind::kLost) session_.reset();
     if (auto signalled = ended_by(wakeups_.wait(now() + kAskAgain))) return std::unexpected(std::move(*signalled));
   }
 }
 
-// A command is not started on a session of which less than half is left: waits for the next renewal.
+// Waits until at least half of the TTL remains, so that the command does not start just before the deadline.
 std::expected<void, Failure> Lock::freshen(const client::Hold& hold) {
   while (deadline_of(hold) - now() < arguments_.ttl / 2) {
     if (hold.stop_token().stop_requested()) {
@@ -319,7 +320,7 @@ int Lock::run_command(const client::Hold& hold) {
     }
     if (!lost) kill_at = end - times_.margin;
     const Instant terminate_at = lost ? now() : end - times_.grace;
-    // A little later than this process would: it is for when this one does not.
+    // The guardian is only a fallback, so its deadlines are slightly later than this process's own.
     order = {.has_command = true,
              .terminate_at = terminated ? kNever : terminate_at + times_.margin / 4,
              .kill_at = kill_at + times_.margin / 4};
@@ -338,7 +339,8 @@ int Lock::run_command(const client::Hold& hold) {
     if (wakeup.signal == SIGCONT) child.offer_terminal();
     if (wakeup.signal != 0 && wakeup.signal != SIGCHLD) child.signal(wakeup.signal);
   }
-  // This process was stopped, and the guardian has acted, whatever was renewed meanwhile.
+  // If this process was paused past the deadline, the guardian has signalled the command, even if the session was
+  // renewed.
   if (now() >= order.terminate_at) lost = true;
   end_leftovers(child, hold);
   child.take_terminal_back();
@@ -346,7 +348,7 @@ int Lock::run_command(const client::Hold& hold) {
   return *code;
 }
 
-// What the command started and left: the lock is not given back while it runs.
+// Ends the processes that the command left behind. The lock must not be released while they run.
 void Lock::end_leftovers(Child& child, const client::Hold& hold) {
   if (child.family_lives()) {
     child.signal(SIGTERM);
@@ -405,7 +407,7 @@ int run(const Arguments& arguments) {
     guardian.emplace(std::move(*started));
   }
   const Wakeups wakeups;
-  // Behind the guardian: it has a thread.
+  // The client starts a thread, so it must be opened after the guardian's fork.
   auto client = client::Client::open(client_options(arguments.common, std::min(arguments.common.timeout, kOpenTry)));
   if (!client) return report({kUsage, client.error().message, ""});
   return Lock(arguments, times, std::move(files), std::move(*endpoints), std::move(*client), wakeups,
@@ -443,7 +445,7 @@ void add_lock(CLI::App& app, int& exit_code, std::vector<std::string> behind_das
                    "CONCLAVE_DEADLINE_MS (CLOCK_BOOTTIME) in its environment; without one, the token is printed and "
                    "the lock held until a signal or the end of standard input, where that is a pipe or terminal");
   verb->callback([arguments, command = std::move(behind_dashes), words = std::move(before_dashes), &exit_code] {
-    // Scripts may rely on it, so it is only told.
+    // This is only a warning, because existing scripts may rely on the behaviour.
     if (!arguments->command.empty() && std::ranges::search(words, arguments->command).empty()) {
       narrate("a flag within the command was taken for one of `conclave lock`: write -- before the command");
     }

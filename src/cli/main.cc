@@ -1,4 +1,4 @@
-// The `conclave` binary: parses the command line and hands over to the verb.
+// The `conclave` binary parses the command line and runs the subcommand.
 #include <fcntl.h>
 
 #include <algorithm>
@@ -24,11 +24,12 @@
 
 namespace {
 
-// Whoever starts this may have closed its standard streams. The next files opened would get their numbers, and what is
-// written for people would go into them: into the log of the data, of all places.
+// Reopens closed standard streams on /dev/null. Otherwise a data file could get descriptor 1 or 2, and messages would
+// be written into it.
 void open_standard_streams() {
   for (int descriptor = 0; descriptor <= 2; ++descriptor) {
-    // The lowest number that is free, which is this one. What was to be read is missing, and not empty.
+    // open() returns the lowest free descriptor. Standard input is opened write-only, so that reading it fails instead
+    // of returning nothing.
     const int mode = descriptor == 0 ? O_WRONLY : O_RDWR;
     if (::fcntl(descriptor, F_GETFD) == -1 && ::open("/dev/null", mode) != descriptor) std::abort();
   }
@@ -41,9 +42,10 @@ std::vector<std::string> verbs_of(const CLI::App& app) {
   return verbs;
 }
 
-// What somebody may have meant who typed `written`: a verb of `app`, or of one of its verbs. Empty: nobody knows.
+// Suggests a subcommand of `app`, or of one of its subcommands, for a mistyped word. Returns an empty string if none
+// fits.
 std::string meant_by(const CLI::App& app, const std::string& written) {
-  // As other tools call them.
+  // Maps the names that other tools use to ours.
   static const std::multimap<std::string, std::string> kOtherWords = {
       {"list", "ls"}, {"remove", "rm"}, {"remove", "del"}, {"delete", "del"}, {"delete", "rm"}, {"status", "verify"}};
   const std::vector<std::string> verbs = verbs_of(app);
@@ -58,7 +60,7 @@ std::string meant_by(const CLI::App& app, const std::string& written) {
   return conclave::cli::nearest(written, verbs);
 }
 
-// The first word that is no verb where one must stand.
+// Prints a suggestion for the first word that should be a subcommand but is not.
 void suggest_verb(const CLI::App& top, std::span<char*> words) {
   const CLI::App* app = &top;
   std::string before;
@@ -78,7 +80,7 @@ void suggest_verb(const CLI::App& top, std::span<char*> words) {
   }
 }
 
-// The flags that say how to reach the cluster belong to each verb, but people also type them first, as with etcdctl.
+// The connection flags belong to each subcommand, but etcdctl users often type them before it.
 void move_flags_behind_verb(std::span<char*> words) {
   constexpr std::string_view kFlags[] = {"--endpoints", "--timeout", "--cacert",   "--cert",
                                          "--key",       "--user",    "--password", "--password-file"};
@@ -94,7 +96,7 @@ void move_flags_behind_verb(std::span<char*> words) {
   std::rotate(words.data(), words.data() + verb, words.data() + end);
 }
 
-// Output is buffered: often only now it turns out that the disk behind it is full.
+// Flushes standard output and checks for errors, because a full disk may show only now.
 int end_output(int exit_code) {
   const int error = std::fflush(stdout) == 0 ? 0 : errno;
   if (error == 0 && std::ferror(stdout) == 0) return exit_code;
@@ -120,7 +122,7 @@ int main(int argc, char** argv) {
   conclave::cli::add_member(app, exit_code);
   conclave::cli::add_leader(app, exit_code);
   conclave::cli::add_setting(app, exit_code);
-  // The library would take arguments apart that look like a list: [ -d / ].
+  // Keep the child's command away from CLI11, which would split arguments that look like a list, such as `[ -d / ]`.
   std::vector<std::string> command;
   const std::string_view first = argc > 1 ? argv[1] : "";
   if (first == "lock" || first == "group" || first == "pool" || first == "queue") {

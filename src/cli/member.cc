@@ -1,4 +1,4 @@
-// `conclave member`: who is in the cluster, and changes of that; `conclave leader transfer`: who leads it.
+// Implements `conclave member` and `conclave leader transfer`.
 #include <algorithm>
 #include <charconv>
 #include <memory>
@@ -24,15 +24,15 @@ using etcdserverpb::Member;
 using etcdserverpb::MemberListResponse;
 
 struct Arguments {
-  // A change waits for the one before it, and for a leader: longer than a server waits.
+  // A membership change may wait for a previous change and for a leader, so this exceeds the server's own timeout.
   Common common{.timeout = std::chrono::seconds(15)};
   std::string member;  // a name or an id
-  std::string added;   // NAME=HOST:PORT; of an update, where the member is now
+  std::string added;   // NAME=HOST:PORT of the new or moved member
   bool learner = false;
   bool json = false;
 };
 
-// For a list that is certainly the newest, where any will do.
+// The timeout for a linearizable member list, before falling back to one that may be stale.
 constexpr Duration kNewestPatience = std::chrono::seconds(3);
 
 std::string json_of(const Member& member) {
@@ -62,7 +62,7 @@ std::expected<MemberListResponse, Failure> list(Endpoints& endpoints, Duration t
   return endpoints.ask<MemberListResponse>("/etcdserverpb.Cluster/MemberList", request, Repeat::kHarmless, timeout);
 }
 
-// By name, or by id in hex.
+// Finds a member by its name or its hexadecimal id.
 std::expected<Member, Failure> find(const MemberListResponse& members, const std::string& text) {
   uint64_t id = 0;
   const char* const end = text.data() + text.size();
@@ -85,7 +85,7 @@ std::string name_of(const Member& member) {
 int list_members(Endpoints& endpoints, const Arguments& arguments) {
   auto members = list(endpoints, kNewestPatience);
   if (!members) {
-    // Without a quorum nobody knows whether it is the newest: what a server has is better than nothing.
+    // Without a quorum, fall back to a server's local list, which may be stale.
     const auto known =
         endpoints.ask<MemberListResponse>("/etcdserverpb.Cluster/MemberList", etcdserverpb::MemberListRequest(),
                                           Repeat::kHarmless, arguments.common.timeout);
@@ -108,7 +108,7 @@ int list_members(Endpoints& endpoints, const Arguments& arguments) {
   return kOk;
 }
 
-// What starts the new server: every server of the cluster, it among them.
+// Returns the command line that starts the new server.
 std::string start_line(const MemberListResponse& members, const server::JoinEntry& added, uint64_t cluster) {
   std::string join;
   bool secure = false;
@@ -124,7 +124,7 @@ std::string start_line(const MemberListResponse& members, const server::JoinEntr
   return line;
 }
 
-// Adds, or replaces `arguments.member`.
+// Adds a member, optionally in place of `arguments.member`.
 int add(Endpoints& endpoints, const Arguments& arguments, bool replaces) {
   const auto parsed = server::parse_join(arguments.added);
   if (!parsed) return report(usage_failure(parsed.error()));
@@ -193,7 +193,7 @@ int change(Endpoints& endpoints, const Arguments& arguments, const char* path, c
   return kOk;
 }
 
-// Where the others look for a member that has moved. Its own --join is the word of the server itself, and may be older.
+// Updates the peer address of a member that has moved. The member's own --join may still have the old address.
 int update(Endpoints& endpoints, const Arguments& arguments) {
   const auto parsed = server::parse_join(arguments.added);
   if (!parsed) return report(usage_failure(parsed.error()));
@@ -221,7 +221,7 @@ int update(Endpoints& endpoints, const Arguments& arguments) {
 
 // ---- The leader ----
 
-// The leader's id, and the endpoint that is it, if one is.
+// The leader's id, and its index among the endpoints if it is one of them.
 struct Leader {
   uint64_t id = 0;
   std::optional<size_t> endpoint;
@@ -242,7 +242,7 @@ Leader find_leader(Endpoints& endpoints, Duration timeout) {
   return leader;
 }
 
-// One voter after the other, until one takes it: where none is named, whichever can.
+// Tries to transfer the leadership to each target in turn, until one succeeds.
 int move_to(Endpoints& endpoints, size_t endpoint, const std::vector<Member>& targets, const Arguments& arguments) {
   Answer answer;
   for (const Member& target : targets) {
@@ -280,7 +280,7 @@ int transfer(Endpoints& endpoints, const Arguments& arguments) {
   }
   if (targets.empty()) return report({kFalse, "there is no other voter", ""});
   if (leader.endpoint) return move_to(endpoints, *leader.endpoint, targets, arguments);
-  // It is none of the endpoints: where it says it is.
+  // The leader is not among the endpoints, so use its advertised client URL.
   for (const Member& member : members->members()) {
     if (member.id() != leader.id || member.clienturls().empty()) continue;
     auto found = load_endpoints(member.clienturls(0), tls_files(arguments.common));

@@ -7,8 +7,7 @@
 namespace conclave::cli {
 namespace {
 
-// The edit distance: how many letters must be put in, taken out or exchanged to make one word the other, where two
-// neighbours that changed places count as one.
+// Returns the edit distance. Swapping two adjacent letters counts as one edit.
 size_t distance(std::string_view a, std::string_view b) {
   std::vector<std::vector<size_t>> rows(a.size() + 1, std::vector<size_t>(b.size() + 1));
   std::iota(rows[0].begin(), rows[0].end(), size_t{0});
@@ -35,7 +34,7 @@ std::string nearest(std::string_view written, const std::vector<std::string>& kn
       found = word;
     }
   }
-  // Two letters of three are another word.
+  // Short words allow only one edit, or unrelated words would match.
   const size_t most = written.size() < 4 ? 1 : std::max<size_t>(2, written.size() / 3);
   return least <= most ? found : "";
 }

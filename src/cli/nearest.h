@@ -1,4 +1,4 @@
-// Nearest: which of some known words somebody may have meant who wrote another one.
+// Suggests corrections for mistyped words.
 #pragma once
 
 #include <string>
@@ -7,7 +7,7 @@
 
 namespace conclave::cli {
 
-// Empty: none is close.
+// Returns the most similar known word, or an empty string if none is close.
 [[nodiscard]] std::string nearest(std::string_view written, const std::vector<std::string>& known);
 
 }  // namespace conclave::cli

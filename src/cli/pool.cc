@@ -1,4 +1,4 @@
-// `conclave pool`: work that is spread over workers. `serve` is a worker itself: one process for each item it is given.
+// Implements `conclave pool`. Its `serve` subcommand is a worker that runs one process for each item.
 #include <algorithm>
 #include <atomic>
 #include <deque>
@@ -100,7 +100,7 @@ class Server {
       if (is_leaving_ && children_.count() == 0 && worker->items() == 0) break;
       if (is_refused_ && children_.count() == 0) break;
       if (!guardian_.is_there()) break;
-      // Items that were given back are counted for a moment longer, and nobody tells when that is over.
+      // Poll while draining, because no event signals that the last returned item was confirmed.
       const Wakeup wakeup = wakeups_.wait(is_leaving_ ? std::min(next, boot_now() + kLookAgain) : next);
       if (is_ending_signal(wakeup.signal)) leave(*worker);
     }
@@ -114,7 +114,7 @@ class Server {
     client::WorkItem item;
   };
 
-  // On the worker's thread.
+  // Called on the worker's thread.
   void add(char what, const client::WorkItem& item) {
     {
       const std::lock_guard lock(mutex_);
@@ -143,7 +143,7 @@ class Server {
 
   void start(client::Worker& worker, const client::WorkItem& item) {
     if (children_.runs(item.name)) {
-      // The one before has not ended yet: this one follows it.
+      // The item's previous process is still running, so start the new one after it exits.
       waiting_[item.name] = item;
       return;
     }
@@ -159,7 +159,7 @@ class Server {
     worker.give_back(item.name);
   }
 
-  // What has ended is given back, whoever ended it.
+  // Gives back the items whose processes have exited.
   void reap(client::Worker& worker) {
     for (const Children::Ended& ended : children_.take_ended()) {
       if (!ended.was_asked) narrate(fmt::format("'{}' has ended by itself with {}", ended.name, ended.code));
@@ -172,7 +172,7 @@ class Server {
     }
   }
 
-  // Gives back what it has, one after the other; asked again, at once.
+  // The first call drains the worker gracefully. A second call kills all processes.
   void leave(client::Worker& worker) {
     if (!std::exchange(is_leaving_, true)) {
       worker.set_capacity(0);
@@ -186,17 +186,17 @@ class Server {
   const Wakeups& wakeups_;
   const Guardian& guardian_;
   Children children_;                                // by item
-  std::map<std::string, client::WorkItem> waiting_;  // given again before the process of before had ended
+  std::map<std::string, client::WorkItem> waiting_;  // items that were assigned again before their old process exited
   bool is_leaving_ = false;
   std::atomic<bool> is_refused_ = false;
   std::mutex mutex_;
-  std::deque<News> news_;  // under the mutex
+  std::deque<News> news_;  // guarded by the mutex
 };
 
 int run_serve(const Arguments& arguments) {
   if (arguments.command.empty()) return report({kUsage, "say what is to run for each item, after --", ""});
   if (arguments.ttl < kTtlMin || arguments.ttl > kTtlMax) return report({kUsage, "--ttl is 2s to 24h", ""});
-  // It ends all that this process has started, if this one cannot.
+  // The guardian kills the item processes if this process hangs or dies.
   auto guardian = Guardian::start();
   if (!guardian) return report({kLocalIo, guardian.error().message, ""});
   const Wakeups wakeups;
@@ -259,7 +259,7 @@ int run_drain(const Arguments& arguments) {
 
 // ---- status ----
 
-// Of pool.proto's reasons.
+// Explains a reason from pool.proto in words.
 std::string text_of(const std::string& reason) {
   static const std::map<std::string, std::string> texts{
       {"NO_WORKERS", "nobody serves the pool"},
@@ -350,7 +350,7 @@ void print_workers(const client::PoolDescription& pool) {
   fmt::print("\n{}", table.text());
 }
 
-// Exit code 1: some items have no worker.
+// Exits with 1 if some items have no worker.
 int run_status(const Arguments& arguments) {
   return with_pool(arguments, [&](client::Client& client) {
     if (arguments.pool.empty()) return list(arguments, client);

@@ -1,4 +1,4 @@
-// Prefix: ranges of keys that begin alike.
+// Converts a key prefix to a key range.
 #pragma once
 
 #include <string>
@@ -6,7 +6,7 @@
 
 namespace conclave::cli {
 
-// The first key after all that begin with `prefix`, as the API's range_end wants it.
+// Returns the range_end that selects all keys with this prefix.
 [[nodiscard]] std::string end_of_prefix(std::string_view prefix);
 
 }  // namespace conclave::cli

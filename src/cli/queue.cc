@@ -1,4 +1,4 @@
-// `conclave queue`: tasks that are each done once. `work` is a worker itself: one process for each task it is given.
+// Implements `conclave queue`. Its `work` subcommand is a consumer that runs one process for each task.
 #include <unistd.h>
 
 #include <algorithm>
@@ -36,8 +36,8 @@ using namespace std::chrono_literals;
 
 struct Arguments {
   Common common;
-  std::string queue;                // of verbs about one
-  std::vector<std::string> queues;  // of those that take tasks
+  std::string queue;                // for subcommands that take one queue
+  std::vector<std::string> queues;  // for `work` and `take`
   std::string task;
   std::string worker;
   std::string value;
@@ -144,7 +144,7 @@ class Work {
   void start(client::Consumer& consumer, const client::Task& task) {
     const std::string name = name_of(task);
     if (children_.runs(name)) {
-      // The one before was lost, and its process has not ended yet: who asks next gets it.
+      // A process from an earlier, lost assignment of this task is still running, so give the task back.
       (void)consumer.give_back(task);
       return;
     }
@@ -159,7 +159,7 @@ class Work {
       tasks_[name] = task;
       return;
     }
-    // That is no fault of the task.
+    // A command that cannot be started does not count as a failed attempt of the task.
     narrate(fmt::format("'{}' cannot be started: {}", name, child.error().message));
     (void)consumer.give_back(task);
     leave(consumer);
@@ -169,7 +169,7 @@ class Work {
     for (const Children::Ended& ended : children_.take_ended()) {
       const client::Task task = tasks_.extract(ended.name).mapped();
       std::expected<void, client::Error> told;
-      // Many programs exit with 0 on SIGTERM, finished or not.
+      // Check the time limit first, because many programs exit with 0 on SIGTERM without having finished.
       if (ended.ran_too_long) {
         narrate(fmt::format("'{}' has failed: it ran longer than --run-max", ended.name));
         told = consumer.failed(task, "it ran longer than --run-max");
@@ -181,14 +181,14 @@ class Work {
         narrate(fmt::format("'{}' has failed with {}", ended.name, ended.code));
         told = consumer.failed(task, fmt::format("exit code {}", ended.code));
       }
-      // Done by a transaction of its own it is over as well.
+      // NOT_OWNER is expected if the command completed the task in a transaction of its own.
       if (!told && told.error().reason != client::reason::kNotOwner) {
         narrate(fmt::format("'{}': {}", ended.name, told.error().message));
       }
     }
   }
 
-  // Another worker may have them by now.
+  // Ends the processes of lost tasks, which another worker may have by now.
   void end_lost(const client::Consumer& consumer) {
     for (const auto& [name, task] : tasks_) {
       if (!consumer.owns(task) && boot_now() >= Instant(consumer.deadline().time_since_epoch()))
@@ -196,7 +196,7 @@ class Work {
     }
   }
 
-  // Ends what it has begun; asked again, at once.
+  // The first call lets the running tasks finish. A second call kills them.
   void leave(client::Consumer& consumer) {
     if (std::exchange(is_leaving_, true)) {
       children_.kill_all();
@@ -218,7 +218,7 @@ class Work {
 int run_work(const Arguments& arguments) {
   if (arguments.command.empty()) return report({kUsage, "say what is to run for each task, after --", ""});
   if (arguments.ttl < kTtlMin || arguments.ttl > kTtlMax) return report({kUsage, "--ttl is 2s to 24h", ""});
-  // It ends all that this process has started, if this one cannot.
+  // The guardian kills the task processes if this process hangs or dies.
   auto guardian = Guardian::start();
   if (!guardian) return report({kLocalIo, guardian.error().message, ""});
   const Wakeups wakeups;
@@ -226,12 +226,13 @@ int run_work(const Arguments& arguments) {
                      [&](client::Client& client) { return Work(arguments, wakeups, *guardian).run(client); });
 }
 
-// ---- take, done, failed: a task in the hands of a script ----
+// ---- take, done and failed, for scripts ----
 
-// A session of its own holds the task; who has the ticket may end it.
+// The contents of the ticket that `queue take` prints. It identifies a task and the session that holds it, so that
+// another process can complete the task.
 struct Ticket {
   int64_t session = 0;
-  std::string secret;  // in hex, and used so
+  std::string secret;  // hex digits, which are sent without decoding
   int64_t token = 0;
   std::string queue;
   std::string task;
@@ -299,7 +300,7 @@ int run_take(const Arguments& arguments) {
                                              arguments.common.timeout);
     return taken ? report({kFalse, "there was no task", ""}) : report(taken.error());
   }
-  // The time of --for begins now, and not before the wait.
+  // Renew the session, so that --for counts from now and not from the start of the wait.
   v1::KeepSession keep;
   *keep.mutable_identity() = identity_of(ticket, 0);
   const auto kept = endpoints.ask<v1::SessionResponse>("/conclave.v1.Sessions/KeepAlive", keep, Repeat::kHarmless,
@@ -324,7 +325,7 @@ int run_take(const Arguments& arguments) {
   return kOk;
 }
 
-// `sequence`: the same however often it is asked, so that it is done once.
+// `sequence` is fixed, so that repeating the command applies it only once.
 template <class Request, class Fill>
 int end_ticket(const Arguments& arguments, std::string_view path, uint64_t sequence, Fill fill) {
   const std::optional<Ticket> ticket = decode(arguments.task);
@@ -409,7 +410,7 @@ int list(const Arguments& arguments, client::Client& client) {
   return kOk;
 }
 
-// Exit code 1: tasks wait and nobody takes them, or some are dead.
+// Exits with 1 if there are dead tasks, or waiting tasks without a consumer.
 int run_status(const Arguments& arguments) {
   return with_queues(arguments, [&](client::Client& client) {
     if (arguments.queue.empty()) return list(arguments, client);

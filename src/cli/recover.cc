@@ -1,5 +1,5 @@
-// `conclave recover plan DIR...` and `conclave recover apply`: when the servers that are left are no quorum and the
-// others will not come back. Offline; the old directories are only read.
+// Implements `conclave recover plan|apply`, for a cluster that has permanently lost its quorum. It works offline and
+// only reads the old directories.
 #include <memory>
 #include <string>
 #include <vector>
@@ -32,7 +32,7 @@ int fail_with(const Error& error) {
   return report(Failure{.code = code, .message = error.message});
 }
 
-// How far what it holds is to be believed.
+// Describes how trustworthy the directory's data is.
 std::string worth_of(const server::Survivor& survivor) {
   return survivor.has_diverged() ? "diverged" : std::string(to_string(survivor.certainty));
 }

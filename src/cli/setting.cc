@@ -1,4 +1,5 @@
-// `conclave settings`: how the cluster is set; `conclave setting NAME VALUE`: sets it, in the log, for all servers.
+// Implements `conclave settings` and `conclave setting NAME VALUE`, which show and change the replicated cluster
+// settings.
 #include <memory>
 #include <string>
 
@@ -16,12 +17,12 @@ namespace {
 
 struct Arguments {
   Common common;
-  std::string value;  // to be set
+  std::string value;  // the new value
   uint64_t bytes = 0;
   bool json = false;
 };
 
-// In the largest unit it is a whole number of.
+// Formats a size in the largest unit that divides it evenly.
 std::string size_text(uint64_t bytes) {
   constexpr std::string_view kUnits[] = {"B", "KiB", "MiB", "GiB", "TiB"};
   size_t unit = 0;
@@ -49,7 +50,7 @@ void print(const v1::SettingsResponse& answer, bool json) {
              on ? "reads rest on the leader's clock lease" : "each read is proven by a round of heartbeats"});
   table.add({"quota", settings.quota_bytes() == 0 ? "off" : size_text(settings.quota_bytes()),
              "of what lives; a put beyond it is refused"});
-  // An older build says nothing of it.
+  // Older servers do not report a feature level.
   if (answer.feature_level() != 0) {
     table.add({"feature-level",
                fmt::format("{}{}", answer.feature_level(), settings.hold_feature_level() ? ", held" : ""),
@@ -64,7 +65,7 @@ int ask(const Arguments& arguments, const char* path, const Request& request) {
   auto parsed = load_endpoints(arguments.common);
   if (!parsed) return report(usage_failure(parsed.error()));
   Endpoints endpoints(std::move(*parsed));
-  // Set twice it is the same.
+  // Changing a setting is idempotent, so it can be retried.
   const auto answer = endpoints.ask<v1::SettingsResponse>(path, request, Repeat::kHarmless, arguments.common.timeout);
   if (!answer) return report(answer.error());
   print(*answer, arguments.json);

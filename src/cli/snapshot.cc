@@ -1,4 +1,4 @@
-// `conclave snapshot save|verify|restore`: the cluster's state as a file, and a new cluster of it.
+// Implements `conclave snapshot save|verify|restore`.
 #include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -27,10 +27,10 @@
 namespace conclave::cli {
 namespace {
 
-// A server that sends nothing for so long will not go on.
+// A download is aborted if the server sends nothing for this long.
 constexpr Duration kSilenceMax = std::chrono::seconds(30);
 constexpr std::string_view kStatusPath = "/etcdserverpb.Maintenance/Status";
-// For a server to say whether it knows a leader.
+// The timeout for asking a server whether it has a leader.
 constexpr Duration kStatusPatience = std::chrono::seconds(1);
 
 struct Arguments {
@@ -45,7 +45,7 @@ int fail_with(const Error& error) {
                  error.message, ""});
 }
 
-// Writes a stream into a file as it comes. wait() is for the caller's thread, the rest for the loop's.
+// Writes a stream to a file. wait() runs on the caller's thread, and the other functions on the loop's thread.
 class Download {
  public:
   explicit Download(const std::string& path) : file_(path, std::ios::binary | std::ios::trunc) {}
@@ -66,7 +66,7 @@ class Download {
     end(status);
     changed_.notify_one();
   }
-  // How it ended; nothing if it has fallen silent.
+  // Returns the stream's final status, or nullopt if the stream stalls.
   std::optional<net::GrpcStatus> wait() {
     std::unique_lock lock(mutex_);
     while (!ended_) {
@@ -86,7 +86,7 @@ class Download {
   std::ofstream file_;
   std::mutex mutex_;
   std::condition_variable changed_;
-  std::optional<net::GrpcStatus> ended_;  // under mutex_, as all below
+  std::optional<net::GrpcStatus> ended_;  // mutex_ guards this and the following fields.
   uint64_t bytes_ = 0;
 };
 
@@ -98,7 +98,8 @@ std::error_code sync(const std::string& path) {
   return error;
 }
 
-// Where the file will stand: behind a link, which stays. A device or a pipe is refused: the file would replace it.
+// Resolves symbolic links, so that the rename does not replace the link. Devices and pipes are refused for the same
+// reason.
 Result<std::string> place_of(const std::string& path) {
   std::error_code error;
   const std::filesystem::file_status found = std::filesystem::status(path, error);
@@ -109,13 +110,13 @@ Result<std::string> place_of(const std::string& path) {
   return std::filesystem::canonical(path, error).string();
 }
 
-// A server that is cut off has an old state.
+// A server without a leader may be partitioned, and its snapshot would be stale.
 bool knows_leader(const Answer& answer) {
   etcdserverpb::StatusResponse status;
   return answer.status.ok() && status.ParseFromString(answer.message) && status.leader() != 0;
 }
 
-// Beside its place first: what stands under the name is whole.
+// Downloads to a temporary file and renames it, so that the target file is always complete.
 int save(const Arguments& arguments) {
   if (arguments.file == "-") {
     return report({kUsage, "name a file: a snapshot counts only once all of it was read again and found good", ""});

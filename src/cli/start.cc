@@ -1,4 +1,4 @@
-// `conclave start`: a server of a cluster, in this process, until it is told to end; `conclave config show`: with what.
+// Implements `conclave start`, which runs a server, and `conclave config show`.
 #include <pthread.h>
 #include <csignal>
 #include <cstdio>
@@ -27,8 +27,8 @@ struct StartOptions {
   server::ServerOptions server;
   std::string client_listen = "127.0.0.1:2379";
   std::string allowed_hosts;
-  std::string peer_listen;  // empty: by --join, or loopback
-  std::string ops_listen;   // empty: nowhere
+  std::string peer_listen;  // if empty, taken from --join or else loopback
+  std::string ops_listen;   // empty disables the port
   std::string log_format = "text";
   std::string log_level = "info";
   uint64_t snapshot_log_mib = 64;
@@ -39,7 +39,7 @@ int code_of(const Error& error) {
   return error.code == ErrorCode::kInvalidArgument || error.code == ErrorCode::kNotFound ? kUsage : kLocalIo;
 }
 
-// A new machine's or container's own name may be known only some time after it was started.
+// The host name of a new machine or container may take this long to appear in DNS.
 constexpr int kNamePatienceSeconds = 30;
 
 Result<std::unique_ptr<server::Server>> start_once_named(const server::ServerOptions& options,
@@ -68,7 +68,7 @@ server::LogLevel level_of(const StartOptions& options) {
                                           : server::LogLevel::kError;
 }
 
-// What the server is started with. kInvalidArgument for what no flag's own check sees.
+// Converts the flags to server options. Fails with kInvalidArgument for errors that the flags' own validators miss.
 Result<server::ServerOptions> server_options(const StartOptions& options) {
   server::ServerOptions server = options.server;
   ASSIGN_OR_RETURN(server.client_listen, server::parse_address(options.client_listen));
@@ -89,13 +89,13 @@ Result<server::ServerOptions> server_options(const StartOptions& options) {
 
 void add_options(CLI::App& verb, StartOptions& options);
 
-// The command line as it was, with the environment and the file of now.
+// Reloads the configuration from the original command line and the current environment and file.
 class Configuration {
  public:
   Configuration(std::vector<Given> given, std::vector<Setting> settings)
       : given_(std::move(given)), settings_(std::move(settings)) {}
 
-  // All or nothing: a file of which one line is wrong changes nothing.
+  // If any part of the file is invalid, nothing changes.
   void reload(server::Server& server) const {
     StartOptions options;
     CLI::App again;
@@ -109,7 +109,7 @@ class Configuration {
     }
     if (const auto checked = server_options(options); !checked) return refuse(checked.error().message);
     server::Reload reload{.log_level = level_of(options)};
-    // What is set is compared with the start, not with the last time: that is what the process still has.
+    // Compare with the settings at startup, not at the last reload, because those are still in effect.
     for (size_t i = 0; i < settings.size(); ++i) {
       const bool is_taken = settings[i].name == "log_level";
       if (!is_taken && settings[i].value != settings_[i].value) reload.for_next_start.push_back(settings[i].name);
@@ -123,10 +123,10 @@ class Configuration {
   }
 
   std::vector<Given> given_;
-  std::vector<Setting> settings_;  // of the start
+  std::vector<Setting> settings_;  // the settings at startup
 };
 
-// TERM, INT and HUP are taken by a thread of their own: a handler could do almost nothing. It ends with the process.
+// Handles SIGTERM, SIGINT and SIGHUP on a detached thread, which can do more than a signal handler may.
 void take_signals(server::Server& server, const Configuration& configuration, const sigset_t& signals) {
   std::thread([&server, configuration, signals]() noexcept {
     while (true) {
@@ -145,7 +145,7 @@ int run(const StartOptions& options, const Configuration& configuration) {
   const auto wanted = server_options(options);
   if (!wanted) return report(wanted.error());
 
-  // Before any thread is made: all inherit the mask.
+  // Block the signals before starting any thread, so that all threads inherit the mask.
   sigset_t signals;
   sigemptyset(&signals);
   sigaddset(&signals, SIGTERM);
@@ -166,15 +166,15 @@ int run(const StartOptions& options, const Configuration& configuration) {
   fmt::print("ready client={} peer={} name={} cluster={:016x}\n", info.client.text(), info.peer.text(), info.name,
              info.cluster.value());
   std::fflush(stdout);
-  std::clearerr(stdout);  // it serves, whether or not that could be told
+  std::clearerr(stdout);  // The server keeps running even if stdout is broken.
   take_signals(**server, configuration, signals);
   (*server)->run();
-  // The thread that waits for signals still refers to it.
+  // Leak the server, because the signal thread still refers to it.
   [[maybe_unused]] const server::Server* kept = server->release();
   return kOk;
 }
 
-// Each under the same name in the environment and in a file: cli/config.h.
+// Each option can also be set in the environment or the configuration file (cli/config.h).
 void add_options(CLI::App& verb, StartOptions& options) {
   server::ServerOptions& server = options.server;
   const auto text = [&verb](const std::string& flag, std::string& value, const char* meaning,
@@ -221,7 +221,7 @@ void add_options(CLI::App& verb, StartOptions& options) {
       ->check(CLI::IsMember({"text", "json"}));
   text("--log-level", options.log_level, "the least that is told: info, warning or error; SIGHUP reads it again")
       ->check(CLI::IsMember({"info", "warning", "error"}));
-  // Under etcd's names, with its defaults.
+  // These flags have etcd's names and defaults.
   duration("--grpc-keepalive-min-time", server.keep_alive.min_time, "clients that ping more often are sent away");
   duration("--grpc-keepalive-interval", server.keep_alive.interval,
            "a client that was silent for so long with calls open is pinged; 0s: never");

@@ -1,4 +1,4 @@
-// `conclave status`: asks each server how it stands, and says whether the cluster can do its work.
+// Implements `conclave status`, which queries the servers and reports whether the cluster is healthy.
 #include <algorithm>
 #include <future>
 #include <map>
@@ -26,7 +26,7 @@ struct Arguments {
   bool json = false;
 };
 
-// One server's answer, or why there is none.
+// One server's status, or the error from querying it.
 struct ServerStatus {
   std::string endpoint;
   std::string name;
@@ -40,10 +40,10 @@ struct ServerStatus {
   }
 };
 
-// The cluster as far as it was asked.
+// The combined status of the queried endpoints.
 struct Overview {
   std::vector<ServerStatus> servers;
-  size_t voters = 0;  // zero: nobody could say
+  size_t voters = 0;  // zero if no server listed the members
   size_t reachable_voters = 0;
   [[nodiscard]] size_t quorum() const { return voters / 2 + 1; }
   [[nodiscard]] bool has_leader() const {
@@ -54,7 +54,7 @@ struct Overview {
 Overview look(Endpoints& endpoints, Duration timeout) {
   Overview overview;
   overview.servers.resize(endpoints.size());
-  // All at once: one that is away must not make the others wait.
+  // Query the servers in parallel, so that a dead one does not delay the others.
   std::vector<std::future<Answer>> answers;
   answers.reserve(endpoints.size());
   for (size_t i = 0; i < endpoints.size(); ++i) {
@@ -105,7 +105,7 @@ std::string quorum_line(const Overview& overview) {
   if (overview.voters == 0) return fmt::format("{} of {} servers answer{}", reachable, overview.servers.size(), leader);
   const std::string count = fmt::format("{} of {} members answer", overview.reachable_voters, overview.voters);
   if (overview.reachable_voters < overview.quorum()) {
-    // Members that were not asked may well be there.
+    // Members that are not among the endpoints may still be up.
     const bool all_asked = overview.servers.size() >= overview.voters;
     return fmt::format("{}, {} are needed: {}{}", count, overview.quorum(),
                        all_asked ? "no quorum" : "not all were asked", leader);
@@ -121,7 +121,7 @@ std::string since_heard(const v1::ServerStatus& server) {
   return seconds < 120 ? fmt::format("{} s", seconds) : fmt::format("{} min", seconds / 60);
 }
 
-// When the first of its certificates ends.
+// Describes when the server's first certificate expires.
 std::string certificate_end(const v1::ServerStatus& server, int64_t now) {
   std::optional<int64_t> first;
   for (const v1::Certificate& each : server.condition().certificates()) {
@@ -168,7 +168,7 @@ void print_view(const v1::StatusResponse& view, int64_t now) {
   }
 }
 
-// Of servers whose build does not answer for the cluster.
+// This is the fallback for older servers that cannot report the whole cluster's status.
 void print_table(const Overview& overview) {
   Table table({"ENDPOINT", "NAME", "ID", "ROLE", ">TERM", ">INDEX", ">APPLIED", ">DB KIB", "VERSION"});
   for (const ServerStatus& server : overview.servers) {
@@ -219,7 +219,7 @@ int run(const Arguments& arguments) {
   Endpoints endpoints(std::move(*parsed));
   const std::optional<v1::StatusResponse> view = endpoints.view(arguments.common.timeout);
   if (const auto& refusal = endpoints.view_refusal(); refusal && !view) return report(*refusal);
-  // A table for people needs no more than the view; what each endpoint says of itself is for programs.
+  // The table needs only the cluster view. The JSON output also includes each endpoint's own status.
   if (view && !arguments.json) {
     print_view(*view, endpoints.clock().wall_milliseconds() / 1000);
     return view->has_quorum() ? kOk : kUnavailable;

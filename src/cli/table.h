@@ -1,4 +1,4 @@
-// Table: columns as wide as their widest cell, for people to read. Numbers stand right, texts left.
+// Table formats rows in aligned columns.
 #pragma once
 
 #include <string>
@@ -8,15 +8,15 @@ namespace conclave::cli {
 
 class Table {
  public:
-  // A name that begins with '>' makes a column of numbers.
+  // A column whose name starts with '>' is right-aligned.
   explicit Table(std::vector<std::string> columns);
-  // Control characters are written out.
+  // Adds a row. Control characters are escaped.
   void add(std::vector<std::string> cells);
   [[nodiscard]] std::string text() const;
 
  private:
   std::vector<bool> right_;
-  std::vector<std::vector<std::string>> rows_;  // the first is the head
+  std::vector<std::vector<std::string>> rows_;  // the first row is the header
 };
 
 }  // namespace conclave::cli

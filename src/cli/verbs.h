@@ -1,5 +1,5 @@
-// The verbs of the command line, a file each. Each adds itself to the application; what it does runs in its callback,
-// and what it found out is the process's exit code.
+// Each function here registers one subcommand. The subcommand runs in a CLI11 callback and stores its result in
+// `exit_code`.
 #pragma once
 
 #include <string>
@@ -11,57 +11,55 @@ class App;
 
 namespace conclave::cli {
 
-// Of docs/design: what a script can tell apart.
+// The exit codes that scripts can rely on.
 enum ExitCode : int {
   kOk = 0,
   kFalse = 1,  // not found, or damaged
   kUsage = 64,
-  kUnavailable = 69,  // no server could do it, and it was not done
+  kUnavailable = 69,  // No server could serve the request, and it was not applied.
   kInternal = 70,
   kLocalIo = 74,
-  kNotAcquired = 75,  // somebody else held it for as long as we were to wait
-  kLost = 76,         // held, and lost while the command ran
+  kNotAcquired = 75,  // The lock was not acquired within the wait time.
+  kLost = 76,         // The lock was lost while the command ran.
   kPermission = 77,
-  kOutcomeUnknown = 79,  // it may have been done
+  kOutcomeUnknown = 79,  // The request may have been applied.
 };
 
-// `conclave inspect wal|snapshot PATH [-o table|json]`: what stands in the files, offline.
+// `conclave inspect wal|snapshot PATH` prints the contents of data files, offline.
 void add_inspect(CLI::App& app, int& exit_code);
-// `conclave recover plan|apply`: a new cluster from what is left of one that lost its quorum, offline.
+// `conclave recover plan|apply` rebuilds a cluster that has lost its quorum, offline.
 void add_recover(CLI::App& app, int& exit_code);
-// `conclave snapshot save|verify|restore`: the state as a file, and a new cluster of it.
+// `conclave snapshot save|verify|restore` backs up and restores the cluster's state.
 void add_snapshot(CLI::App& app, int& exit_code);
-// `conclave kv put|get|del|ls|watch`: keys and values.
+// `conclave kv put|get|del|ls|watch` reads and writes keys.
 void add_kv(CLI::App& app, int& exit_code);
-// `conclave lock NAME [-- CMD ...]`: a command, or this process, runs while it holds the lock.
-// `behind_dashes`: the command as it was typed, which no parser touches; `before_dashes`: all other words.
+// `conclave lock NAME [-- CMD ...]` holds a lock while a command runs. `behind_dashes` has the unparsed words after
+// "--", and `before_dashes` has the others.
 void add_lock(CLI::App& app, int& exit_code, std::vector<std::string> behind_dashes,
               std::vector<std::string> before_dashes);
-// `conclave group join|leave|view|watch|wait`: who is there. `behind_dashes` as of add_lock().
+// `conclave group join|leave|view|watch|wait` manages group membership.
 void add_group(CLI::App& app, int& exit_code, std::vector<std::string> behind_dashes);
-// `conclave pool create|serve|status|move|drain|delete`: work that is spread over workers. `behind_dashes` as of
-// add_lock().
+// `conclave pool create|serve|status|move|drain|delete` distributes items over workers.
 void add_pool(CLI::App& app, int& exit_code, std::vector<std::string> behind_dashes);
-// `conclave queue put|work|take|done|failed|status|retry|delete`: tasks that are each done once. `behind_dashes` as of
-// add_lock().
+// `conclave queue put|work|take|done|failed|status|retry|delete` manages task queues.
 void add_queue(CLI::App& app, int& exit_code, std::vector<std::string> behind_dashes);
-// `conclave status`: each server, and whether there is a quorum.
+// `conclave status` shows each server and whether the cluster has a quorum.
 void add_status(CLI::App& app, int& exit_code);
-// `conclave start`: a server of a cluster, in this process; `conclave config show`: with what.
+// `conclave start` runs a server, and `conclave config show` prints its configuration.
 void add_start(CLI::App& app, int& exit_code);
-// `conclave init`: begins a new cluster of running, empty servers.
+// `conclave init` creates a cluster from running, empty servers.
 void add_init(CLI::App& app, int& exit_code);
-// `conclave member ls|add|rm|promote|replace`: who is in the cluster.
+// `conclave member ls|add|rm|promote|replace` lists and changes the cluster's members.
 void add_member(CLI::App& app, int& exit_code);
-// `conclave leader transfer`: who leads it.
+// `conclave leader transfer` moves the leadership to another server.
 void add_leader(CLI::App& app, int& exit_code);
-// `conclave settings`, `conclave setting clock-lease-reads on|off`: how the cluster is set.
+// `conclave settings` and `conclave setting` show and change cluster-wide settings.
 void add_setting(CLI::App& app, int& exit_code);
 // `conclave auth`, `conclave user` and `conclave role`: access control.
 void add_access(CLI::App& app, int& exit_code);
-// `conclave cert init|issue`: a CA and certificates, as files.
+// `conclave cert init|issue` creates a CA and certificates.
 void add_cert(CLI::App& app, int& exit_code);
-// `conclave bench kv|lock|locks|queue|watch|failover`: loads that measure a cluster.
+// `conclave bench kv|lock|locks|queue|watch|failover` benchmarks a cluster.
 void add_bench(CLI::App& app, int& exit_code);
 
 }  // namespace conclave::cli

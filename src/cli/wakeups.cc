@@ -33,11 +33,11 @@ sigset_t watched_signals() {
 }  // namespace
 
 Wakeups::Wakeups() {
-  // Ignored, children could not be waited for.
+  // If SIGCHLD were ignored, waitpid() could not report exit codes.
   if (is_ignored(SIGCHLD)) ::signal(SIGCHLD, SIG_DFL);
   const sigset_t watched = watched_signals();
   sigset_t blocked = watched;
-  sigaddset(&blocked, SIGTTOU);  // the terminal is given to the command, and taken back
+  sigaddset(&blocked, SIGTTOU);  // This allows passing the terminal to the command and back.
   sigaddset(&blocked, SIGPIPE);
   sigprocmask(SIG_BLOCK, &blocked, nullptr);  // NOLINT(concurrency-mt-unsafe): before any other thread
   signals_ = signalfd(-1, &watched, SFD_CLOEXEC | SFD_NONBLOCK);
@@ -59,7 +59,7 @@ void Wakeups::notify() const {
 
 namespace {
 
-// Of a file or /dev/null, as of a job in the background, the end says nothing: it is always there.
+// Files and /dev/null reach their end immediately, so their end is not a request to stop.
 bool input_can_end() {
   struct stat input{};
   return ::fstat(STDIN_FILENO, &input) == 0 &&
@@ -72,7 +72,7 @@ Wakeup Wakeups::wait(Instant until, bool with_input) const {
   with_input = with_input && input_can_end();
   itimerspec when = {};
   if (until != kNever) {
-    const int64_t nanoseconds = std::max<int64_t>(to_nanoseconds(until), 1);  // zero would mean never
+    const int64_t nanoseconds = std::max<int64_t>(to_nanoseconds(until), 1);  // Zero would disarm the timer.
     when.it_value = {.tv_sec = nanoseconds / 1'000'000'000, .tv_nsec = nanoseconds % 1'000'000'000};
   }
   timerfd_settime(timer_, TFD_TIMER_ABSTIME, &when, nullptr);

@@ -1,5 +1,5 @@
-// Wakeups: all that a verb's main thread waits for at once: signals (blocked, taken here), news from the loop's thread,
-// an instant on the clock that counts suspend, the end of standard input.
+// EventWaiter lets a command's main thread wait for any of: a signal, a notification from another thread, a deadline on
+// the clock that counts suspend, or the end of standard input.
 #pragma once
 
 #include <sys/types.h>
@@ -9,21 +9,23 @@
 namespace conclave::cli {
 
 struct Wakeup {
-  int signal = 0;  // zero: none
+  int signal = 0;  // zero if no signal arrived
   bool input_ended = false;
 };
 
 class Wakeups {
  public:
-  // Blocks the signals that end or inform a process, in this thread and those it starts; before any is started.
+  // Blocks the signals that wait() reports. Construct it before starting any thread, so that all threads inherit the
+  // mask.
   Wakeups();
   Wakeups(const Wakeups&) = delete;
   Wakeups& operator=(const Wakeups&) = delete;
   ~Wakeups();
 
-  // Any thread: the wait ends.
+  // Wakes up wait(). Safe to call from any thread.
   void notify() const;
-  // Until a signal, a notification or `until`; with_input: or the end of standard input, which is read and dropped.
+  // Waits for a signal, a notification or the time `until`. If `with_input` is set, it also discards standard input and
+  // returns at its end.
   [[nodiscard]] Wakeup wait(Instant until, bool with_input = false) const;
 
  private:
@@ -32,7 +34,7 @@ class Wakeups {
   int news_;
 };
 
-// Asks this process to end.
+// Returns whether the signal asks the process to terminate.
 [[nodiscard]] bool is_ending_signal(int signal);
 
 }  // namespace conclave::cli

@@ -8,7 +8,7 @@
 namespace conclave::cli {
 namespace {
 
-// Long enough not to be a load on servers that are electing, short enough not to be felt.
+// This delay spares servers during an election, and is too short for users to notice.
 constexpr Duration kReopenPause = std::chrono::milliseconds(50);
 
 }  // namespace
@@ -65,7 +65,8 @@ void WatchFeed::on_message(ByteView message) {
   if (response.compact_revision() > 0) {
     return failed(kFalse, fmt::format("the revisions before {} are no longer kept", response.compact_revision()));
   }
-  // Ended by the server for another reason, such as a lost leader: another one goes on.
+  // The server may also cancel the watch for a temporary reason, such as a lost leader. It then resumes on another
+  // server.
   if (response.canceled()) {
     if (client::is_access_refusal(net::GrpcStatus{.code = 0, .message = response.cancel_reason()})) {
       return failed(kPermission, response.cancel_reason());

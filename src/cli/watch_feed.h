@@ -1,5 +1,5 @@
-// WatchFeed: the events of a range of keys, without gap or repetition, through whichever endpoint answers: a stream
-// that breaks is opened again at the next one, from the revision after the last seen. On the loop's thread only.
+// WatchFeed watches a key range without gaps or duplicates. If the stream breaks, it resumes on the next endpoint after
+// the last revision seen. It is used on the loop's thread.
 #pragma once
 
 #include <functional>
@@ -12,15 +12,15 @@
 namespace conclave::cli {
 
 struct WatchFeedEvents {
-  // Of one answer, in order. May not destroy the feed.
+  // Receives the events of one response. It must not destroy the feed.
   std::function<void(const etcdserverpb::WatchResponse& response)> on_events;
-  // Once, last: it cannot go on (compacted, refused). Not for servers that are away: those are waited for.
+  // Called once if the watch fails permanently, by compaction or a refusal. Unreachable servers are retried instead.
   std::function<void(const Failure& failure)> on_failed;
 };
 
 class WatchFeed {
  public:
-  // A start revision of zero: from now on.
+  // A start revision of zero watches from now on.
   WatchFeed(Endpoints& endpoints, etcdserverpb::WatchCreateRequest request, WatchFeedEvents events);
   WatchFeed(const WatchFeed&) = delete;
   WatchFeed& operator=(const WatchFeed&) = delete;
@@ -32,7 +32,7 @@ class WatchFeed {
   void reopen_later();
 
   Endpoints& endpoints_;
-  etcdserverpb::WatchCreateRequest request_;  // its start revision moves on with what was seen
+  etcdserverpb::WatchCreateRequest request_;  // Its start revision advances as events arrive.
   WatchFeedEvents events_;
   size_t endpoint_;
   std::unique_ptr<net::ClientCall> call_;

@@ -1,4 +1,4 @@
-// A client of the cluster that the flags of a verb name, for as long as the verb runs.
+// Helpers for commands that use the client library.
 #pragma once
 
 #include <chrono>
@@ -15,17 +15,17 @@ namespace conclave::cli {
   return std::chrono::ceil<std::chrono::milliseconds>(duration);
 }
 
-// By the clock that goes on while the machine sleeps.
+// Reads the clock that keeps running during system suspend.
 [[nodiscard]] Instant boot_now();
-// Of what the client library could not do: the exit code.
+// Prints an error of the client library and returns the matching exit code.
 int report_of(const client::Error& error, const std::string& hint = {});
-// Groups, pools and queues are often typed as the directories that they look like.
+// Removes the slashes that users often type because groups, pools and queues look like directories.
 [[nodiscard]] std::string without_slashes(std::string_view typed);
 
 // Call load_endpoints() first, which reads the password.
 [[nodiscard]] client::ClientOptions client_options(const Common& common, Duration request_timeout);
 
-// The exit code, which is that of `use`.
+// Opens a client, calls `use` with it, and returns the exit code.
 template <class Use>
 int with_client(const Common& common, Duration request_timeout, Use use) {
   const auto endpoints = load_endpoints(common);

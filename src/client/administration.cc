@@ -1,4 +1,4 @@
-// The public face for operators: what there is, and ends by decision.
+// Implements the Client functions that inspect and administer locks, elections and sessions.
 #include <utility>
 
 #include "client/session_view.h"
@@ -14,7 +14,7 @@ namespace {
 using namespace std::chrono_literals;
 using std::chrono::milliseconds;
 
-// What an owner that is asked first has by default; sessions mostly have less.
+// By default a forced release waits this long for the holder's TTL. Most TTLs are shorter.
 constexpr milliseconds kOwnerPatience = 60s;
 
 LockClaim claim_of(const v1::LockClaim& claim) {
@@ -33,7 +33,7 @@ LockDescription lock_of(const v1::LockDescription& lock) {
   if (lock.has_owner()) out.owner = claim_of(lock.owner());
   for (const v1::LockClaim& waiter : lock.waiters()) out.waiters.push_back(claim_of(waiter));
   for (const v1::LockClaim& holder : lock.holders()) out.holders.push_back(claim_of(holder));
-  // A server of before says nothing of holders: there is one at most.
+  // Older servers do not list holders, and allow only one.
   out.holding = lock.has_owner() ? std::max<int64_t>(1, lock.holding()) : 0;
   if (out.owner && out.holders.empty() && lock.holding() == 0) out.holders.push_back(*out.owner);
   return out;
@@ -73,8 +73,8 @@ SessionDescription session_of(const v1::SessionDescription& session) {
   return out;
 }
 
-// The last one told, where there are more: from there the next page goes on. A page that says so and does not come
-// further is none: who asks for page after page would never end.
+// Returns the cursor for the next page, if there is one. A page that does not advance the cursor is an error, because
+// the caller would loop forever.
 template <class After>
 std::expected<std::optional<After>, Error> next_of(bool more, const After& after, const After* last) {
   if (!more) return std::nullopt;

@@ -1,5 +1,5 @@
-// What operators ask, where servers are silent or say what cannot be; tests/client/administration_test.cc has the rest,
-// on real servers.
+// Tests administrative calls against silent or misbehaving servers. tests/client/administration_test.cc tests them
+// against real servers.
 #include <gtest/gtest.h>
 
 #include "client/testing/fake_cluster.h"
@@ -78,7 +78,7 @@ TEST_F(AdministrationTest, AnAnswerThatCannotBeReadIsTold) {
   EXPECT_EQ(described.error().reason, "UNREADABLE");
 }
 
-// Whoever asks for page after page would never end.
+// A page that does not advance the cursor would make the caller loop forever.
 TEST_F(AdministrationTest, APageThatComesNoFurtherIsNone) {
   v1::LockList list;
   list.set_more(true);

@@ -27,25 +27,25 @@ constexpr std::string_view kStatusPath = "/etcdserverpb.Maintenance/Status";
 constexpr std::string_view kLoginPath = "/etcdserverpb.Auth/Authenticate";
 constexpr std::string_view kAccessControlOff = "etcdserver: authentication is not enabled";
 constexpr std::string_view kNoLeader = "etcdserver: no leader";
-// A change of members that would leave no quorum.
+// The error for a membership change that would lose the quorum.
 constexpr std::string_view kUnhealthy = "etcdserver: unhealthy cluster";
-// How a server refuses calls before it has a cluster: the first moments of a server that is the only one, too.
+// The errors of a server whose replica has not started yet. A single server also sends them briefly at startup.
 constexpr std::array<std::string_view, 3> kServesNobody = {
     "the cluster has not begun", "this server waits for a leader", "this server lost its data"};
-// An attempt that can also be made elsewhere waits no longer than this, or half of the time, for a silent server.
+// An attempt that can be retried elsewhere gets half of the call's timeout, but at least this much.
 constexpr Duration kAttemptMin = 500ms;
-// Between rounds of all servers.
+// The backoff after all servers have been tried.
 constexpr Duration kPauseFirst = 20ms;
 constexpr Duration kPauseMax = 200ms;
 
-// The server looked at it and said no.
+// Returns whether the error is a final answer, which a retry would not change.
 bool is_decided(const net::GrpcStatus& status) {
   if (status.message.starts_with(kOthersMissing) || status.message == kUnhealthy) return true;
   return status.code != kCancelled && status.code != kDeadlineExceeded && status.code != kInternal &&
          status.code != kUnavailable && status.code != kResourceExhausted;
 }
 
-// A server says that nobody has done it: what it says of itself, in etcd's words or in ours.
+// Returns whether the error guarantees that the request was not applied.
 bool is_not_applied(const net::GrpcStatus& status) {
   if (status.code == kResourceExhausted) return true;
   if (status.code != kUnavailable) return false;
@@ -53,13 +53,13 @@ bool is_not_applied(const net::GrpcStatus& status) {
          std::ranges::any_of(kServesNobody, [&](std::string_view text) { return status.message.starts_with(text); });
 }
 
-// A server is there and cannot now: another attempt a little later may do.
+// Returns whether the server is reachable but temporarily unable to serve.
 bool is_passing(const net::GrpcStatus& status) {
   return status.code == kUnavailable &&
          (status.message.starts_with("etcdserver:") || status.message.starts_with(reason::kNoQuorum));
 }
 
-// It would keep a change waiting that another server can take.
+// A server without a leader would stall a write that another server could accept.
 bool has_no_leader(std::string_view status) {
   etcdserverpb::StatusResponse response;
   return response.ParseFromString(std::string(status)) && response.has_header() && response.leader() == 0;
@@ -82,12 +82,12 @@ struct Calls::Call {
   std::string path;
   std::string request;
   Repeat repeat = Repeat::kHarmless;
-  bool waits = false;  // for a server to be there
+  bool waits = false;  // Keep retrying even if no server is reachable.
   Instant end{};
   Duration attempt_max{};
   Duration pause = kPauseFirst;
   size_t endpoint = 0;
-  size_t tried = 0;     // in this round
+  size_t tried = 0;     // the number of servers tried in this round
   std::string token{};  // sent with the last attempt
   bool was_refused = false;
   Answer last;
@@ -211,7 +211,7 @@ void Calls::attempt(const std::shared_ptr<Call>& call) {
   net::Channel& channel = *channels_[call->endpoint];
   const bool may_lead = channel.is_connected() && call->last.status.message != kNoLeader;
   if (call->repeat == Repeat::kHarmless || may_lead) return ask(call);
-  // A change is sent on a connection that stands: one that cannot be made has certainly changed nothing.
+  // Probe the server before sending a write. If the probe fails, the write can safely go to another server.
   channel.call(kStatusPath, {}, left, [this, call](const net::GrpcStatus& status, ByteView response) {
     // A second attempt with a wrong password would only lengthen the delay that follows it.
     if (is_wrong_password(status)) return on_answer(call, status, response);

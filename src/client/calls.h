@@ -1,6 +1,6 @@
-// Calls: unary calls to whichever server answers, without a thread that waits. A call goes to the server that answered
-// last, and to the next one where that cannot have done anything, or where doing it twice does no harm. On the loop's
-// thread. For the library's callers, and for the commands.
+// UnaryCaller makes asynchronous unary calls with failover, for the library and the command line. A call goes to the
+// server that responded last. It is retried on the next server if it is idempotent or is known to have had no effect.
+// The class is used on the loop's thread.
 #pragma once
 
 #include <functional>
@@ -19,26 +19,26 @@
 
 namespace conclave::client {
 
-// How the message of a server begins that was asked to begin a cluster and misses others, which are missed wherever one
-// asks.
+// The prefix of the error that Init returns when other servers do not respond. Retrying on another server would not
+// help.
 inline constexpr std::string_view kOthersMissing = "no answer from ";
 
-// The stable word that a message of conclave.v1 begins with, or the code's number.
+// Returns the reason at the start of a conclave.v1 error message, or "GRPC_" and the status code.
 [[nodiscard]] std::string reason_of(const net::GrpcStatus& status);
 
 class Calls {
  public:
   enum class Repeat : uint8_t {
-    kHarmless,  // a read
-    kChange     // asked again only where it is known that nothing was done
+    kHarmless,  // may always be retried
+    kChange     // retried only if it is known to have had no effect
   };
   using Done = std::move_only_function<void(std::expected<std::string, Error>)>;
-  // As the last server that was asked has answered.
+  // The result of the last attempt.
   struct Answer {
     net::GrpcStatus status;
     std::string message;
     size_t endpoint = 0;
-    bool may_have_happened = false;  // not OK, and yet it may have been done
+    bool may_have_happened = false;  // The call failed, but may still have been applied.
   };
   using Answered = std::move_only_function<void(Answer)>;
 
@@ -47,27 +47,27 @@ class Calls {
   Calls& operator=(const Calls&) = delete;
   ~Calls();
 
-  // `done` once, at the latest after `timeout`.
+  // Calls `done` once, at the latest after `timeout`.
   void call(std::string_view path, std::string request, Repeat repeat, Duration timeout, Done done);
-  // The same for people, who want to know at once that no server is there.
+  // Like call(), but fails immediately if no server is reachable. This suits interactive commands.
   void ask_now(std::string_view path, std::string request, Repeat repeat, Duration timeout, Answered answered);
-  // Of one server, for what is asked of it alone.
+  // Returns the channel to one specific server.
   [[nodiscard]] net::Channel& channel(size_t endpoint) { return *channels_[endpoint]; }
   [[nodiscard]] size_t endpoints() const { return endpoints_.size(); }
-  // That answered last.
+  // Returns the endpoint that responded last.
   [[nodiscard]] size_t preferred() const { return preferred_; }
-  // What is under way ends, its outcome unknown.
+  // Fails all pending calls with an unknown outcome.
   void shut();
 
-  // ---- Access control. Calls log in by themselves; the owners of streams use these. ----
+  // ---- Logging in. Unary calls do this automatically; streams use these functions. ----
   [[nodiscard]] bool can_log_in() const { return credentials_ != nullptr; }
   [[nodiscard]] bool needs_login() const { return can_log_in() && token_.empty() && !is_access_control_off_; }
-  // Asks `endpoint` first. The answer is also OK if access control is off; there is no token then.
+  // Logs in, trying `endpoint` first. If access control is off, this succeeds without a token.
   void log_in(size_t endpoint, Duration timeout, Answered answered);
   [[nodiscard]] const std::string& token() const { return token_; }
   // Whether a login could help a call that was sent with `token` and ended with `status`.
   [[nodiscard]] bool may_login_help(const net::GrpcStatus& status, const std::string& token) const;
-  // Keeps a token that is newer than the refused one.
+  // Discards the refused token, unless it has already been replaced.
   void forget_token(const std::string& refused);
   // Sends this `authorization` header with every call instead of logging in.
   void authorize_with(const std::string& header);

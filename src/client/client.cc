@@ -1,4 +1,4 @@
-// The public face of a client, and the loop of an election.
+// Implements Client, including the elect() loop.
 #include "conclave/client.h"
 
 #include <algorithm>
@@ -26,7 +26,7 @@ using namespace std::chrono_literals;
 constexpr size_t kSecretBytes = 32;
 constexpr std::chrono::milliseconds kTtlMin = 1s;
 constexpr std::chrono::milliseconds kTtlMax = 24h * 30;
-// After a campaign that could not be made: the cluster is away or busy.
+// The backoff of elect() after a failed campaign.
 constexpr std::chrono::milliseconds kElectPauseFirst = 100ms;
 constexpr std::chrono::milliseconds kElectPauseMax = 5s;
 
@@ -36,7 +36,7 @@ std::string random_secret(env::Random& random) {
   return secret;
 }
 
-// False: stopped first.
+// Sleeps for `length`. Returns false if a stop is requested first.
 bool pause(const std::stop_token& stop, std::chrono::milliseconds length) {
   std::mutex mutex;
   std::condition_variable_any over;

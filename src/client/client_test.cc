@@ -1,4 +1,4 @@
-// The client's IO and public face, over real connections to servers that do as the test says.
+// Tests the public client API against a FakeCluster.
 #include "conclave/client.h"
 
 #include <gtest/gtest.h>
@@ -26,7 +26,7 @@ class ClientTest : public testing::Test {
     EXPECT_TRUE(session) << session.error().message;
     return std::move(*session);
   }
-  // Of requests that the cluster got from here on.
+  // Starts recording the types of the requests that the cluster receives.
   Told<v1::SessionRequest::WhatCase>& asked() {
     cluster.on_request([this](const v1::SessionRequest& request) { requests.add(request.what_case()); });
     return requests;
@@ -125,7 +125,7 @@ TEST_F(ClientTest, ItStandsFromWhenTheKeepAliveWasSent) {
   EXPECT_LE(session.deadline(), heard.all().front() + 3s) << "however late the answer comes";
 }
 
-// As in a process that was stopped: nothing of the library's has run since, and whoever asks must not be told the past.
+// After a process was paused, is_held() must use the clock, because the client's thread has not run yet.
 TEST_F(ClientTest, WhoAsksIsAnsweredByTheClockAlone) {
   Session session = open({.ttl = 1s});
   auto hold = session.lock("a");
@@ -164,7 +164,7 @@ TEST_F(ClientTest, WhatAResumedSessionLostIsNeverHeldAgain) {
   auto hold = session.lock("a");
   cluster.set_silent(true);
   EXPECT_TRUE(states.wait_for(State::kJeopardy));
-  cluster.lose("a", v1::Lost::DELETED);  // and nobody hears of it
+  cluster.lose("a", v1::Lost::DELETED);  // The client is not notified.
   cluster.set_silent(false);
   bool held = false;
   EXPECT_TRUE(eventually([&] {

@@ -1,4 +1,4 @@
-// A consumer of queues: keeps a session that takes tasks, and hands them to whoever asks.
+// Implements Consumer, which receives tasks through a session and hands them to the callers of take().
 #include <algorithm>
 #include <deque>
 #include <map>
@@ -25,7 +25,7 @@ class Consumer::State final : public WorkingSession {
         queues_(std::move(queues)),
         options_(std::move(options)) {}
 
-  // ---- Any thread ----
+  // ---- Safe to call from any thread ----
   [[nodiscard]] const std::string& name() const { return options_.name; }
   [[nodiscard]] std::optional<Task> next(std::chrono::milliseconds timeout) {
     std::unique_lock lock(mutex_);
@@ -109,7 +109,7 @@ class Consumer::State final : public WorkingSession {
         tell(fmt::format("taking tasks from '{}' as {}", fmt::join(queues_, "', '"), options_.name));
       return start();
     }
-    if (ended.outcome != Outcome::kRejected) return;  // its session's end it is told by itself
+    if (ended.outcome != Outcome::kRejected) return;  // The end of the session arrives as a separate event.
     if (is_starting() || (is_access_refusal(ended.reason) && options_.capacity > 0))
       return fail_to_start(error_of(ended));
     tell(fmt::format("taking nothing: {}", ended.message));
@@ -218,9 +218,9 @@ class Consumer::State final : public WorkingSession {
   const std::vector<std::string> queues_;
   ConsumerOptions options_;
   std::deque<TimeLimit> limits_;           // the earliest first
-  std::map<std::string, ItemBook> books_;  // under the mutex; changed by the thread alone
-  std::deque<Task> ready_;                 // under the mutex
-  bool is_stopped_ = false;                // under the mutex
+  std::map<std::string, ItemBook> books_;  // guarded by mutex_; written only by the worker's thread
+  std::deque<Task> ready_;                 // guarded by the mutex
+  bool is_stopped_ = false;                // guarded by the mutex
 };
 
 Consumer::Consumer(std::shared_ptr<State> state) : state_(std::move(state)) {}

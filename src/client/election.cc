@@ -1,4 +1,4 @@
-// The public face of terms and observations.
+// Implements Term and Observation.
 #include "conclave/election.h"
 
 #include <utility>
@@ -43,7 +43,7 @@ std::expected<void, Error> Term::transfer(int64_t to) {
           promise.give(result_of(ended));
         });
   });
-  // Refused, by the cluster or before it was asked. Of what is unknown the session's end tells.
+  // The term continues if the transfer was definitely not applied. An unknown outcome means that the session has ended.
   const auto is_refusal = [](const Error& error) {
     return error.kind == ErrorKind::kRejected || error.kind == ErrorKind::kNotApplied;
   };

@@ -6,7 +6,7 @@ void Observation::State::tell(const Leader& leader) {
   const std::lock_guard lock(mutex_);
   if (!live_) return;
   if (options_.candidates || leader.waiting == 0) return seen_(leader);
-  // Another observer of the session asked for them.
+  // The candidates were requested by another observer, so strip them.
   Leader without = leader;
   without.candidates.clear();
   without.waiting = 0;
@@ -76,7 +76,7 @@ void ElectionObservers::on_leader(const LeaderSeen& seen) {
     leader.candidates = found->second.last_leader->candidates;
   }
   found->second.last_leader = leader;
-  found->second.last_leader->skipped = false;  // for who begins with it
+  found->second.last_leader->skipped = false;  // A new observer has missed nothing.
   for (const auto& each : found->second.observers) {
     const auto observer = each.lock();
     if (observer && (seen.is_new || observer->wants_candidates())) observer->tell(leader);

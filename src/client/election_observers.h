@@ -31,7 +31,7 @@ class Observation::State {
   [[nodiscard]] int64_t session() const { return session_; }
   [[nodiscard]] Io& io() const { return *io_; }
   [[nodiscard]] bool wants_candidates() const { return options_.candidates; }
-  // The client's thread. While it runs, end() waits.
+  // Runs the callback on the client's thread. end() blocks until it returns.
   void tell(const Leader& leader);
   void refuse(const Error& error);
   void end();
@@ -44,7 +44,7 @@ class Observation::State {
   const std::function<void(const Leader&)> seen_;
   const ObserveOptions options_;
   std::recursive_mutex mutex_;
-  bool live_ = true;  // under the mutex
+  bool live_ = true;  // guarded by the mutex
 };
 
 class ElectionObservers {

@@ -1,4 +1,4 @@
-// The public face of groups.
+// Implements Membership, Barrier and the group functions of Client.
 #include "conclave/group.h"
 
 #include <utility>
@@ -17,7 +17,7 @@ constexpr std::string_view kDone = "done";
 
 }  // namespace
 
-// ---- A membership ----
+// ---- Membership ----
 
 Membership::Membership(std::string group, std::string name, std::shared_ptr<HeldState> state)
     : group_(std::move(group)), name_(std::move(name)), state_(std::move(state)) {}
@@ -56,7 +56,7 @@ HeldEnd Membership::leave() {
   return state_->end();
 }
 
-// ---- Who is there ----
+// ---- Viewing and watching groups ----
 
 std::expected<GroupView, Error> Client::view_group(const std::string& group) {
   GroupView view;
@@ -110,7 +110,7 @@ std::expected<Barrier, Error> Barrier::enter(Session& session, const std::string
     const auto self = seen.there.find(member);
     return seen.there.size() >= members && self != seen.there.end() && self->second.session == own;
   };
-  // The watch begins before the join: the others may pass, and one of them be lost, right after it.
+  // Start the watch before joining, because the others may pass the barrier and leave immediately after the join.
   auto gathering = std::make_unique<Gathering>(session.handle_->io, group, all_are_in);
   const auto watching = gathering->wait(options, [](const Gathering::Seen&) { return true; });
   if (!watching) return std::unexpected(watching.error());
@@ -143,7 +143,7 @@ std::expected<std::vector<std::string>, Error> Barrier::finish(const WaitOptions
         if (there->second.value != kDone) return false;
         continue;
       }
-      // A member leaves only after all are done, so its own "done" was seen here before.
+      // A member leaves only after all are done, so one that left without the value "done" was lost.
       const auto gone = seen.gone.find(name);
       if (gone == seen.gone.end() || gone->second.value != kDone) lost.push_back(name);
     }

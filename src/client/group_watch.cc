@@ -7,9 +7,9 @@ namespace conclave::client {
 namespace {
 
 constexpr std::string_view kPath = "/conclave.v1.Groups/Watch";
-// Long enough not to be a load on servers that are electing, short enough not to be felt.
+// This delay spares servers during an election, and is too short for users to notice.
 constexpr Duration kOpenAgain = std::chrono::milliseconds(50);
-// gRPC's.
+// gRPC status codes.
 constexpr uint32_t kInvalidArgument = 3;
 constexpr uint32_t kUnimplemented = 12;
 

@@ -1,5 +1,5 @@
-// The stream by which a client follows one group: on the client's thread, at whichever server answers, from where it
-// was.
+// Implements the stream that watches one group. It runs on the client's thread, and resumes on another server after a
+// failure.
 #pragma once
 
 #include <condition_variable>
@@ -28,11 +28,11 @@ class GroupWatch::State : public std::enable_shared_from_this<State> {
         options_(std::move(options)),
         number_(options_.number) {}
 
-  // Any thread. Of end(): what is told at the moment is waited for.
+  // These are safe to call from any thread. end() waits for a running callback.
   void begin();
   void end();
 
-  // ---- The client's thread ----
+  // ---- Only on the client's thread ----
   void open();
   void shut();
 
@@ -49,24 +49,24 @@ class GroupWatch::State : public std::enable_shared_from_this<State> {
   const Told told_;
   const WatchGroupOptions options_;
   std::recursive_mutex mutex_;
-  bool live_ = true;  // under the mutex
+  bool live_ = true;  // guarded by the mutex
 
   size_t endpoint_ = 0;
   int64_t number_ = 0;
-  std::optional<GroupChange> whole_;  // of which not all parts are here
+  std::optional<GroupChange> whole_;  // a full member list whose remaining parts are still to come
   std::unique_ptr<net::ClientCall> call_;
-  std::string token_;         // sent with the stream
-  bool was_refused_ = false;  // since the last message
+  std::string token_;         // the authentication token of the current stream
+  bool was_refused_ = false;  // Access was refused since the last message.
   net::TimerId timer_ = 0;
 };
 
-// A group that somebody waits for: who is there, and who was.
+// Tracks the present and former members of a group, so that a caller can wait for a condition on them.
 class Gathering {
  public:
   struct Seen {
-    int64_t number = 0;  // zero: nothing yet
+    int64_t number = 0;  // the view number; zero before the first update
     std::map<std::string, Member> there;
-    std::map<std::string, Member> gone;  // as they were last
+    std::map<std::string, Member> gone;  // former members, with their last values
     std::optional<GroupView> at_goal;    // the first view that met the goal
   };
   // The goal is tested at every revision, so it is noticed even if it holds only for a moment.
@@ -74,7 +74,7 @@ class Gathering {
   Gathering(std::shared_ptr<Io> io, std::string group, Goal goal);
 
   [[nodiscard]] std::expected<GroupView, Error> wait_for_goal(const WaitOptions& options);
-  // Waits for a condition that lasts once it holds.
+  // Waits for a condition that stays true once it is met.
   [[nodiscard]] std::expected<void, Error> wait(const WaitOptions& options,
                                                 const std::function<bool(const Seen& seen)>& is_enough);
 
@@ -84,8 +84,8 @@ class Gathering {
     const Goal goal;
     std::mutex mutex;
     std::condition_variable_any changed;
-    Seen seen;                   // under the mutex
-    std::optional<Error> error;  // under the mutex
+    Seen seen;                   // guarded by the mutex
+    std::optional<Error> error;  // guarded by the mutex
     void take(const GroupChange& change);
     void reach(int64_t number);
   };

@@ -1,4 +1,4 @@
-// The public face of what is held.
+// Implements Held and Guard.
 #include "conclave/held.h"
 
 #include <algorithm>

@@ -18,7 +18,7 @@ HeldState::HeldState(std::shared_ptr<Io> io, int64_t session, std::shared_ptr<Se
 
 HeldState::~HeldState() {
   if (!body_.joinable()) return;
-  // The body's own thread may be the last to know of it.
+  // The body's thread may drop the last reference, and cannot join itself.
   if (body_.get_id() == std::this_thread::get_id()) {
     body_.detach();
   } else {
@@ -27,7 +27,7 @@ HeldState::~HeldState() {
 }
 
 bool HeldState::is_held() const {
-  // In this order (session_view.h), and the clock last.
+  // The order of these reads matters (see session_view.h), and the clock must be read last.
   const State state = view_->state.load(std::memory_order_acquire);
   const BootClock::time_point until = view_->deadline();
   return state == State::kSafe && !over_.load(std::memory_order_acquire) && !offered_.load(std::memory_order_acquire) &&
@@ -132,7 +132,7 @@ void HeldState::release(Given given) {
 }
 
 void HeldState::release_at_the_client(Given given) {
-  // Of several names, each has its own answer.
+  // Each name is released separately, and this combines the outcomes.
   struct Releasing {
     size_t left = 0;
     HeldEnd end = HeldEnd::kReleased;
@@ -171,7 +171,7 @@ void HeldState::release_at_the_client(Given given) {
 void HeldState::lose(Over how, std::string reason, std::string message) {
   {
     const std::lock_guard lock(mutex_);
-    // Being released already: what comes of that says more.
+    // If a release is in progress, its outcome takes precedence.
     if (lost_ || ending_) return;
     lost_ = true;
     how_ = how;

@@ -1,5 +1,5 @@
-// HeldState: what a Hold or Term has in common with the client's thread: which claims, whether they are held, who is to
-// be told. Any thread, but for what says otherwise.
+// HeldState is the state that a Hold, Term or Membership shares with the client's thread: its claims, and whether they
+// are still held. It is thread-safe unless noted otherwise.
 #pragma once
 
 #include <atomic>
@@ -45,25 +45,25 @@ class HeldState : public std::enable_shared_from_this<HeldState> {
   [[nodiscard]] bool is_held() const;
   [[nodiscard]] bool is_over() const { return over_.load(std::memory_order_acquire); }
   [[nodiscard]] std::expected<void, Error> wait_held(std::chrono::milliseconds at_most) const;
-  // That it is not held, and why.
+  // Returns the error that explains why the claims are no longer held.
   [[nodiscard]] Error loss() const;
 
   void run(std::move_only_function<void(std::stop_token)> body);
-  // Asks to stop, waits for the body, releases, waits for what comes of it. The first call does, of all those counted
-  // in the last; others have its answer.
+  // Requests a stop, waits for the body of run(), releases the claims and waits for the outcome. A reentrant lock is
+  // released only by its last holder. Repeated calls return the same result.
   [[nodiscard]] HeldEnd end();
-  // While it is asked to be somebody else's it is not held; it is again where that was refused.
+  // A term does not count as held while a transfer is pending. It does again if the transfer is refused.
   void set_offered(bool offered) { offered_.store(offered, std::memory_order_release); }
-  // Held once more. False: it is over, or being released.
+  // Adds a reentrant holder. Returns false if the lock is lost or being released.
   [[nodiscard]] bool count_one_more();
 
-  // ---- The client's thread ----
+  // ---- Only on the client's thread ----
   enum class Over : uint8_t {
     kLost,
-    kClosed,    // with the session, by its owner
-    kResigned,  // in favour of somebody
+    kClosed,    // the application closed the session
+    kResigned,  // the term was transferred
   };
-  // Not held from here on.
+  // Marks the claims as no longer held.
   void lose(Over how, std::string reason, std::string message);
   void on_jeopardy();
 
@@ -84,14 +84,15 @@ class HeldState : public std::enable_shared_from_this<HeldState> {
   std::atomic<bool> offered_{false};
 
   mutable std::mutex mutex_;
-  size_t count_ = 1;               // under the mutex: of holders
-  bool lost_ = false;              // under the mutex: over, and not by end()
-  Over how_ = Over::kLost;         // under the mutex
-  Error loss_;                     // under the mutex
-  bool ending_ = false;            // under the mutex
-  std::optional<HeldEnd> result_;  // under the mutex
-  std::condition_variable ended_;  // of result_
-  // Of run(). Under the mutex: how it and an end on the client's thread, which waits for nobody, come together.
+  size_t count_ = 1;               // the number of reentrant holders; guarded by mutex_
+  bool lost_ = false;              // ended by lose() rather than end(); guarded by mutex_
+  Over how_ = Over::kLost;         // guarded by the mutex
+  Error loss_;                     // guarded by the mutex
+  bool ending_ = false;            // guarded by the mutex
+  std::optional<HeldEnd> result_;  // guarded by the mutex
+  std::condition_variable ended_;  // signalled when result_ is set
+  // The thread of run(), guarded by mutex_. The client's thread must not block, so it leaves the release to a body that
+  // is still running.
   std::thread body_;
   bool body_runs_ = false;
   bool release_after_body_ = false;

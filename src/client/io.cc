@@ -14,7 +14,7 @@ Io::Io(const std::vector<net::Endpoint>& endpoints, Duration request_timeout, ui
     : request_timeout_(request_timeout),
       calls_(loop_, endpoints),
       sessions_(loop_, calls_, endpoints, seed),
-      // A turn is all that is wanted: what is due is looked at, at its end.
+      // The alarm only needs to wake the loop, because turn_end() handles all deadlines.
       alarm_(loop_, [] {}) {
   loop_.add_turn_end([this](Instant now) { turn_end(now); });
   loop_.set_deadline([this] { return sessions_.next_deadline(); });
@@ -25,7 +25,7 @@ Io::~Io() = default;
 std::shared_ptr<Io> Io::start(const std::vector<net::Endpoint>& endpoints, Duration request_timeout) {
   env::PosixRandom random;
   std::shared_ptr<Io> io(new Io(endpoints, request_timeout, random.next()));
-  // Signals are for the program's own threads.
+  // Block all signals in the new thread, so that they go to the application's threads.
   sigset_t all;
   sigset_t before;
   sigfillset(&all);
@@ -39,7 +39,7 @@ std::shared_ptr<Io> Io::start(const std::vector<net::Endpoint>& endpoints, Durat
 void Io::turn_end(Instant now) {
   sessions_.tick(now);
   const Instant next = sessions_.next_deadline();
-  // What is due at once needs no waking.
+  // A deadline that has already passed needs no alarm.
   if (next > now) alarm_.set(next);
 }
 

@@ -1,4 +1,5 @@
-// Io: a client's thread and what runs on it: the loop, the sessions and the unary calls. Other threads only post.
+// Io owns the client's thread and everything that runs on it: the event loop, the sessions and the unary calls. Other
+// threads only post work to it.
 #pragma once
 
 #include <memory>
@@ -25,12 +26,14 @@ class Io : public std::enable_shared_from_this<Io> {
   Io& operator=(const Io&) = delete;
   ~Io();
 
-  // Any thread. `work` runs on the client's, unless the client has ended: then it is destroyed, in the caller.
+  // Runs `work` on the client's thread. If the client is closed, `work` is destroyed without running. Safe to call from
+  // any thread.
   void post(std::move_only_function<void(Io&)> work);
   [[nodiscard]] bool is_own_thread() const { return std::this_thread::get_id() == thread_id_; }
   [[nodiscard]] Duration request_timeout() const { return request_timeout_; }
 
-  // Posts, and waits for what is given. Not on the client's thread, where it would be for ever: rejected there.
+  // Posts `work` and blocks until it fulfils the promise. On the client's thread this would deadlock, so it returns an
+  // error there.
   template <class T, class Work>
   [[nodiscard]] std::expected<T, Error> ask(Work work) {
     if (is_own_thread()) return std::unexpected(on_client_thread());
@@ -41,14 +44,14 @@ class Io : public std::enable_shared_from_this<Io> {
   }
   [[nodiscard]] static Error on_client_thread();
 
-  // All that is under way ends. From any thread; the client's does not wait for its own end.
+  // Fails all pending work and stops the thread. It waits for the thread, unless it is called on that thread.
   void close();
 
-  // ---- The client's thread ----
+  // ---- Only on the client's thread ----
   [[nodiscard]] net::Loop& loop() { return loop_; }
   [[nodiscard]] LiveSessions& sessions() { return sessions_; }
   [[nodiscard]] Calls& calls() { return calls_; }
-  // Those that have begun; they are shut with the client.
+  // Returns the active watches, which are stopped when the client closes.
   [[nodiscard]] std::set<std::shared_ptr<GroupWatch::State>>& group_watches() { return group_watches_; }
 
  private:
@@ -63,9 +66,9 @@ class Io : public std::enable_shared_from_this<Io> {
   std::set<std::shared_ptr<GroupWatch::State>> group_watches_;
   net::Alarm alarm_;
   std::mutex mutex_;
-  bool closed_ = false;  // under the mutex
+  bool closed_ = false;  // guarded by the mutex
   std::thread thread_;
-  std::thread::id thread_id_;  // set before anybody else has the object
+  std::thread::id thread_id_;  // set before the object is shared
 };
 
 }  // namespace conclave::client

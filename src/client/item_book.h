@@ -1,5 +1,5 @@
-// ItemBook: what one session owns of a pool, or has of a queue, as its servers have told it, without IO. A whole list
-// that comes after a new attachment is compared with what was known, so that its owner hears of differences only.
+// OwnedItems tracks the items or tasks that one session owns in a pool or queue. It does no IO. After a reconnect the
+// server sends a full list, which this class turns into changes.
 #pragma once
 
 #include <cstdint>
@@ -16,8 +16,8 @@ struct PoolItem {
   std::string name;
   int64_t token = 0;
   std::string value;
-  bool is_large = false;  // the value was not told, since it is large
-  uint32_t attempts = 0;  // of a task: that failed before
+  bool is_large = false;  // The server omitted the value because of its size.
+  uint32_t attempts = 0;  // the number of earlier failed attempts of a task
 };
 
 class ItemBook {
@@ -25,21 +25,21 @@ class ItemBook {
   struct Change {
     enum class Kind : uint8_t {
       kAssigned,
-      kWanted,  // asked back: the work is to end, and then it is to be given back
+      kWanted,  // The item is recalled: the worker should stop and give it back.
       kLost,
     };
     Kind kind = Kind::kAssigned;
     PoolItem item;
   };
   [[nodiscard]] std::vector<Change> take(const v1::Items& items);
-  // The session is over, or does not serve the pool any more.
+  // Drops all items, because the session has ended or has left the pool.
   [[nodiscard]] std::vector<Change> lose_all();
 
-  // The token under which it is owned; zero: it is not.
+  // Returns the item's token, or zero if it is not owned.
   [[nodiscard]] int64_t token_of(const std::string& item) const;
   [[nodiscard]] const std::map<std::string, PoolItem>& owned() const { return owned_; }
   [[nodiscard]] bool is_wanted(const std::string& item) const { return wanted_.contains(item); }
-  // From here on it is not owned. Until the cluster has answered, what it tells may be of before.
+  // Marks the item as given back. Until end_return(), stale assignments with this token are ignored.
   void begin_return(const std::string& item, int64_t token);
   [[nodiscard]] bool is_returning() const { return !returned_.empty(); }
   void end_return(const std::string& item, int64_t token) { returned_.erase({item, token}); }
@@ -49,9 +49,9 @@ class ItemBook {
   void lose(const std::string& item, std::vector<Change>& out);
 
   std::map<std::string, PoolItem> owned_;
-  std::set<std::string> wanted_;  // of these
+  std::set<std::string> wanted_;  // the owned items that are being recalled
   std::set<std::pair<std::string, int64_t>> returned_;
-  std::set<std::string> listed_;  // by a whole list of which more is to come
+  std::set<std::string> listed_;  // the items seen so far in a full list that has several parts
 };
 
 }  // namespace conclave::client

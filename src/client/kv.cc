@@ -1,4 +1,4 @@
-// The public face of keys and values.
+// Implements Kv.
 #include "conclave/kv.h"
 
 #include <utility>
@@ -31,7 +31,7 @@ etcdserverpb::TxnRequest request_of(const Transaction& transaction) {
     compare.set_result(etcdserverpb::Compare::EQUAL);
     compare.set_key(guard.key);
     compare.set_create_revision(guard.create_revision);
-    // Where it is false, which of them was.
+    // On failure, read each guard's key to find out which guard failed.
     request.add_failure()->mutable_request_range()->set_key(guard.key);
   }
   for (const Transaction::Put& put : transaction.puts) {
@@ -47,7 +47,7 @@ etcdserverpb::TxnRequest request_of(const Transaction& transaction) {
   return request;
 }
 
-// Of a transaction that was answered: what was read, in order; `when_true`: of the guards, which still are.
+// The result of a transaction, and which of its guards held.
 struct Answered {
   Committed committed;
   std::vector<bool> when_true;
@@ -123,7 +123,7 @@ std::expected<Committed, Error> Kv::commit(const Held& held, Transaction transac
           Error{ErrorKind::kLost, reason::kDeleted, "the claim does not stand any more; nothing was changed"});
     }
   }
-  // Whoever slept past the bound meanwhile does not go on from this as its holder.
+  // Check again, because the process may have been paused past its deadline during the call.
   if (const auto after = held.wait_held(patience); !after) {
     if (!answered->committed.succeeded) return std::unexpected(after.error());
     const bool lost = after.error().kind == ErrorKind::kLost;

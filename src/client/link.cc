@@ -12,20 +12,20 @@ namespace {
 using namespace std::chrono_literals;
 
 constexpr std::string_view kSessionPath = "/conclave.v1.Sessions/Session";
-// However long the TTL is, a dead server is noticed within some of these.
+// This cap ensures that a dead server is noticed quickly even with a long TTL.
 constexpr Duration kPatienceMax = 5s;
-// A round trip to the other side of the world and some; a shorter one gives up servers that live.
+// This allows an intercontinental round trip. A shorter timeout would abandon healthy servers.
 constexpr Duration kPatienceMin = 200ms;
 // Checking a password is slow on purpose, however short the TTL is.
 constexpr Duration kLoginTimeoutMin = 4s;
 constexpr Duration kProbeInterval = 10s;
-// While there are servers that were not tried, the next one comes at once but for this, so that not all clients of a
-// server that died come in the same millisecond.
+// The reconnect backoff. Even the first failover waits briefly, so that the clients of a dead server do not all
+// reconnect at once.
 constexpr Duration kPauseFirst = 20ms;
 constexpr Duration kPauseMax = 1s;
-// Of what the connection has not taken: some thousand requests. More waits in the sessions, which are bounded.
+// The stream queues a few thousand requests. Further requests wait in their sessions, which have their own limits.
 constexpr size_t kQueuedBytesMax = size_t{4} << 20;
-// Keep-alives not answered are given up with the stream; more than one a turn for the whole patience cannot be.
+// A safety limit on unanswered keep-alives. The stream normally times out long before it is reached.
 constexpr size_t kUnansweredMax = 1024;
 
 }  // namespace
@@ -163,9 +163,9 @@ void Link::connect(Instant now) {
 
 void Link::disconnect(Instant now) {
   call_.reset();
-  channel_.reset();  // and with it a connection that may be dead without knowing
+  channel_.reset();  // The connection may be dead too, so do not reuse it.
   sent_.clear();
-  ++failures_;  // until something comes of one
+  ++failures_;  // reset when a stream works
   endpoint_ = (endpoint_ + 1) % endpoints_.size();
   const size_t rounds = std::min<size_t>(failures_ / endpoints_.size(), 16);
   const Duration pause = std::min(kPauseFirst * (int64_t{1} << rounds), std::min(kPauseMax, patience_));

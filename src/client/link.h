@@ -1,10 +1,10 @@
-// Link: a client's stream to one server at a time, for all its sessions. Chooses the server, connects, gives up a
-// server that is silent or renews nothing, and comes back after a pause that grows. Sends keep-alives of many sessions
-// in one message and remembers when. Knows no session's state. On the loop's thread.
+// SessionStream is the stream that carries all sessions of a client to one server at a time. It chooses the server,
+// fails over with backoff if the server is silent or renews nothing, and batches keep-alives. It knows nothing of a
+// session's state, and is used on the loop's thread.
 //
-// A server is given up when the oldest keep-alive that it has not answered, or the opening of the stream where it has
-// said nothing yet, is as old as the patience: a third of the smallest TTL. A third is spent until a keep-alive is due,
-// one until it is given up; in the last the next server is asked.
+// A server is abandoned when a keep-alive, or a new stream, stays unanswered for a third of the smallest TTL. The first
+// third of a TTL passes before the keep-alive is sent, and the second while waiting for it, which leaves the last for
+// another server.
 #pragma once
 
 #include <cstdint>
@@ -39,25 +39,25 @@ class Link {
   Link& operator=(const Link&) = delete;
   ~Link();
 
-  // Whether there is anything to speak of.
+  // Sets whether any session needs the stream.
   void set_wanted(bool wanted);
   void set_patience(Duration patience);
 
   [[nodiscard]] bool is_connected() const { return call_ != nullptr; }
-  // So much is on its way already that what is not urgent waits.
+  // Returns whether so much output is queued that further requests should wait.
   [[nodiscard]] bool is_congested() const;
-  // On a stream that stands.
+  // The stream must be connected.
   void send(const v1::SessionRequest& request);
   void keep_alive(Instant now, std::vector<int64_t> sessions);
-  // Nothing has been asked or heard for so long that a keep-alive should ask whether the server is there.
+  // Returns when an idle stream should send a keep-alive to check that the server is alive.
   [[nodiscard]] Instant probe_at() const;
-  // There is nobody to ask it for.
+  // Called when a probe is due but no session can send a keep-alive.
   void put_off_probe(Instant now) { probe_from_ = now; }
 
   // Called at the end of each turn.
   void tick(Instant now);
   [[nodiscard]] Instant next_deadline() const;
-  // Why the last stream ended, for people.
+  // Returns a human-readable description of why the last stream ended.
   [[nodiscard]] const std::string& last_failure() const { return last_failure_; }
 
  private:
@@ -84,28 +84,28 @@ class Link {
   Random random_;
   Duration patience_;
   bool wanted_ = false;
-  size_t endpoint_;       // of the stream, or of the next
-  Instant connect_at_{};  // not before
-  size_t failures_ = 0;   // streams in a row of which nothing came
+  size_t endpoint_;       // the endpoint of the current or next stream
+  Instant connect_at_{};  // the earliest time for the next attempt
+  size_t failures_ = 0;   // the number of consecutive streams that failed
   std::string last_failure_;
 
   bool is_logging_in_ = false;
-  bool has_tried_login_ = false;      // for the next stream
+  bool has_tried_login_ = false;      // A login was attempted for the next stream.
   bool is_login_conclusive_ = false;  // another login would not help the next stream
   std::string login_refusal_;         // empty unless the last login had a wrong password
 
-  // Of the stream.
+  // The remaining fields describe the current stream.
   std::string token_;
   bool awaits_login_ = false;  // a refusal was held back from its session
   Instant refusals_final_until_{};
   std::unique_ptr<net::Channel> channel_;
   std::unique_ptr<net::ClientCall> call_;
-  bool broken_ = false;  // it ended; done in tick()
+  bool broken_ = false;  // The stream has ended, and tick() will clean up.
   Instant opened_at_{};
-  Instant heard_at_ = kNever;  // kNever: not yet
+  Instant heard_at_ = kNever;  // kNever until the first response
   Instant probe_from_{};
-  Instant unrenewed_since_ = kNever;  // it answers, and renews nothing
-  std::deque<SentKeepAlive> sent_;    // not answered, in order of sending
+  Instant unrenewed_since_ = kNever;  // set while the server responds but fails to renew sessions
+  std::deque<SentKeepAlive> sent_;    // unanswered keep-alives, oldest first
   uint64_t next_keep_alive_ = 1;
 };
 

@@ -14,13 +14,13 @@ namespace {
 
 using namespace std::chrono_literals;
 
-// What a server takes on one stream (layers::SessionsOptions).
+// This is the server's limit for one stream (layers::SessionsOptions).
 constexpr size_t kSessionsMax = 16'384;
-// Of one session, under way or waiting in it: the cluster takes 64 at a time.
+// The limit on pending operations per session. Only 64 of them are in flight at a time.
 constexpr size_t kOperationsMax = 4096;
-// Keep-alives that are due within this go with the first that is.
+// Keep-alives that are due within this time are sent early, in the same message.
 constexpr Duration kKeepAliveSlack = 20ms;
-// The connection is looked at again so soon when it has taken too little.
+// How often a congested stream is checked for room.
 constexpr Duration kCongestedPause = 10ms;
 
 State public_state(SessionState state) {
@@ -52,24 +52,24 @@ struct LiveSessions::Live {
     on_release_wanted = options.on_release_wanted;
   }
 
-  const int64_t id;      // that it was made with
-  int64_t known_as = 0;  // to servers
+  const int64_t id;      // the local id, which never changes
+  int64_t known_as = 0;  // the id that servers know
   const Duration ttl;
   SessionCore core;
   const std::shared_ptr<SessionView> view;
   std::function<void(client::State, const std::string&)> on_state;
   std::function<void(const std::string&, int64_t, const std::string&)> on_release_wanted;
-  Told told;  // a worker's
+  Told told;  // set by workers and consumers
 
   Instant due = kNever;
   std::map<OperationId, Ended> pending;
   HeldClaims held;
   ElectionObservers observers;
   Opened opened;
-  std::string refusal;   // why access control refused it
-  bool is_open = false;  // was safe once
+  std::string refusal;   // the message to report if opening is refused
+  bool is_open = false;  // The session has been safe at least once.
   std::move_only_function<void(bool)> closed;
-  net::TimerId timer = 0;  // of open and close
+  net::TimerId timer = 0;  // the timeout for opening or closing
   bool settling = false;
   bool backlogged = false;
 };
@@ -93,7 +93,7 @@ LiveSessions::Live* LiveSessions::find_known_as(int64_t id) {
 
 void LiveSessions::open(SessionCoreOptions core, const SessionOptions& options, std::shared_ptr<SessionView> view,
                         Duration timeout, Opened opened) {
-  // Whoever was told in this turn that one is closed may have another in its place.
+  // Sessions that were closed in this turn must not count against the limit.
   if (live_.size() >= kSessionsMax) erase_over();
   if (live_.size() >= kSessionsMax) {
     return opened(
@@ -145,7 +145,7 @@ void LiveSessions::finish_closing(Live& live, bool confirmed) {
   loop_.cancel(std::exchange(live.timer, 0));
   std::exchange(live.closed, nullptr)(confirmed);
   if (confirmed) return remove(live.id);
-  // What it held is free the earlier the sooner a server hears of it; after its TTL it has ended by itself.
+  // Keep trying for one TTL, because a successful close frees the claims before the session expires.
   keep_closing(live);
 }
 
@@ -157,7 +157,7 @@ void LiveSessions::keep_closing(Live& live) {
   });
 }
 
-// At the turn's end: whoever called may still use it.
+// The session is erased at the end of the turn, because the caller may still be using it.
 void LiveSessions::remove(int64_t session) {
   over_.push_back(session);
 }
@@ -263,10 +263,10 @@ std::shared_ptr<HeldState> LiveSessions::held(int64_t session, const std::string
   return live == nullptr ? nullptr : live->held.find(name);
 }
 
-// ---- What cores ask and tell ----
+// ---- Requests and events ----
 
 void LiveSessions::settle(Live& live) {
-  // Whoever is told something may use the core again: what comes of that is handed on in order, after the rest.
+  // A callback may use the core again. The outer call then dispatches the new events in order.
   if (std::exchange(live.settling, true)) return;
   if (live.known_as != live.core.id()) {
     made_as_.erase(live.known_as);
@@ -310,7 +310,7 @@ void LiveSessions::publish(Live& live) {
 }
 
 void LiveSessions::hand_on(Live& live, std::vector<SessionEvent> events) {
-  // Losses first: a session that is safe again may have lost some of what it held (session_view.h).
+  // Publish lost claims first, so that no thread sees a safe session with a claim it has lost (session_view.h).
   for (const SessionEvent& event : events) {
     if (const auto* const lost = std::get_if<ClaimLost>(&event)) live.held.on_lost(*lost);
   }
@@ -347,7 +347,7 @@ void LiveSessions::on_state(Live& live, const StateChanged& changed) {
     const std::lock_guard lock(live.view->mutex);
     live.view->reason = changed.reason;
   }
-  // First: whoever is told, of the state or of the end of a claim, may look at the session at once.
+  // Publish the state first, because the callbacks below may query the session.
   publish(live);
   switch (changed.state) {
     case SessionState::kOpening:
@@ -370,7 +370,7 @@ void LiveSessions::on_state(Live& live, const StateChanged& changed) {
             ErrorKind::kRejected, changed.reason,
             fmt::format("the session was not opened: {}", live.refusal.empty() ? changed.reason : live.refusal)}));
       }
-      // What waits for its end is told by the core; then there is nothing more to speak of.
+      // The core reports the outcomes of the pending operations before the session is erased.
       remove(live.id);
       break;
     case SessionState::kClosed:
@@ -407,7 +407,7 @@ void LiveSessions::shut() {
   link_.tick(loop_.now());
 }
 
-// ---- The link ----
+// ---- The stream ----
 
 void LiveSessions::on_connected(Instant now) {
   for (auto& [id, live] : live_) {

@@ -1,5 +1,5 @@
-// LiveSessions: all sessions of a client, on its loop's thread: joins their cores with the link, keeps track of which
-// is due when, and hands on what the cores tell: to who waits for an operation, to what is held, to observers.
+// SessionManager runs all sessions of a client on its loop's thread. It connects each SessionCore to the stream,
+// schedules their timers, and dispatches their events to callbacks, held claims and observers.
 #pragma once
 
 #include <functional>
@@ -29,10 +29,11 @@ class LiveSessions final : public LinkEvents {
   LiveSessions& operator=(const LiveSessions&) = delete;
   ~LiveSessions() override;
 
-  // `opened` once, when it stands or cannot; not within `timeout`: it is given up. Never from within what is told here.
+  // Calls `opened` once, when the session is open, is refused or `timeout` expires. It must not be called from one of
+  // this class's callbacks.
   void open(SessionCoreOptions core, const SessionOptions& options, std::shared_ptr<SessionView> view, Duration timeout,
             Opened opened);
-  // `closed`: whether a server said so, at the latest after `timeout`.
+  // Calls `closed` within `timeout`, passing whether a server confirmed the close.
   void close(int64_t session, Duration timeout, std::move_only_function<void(bool confirmed)> closed);
 
   // Starts an operation by calling `start` with the session's core. If the session is gone or has too many pending
@@ -41,19 +42,19 @@ class LiveSessions final : public LinkEvents {
   OperationId submit(int64_t session, StartOperation start, Ended ended);
   void cancel(int64_t session, OperationId operation);
   void release(int64_t session, HeldState::Kind kind, const HeldClaim& claim, Ended ended);
-  // Of workers and consumers. `told` hears all that the session is told, from now on.
+  // Registers a listener for all further events of the session. Workers and consumers use this.
   using Told = std::function<void(const SessionEvent& event)>;
   void follow(int64_t session, Told told);
   void observe(int64_t session, const std::weak_ptr<Observation::State>& observation);
   void stop_observing(int64_t session, const std::string& name);
 
-  // What was granted, from then on told of its loss. False: it is lost already.
+  // Registers granted claims, so that `held` is notified if they are lost. Returns false if one is lost already.
   [[nodiscard]] bool hold(const std::shared_ptr<HeldState>& held);
   [[nodiscard]] bool holds(int64_t session, const HeldClaim& claim);
-  // What the session holds of that name, if anything.
+  // Returns the session's claim on that name, or null.
   [[nodiscard]] std::shared_ptr<HeldState> held(int64_t session, const std::string& name);
 
-  // Everything ends, without a word to any server.
+  // Ends all sessions locally, without contacting a server.
   void shut();
 
   void tick(Instant now);
@@ -68,7 +69,7 @@ class LiveSessions final : public LinkEvents {
   struct Live;
   [[nodiscard]] Live* find(int64_t session);
   [[nodiscard]] Live* find_known_as(int64_t id);
-  // After each use of a core: what it asks is sent, what it tells is handed on, and when it is due is noted.
+  // Must follow every use of a core. Sends its requests, dispatches its events and reschedules its timer.
   void settle(Live& live);
   void send_requests(Live& live);
   void hand_on(Live& live, std::vector<SessionEvent> events);
@@ -84,12 +85,12 @@ class LiveSessions final : public LinkEvents {
 
   net::Loop& loop_;
   Link link_;
-  std::unordered_map<int64_t, std::unique_ptr<Live>> live_;  // by the number they were made with
-  std::unordered_map<int64_t, int64_t> made_as_;             // by the one that servers know (SessionCore::id)
+  std::unordered_map<int64_t, std::unique_ptr<Live>> live_;  // keyed by local id
+  std::unordered_map<int64_t, int64_t> made_as_;  // maps the id that servers know (SessionCore::id) to the local id
   std::set<std::pair<Instant, int64_t>> due_;
   std::multiset<Duration> ttls_;
-  std::vector<int64_t> over_;     // to be erased at the turn's end
-  std::vector<int64_t> backlog_;  // have something to send, which the link took no more
+  std::vector<int64_t> over_;     // sessions to erase at the end of the turn
+  std::vector<int64_t> backlog_;  // sessions whose requests wait because the stream is congested
 };
 
 }  // namespace conclave::client

@@ -53,7 +53,7 @@ Error error_of(const OperationEnded& ended) {
   Error error{ErrorKind::kOutcomeUnknown, ended.reason, ended.message};
   switch (ended.outcome) {
     case Outcome::kRejected:
-      // Somebody holds it now: the same may be asked again with another answer.
+      // WOULD_BLOCK maps to kNotApplied, because a retry may succeed.
       error.kind = ended.reason == reason::kWouldBlock                                       ? ErrorKind::kNotApplied
                    : ended.reason == reason::kNotOwner || ended.reason == reason::kNotMember ? ErrorKind::kLost
                                                                                              : ErrorKind::kRejected;

@@ -1,4 +1,4 @@
-// Words for the enums of the public face, and what becomes of a core's outcome.
+// Converts the public enums to text, and the outcomes of SessionCore to public errors.
 #pragma once
 
 #include "client/session_core.h"
@@ -6,7 +6,7 @@
 
 namespace conclave::client {
 
-// Of an operation that was not done.
+// The operation must have failed.
 [[nodiscard]] Error error_of(const OperationEnded& ended);
 
 }  // namespace conclave::client

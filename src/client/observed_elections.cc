@@ -36,13 +36,13 @@ void ObservedElections::on_leadership(const v1::Leadership& leadership) {
   const auto observed = observed_.find(leadership.name());
   if (observed == observed_.end()) return;
   Subscription& seen = observed->second;
-  // Of an observation that was given up before this one began.
+  // Drop notifications that belong to an earlier, cancelled subscription.
   if (seen.awaits_first_response && !leadership.first()) {
     REACHED(client_leadership_of_before);
     return;
   }
   seen.awaits_first_response = false;
-  // As it was before a break.
+  // After a reconnect, the server may repeat the leader that was already reported.
   const bool same = !leadership.skipped() && seen.revision != 0 && seen.token == leadership.token() &&
                     (leadership.token() == 0 || seen.revision == leadership.mod_revision());
   if (same && !leadership.has_candidates()) return;

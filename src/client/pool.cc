@@ -1,4 +1,4 @@
-// Pools, for who looks for the owner of an item and for operators. Workers: worker.cc.
+// Implements Router and the administration of pools. Worker is in worker.cc.
 #include "conclave/pool.h"
 
 #include <algorithm>
@@ -17,7 +17,7 @@
 namespace conclave::client {
 namespace {
 
-// Of one transaction.
+// The number of shards created per transaction.
 constexpr uint32_t kShardsAtOnce = 100;
 constexpr uint32_t kShardsMax = 100'000;
 
@@ -50,7 +50,7 @@ std::string owner_key(const std::string& pool, const std::string& item) {
   return fmt::format("/.conclave/owned/{}/{}", pool, item);
 }
 
-// ---- Who owns what ----
+// ---- Router ----
 
 class Router::State {
  public:
@@ -78,7 +78,7 @@ class Router::State {
       if (error_) return true;
       const auto found = owners_.find(item);
       if (found == owners_.end() || found->second.token <= after) return false;
-      // Its address is told by another watch.
+      // The worker's address comes from a separate watch, and may not have arrived yet.
       const auto address = addresses_.find(found->second.worker);
       if (address == addresses_.end()) return false;
       owner = found->second;
@@ -168,7 +168,7 @@ std::expected<bool, Error> Client::create_pool(const std::string& pool, const Po
     if (!make.puts.empty()) {
       const auto made = kv().commit(make);
       if (!made) return std::unexpected(made.error());
-      if (!made->succeeded) continue;  // somebody makes them, too
+      if (!made->succeeded) continue;  // Another client is creating the same shards.
     }
     first = last;
   }

@@ -1,5 +1,5 @@
-// An answer that one thread waits for and the client's gives: once, or, where it is dropped without one, that the
-// client has ended.
+// Promise passes one result from the client's thread to a waiting thread. If it is destroyed without a result, the
+// waiter gets CLIENT_CLOSED.
 #pragma once
 
 #include <condition_variable>
@@ -35,7 +35,7 @@ class Promise {
     if (shared_) give(std::unexpected(client_closed()));
   }
 
-  // The other end, taken before the promise is moved away.
+  // The receiving end. Obtain it before moving the promise to another thread.
   class Answer {
    public:
     [[nodiscard]] Value wait() {

@@ -1,4 +1,4 @@
-// Queues, for operators. Who takes tasks: consumer.cc.
+// Implements putting tasks and the administration of queues. Consumer is in consumer.cc.
 #include "conclave/queue.h"
 
 #include <fmt/format.h>

@@ -1,4 +1,4 @@
-// Recognises the refusals of access control, which etcd's methods and ours word differently.
+// Classifies refusals. etcd's methods and Conclave's own word those of access control differently.
 #pragma once
 
 #include <string_view>
@@ -16,7 +16,8 @@ namespace conclave::client {
   return status.message.contains(": authentication failed, ");
 }
 
-// The call named no user, or its token or password is not valid. Only the text tells: etcd uses three codes for this.
+// Returns whether the call had no valid credentials. It matches the text, because etcd uses three different codes for
+// this.
 [[nodiscard]] inline bool is_unauthenticated(const net::GrpcStatus& status) {
   return status.message.starts_with(reason::kUnauthenticated) || is_wrong_password(status) ||
          status.message.ends_with("etcdserver: user name is empty") ||

@@ -1,4 +1,4 @@
-// The public face of a session.
+// Implements Session.
 #include "conclave/session.h"
 
 #include <utility>
@@ -9,7 +9,7 @@
 namespace conclave::client {
 namespace {
 
-// `done` of a call that was dropped is told so: it is called once, whatever happens.
+// Ensures that a callback is called exactly once. If it is destroyed first, it reports that the client was closed.
 template <class Value>
 class Once {
  public:
@@ -39,7 +39,7 @@ Error not_confirmed() {
           "no server has said that the session is closed; it ends by itself"};
 }
 
-// `done` of one that was granted, or not.
+// Adapts `done` to receive a HeldState, which `make` wraps in the public type.
 template <class Of>
 Granted into(std::move_only_function<void(std::expected<Of, Error>)> done, auto make) {
   return [once = Once<Of>(std::move(done)), make](std::expected<std::shared_ptr<HeldState>, Error> held) mutable {
@@ -69,7 +69,7 @@ Session& Session::operator=(Session&& other) noexcept {
 
 Session::~Session() {
   if (!handle_) return;
-  // Whether or not a server says so: there is nobody to tell.
+  // A destructor has no way to report an error.
   const std::expected<void, Error> closed = close();
   static_cast<void>(closed);
 }

@@ -16,7 +16,7 @@ namespace {
 
 constexpr std::string_view kWorkersSuffix = ".workers";
 
-// Of the n-th asking; as good as random, if the first is.
+// Derives a pseudo-random session id for a later open attempt from the first id.
 int64_t id_of(int64_t first, uint64_t asking) {
   const uint64_t mixed = mix64(static_cast<uint64_t>(first) + asking * 0x9e3779b97f4a7c15ULL);
   return static_cast<int64_t>(mixed >> 1 | 1);
@@ -88,7 +88,7 @@ class SessionCore::Impl {
   void attach(Instant now);
   void trust(Instant now, Instant sent);
   void set_state(SessionState state, std::string reason);
-  // `is_applied`: a server whose state is without the session says so.
+  // `is_applied` is false if the expiry may only have been proposed so far.
   void expire(std::string reason, bool is_applied = true);
 
   void on_opened(Instant now);
@@ -98,10 +98,10 @@ class SessionCore::Impl {
 
   bool connected_ = false;
   bool opened_ = false;
-  bool asked_ = false;  // to be opened or attached, on this stream
+  bool asked_ = false;  // An open or attach request was sent on this stream.
   bool closing_ = false;
-  uint64_t askings_ = 0;  // to be opened
-  Instant asked_at_{};    // the newest of them
+  uint64_t askings_ = 0;
+  Instant asked_at_{};  // when the latest open request was sent
   Instant ask_again_at_ = kNever;
   uint64_t incarnation_ = 1;
   Instant keep_alive_at_ = Instant::min();
@@ -156,7 +156,7 @@ void SessionCore::Impl::on_kept(Instant now, Instant sent, Kept kept) {
       trust(now, sent);
       return;
     case Kept::kGone:
-      // Its end is proposed at least; what it has stands until that is applied.
+      // The expiry may only be proposed so far, and the claims remain until it is applied.
       expire(reason::kSessionExpired, false);
       return;
     case Kept::kFailed:
@@ -165,7 +165,7 @@ void SessionCore::Impl::on_kept(Instant now, Instant sent, Kept kept) {
   }
 }
 
-// A keep-alive that was answered holds from when it was sent, however late the answer came.
+// The TTL counts from when the keep-alive was sent, because the server cannot have renewed the session any earlier.
 void SessionCore::Impl::trust(Instant now, Instant sent) {
   safe_until_ = std::max(safe_until_, sent + options_.ttl);
   if (now < safe_until_ && session_.state != SessionState::kSafe) set_state(SessionState::kSafe, {});
@@ -236,7 +236,7 @@ void SessionCore::Impl::on_opened(Instant now) {
   session_.attached = true;
   keep_alive_at_ = asked_at_ + options_.ttl / 3;
   trust(now, asked_at_);
-  // Its time was over before the answer came: whether it stands, a keep-alive will tell.
+  // The response took longer than the TTL, so only a keep-alive can show whether the session is alive.
   if (session_.state == SessionState::kOpening)
     set_state(SessionState::kJeopardy, "the answer to its opening came too late");
   elections_.resubscribe();
@@ -256,7 +256,7 @@ void SessionCore::Impl::on_ended(const v1::SessionEnded& ended) {
   switch (ended.reason()) {
     case v1::SessionEnded::MOVED:
       REACHED(client_session_moved);
-      // Until on_disconnected(), which follows, nothing is asked.
+      // Send nothing more on this stream. Its owner is about to close it.
       session_.attached = false;
       return;
     case v1::SessionEnded::TAKEN_OVER:
@@ -273,7 +273,7 @@ void SessionCore::Impl::on_error(Instant now, uint64_t sequence, const v1::Error
     if (is_transient(reason) || reason == reason::kUnknownOutcome) {
       if (!session_.attached) ask_again_at_ = now + kSessionRetryDelay;
     } else if (reason == reason::kNotAttached) {
-      // A pushed thing, or of what is asked again by itself.
+      // Ignore this error. The request that caused it is repeated after the next attach.
     } else if (!session_.attached || reason == reason::kSessionExpired || reason == reason::kTakenOver) {
       expire(reason);
     }

@@ -1,16 +1,15 @@
-// SessionCore: a client's side of one session, without IO: what it asks of servers, what it may believe of its session,
-// and what became of each operation. Values in, values out; time is an argument, of a clock that goes on while the
-// machine sleeps (CLOCK_BOOTTIME).
+// SessionCore is the client-side state machine of one session. It does no IO and is not thread-safe. Times are passed
+// in, from a clock that keeps running during suspend (CLOCK_BOOTTIME).
 //
-// What it may believe: the session stands for its TTL from when the newest keep-alive that was answered was *sent*.
-// Until then it is safe. After that it is in jeopardy: the session may stand or not, nobody may act on what it holds.
-// It is expired, for good, when a server says so or when it was in jeopardy for as long as the options allow.
+// The session is safe for one TTL from the time at which the last acknowledged keep-alive was *sent*. After that it is
+// in jeopardy: it may have expired, so the application must not act on its claims. It is expired for good when a server
+// says so, or after jeopardy_max.
 //
-// An operation is known by its sequence. One that is not answered when a stream breaks is asked again on the next,
-// under the same sequence, and so never done twice; what its caller is told in the end is one Outcome.
+// Each operation has a sequence number. If a stream breaks, unanswered operations are resent with the same number, so
+// they are never applied twice. Each operation ends with exactly one Outcome.
 //
-// Life: made; on_connected() and on_disconnected() as streams come and go; requests are taken and sent in order; every
-// response that names the session comes to on_response(). Not for several threads.
+// The owner reports streams with on_connected() and on_disconnected(), sends the results of take_requests() in order,
+// and passes every response for this session to on_response().
 #pragma once
 
 #include <cstdint>
@@ -27,52 +26,51 @@
 namespace conclave::client {
 
 enum class SessionState : uint8_t {
-  kOpening,   // not answered yet
-  kSafe,      // stands, by its own clock
-  kJeopardy,  // bound over; not known
-  kExpired,   // has ended, or must be taken for ended: final
-  kClosed,    // by its owner: final
+  kOpening,   // The server has not responded yet.
+  kSafe,      // The deadline has not passed on the client's clock.
+  kJeopardy,  // The deadline has passed, and the session may have expired.
+  kExpired,   // The session has expired, or must be treated as expired. This is final.
+  kClosed,    // The application closed the session. This is final.
 };
 [[nodiscard]] std::string_view to_string(SessionState state);
 
-// What became of an operation.
 enum class Outcome : uint8_t {
   kDone,
-  kRejected,    // the cluster said no (`reason`), and changed nothing
-  kNotApplied,  // given up before it happened, and will not happen
-  kUnknown,     // it may have happened
-  kLost,        // what it was about is not held: the session has ended, or the claim was taken away
-  kCancelled,   // by its caller; nothing of it is left
+  kRejected,    // The cluster refused the operation and changed nothing.
+  kNotApplied,  // The operation was abandoned and will never take effect.
+  kUnknown,     // The operation may have taken effect.
+  kLost,        // The claim was revoked, or the session has ended.
+  kCancelled,   // The caller cancelled the operation, and it left nothing behind.
 };
 [[nodiscard]] std::string_view to_string(Outcome outcome);
 
 struct SessionCoreOptions {
-  int64_t id = 0;      // above zero, at random: of the first asking, see id()
-  std::string secret;  // 16 to 64 bytes, at random
+  int64_t id = 0;      // random and positive; used for the first open attempt (see id())
+  std::string secret;  // 16 to 64 random bytes
   Duration ttl{};      // 1 s to 30 days
   std::string description;
-  // How long it may be in jeopardy before it counts as expired.
+  // A session that stays in jeopardy for this long is treated as expired.
   Duration jeopardy_max = std::chrono::seconds(45);
 };
 
-// An operation, to its caller.
+// Identifies an operation to its caller. It is not the sequence number on the wire.
 using OperationId = uint64_t;
 
 struct AcquireOptions {
-  std::vector<std::string> names;  // several: all or none, in one revision
+  std::vector<std::string> names;  // all of these are acquired, or none
   bool try_once = false;
-  Duration timeout{};     // zero: none
+  Duration timeout{};     // zero means no limit
   Duration lock_delay{};  // 0 to 60 s
   std::string note;
   bool while_holding = false;
-  uint32_t at_once = 1;  // lock.proto
+  uint32_t at_once = 1;  // how many sessions may hold the lock together (lock.proto)
 };
 
-// A membership among the names of what is held: no other name has a zero in it.
+// Returns the claim name of a group membership. It contains a zero byte, so it cannot clash with a lock's name.
 [[nodiscard]] std::string member_name(std::string_view group, std::string_view member);
-// Of a worker of a pool.
+// Returns the claim name of a pool worker.
 [[nodiscard]] std::string worker_name(std::string_view pool, std::string_view worker);
-// Of such a name; nothing: it is a lock's or an election's.
+// Parses a result of member_name(). Returns nullopt for the name of a lock or an election.
 [[nodiscard]] std::optional<v1::Membership> membership_in(std::string_view name);
 
 struct HeldClaim {
@@ -80,25 +78,24 @@ struct HeldClaim {
   int64_t token = 0;
 };
 
-// ---- What it tells, in order ----
+// ---- Events ----
 
 struct StateChanged {
   SessionState state = SessionState::kOpening;
   std::string reason;
 };
-// Of an acquire: all its names are granted. Of a campaign: elected. Of a join: a member, by member_name(). Of a
-// release, resign, transfer, leave: done; `was_held` false: it was lost before. Of a proclaim or update: done. Once for
-// each operation.
+// Reported once for each operation. For an acquire, campaign or join, kDone means that all claims are granted. For a
+// release, resign, transfer or leave, `was_held` is false if the claim had already been lost.
 struct OperationEnded {
   OperationId operation = 0;
   Outcome outcome = Outcome::kDone;
-  std::string reason;             // of kRejected, kNotApplied, kUnknown: stable (session.proto)
-  std::string message;            // for people
-  std::vector<HeldClaim> claims;  // granted
+  std::string reason;             // the stable reason of a failure (conclave/reasons.h)
+  std::string message;            // human-readable
+  std::vector<HeldClaim> claims;  // the granted claims
   bool was_held = false;
 };
-// Something that was granted is not held any more, though the session stands. Of a membership, `by`: the lease that has
-// the name now; zero: nobody's, or not known.
+// A granted claim was lost although the session is alive. For a membership, `by` is the lease that took over the name,
+// or zero if none is known.
 struct ClaimLost {
   std::string name;
   int64_t token = 0;
@@ -113,22 +110,22 @@ struct ReleaseWanted {
 };
 struct LeaderSeen {
   std::string name;
-  int64_t token = 0;  // zero: a vacancy
+  int64_t token = 0;  // zero if there is no leader
   std::string value;
   int64_t lease = 0;
   int64_t revision = 0;
-  bool skipped = false;  // there may have been others between
-  bool is_new = true;    // false: of the leader this was told before, and only the candidates are others
+  bool skipped = false;  // Other leaders may have been missed.
+  bool is_new = true;    // false if only the candidates have changed
   std::optional<v1::Candidates> candidates;
 };
-// Of the pools that it serves and the queues that it consumes from: for an ItemBook (item_book.h).
+// An update of the session's pool items or queue tasks, to be passed to an ItemBook (item_book.h).
 struct ItemsTold {
   v1::Items items;
 };
 using SessionEvent = std::variant<StateChanged, OperationEnded, ClaimLost, ReleaseWanted, LeaderSeen, ItemsTold>;
 
-// The server asks for this and all sessions of its stream to be attached at another one: whoever has the stream ends it
-// once this response was handed on.
+// Returns whether the server asks all sessions of this stream to move to another server. The stream's owner delivers
+// the response and then closes the stream.
 [[nodiscard]] bool asks_to_move(const v1::SessionResponse& response);
 
 class SessionCore {
@@ -139,57 +136,57 @@ class SessionCore {
   ~SessionCore();
 
   // ---- Streams ----
-  void on_connected(Instant now);     // to some server; asks to be opened or attached there
-  void on_disconnected(Instant now);  // what was sent may have arrived or not
+  void on_connected(Instant now);     // opens or attaches the session on the new stream
+  void on_disconnected(Instant now);  // Requests in flight may or may not have arrived.
   void on_response(Instant now, const v1::SessionResponse& response);
-  // Keep-alives are sent by the stream's owner, many sessions in one message: it asks when, and tells what came of it.
-  [[nodiscard]] Instant keep_alive_at() const;  // kNever: not now
+  // The stream's owner batches the keep-alives of many sessions. It sends one at keep_alive_at() and reports the
+  // result.
+  [[nodiscard]] Instant keep_alive_at() const;  // kNever while the session is not attached
   void on_keep_alive_sent(Instant now);
   enum class Kept : uint8_t { kRenewed, kGone, kFailed };
   void on_kept(Instant now, Instant sent, Kept kept);
 
   // ---- Operations; each ends with OperationEnded ----
-  // Of a name that the session has or wants already, it waits here until that is over.
+  // If the session already holds or waits for one of the names, the operation first waits locally.
   OperationId acquire(Instant now, AcquireOptions options);
   OperationId campaign(Instant now, std::string name, std::string value, int32_t priority);
-  // `if_free`: waits while another has the name. A session joins once under a name: kRejected (ALREADY_MEMBER).
+  // With `if_free`, waits while another session has the name. Joining twice under one name is rejected with
+  // ALREADY_MEMBER.
   OperationId join(Instant now, std::string_view group, std::string_view member, std::string value, bool if_free);
-  // As a join of the pool's group of workers: so it ends, is lost, and stands among what is held. Again while it
-  // serves: changes what it takes.
+  // Joins the pool's group of workers, and behaves like join(). If the session already serves the pool, it updates the
+  // worker's settings.
   OperationId serve(Instant now, v1::Serve serve);
-  // Of an acquire, campaign, join or serve that has not ended. It ends kCancelled, or was done first; without an answer
-  // for long, kUnknown, and is taken back behind that.
+  // Cancels a pending acquire, campaign, join or serve, which then ends with kCancelled. If no server confirms in time,
+  // it ends with kUnknown and the cancellation continues in the background.
   void cancel(Instant now, OperationId operation);
-  // From here on the claim is not held, whatever comes of it.
+  // The claim stops counting as held immediately, whatever the outcome.
   OperationId release(Instant now, const std::string& name, int64_t token);
   OperationId proclaim(Instant now, const std::string& name, int64_t token, std::string value);
   OperationId resign(Instant now, const std::string& name, int64_t token);
   OperationId transfer(Instant now, const std::string& name, int64_t token, int64_t to);
   OperationId update_member(Instant now, const std::string& name, std::string value);
   OperationId leave(Instant now, const std::string& name, int64_t token);
-  // By the name that a worker has among what is held.
+  // `name` is the result of worker_name().
   OperationId stop_serving(Instant now, const std::string& name, int64_t token);
   OperationId give_back(Instant now, const std::string& pool, const std::string& item, int64_t token);
-  // Of queues: consume, done, failed or enqueue, as the message says.
+  // Sends a consume, done, failed or enqueue request.
   OperationId ask_queue(Instant now, v1::SessionRequest request);
-  // Again for a name that is observed: with the candidates from now on, or without.
+  // Calling this again for the same name changes whether candidates are reported.
   void observe(Instant now, const std::string& name, bool candidates = false);
   void stop_observing(Instant now, const std::string& name);
-  // Ends the session and all it owns; kClosed follows at once. A server is told as soon as there is one
-  // (wants_stream()).
+  // Enters kClosed immediately. wants_stream() stays true until a server has confirmed the close.
   void close(Instant now);
 
-  // ---- What may be believed ----
+  // ---- State ----
   [[nodiscard]] SessionState state() const;
-  // Until then the session stands, by this clock; in the past: jeopardy.
+  // Returns the time before which the session cannot expire.
   [[nodiscard]] Instant safe_until() const;
   [[nodiscard]] bool is_safe(Instant now) const { return state() == SessionState::kSafe && now < safe_until(); }
-  // Granted, not released and not lost, as far as is known; it may be acted on only while is_safe().
+  // Returns whether the claim is granted and not known to be released or lost. Act on it only while is_safe().
   [[nodiscard]] bool holds(const std::string& name, int64_t token) const;
   [[nodiscard]] const SessionCoreOptions& options() const;
-  // Its number. Until it is opened another one with each asking: an asking that was not answered may be done later,
-  // when the session of another has lived and ended already, and must not bring that one back. What it opens, nobody
-  // uses.
+  // Returns the session id. Each attempt to open the session uses a new id. Otherwise a delayed attempt could be
+  // applied after the session has ended, and revive it. A session opened by such an attempt is never used.
   [[nodiscard]] int64_t id() const;
   [[nodiscard]] v1::Place place() const;
 
@@ -197,7 +194,7 @@ class SessionCore {
   void tick(Instant now);
   [[nodiscard]] Instant next_deadline() const;
 
-  // There is something left to say or to hear.
+  // Returns whether the session still needs a connection to a server.
   [[nodiscard]] bool wants_stream() const;
 
   // ---- Outputs ----

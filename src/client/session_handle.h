@@ -1,4 +1,4 @@
-// SessionHandle: what a Session of the public face is made of, besides what the client's thread has of it.
+// SessionHandle is the state behind a public Session object.
 #pragma once
 
 #include <memory>
@@ -10,14 +10,14 @@ namespace conclave::client {
 
 struct SessionHandle {
   const std::shared_ptr<Io> io;
-  const int64_t id;  // as the client's thread knows it
+  const int64_t id;  // the local id in LiveSessions
   const std::shared_ptr<SessionView> view;
 };
 
-// What a claim that was waited for became.
+// Receives the result of an acquire, campaign or join.
 using Granted = std::move_only_function<void(std::expected<std::shared_ptr<HeldState>, Error>)>;
 
-// All on any thread; `granted` on the client's, once.
+// These are safe to call from any thread. They call `granted` once, on the client's thread.
 void acquire(const SessionHandle& handle, std::vector<std::string> names, bool try_once, LockOptions options,
              Granted granted);
 void campaign(const SessionHandle& handle, std::string name, std::string value, CampaignOptions options,

@@ -11,18 +11,18 @@ namespace {
 
 using std::chrono::milliseconds;
 
-// Sequences the servers remember: none is sent while the one this far before is unanswered.
+// Servers deduplicate this many sequence numbers, so a request may be at most this far ahead of the oldest unanswered
+// one.
 constexpr uint64_t kWindow = 64;
-// A cluster that has just begun learns in a moment what its servers know.
+// NOT_YET is retried for this long, because a new cluster takes a moment to raise its feature level.
 constexpr Duration kLevelPatience = milliseconds(3000);
 // How long a caller waits for the answer to a cancel before it is told that the outcome is unknown.
 constexpr Duration kCancelPatience = milliseconds(2000);
 
-// What makes the session a member of a group: a worker is one of its pool's.
+// Serving a pool counts as joining the pool's group of workers.
 bool joins(const v1::SessionRequest& request) {
   return request.has_join() || request.has_serve();
 }
-// Ends a membership, or what came with one.
 bool gives_up_membership(const v1::SessionRequest& request) {
   return request.has_leave() || request.has_stop_serving();
 }
@@ -41,7 +41,7 @@ bool SessionOperations::is_free(const Operation& operation, OperationId self) co
     const auto busy = busy_.find(name);
     if (busy != busy_.end() && busy->second != self) return false;
   }
-  // Who came first is first.
+  // Blocked operations get a name in arrival order.
   for (const OperationId id : blocked_) {
     if (id == self) return true;
     for (const std::string& name : operations_.at(id).names) {
@@ -89,14 +89,14 @@ OperationId SessionOperations::serve(Instant now, v1::Serve serve) {
   v1::SessionRequest request;
   *request.mutable_serve() = std::move(serve);
   if (!held_.contains(name)) return join(now, std::move(request), name);
-  // So that a session that was replaced meanwhile does not take the name back.
+  // Send it as an update, so that a session that was replaced in the meantime does not take the name back.
   request.mutable_serve()->set_update(true);
   return submit(now, std::move(request), {name});
 }
 
 OperationId SessionOperations::join(Instant now, v1::SessionRequest request, const std::string& name) {
   Operation operation{.request = std::move(request), .names = {name}};
-  // A name that is being left is waited for.
+  // A duplicate join is rejected, but a join that follows a pending leave waits for it.
   const auto busy = busy_.find(name);
   const auto other = busy == busy_.end() ? operations_.end() : operations_.find(busy->second);
   const bool is_wanted = other != operations_.end() && joins(other->second.request);
@@ -118,7 +118,7 @@ void SessionOperations::cancel(Instant now, OperationId id) {
 
 void SessionOperations::begin_cancel(Instant now, OperationId id, Outcome outcome, std::string reason) {
   Operation& operation = operations_.at(id);
-  // Nobody was ever asked for it.
+  // The operation was never sent, so it can end locally.
   if (operation.stage == Stage::kBlocked || operation.request.sequence() == 0) {
     end(now, id, outcome, std::move(reason));
     return;
@@ -138,7 +138,7 @@ void SessionOperations::begin_cancel(Instant now, OperationId id, Outcome outcom
   cancel.names = operation.names;
   cancel.target = id;
   cancel.silent = true;
-  // It is not asked again: the cancel decides what became of it.
+  // The original request is never resent. The response to the cancel decides its outcome.
   unanswered_.erase(operation.request.sequence());
   operation.cancel = last_operation_ + 1;
   (void)add(now, std::move(cancel));
@@ -149,7 +149,7 @@ OperationId SessionOperations::give_up(Instant now, const std::string& name, int
   const auto held = held_.find(name);
   if (held != held_.end() && held->second == token) held_.erase(held);
   const OperationId id = submit(now, std::move(request), {name});
-  // The name is free for others here once this is answered.
+  // Keep the name reserved until the server has responded to the release.
   if (operations_.contains(id) && busy_.contains(name) && !operations_.contains(busy_.at(name))) busy_[name] = id;
   return id;
 }
@@ -176,7 +176,7 @@ OperationId SessionOperations::transfer(Instant now, const std::string& name, in
   return id;
 }
 
-// All that may be sent now, what is asked again first: its sequences are the lowest.
+// Sends every request that is ready. Retries go first, because they have the lowest sequence numbers.
 void SessionOperations::flush(Instant now) {
   if (!session_.attached || session_.has_ended()) return;
   for (const auto& [sequence, id] : by_sequence_) {
@@ -199,7 +199,7 @@ void SessionOperations::flush(Instant now) {
 }
 
 void SessionOperations::send(Operation& operation) {
-  // It may have been begun before the session was opened, and so had its number.
+  // The session id may have changed since the operation was created.
   operation.request.set_session(session_.id);
   operation.request.set_again(operation.in_doubt);
   operation.in_doubt = true;
@@ -227,11 +227,11 @@ void SessionOperations::list_memberships(v1::AttachSession& attach) {
   }
 }
 
-// What is listed is so, by proof, at a place that includes all this client was told.
+// The server's list is authoritative: it comes from a linearizable read that includes everything this client has seen.
 void SessionOperations::reconcile(Instant now, const v1::SessionAttached& attached) {
   std::map<std::string, const v1::Claim*> listed;
   for (const v1::Claim& claim : attached.claims()) listed[claim.name()] = &claim;
-  // Memberships stand by the session's lease. A server that knows no groups cannot say that one does not.
+  // A missing membership counts as lost only if the server supports groups and the attach request listed it.
   std::set<std::string> memberships;
   for (const v1::Membership& member : attached.members()) {
     memberships.insert(member_name(member.group(), member.member()));
@@ -256,7 +256,7 @@ void SessionOperations::reconcile(Instant now, const v1::SessionAttached& attach
     if (operation.given_up == 0) continue;
     const auto claim = listed.find(operation.names[0]);
     if (claim != listed.end() && claim->second->token() == operation.given_up) continue;
-    // The server that attached it may have said why, before this.
+    // Keep a more specific reason if the server has already sent one.
     if (!operation.lost) operation.lost = ClaimLost{.name = operation.names[0], .token = operation.given_up};
   }
   std::vector<OperationId> in_line;
@@ -286,7 +286,7 @@ void SessionOperations::reconcile(Instant now, const v1::SessionAttached& attach
       lose_operation(now, id);
     }
   }
-  // What nobody here knows of: left of something that was given up as unknown.
+  // Release orphaned claims, which were left by operations that ended with an unknown outcome.
   for (const auto& [name, claim] : listed) {
     if (claim->token() != 0 && !busy_.contains(name)) {
       REACHED(client_orphan_released);
@@ -328,7 +328,8 @@ void SessionOperations::on_response(Instant now, const v1::SessionResponse& resp
       return;
     }
     default:
-      // Any other answer to an operation says that it was done; what is pushed and not known here is of a newer server.
+      // Any other response to an operation means success. Unknown notifications come from a newer server and are
+      // ignored.
       if (response.sequence() != 0) on_done(now, response.sequence(), true);
       return;
   }
@@ -339,17 +340,17 @@ bool SessionOperations::on_error(Instant now, uint64_t sequence, const v1::Error
   const OperationId id = asked_as(sequence);
   if (id == 0) return false;
   Operation& operation = operations_.at(id);
-  // Of one that is being taken back only the answer to that counts.
+  // For an operation that is being cancelled, only the response to the cancel counts.
   if (operation.cancel != 0) return false;
   if (is_transient(reason)) {
-    // Known not done of this asking; an earlier one may be under way.
+    // This attempt had no effect, but an earlier attempt may still be in flight.
     operation.in_doubt = operation.request.again();
     operation.stage = Stage::kToSend;
     operation.again_at = now + kSessionRetryDelay;
     return false;
   }
   if (reason == reason::kNotYet && !operation.claims && now < operation.began + kLevelPatience) {
-    // The refusal is final, so it is asked as another one.
+    // The refusal is final for this sequence number, so retry with a new one.
     ask_anew(operation);
     operation.in_doubt = false;
     operation.again_at = now + kSessionRetryDelay;
@@ -364,14 +365,14 @@ bool SessionOperations::on_error(Instant now, uint64_t sequence, const v1::Error
   if (reason == reason::kNotMember && gives_up_membership(operation.request)) {
     on_done(now, sequence, false);
   } else if (reason == reason::kNotMember && operation.stage == Stage::kInLine) {
-    // It waited for so long that its sequence is one of those that count as done.
+    // The join has waited so long that its sequence number left the server's window.
     REACHED(client_join_anew);
     ask_anew(operation);
     flush(now);
   } else if (reason == reason::kClaimLost) {
     end(now, id, Outcome::kLost, reason, error.message());
   } else if (operation.target != 0) {
-    // A cancel cannot be refused for what it is; if it is, the session's end takes all back.
+    // A cancel should never be rejected. If it is, the claim is removed when the session ends.
     end(now, id, Outcome::kUnknown, reason, error.message());
   } else {
     end(now, id, Outcome::kRejected, reason, error.message());
@@ -416,8 +417,7 @@ void SessionOperations::on_joined(Instant now, uint64_t sequence, const v1::Join
   flush(now);
 }
 
-// Nothing of it stands, and its sequence is not to be used again: of a join that waited for long, or of what was
-// refused.
+// Prepares an operation that has had no effect to be sent again with a new sequence number.
 void SessionOperations::ask_anew(Operation& operation) {
   by_sequence_.erase(operation.request.sequence());
   unanswered_.erase(operation.request.sequence());
@@ -442,7 +442,7 @@ void SessionOperations::check_granted(Instant now, OperationId id) {
   end(now, id, Outcome::kDone);
 }
 
-// Some of what it had in line is gone: what is left is given up.
+// Fails a waiting operation that has lost one of its claims, and withdraws its other claims.
 void SessionOperations::lose_operation(Instant now, OperationId id) {
   Operation& operation = operations_.at(id);
   operation.granted.clear();
@@ -474,7 +474,7 @@ void SessionOperations::on_lost(Instant now, const v1::Lost& lost) {
   const auto busy = busy_.find(lost.name());
   if (busy == busy_.end()) return;
   const auto found = operations_.find(busy->second);
-  // A candidacy has no token.
+  // A lost candidacy has token zero, which must not be mistaken for a pending transfer.
   if (found != operations_.end() && lost.token() != 0 && found->second.given_up == lost.token()) {
     found->second.lost =
         ClaimLost{.name = lost.name(), .token = lost.token(), .reason = lost.reason(), .note = lost.note()};
@@ -522,7 +522,7 @@ void SessionOperations::end(Instant now, OperationId id, Outcome outcome, std::s
   }
   tell_end(operation, std::move(ended));
   if (session_.has_ended()) return;
-  // What was granted stays its session's until it is given up; and what was to be given up, where that was refused.
+  // The names stay reserved after a grant, and after a refused transfer.
   bool keeps = operation.claims && outcome == Outcome::kDone;
   if (operation.given_up != 0 && outcome != Outcome::kDone) {
     if (operation.lost) {
@@ -547,7 +547,7 @@ void SessionOperations::free_names(Instant now, const std::vector<std::string>& 
   for (const std::string& name : names) {
     const auto busy = busy_.find(name);
     if (busy == busy_.end()) continue;
-    // Another operation may be giving it up, or have it meanwhile.
+    // Leave the name reserved if another operation has taken it over.
     if (of != 0 ? busy->second == of : !operations_.contains(busy->second)) busy_.erase(busy);
   }
   unblock(now);
@@ -578,14 +578,14 @@ void SessionOperations::end_all(const std::string& why, bool confirmed) {
     OperationEnded ended{.operation = id, .reason = why};
     if (operation.request.has_release() || operation.request.has_resign() || operation.request.has_give_back() ||
         gives_up_membership(operation.request)) {
-      // It is over either way; by which of the two, nobody may be able to tell.
+      // The claim is gone either way, but it may be unknown whether the release or the session's end removed it.
       ended.outcome = operation.in_doubt ? Outcome::kUnknown : Outcome::kLost;
     } else if (operation.request.sequence() == 0) {
       ended.outcome = Outcome::kNotApplied;
     } else if (!operation.claims && operation.in_doubt) {
       ended.outcome = Outcome::kUnknown;
     } else if (operation.claims && operation.cancel != 0) {
-      // Where no server said so, what is under way may be done yet, for as long as the session stands.
+      // Unless a server has confirmed the expiry, a request in flight may still be applied.
       ended.outcome = confirmed ? operation.cancelled_as : Outcome::kUnknown;
       ended.reason = operation.cancelled_reason;
     } else {

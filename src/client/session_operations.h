@@ -24,7 +24,7 @@ class SessionOperations {
  public:
   SessionOperations(const SessionStatus& session, SessionOutbox& outbox) : session_(session), outbox_(outbox) {}
 
-  // Starts an operation that neither acquires nor releases a claim.
+  // Starts an operation that does not acquire a claim.
   OperationId submit(Instant now, v1::SessionRequest request, std::vector<std::string> names = {});
   // Starts an acquire or a campaign, which is cancelled at `deadline`.
   OperationId claim(Instant now, v1::SessionRequest request, std::vector<std::string> names, Instant deadline);
@@ -55,30 +55,32 @@ class SessionOperations {
 
  private:
   enum class Stage : uint8_t {
-    kBlocked,  // another operation here has one of its names
-    kToSend,   // has its turn with the next chance
-    kAsked,    // sent on this stream
-    kInLine,   // stands in line for some of its names
+    kBlocked,  // Another operation of this session uses one of its names.
+    kToSend,   // The next flush() may send it.
+    kAsked,    // It was sent on the current stream.
+    kInLine,   // The server has queued it, and some names are not granted yet.
   };
   struct Operation {
     v1::SessionRequest request;
     Stage stage = Stage::kToSend;
-    bool in_doubt = false;  // sent once, and not answered by what is proof
+    bool in_doubt = false;  // An earlier attempt may have been applied.
     std::vector<std::string> names;
     std::map<std::string, int64_t> granted;
-    bool claims = false;  // acquire, campaign or join
+    bool claims = false;  // true for an acquire, campaign or join
     Instant began{};
     Instant deadline = kNever;
     Instant again_at = Instant::min();
-    // Being taken back: by which operation, what its caller is told then, and at the latest when.
+    // Set while the operation is being cancelled: the cancel operation, the outcome to report, and when to stop waiting
+    // for the server.
     OperationId cancel = 0;
     Outcome cancelled_as = Outcome::kCancelled;
     std::string cancelled_reason;
     Instant patience = kNever;
-    // Of a cancel: whom.
+    // For a cancel operation, the operation that it cancels.
     OperationId target = 0;
-    bool silent = false;  // nobody is told its end
-    // Of a transfer: what it gives up, and has again if it is refused; unless that was lost meanwhile.
+    bool silent = false;  // The outcome is not reported to the caller.
+    // For a transfer, the token being given up. It is restored if the transfer is refused, unless the claim was lost in
+    // the meantime.
     int64_t given_up = 0;
     std::optional<ClaimLost> lost;
   };
@@ -115,11 +117,12 @@ class SessionOperations {
   OperationId last_operation_ = 0;
   uint64_t last_sequence_ = 0;
   std::map<uint64_t, OperationId> by_sequence_;
-  std::set<uint64_t> unanswered_;            // sequences sent first, and not answered
-  std::map<std::string, int64_t> held_;      // by name: granted, not given up
-  std::map<std::string, OperationId> busy_;  // names that an operation has: until it is over, and what it got given up
+  std::set<uint64_t> unanswered_;        // the sequence numbers that still await a response
+  std::map<std::string, int64_t> held_;  // the token of each granted claim
+  // The operation that has reserved each name. A granted name stays reserved until it is released.
+  std::map<std::string, OperationId> busy_;
   std::deque<OperationId> blocked_;
-  std::set<std::string> asked_members_;  // by the newest attachment: what it joined since is not told there
+  std::set<std::string> asked_members_;  // the memberships that the last attach request listed
 };
 
 }  // namespace conclave::client

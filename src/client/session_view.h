@@ -1,5 +1,5 @@
-// SessionView: what threads other than the client's see of a session. The client's thread writes; a reader compares
-// with the clock itself.
+// SessionView publishes a session's state to other threads. Only the client's thread writes it. Readers compare the
+// deadline with the clock themselves.
 #pragma once
 
 #include <algorithm>
@@ -14,24 +14,24 @@
 
 namespace conclave::client {
 
-// A caller's time, as one that can be added to an instant: ten years are for ever.
+// Clamps a caller's timeout to between zero and ten years, so that adding it to a time cannot overflow.
 [[nodiscard]] constexpr std::chrono::milliseconds bounded(std::chrono::milliseconds time) {
   constexpr std::chrono::milliseconds kForever = std::chrono::hours(24) * 3650;
   return std::clamp(time, std::chrono::milliseconds::zero(), kForever);
 }
 
 struct SessionView {
-  // The end of a claim is published before this, and a reader reads this first: who sees a bound that a resumed session
-  // got sees as well which of its claims did not survive.
+  // Lost claims are published before this deadline, and readers load the deadline first. A reader that sees the new
+  // deadline of a resumed session therefore also sees which claims were lost.
   std::atomic<int64_t> safe_until{0};  // nanoseconds of BootClock
   std::atomic<State> state{State::kOpening};
   std::atomic<bool> close_confirmed{false};
-  // The session's number; it is settled when the session is opened.
+  // The session id, which is final once the session is open.
   std::atomic<int64_t> id{0};
 
   mutable std::mutex mutex;
-  mutable std::condition_variable changed;  // of state and safe_until
-  std::string reason;                       // under the mutex
+  mutable std::condition_variable changed;  // signalled when state or safe_until changes
+  std::string reason;                       // guarded by the mutex
 
   [[nodiscard]] BootClock::time_point deadline() const {
     return BootClock::time_point(BootClock::duration(safe_until.load(std::memory_order_acquire)));

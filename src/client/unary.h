@@ -1,4 +1,4 @@
-// A unary call of the public face: posted to the client's thread, waited for, its answer read as a message.
+// Makes a blocking unary call through the client's thread, and parses the response.
 #pragma once
 
 #include <string>
@@ -10,7 +10,7 @@
 
 namespace conclave::client {
 
-// Not on the client's thread: rejected there. `path` must be there until it is answered.
+// Fails if it is called on the client's thread. `path` must stay valid until the call returns.
 template <class Response, class Request>
 [[nodiscard]] std::expected<Response, Error> ask_unary(Io& io, std::string_view path, const Request& request,
                                                        Calls::Repeat repeat, Duration timeout) {

@@ -1,5 +1,5 @@
-// A claim that is waited for: who waits, and how the wait is cancelled. An acquire's time is counted by the
-// session's core.
+// Implements the wait for a lock, term or membership, with its timeout and cancellation. SessionCore handles the
+// timeout of an acquire itself.
 #include <algorithm>
 #include <optional>
 #include <utility>
@@ -13,7 +13,7 @@
 namespace conclave::client {
 namespace {
 
-// Zero is no limit; what is below it is over at once.
+// Zero means no limit, and a negative timeout expires almost immediately.
 Duration limit_of(std::chrono::milliseconds timeout) {
   if (timeout == std::chrono::milliseconds::zero()) return Duration::zero();
   return std::max(bounded(timeout), std::chrono::milliseconds(1));
@@ -28,12 +28,12 @@ class Waiting : public std::enable_shared_from_this<Waiting> {
         options_(std::move(options)),
         granted_(std::move(granted)) {}
 
-  // All that follows is on the client's thread. `ask` begins the operation; zero `timeout`: none is counted here.
+  // This and the following functions run on the client's thread. A zero `timeout` starts no timer.
   void begin(Duration timeout, const std::stop_token& cancel, LiveSessions::StartOperation start) {
     const auto self = shared_from_this();
     operation_ = io_->sessions().submit(session_, std::move(start),
                                         [self](OperationEnded&& ended) { self->on_ended(std::move(ended)); });
-    if (!granted_) return;  // answered already
+    if (!granted_) return;  // The operation has already ended.
     if (timeout > Duration::zero()) {
       timer_ = io_->loop().call_at(io_->loop().now() + timeout, [self] {
         self->timer_ = 0;
@@ -74,7 +74,7 @@ class Waiting : public std::enable_shared_from_this<Waiting> {
   const int64_t session_;
   const std::shared_ptr<SessionView> view_;
   HeldState::Options options_;
-  Granted granted_;  // null: answered
+  Granted granted_;  // null once it has been called
   OperationId operation_ = 0;
   net::TimerId timer_ = 0;
   bool timed_out_ = false;
@@ -101,7 +101,7 @@ void acquire(const SessionHandle& handle, std::vector<std::string> names, bool t
     waiting->begin(Duration::zero(), cancel, [&](SessionCore& core, Instant now) {
       return core.acquire(now, {.names = std::move(names),
                                 .try_once = try_once,
-                                // A try has no time of its own: it is answered as soon as there is a server.
+                                // A try never waits for the lock, only for a server.
                                 .timeout = try_once ? io.request_timeout() : limit_of(options.timeout),
                                 .lock_delay = bounded(options.lock_delay),
                                 .note = std::move(options.note),

@@ -1,4 +1,4 @@
-// A worker of a pool: serves it with a session, and tells its owner what the session is told.
+// Implements Worker, which serves a pool through a session and reports item changes to the application.
 #include <map>
 #include <mutex>
 #include <utility>
@@ -31,7 +31,7 @@ class Worker::State final : public WorkingSession {
         pool_(std::move(pool)),
         options_(std::move(options)) {}
 
-  // ---- Any thread ----
+  // ---- Safe to call from any thread ----
   [[nodiscard]] const std::string& name() const { return options_.name; }
   [[nodiscard]] std::optional<int64_t> token_of(const std::string& item, std::chrono::milliseconds timeout) const {
     std::unique_lock lock(mutex_);
@@ -63,7 +63,7 @@ class Worker::State final : public WorkingSession {
   // ---- WorkingSession, on its thread ----
   void ask() override { serve(!is_starting()); }
 
-  // `if_free`: whoever took its place is not thrown out.
+  // With `if_free`, this does not evict another worker that has taken over the name.
   void serve(bool if_free) {
     do_not_ask_again();
     v1::Serve request;
@@ -91,7 +91,7 @@ class Worker::State final : public WorkingSession {
       return;
     }
     if (is_starting() && ended.outcome == Outcome::kRejected) return fail_to_start(error_of(ended));
-    // Its session's end, and that it was replaced, it is told by themselves.
+    // The end of the session and a takeover arrive as separate events.
     if (ended.outcome != Outcome::kRejected || ended.reason == reason::kNotMember) return;
     if (is_access_refusal(ended.reason) && !is_worker_) return fail_to_start(error_of(ended));
     tell(fmt::format("not serving '{}': {}", pool_, ended.message));
@@ -158,9 +158,9 @@ class Worker::State final : public WorkingSession {
 
   const std::string pool_;
   WorkerOptions options_;
-  ItemBook book_;            // under the mutex; changed by the thread alone
-  bool is_drained_ = false;  // under the mutex: the cluster knows that it takes nothing
-  bool is_worker_ = false;   // the thread's
+  ItemBook book_;            // guarded by mutex_; written only by the worker's thread
+  bool is_drained_ = false;  // The cluster has confirmed a capacity of zero. Guarded by mutex_.
+  bool is_worker_ = false;   // used only by the worker's thread
 };
 
 Worker::Worker(std::shared_ptr<State> state) : state_(std::move(state)) {}

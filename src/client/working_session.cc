@@ -17,7 +17,7 @@ namespace {
 
 using namespace std::chrono_literals;
 
-// After a session that could not be opened, or something that was refused for now.
+// The delay before retrying a failed open or a refused registration.
 constexpr std::chrono::milliseconds kAgain = 500ms;
 
 }  // namespace
@@ -38,7 +38,7 @@ std::string name_of_this_process() {
 WorkingSession::WorkingSession(std::shared_ptr<Io> io, Options options)
     : io_(std::move(io)), options_(std::move(options)) {}
 
-// ---- Any thread ----
+// ---- Safe to call from any thread ----
 
 std::expected<void, Error> WorkingSession::begin() {
   if (io_->is_own_thread()) return std::unexpected(Io::on_client_thread());
@@ -62,13 +62,13 @@ BootClock::time_point WorkingSession::deadline() const {
 
 void WorkingSession::do_next(std::move_only_function<void()> what) {
   const std::lock_guard lock(mutex_);
-  // A promise in it that is dropped tells its caller.
+  // Dropping the task destroys any promise in it, which wakes the waiting caller with an error.
   if (has_ended_) return;
   next_.push_back(std::move(what));
   changed_.notify_all();
 }
 
-// ---- The thread's ----
+// ---- On the worker's thread ----
 
 void WorkingSession::run() {
   while (!is_over_) {

@@ -1,6 +1,5 @@
-// WorkingSession: what the workers of pools and the consumers of queues have in common: a thread that keeps a session,
-// and the next one where that is lost, asks for what is wanted of it, and hands on what it is told. One thing after the
-// other.
+// WorkerBase is the base class of pool workers and queue consumers. Its thread keeps a session open, replaces it when
+// it is lost, and passes its events to the subclass one at a time.
 #pragma once
 
 #include <chrono>
@@ -24,7 +23,7 @@
 
 namespace conclave::client {
 
-// Host, pid and four letters.
+// Returns a name made of the host, the pid and four random letters.
 [[nodiscard]] std::string name_of_this_process();
 
 class WorkingSession : public std::enable_shared_from_this<WorkingSession> {
@@ -32,7 +31,7 @@ class WorkingSession : public std::enable_shared_from_this<WorkingSession> {
   struct Options {
     std::chrono::milliseconds ttl{};
     std::string description;
-    std::function<void(const std::string& text)> told;  // for people
+    std::function<void(const std::string& text)> told;  // receives human-readable status messages
     std::function<void(const Error& error)> on_error;
   };
   WorkingSession(std::shared_ptr<Io> io, Options options);
@@ -40,29 +39,30 @@ class WorkingSession : public std::enable_shared_from_this<WorkingSession> {
   WorkingSession& operator=(const WorkingSession&) = delete;
   virtual ~WorkingSession() = default;
 
-  // ---- Any thread ----
-  // Answers when it has started, or why it never will.
+  // ---- Safe to call from any thread ----
+  // Starts the thread, and blocks until the worker has registered or failed.
   [[nodiscard]] std::expected<void, Error> begin();
   void end();
-  // Until then the session stands, by this clock.
+  // Returns the time before which the session cannot expire.
   [[nodiscard]] BootClock::time_point deadline() const;
 
  protected:
-  // ---- Any thread ----
+  // ---- Safe to call from any thread ----
   void do_next(std::move_only_function<void()> what);
-  // With the mutex.
+  // The caller must hold the mutex.
   [[nodiscard]] bool is_safe() const { return view_ && view_->now() == State::kSafe; }
-  // With the mutex. The thread has ended, with the client for example: nothing follows any more.
+  // Returns whether the thread has exited. The caller must hold the mutex.
   [[nodiscard]] bool has_ended() const { return has_ended_; }
 
-  // ---- The thread's ----
-  // A session stands, and what is wanted of it is to be asked for.
+  // ---- On the worker's thread ----
+  // Sends the serve or consume request. It is called for each new session and for retries.
   virtual void ask() = 0;
-  // What the session is told; of its end the last.
+  // Receives each event of the session.
   virtual void take(const SessionEvent& event) = 0;
-  // Does the work that is due by the clock, and returns when more will be.
+  // Runs the timers that are due, and returns when the next one is.
   [[nodiscard]] virtual BootClock::time_point run_timers() { return BootClock::time_point::max(); }
-  // An operation of the session, on the client's thread; what came of it, here, if that session stands still.
+  // Starts an operation on the client's thread, and calls `then` on the worker's thread unless the session was
+  // replaced.
   using Then = std::move_only_function<void(const OperationEnded& ended)>;
   void operate(LiveSessions::StartOperation operation, Then then);
   void ask_again_later();
@@ -84,14 +84,14 @@ class WorkingSession : public std::enable_shared_from_this<WorkingSession> {
   const std::shared_ptr<Io> io_;
   const Options options_;
   std::thread thread_;
-  std::deque<std::move_only_function<void()>> next_;  // under the mutex
-  std::shared_ptr<SessionView> view_;                 // under the mutex
-  bool has_ended_ = false;                            // under the mutex
+  std::deque<std::move_only_function<void()>> next_;  // guarded by the mutex
+  std::shared_ptr<SessionView> view_;                 // guarded by the mutex
+  bool has_ended_ = false;                            // guarded by the mutex
 
-  // The thread's.
+  // Only the worker's thread uses the remaining fields.
   std::optional<Promise<void>> started_;
   std::optional<Session> session_;
-  uint64_t sessions_ = 0;  // had so far
+  uint64_t sessions_ = 0;  // the number of sessions opened so far
   bool is_over_ = false;
   BootClock::time_point open_at_{};
   BootClock::time_point ask_at_ = BootClock::time_point::max();

@@ -12,7 +12,7 @@ namespace {
 
 constexpr std::string_view kBlanks = " \t\r\n";
 
-// With or without a zone ("fe80::1%eth0").
+// The address may have a zone, as in "fe80::1%eth0".
 bool is_ipv6(std::string_view text) {
   in6_addr ignored;
   return ::inet_pton(AF_INET6, std::string(text.substr(0, text.find('%'))).c_str(), &ignored) == 1;

@@ -1,4 +1,4 @@
-// Address: where a server listens or is reached, as people write it, and lists of such things. Looks nothing up.
+// Parses network addresses and comma-separated lists. Nothing here resolves names.
 #pragma once
 
 #include <cstdint>
@@ -14,23 +14,22 @@ namespace conclave::net {
 inline constexpr std::string_view kUnixPrefix = "unix:";
 
 struct Address {
-  std::string host;  // a name or an address; an IPv6 one without brackets
+  std::string host;  // a host name or IP address; IPv6 has no brackets here
   uint16_t port = 0;
-  // "HOST:PORT", "[::1]:2380": as it stands in a URL.
+  // Returns the address as it appears in a URL, such as "host:2380" or "[::1]:2380".
   [[nodiscard]] std::string text() const;
   friend bool operator==(const Address&, const Address&) = default;
 };
 
-// "HOST:PORT" with a port from 1 on. kInvalidArgument, with what is wrong. An IPv6 address without brackets is taken
-// where what stands before the last colon is a whole one.
+// Parses "HOST:PORT" with a non-zero port, or fails with kInvalidArgument. An IPv6 host may omit its brackets if the
+// part before the last colon is a complete address.
 [[nodiscard]] Result<Address> parse_address(std::string_view text);
-// The host alone, with or without brackets.
+// Parses a host without a port. Brackets are optional.
 [[nodiscard]] Result<std::string> parse_host(std::string_view text);
 
-// Without the blanks around it.
+// Removes leading and trailing whitespace.
 [[nodiscard]] std::string_view trimmed(std::string_view text);
-// What stands between the commas, trimmed. Where nothing does, as behind a last comma or where a variable of a script
-// was empty, there is no item.
+// Splits a list at its commas and trims the items. Empty items are dropped.
 [[nodiscard]] std::vector<std::string_view> items_of(std::string_view list);
 
 }  // namespace conclave::net

@@ -13,7 +13,7 @@
 
 namespace conclave::net {
 
-// Outlives the alarm while a wait is under way.
+// A pending wait keeps this object alive after the Alarm is destroyed.
 struct Alarm::Descriptor : std::enable_shared_from_this<Descriptor> {
   Descriptor(Loop& of, std::function<void()> call)
       : loop(of),
@@ -28,7 +28,7 @@ struct Alarm::Descriptor : std::enable_shared_from_this<Descriptor> {
           if (error || !at->timer.is_open()) return;
           at->loop.enter();
           uint64_t times = 0;
-          // Nothing to read: it was set anew meanwhile.
+          // The read fails if the timer was set again in the meantime.
           const bool rang = ::read(at->timer.native_handle(), &times, sizeof(times)) == ssize_t{sizeof(times)};
           at->wait();
           if (rang) at->ring();
@@ -55,7 +55,7 @@ void Alarm::set(Instant at) {
   at_ = at;
   itimerspec when = {};
   if (at != kNever) {
-    const int64_t nanoseconds = std::max<int64_t>(to_nanoseconds(at), 1);  // zero would mean never
+    const int64_t nanoseconds = std::max<int64_t>(to_nanoseconds(at), 1);  // Zero would disarm the timer.
     when.it_value = {.tv_sec = nanoseconds / 1'000'000'000, .tv_nsec = nanoseconds % 1'000'000'000};
   }
   const int failed = timerfd_settime(descriptor_->timer.native_handle(), TFD_TIMER_ABSTIME, &when, nullptr);

@@ -1,6 +1,6 @@
-// Alarm: wakes a loop at an instant of the clock that counts suspend (env::PosixClock), as soon as the machine is
-// awake. The loop's own sleep is as long as it was meant to be in time awake: after a suspended hour it would go on for
-// the rest of a minute. For who must say at once that a bound is over. Owns a descriptor. On the loop's thread.
+// Alarm wakes a loop at a time on the clock that counts system suspend (env::PosixClock). The loop's own timeout pauses
+// during suspend, so it could fire up to a minute late after a resume. Use an Alarm for deadlines that must be noticed
+// immediately. It is used on the loop's thread.
 #pragma once
 
 #include <functional>
@@ -13,13 +13,13 @@ namespace conclave::net {
 
 class Alarm {
  public:
-  // `ring` in a turn of the loop, once for each set(), at that time or later.
+  // The loop calls `ring` once for each set(), at or after the given time.
   Alarm(Loop& loop, std::function<void()> ring);
   Alarm(const Alarm&) = delete;
   Alarm& operator=(const Alarm&) = delete;
-  ~Alarm();  // silent from here on
+  ~Alarm();  // cancels the alarm
 
-  // In the place of what was set before; the same instant again changes nothing. kNever: not at all.
+  // Replaces the previous time; setting the same time again has no effect. kNever disables the alarm.
   void set(Instant at);
 
  private:

@@ -1,4 +1,4 @@
-// Budget: how often a peer may do what costs us more than it. A burst, refilled at a rate.
+// TokenBucket limits how often a client may do something that costs the server more than the client.
 #pragma once
 
 #include <algorithm>
@@ -12,7 +12,7 @@ class Budget {
  public:
   Budget(int64_t burst, int64_t per_second) : burst_(burst), per_second_(per_second), left_(burst) {}
 
-  // False: overdrawn.
+  // Returns false if the bucket is overdrawn.
   [[nodiscard]] bool spend(Instant now, int64_t amount = 1) {
     if (left_ < burst_) refill(now);
     if (left_ == burst_) since_ = now;

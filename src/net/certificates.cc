@@ -19,9 +19,9 @@
 namespace conclave::net {
 namespace {
 
-// 2^128 serial numbers drawn at random do not meet.
+// Random serial numbers of this size do not collide.
 constexpr int kSerialBits = 127;
-constexpr size_t kNameBytesMax = 64;  // of a common name (X.520)
+constexpr size_t kNameBytesMax = 64;  // the X.520 limit for a common name
 constexpr size_t kHostBytesMax = 253;
 constexpr size_t kHostsMax = 64;
 
@@ -72,7 +72,7 @@ bool add_text(X509* certificate, X509* issuer, int kind, const char* value) {
   return extension && X509_add_ext(certificate, extension.get(), -1) == 1;
 }
 
-// Serial number, dates, subject and key: what all certificates have.
+// Creates a certificate with the fields that all kinds share: serial number, validity, subject and key.
 Result<Certificate> begin(const std::string& name, Validity validity, EVP_PKEY* key) {
   if (!is_plain(name, kNameBytesMax)) {
     return fail(ErrorCode::kInvalidArgument, "'{}' cannot be a certificate's name: 1 to {} printable ASCII characters",
@@ -130,7 +130,7 @@ Status add_alternatives(X509* certificate, const CertificateRequest& request) {
     GENERAL_NAME_set0_value(name, GEN_IPADD, address);
     sk_GENERAL_NAME_push(names.get(), name);
   }
-  ERR_clear_error();  // of what is no address
+  ERR_clear_error();  // Hosts that are not IP addresses leave parse errors behind.
   if (request.use == CertificateUse::kPeer) {
     add_name(names.get(), GEN_URI, fmt::format("{}{}", kMemberUri, request.name));
   }
@@ -149,7 +149,7 @@ Result<KeyedCertificate> make_authority(const std::string& name, Validity validi
   if (!key) return std::unexpected(broken("key"));
   ASSIGN_OR_RETURN(const Certificate certificate, begin(name, validity, key.get()));
   X509* const own = certificate.get();
-  // It issues no further CA.
+  // pathlen:0 forbids intermediate CAs.
   if (X509_set_issuer_name(own, X509_get_subject_name(own)) != 1 ||
       !add_text(own, own, NID_basic_constraints, "critical,CA:TRUE,pathlen:0") ||
       !add_text(own, own, NID_key_usage, "critical,keyCertSign,cRLSign") ||
@@ -164,7 +164,7 @@ Result<KeyedCertificate> issue_certificate(const KeyedCertificate& authority, co
   const Memory issuer_pem(
       BIO_new_mem_buf(authority.certificate.data(), static_cast<int>(authority.certificate.size())));
   const Memory issuer_key_pem(BIO_new_mem_buf(authority.key.data(), static_cast<int>(authority.key.size())));
-  // An empty passphrase where OpenSSL would ask the terminal.
+  // Without an explicit empty passphrase, OpenSSL would prompt on the terminal.
   char no_passphrase[] = "";
   const Certificate issuer(PEM_read_bio_X509(issuer_pem.get(), nullptr, nullptr, no_passphrase));
   if (!issuer) return std::unexpected(broken("the CA's certificate"));

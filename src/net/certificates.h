@@ -1,4 +1,4 @@
-// Certificates for a cluster: a CA, and what it issues. EC keys on P-256, PEM. Owns no file and no clock.
+// Creates a CA and issues certificates, as PEM with P-256 keys. It reads no files and no clock.
 #pragma once
 
 #include <cstdint>
@@ -14,27 +14,27 @@ struct KeyedCertificate {
   std::string key;          // PEM, PKCS #8, no passphrase
 };
 
-// Seconds since 1970.
+// Both times are in seconds since the Unix epoch.
 struct Validity {
   int64_t from = 0;
   int64_t until = 0;
 };
 
 enum class CertificateUse : uint8_t {
-  kServer,  // to clients
-  kPeer,    // between servers, both ways; the name is the member's
+  kServer,  // presented by a server to its clients
+  kPeer,    // presented by both ends of a peer link; names the member
   kClient,
 };
 
 struct CertificateRequest {
   std::string name;
   CertificateUse use = CertificateUse::kServer;
-  std::vector<std::string> hosts;  // DNS names and addresses that it is good for
+  std::vector<std::string> hosts;  // the DNS names and IP addresses that the certificate is valid for
   Validity validity;
 };
 
 [[nodiscard]] Result<KeyedCertificate> make_authority(const std::string& name, Validity validity);
-// kInvalidArgument: a name or host that cannot be in a certificate, or an authority that cannot be read or is none.
+// Fails with kInvalidArgument if a name or host is invalid, or if `authority` is not a readable CA.
 [[nodiscard]] Result<KeyedCertificate> issue_certificate(const KeyedCertificate& authority,
                                                          const CertificateRequest& request);
 

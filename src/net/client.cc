@@ -1,4 +1,4 @@
-// The channel: which connection a call goes to. The connection is in http2_client.cc.
+// Implements Channel, which chooses the connection for each call. The connection itself is in http2_client.cc.
 #include "net/client.h"
 
 #include <utility>
@@ -15,7 +15,7 @@ GrpcStatus refusal() {
   return {.code = kResourceExhausted, .message = "too many calls under way"};
 }
 
-// A call that never was one.
+// A call that fails without being sent.
 class RefusedCall final : public ClientCall {
  public:
   RefusedCall(Loop& loop, ClientCallEvents events) {
@@ -70,7 +70,7 @@ class TcpChannel final : public Channel {
   Http2Client& connection() {
     if (connection_ && !connection_->takes_calls()) {
       std::erase_if(retired_, [](const auto& connection) { return connection->is_dead(); });
-      // What is under way there may finish.
+      // Keep the old connection until its pending calls finish.
       if (!connection_->is_dead()) retired_.push_back(std::move(connection_));
       connection_ = nullptr;
     }

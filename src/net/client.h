@@ -1,6 +1,6 @@
-// Channel: a client's connection to one server, gRPC over HTTP/2, with TLS or without. Connects when first used, and
-// again with the next call after it broke; a call on a connection that breaks fails with UNAVAILABLE. All on the loop's
-// thread; what is sent in a turn leaves at its end.
+// Channel is a gRPC client for one server, with or without TLS. It connects on first use, and reconnects at the next
+// call after a failure. Calls on a broken connection fail with UNAVAILABLE. It runs on the loop's thread, and sends
+// each turn's output at the end of that turn.
 #pragma once
 
 #include <cstdint>
@@ -18,16 +18,16 @@
 namespace conclave::net {
 
 inline constexpr size_t kCallsMax = 100'000;
-// With calls under way and nothing heard for so long the server is asked whether it is there, and the connection given
-// up without an answer in as long again: a proxy or a translator of addresses may have forgotten it.
+// If calls are pending and the server is silent for this long, the channel pings it, and disconnects after the same
+// time again. This detects connections that a proxy or NAT has dropped.
 inline constexpr Duration kChannelSilenceMax = std::chrono::seconds(10);
 inline constexpr std::string_view kChannelProtocol = "h2";
 inline constexpr size_t kResponseBytesMax = size_t{512} << 20;
 
-// What a stream hears. Neither is called from within a function of ClientCall.
+// The callbacks of a streaming call. They are never invoked from within a ClientCall function.
 struct ClientCallEvents {
   std::function<void(ByteView message)> on_message;
-  std::function<void(const GrpcStatus& status)> on_finished;  // once, last
+  std::function<void(const GrpcStatus& status)> on_finished;  // called once, as the last event
 };
 
 class ClientCall {
@@ -35,22 +35,23 @@ class ClientCall {
   virtual ~ClientCall() = default;  // cancels the call if it has not finished; no event comes afterwards
   virtual void send(std::string_view message) = 0;
   virtual void half_close() = 0;
-  // Sent, and not yet taken by the connection: who sends much stops at a bound of its own and looks again later.
+  // Returns the number of bytes waiting to be sent. A caller that sends a lot should pause at a limit of its own.
   [[nodiscard]] virtual size_t queued_bytes() const = 0;
 };
 
 class Channel {
  public:
-  // `tls`: of TlsRole::kClient with ALPN kChannelProtocol; the certificate must be made out to `host`. Null: plain.
+  // `tls` is null for plaintext. Otherwise it must have TlsRole::kClient and offer kChannelProtocol, and the server's
+  // certificate must be valid for `host`.
   [[nodiscard]] static std::unique_ptr<Channel> make(Loop& loop, std::string host, uint16_t port,
                                                      std::shared_ptr<const TlsContext> tls = nullptr);
-  virtual ~Channel() = default;  // what is under way ends without a word: no `done` and no event comes afterwards
+  virtual ~Channel() = default;  // drops pending calls without invoking their callbacks
 
-  // One message each way. `done` once, with the status and, if OK, the message; the view is good during the call.
-  // timeout zero: none.
+  // Makes a unary call and invokes `done` once. The response view is valid only during `done`. A zero timeout means no
+  // limit.
   virtual void call(std::string_view path, std::string_view request, Duration timeout,
                     std::move_only_function<void(const GrpcStatus&, ByteView response)> done) = 0;
-  // Any shape of streams.
+  // Starts a streaming call.
   [[nodiscard]] virtual std::unique_ptr<ClientCall> open(std::string_view path, ClientCallEvents events) = 0;
   // Sets the one header of metadata that is sent with all later calls. An empty value sends none.
   virtual void set_metadata(std::string name, std::string value) = 0;

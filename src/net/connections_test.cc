@@ -1,4 +1,4 @@
-// More connections than there may be, and connections that say nothing.
+// Tests the connection limit and the timeouts for silent connections.
 #include <sys/resource.h>
 
 #include <gtest/gtest.h>
@@ -15,7 +15,7 @@ using std::chrono::seconds;
 
 class ConnectionsTest : public Http2Test {
  protected:
-  // Whose call never ends.
+  // Opens a connection with a call that never finishes.
   std::unique_ptr<RawPeer> connect_busy() {
     const size_t before = service.counts.half_closed;
     auto peer = connect();
@@ -23,7 +23,7 @@ class ConnectionsTest : public Http2Test {
     EXPECT_TRUE(run_until([&] { return service.counts.half_closed == before + 1; }));
     return peer;
   }
-  // Whose call was answered.
+  // Opens a connection and completes one call on it.
   std::unique_ptr<RawPeer> connect_idle() {
     auto peer = connect();
     peer->send(request(1, "/test.Echo/Unary", message("x")));
@@ -45,11 +45,11 @@ TEST_F(ConnectionsTest, TheSilentMakeRoomAndTheBusyDoNot) {
   const auto silent = connect_silent();
   const auto idle_later = connect_idle();
   EXPECT_EQ(server->connections(), 4U);
-  // Who never asked for anything goes first, though it came later than others.
+  // A connection that never sent a request is evicted first, even though it is newer.
   const auto second_busy = connect_busy();
   EXPECT_TRUE(run_until([&] { return silent->is_closed(); }));
   EXPECT_EQ(server->port_counts().evicted, 1U);
-  // Then the one silent for longest.
+  // The connection that has been idle the longest is evicted next.
   idle_first->send(request(3, "/test.Echo/Unary", message("x")));
   EXPECT_TRUE(run_until([&] { return ended(*idle_first) == 2; }));
   const auto third_busy = connect_busy();
@@ -59,7 +59,7 @@ TEST_F(ConnectionsTest, TheSilentMakeRoomAndTheBusyDoNot) {
   const auto fourth_busy = connect_busy();
   EXPECT_TRUE(run_until([&] { return idle_first->is_closed(); }));
   EXPECT_EQ(server->port_counts().evicted, 3U);
-  // All are busy now.
+  // All remaining connections are busy.
   RawPeer refused(loop, server->port());
   EXPECT_TRUE(run_until([&] { return refused.is_closed(); }));
   EXPECT_EQ(server->port_counts().refused, 1U);
@@ -128,7 +128,7 @@ TEST_F(ConnectionsTest, WithoutDescriptorsTheBacklogWaitsAndTheLoopRests) {
   GTEST_SKIP() << "the sanitizer looks at memory through a pipe, for which there would be no descriptor";
 #endif
 #endif
-  RawPeer peer(loop, server->port());  // its descriptor is there; the server's is not
+  RawPeer peer(loop, server->port());  // The client gets a descriptor, but the server will not.
   peer.send("GET /x HTTP/1.1\r\nHost: x\r\n\r\n");
   rlimit before{};
   ASSERT_EQ(::getrlimit(RLIMIT_NOFILE, &before), 0);
@@ -150,9 +150,9 @@ TEST_F(ConnectionsTest, WithoutDescriptorsTheBacklogWaitsAndTheLoopRests) {
 TEST_F(ConnectionsTest, HeadersThatAreNeverWholeAreNotWaitedFor) {
   auto peer = connect_idle();
   auto other = connect_idle();
-  // Three headers of five, in a frame that says more follow.
+  // Send an incomplete header block.
   peer->send(frame(kHeaders, 0, 3, request_headers("/test.Echo/Unary").substr(0, 40)));
-  // One that cannot be is refused, and no reason to end the connection later.
+  // A malformed request is reset, and must not make the connection time out later.
   other->send(frame(kHeaders, kEndHeaders | kEndStream, 3, hpack({{"No-Capitals", "x"}})));
   EXPECT_TRUE(run_until([&] {
     const auto frames = frames_in(other->received());

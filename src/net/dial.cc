@@ -10,7 +10,7 @@ namespace {
 
 using asio::ip::tcp;
 
-// RFC 8305 gives an address this long before the next one is tried beside it.
+// RFC 8305 recommends this delay before trying the next address in parallel.
 constexpr Duration kHeadStart = std::chrono::milliseconds(250);
 constexpr size_t kAddressesMax = 16;
 
@@ -72,7 +72,7 @@ void Dial::on_answer(size_t attempt, const asio::error_code& error) {
     cancel();
     return done(std::move(connected));
   }
-  // Somebody is there and says no: that tells more than silence elsewhere.
+  // Prefer to report a refusal, which is more informative than a timeout.
   if (error == asio::error::connection_refused) why_ = TcpEnd::kRefused;
   ++failed_;
   if (failed_ == addresses_.size()) return end();

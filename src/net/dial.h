@@ -1,7 +1,6 @@
-// Dial: from a host's name to a connection. Every address that the name has is tried, the next one as soon as the one
-// before it failed or has kept silent for a moment, and the first that answers is taken: a name may have an address
-// that nobody listens at (localhost is often ::1 first) or that leads nowhere. Looks the name up anew each time, on a
-// thread of the library's. For the .cc files of net that know sockets.
+// Dialer resolves a host name and connects to the first address that responds. It tries the next address as soon as the
+// previous one fails or stays silent briefly, because some addresses may be dead (localhost often resolves to ::1
+// first). The name is resolved for every dial, on Asio's resolver thread. For use inside src/net only.
 #pragma once
 
 #include <expected>
@@ -20,7 +19,7 @@ namespace conclave::net {
 class Dial : public std::enable_shared_from_this<Dial> {
  public:
   using Socket = asio::ip::tcp::socket;
-  // Called once, never from within begin() and not after cancel(): with a connection, or with why there is none.
+  // Receives the socket or the error. It is called once, never from within begin() and never after cancel().
   using Done = std::function<void(std::expected<Socket, TcpEnd>)>;
 
   Dial(Loop& loop, Done done) : loop_(loop), resolver_(loop.context()), done_(std::move(done)) {}
@@ -35,10 +34,10 @@ class Dial : public std::enable_shared_from_this<Dial> {
 
   Loop& loop_;
   asio::ip::tcp::resolver resolver_;
-  Done done_;  // null: over
+  Done done_;  // null once the dial has finished
   bool is_looking_up_ = false;
   std::vector<asio::ip::tcp::endpoint> addresses_;
-  std::vector<Socket> attempts_;  // one for each address that was begun, in their order
+  std::vector<Socket> attempts_;  // one socket for each address tried so far
   size_t failed_ = 0;
   TcpEnd why_ = TcpEnd::kUnreached;
   TimerId next_ = 0;

@@ -1,4 +1,4 @@
-// Names and their addresses: a listener on all that a host has, a connection to the first that answers.
+// Tests listening on and connecting to hosts with several addresses.
 #include <gtest/gtest.h>
 
 #include <optional>
@@ -25,7 +25,7 @@ class DialTest : public LoopTest {
     EXPECT_TRUE(listener) << listener.error().message;
     return listener ? std::move(*listener) : nullptr;
   }
-  // How it ended, or nothing where it is connected.
+  // Returns the error, or nullopt if the connection succeeded.
   std::optional<TcpEnd> call(const std::string& host, uint16_t port) {
     Caller caller;
     const auto socket = TcpSocket::connect(loop, caller, host, port);
@@ -34,7 +34,7 @@ class DialTest : public LoopTest {
   }
 };
 
-// Which of its addresses localhost names first is the machine's affair.
+// The order of localhost's addresses depends on the machine.
 TEST_F(DialTest, EveryAddressOfANameIsTried) {
   const auto listener = listen("127.0.0.1");
   EXPECT_EQ(call("localhost", listener->port()), std::nullopt);

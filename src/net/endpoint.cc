@@ -12,7 +12,7 @@ namespace {
 
 Result<Endpoint> parse_unix_endpoint(std::string_view text) {
   std::string_view path = text.substr(kUnixPrefix.size());
-  if (path.starts_with("//")) path.remove_prefix(2);  // as etcdctl takes it
+  if (path.starts_with("//")) path.remove_prefix(2);  // etcdctl accepts this form.
   if (path.empty()) return fail(ErrorCode::kInvalidArgument, "endpoint '{}' is not unix:PATH", text);
   return Endpoint{.host = fmt::format("{}{}", kUnixPrefix, path), .wants_tls = false};
 }
@@ -29,7 +29,7 @@ Result<Endpoint> parse_endpoint(std::string_view text) {
     wants_tls = false;
     rest.remove_prefix(7);
   }
-  // As it is copied from a browser.
+  // URLs copied from a browser end with a slash.
   if (wants_tls && rest.ends_with('/')) rest.remove_suffix(1);
   auto address = parse_address(rest);
   if (!address) return fail(ErrorCode::kInvalidArgument, "endpoint {}", address.error().message);

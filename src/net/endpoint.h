@@ -1,4 +1,4 @@
-// Endpoint: a server's address as people write it, and the TLS that speaks to it. Owns no connection.
+// An Endpoint is a server's address, with the TLS settings and credentials for connecting to it.
 #pragma once
 
 #include <cstdint>
@@ -21,16 +21,16 @@ struct Credentials {
 struct Endpoint {
   std::string host;
   uint16_t port = 0;
-  std::optional<bool> wants_tls;                     // by https:// or http:// before it
-  std::shared_ptr<const TlsContext> tls;             // null: plain
-  std::shared_ptr<const Credentials> credentials{};  // null: calls name no user
+  std::optional<bool> wants_tls;                     // set if the address has an https:// or http:// prefix
+  std::shared_ptr<const TlsContext> tls;             // null for plaintext
+  std::shared_ptr<const Credentials> credentials{};  // null for anonymous calls
   [[nodiscard]] std::string text() const;
 };
 
-// "HOST:PORT,HOST:PORT", each with http:// or https:// before it or neither; one at least (address.h on lists). Loads
-// nothing: `tls` is not set. "unix:PATH" and "unix://PATH" give the host "unix:PATH", port 0 and never TLS.
+// Parses a non-empty list of "HOST:PORT" entries, each with an optional http:// or https:// prefix. It does not set
+// `tls`. "unix:PATH" and "unix://PATH" yield the host "unix:PATH" and port 0, and never use TLS.
 [[nodiscard]] Result<std::vector<Endpoint>> parse_endpoints(std::string_view list);
-// And loads what is needed for those with https://, and, if a file is given at all, for those without a scheme.
+// Parses the list and loads the TLS files. Endpoints without a scheme use TLS if any file is given.
 [[nodiscard]] Result<std::vector<Endpoint>> load_endpoints(std::string_view list, const TlsFiles& files);
 
 }  // namespace conclave::net

@@ -8,7 +8,7 @@
 namespace conclave::net {
 namespace {
 
-// A frame's head and 16 KiB of its payload, in whole pages. Smaller ones share pages well enough.
+// A block holds a frame header and 16 KiB of payload, rounded up to whole pages. Smaller allocations go to malloc.
 constexpr size_t kBlockBytes = size_t{20} << 10;
 constexpr size_t kSizeMin = size_t{16} << 10;
 
@@ -23,12 +23,12 @@ FrameMemory::FrameMemory(size_t blocks_max) : blocks_max_(blocks_max) {
       .realloc = [](void* block, size_t size,
                     void* own) { return static_cast<FrameMemory*>(own)->reallocate(block, size); },
   };
-  // Address space only: a page costs memory from when it is first written to.
+  // This only reserves address space. A page uses memory once it is written.
   void* const mapped = ::mmap(nullptr, blocks_max_ * kBlockBytes, PROT_READ | PROT_WRITE,
                               MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
   if (mapped == MAP_FAILED) return;
   blocks_ = static_cast<char*>(mapped);
-  // A huge page would be resident for the first byte of a hundred blocks.
+  // With huge pages, touching one byte would make a hundred blocks resident.
   (void)::madvise(mapped, blocks_max_ * kBlockBytes, MADV_NOHUGEPAGE);
 }
 
@@ -54,7 +54,7 @@ void* FrameMemory::allocate(size_t size) {
 }
 
 void* FrameMemory::reallocate(void* block, size_t size) {
-  if (block == nullptr) return allocate(size);  // which is how nghttp2 asks for one
+  if (block == nullptr) return allocate(size);  // nghttp2 allocates its buffers this way.
   if (!owns(block)) return std::realloc(block, size);
   if (size <= kBlockBytes) return block;
   void* const larger = std::malloc(size);

@@ -1,7 +1,7 @@
-// FrameMemory: where nghttp2 keeps what it holds for the connections of one server. A session has one block of 16 KiB
-// for the headers that it is sending, for as long as it lives, and an idle one has written to its first bytes only.
-// From malloc's heap that block lies among memory that was in use before, and all of it is resident; here each has
-// pages of its own, of which the untouched ones never are. Everything else is malloc's. On the loop's thread.
+// FrameAllocator is the allocator for the nghttp2 sessions of one server. Each session keeps a 16 KiB send buffer, of
+// which an idle session touches only the first bytes. From malloc, the whole buffer would usually be resident. Here
+// each buffer has its own pages, so the untouched ones cost no memory. All other allocations go to malloc. It is used
+// on the loop's thread.
 #pragma once
 
 #include <nghttp2/nghttp2.h>
@@ -14,13 +14,13 @@ namespace conclave::net {
 
 class FrameMemory {
  public:
-  // Blocks beyond `blocks_max`, and all where the address space is too small for them, come from malloc.
+  // Falls back to malloc beyond `blocks_max` buffers, or if the address space cannot be reserved.
   explicit FrameMemory(size_t blocks_max);
   FrameMemory(const FrameMemory&) = delete;
   FrameMemory& operator=(const FrameMemory&) = delete;
   ~FrameMemory();
 
-  // Good as long as this.
+  // The result is valid for the lifetime of this object.
   [[nodiscard]] nghttp2_mem* functions() { return &functions_; }
 
  private:
@@ -30,10 +30,10 @@ class FrameMemory {
   [[nodiscard]] bool owns(const void* block) const;
 
   nghttp2_mem functions_;
-  char* blocks_ = nullptr;  // null: there are none
+  char* blocks_ = nullptr;  // null if the mapping failed
   size_t blocks_max_;
-  size_t used_ = 0;             // so many were ever given out
-  std::vector<uint32_t> free_;  // of those
+  size_t used_ = 0;             // the number of blocks that were ever handed out
+  std::vector<uint32_t> free_;  // the indexes of released blocks
 };
 
 }  // namespace conclave::net

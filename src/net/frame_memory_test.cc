@@ -11,7 +11,7 @@
 namespace conclave::net {
 namespace {
 
-constexpr size_t kFrame = (size_t{16} << 10) + 10;  // as nghttp2 asks for them
+constexpr size_t kFrame = (size_t{16} << 10) + 10;  // the buffer size that nghttp2 requests
 constexpr size_t kPage = size_t{4} << 10;
 
 class FrameMemoryTest : public testing::Test {
@@ -19,7 +19,7 @@ class FrameMemoryTest : public testing::Test {
   void* allocate(size_t size) { return memory_.functions()->malloc(size, &memory_); }
   void release(void* block) { memory_.functions()->free(block, &memory_); }
   void* reallocate(void* block, size_t size) { return memory_.functions()->realloc(block, size, &memory_); }
-  // On pages that no other block is on.
+  // Returns whether the block starts on a page of its own.
   static bool is_apart(const void* block) { return reinterpret_cast<uintptr_t>(block) % kPage == 0; }
 
   FrameMemory memory_{2};

@@ -1,4 +1,4 @@
-// A call of gRPC on a stream of HTTP/2: its messages cut out of the stream's bytes, its time limit, its status.
+// Implements a gRPC call on an HTTP/2 stream: message framing, the deadline and the final status.
 #include <array>
 #include <optional>
 #include <span>
@@ -14,7 +14,7 @@ namespace {
 
 constexpr std::string_view kEncodings = "identity,gzip";
 
-// gRPC's numbers, as far as this file says them itself.
+// The gRPC status codes that this file produces.
 enum GrpcCode : uint32_t { kDeadlineExceeded = 4, kResourceExhausted = 8, kUnimplemented = 12, kInternal = 13 };
 
 class GrpcCall final : public Http2Stream, public ServerCall {
@@ -59,7 +59,7 @@ class GrpcCall final : public Http2Stream, public ServerCall {
   GrpcStatus status_;
   Instant deadline_ = kNever;
   TimerId timer_ = 0;
-  bool tells_encodings_ = false;  // to who used another one
+  bool tells_encodings_ = false;  // set if the client used an unsupported encoding
 };
 
 GrpcCall::~GrpcCall() {
@@ -122,7 +122,7 @@ void GrpcCall::read_messages(ByteView piece) {
       case MessageReader::Next::kTooLarge:
         return end_with(kResourceExhausted, "request message is too large");
       case MessageReader::Next::kCompressed:
-        // gRPC's rule: whoever compresses says how.
+        // gRPC requires a grpc-encoding header for compressed messages.
         return end_with(kInternal, "a compressed message without grpc-encoding");
       case MessageReader::Next::kMalformed:
         return end_with(kInternal, "malformed message prefix");
@@ -164,7 +164,7 @@ void GrpcCall::on_deadline() {
   end_with(kDeadlineExceeded, "context deadline exceeded");
 }
 
-// The server's own end of a call.
+// Cancels the handler and fails the call with a status from the server itself.
 void GrpcCall::end_with(uint32_t code, std::string message, Duration retry_after) {
   if (handler_ != nullptr) {
     handler_->on_cancel();
@@ -214,7 +214,7 @@ void GrpcCall::end_data(uint32_t& flags) {
   submit_trailers();
 }
 
-// The status's number as text; above 99 there is none.
+// Formats a status code, capped at 99.
 std::string_view code_text(uint32_t code, std::array<char, 2>& buffer) {
   if (code == 0) return "0";
   const uint32_t known = std::min(code, uint32_t{99});
@@ -227,13 +227,13 @@ std::string_view code_text(uint32_t code, std::array<char, 2>& buffer) {
   return {buffer.data(), 2};
 }
 
-// What a status says beside code and message; nothing in most.
+// The optional trailers that carry a status's reason and retry delay.
 class DetailTrailers {
  public:
   explicit DetailTrailers(const GrpcStatus& status) : details_(format_status_details(status)) {
     if (status.retry_after != Duration::zero()) pushback_ = format_pushback(status.retry_after);
   }
-  // Behind the first `count`, for which there is room; how many there are then.
+  // Appends the trailers after the first `count` entries and returns the new count. The span must have room.
   [[nodiscard]] size_t add(std::span<nghttp2_nv> trailers, size_t count) const {
     constexpr uint8_t kFlags = NGHTTP2_NV_FLAG_NO_COPY_NAME;
     if (!pushback_.empty()) trailers[count++] = http2_header("grpc-retry-pushback-ms", pushback_, kFlags);

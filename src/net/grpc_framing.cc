@@ -123,7 +123,7 @@ void OutboundMessages::take(size_t count, std::string& out) {
     count -= piece;
     if (offset_ < segment.size()) break;
     offset_ = 0;
-    // A used-up segment frees its memory at once; the list of them is cut when it is all used up, or half.
+    // Free a consumed segment immediately. The vector is compacted once half of it is consumed.
     segment = std::string();
     ++first_;
   }
@@ -149,7 +149,7 @@ std::optional<Duration> parse_grpc_timeout(std::string_view text) {
     if (c < '0' || c > '9') return std::nullopt;
     number = number * 10 + (c - '0');
   }
-  // Eight digits of hours are 11,000 years and would not fit; nobody waits a year.
+  // Cap the timeout at a year, because eight digits of hours would overflow.
   constexpr Duration kLongest = std::chrono::hours(24 * 366);
   const auto of = [&](Duration unit) { return number > kLongest / unit ? kLongest : unit * number; };
   switch (text.back()) {
@@ -220,13 +220,13 @@ std::string percent_decode(std::string_view text) {
   return out;
 }
 
-// ---- What a status says beside code and message ----
+// ---- Status details ----
 
 namespace {
 
 constexpr Duration kPushbackMax = std::chrono::hours(1);
 
-// Protobuf's fields, of a number and of bytes. Left out where they are zero or empty, as protobuf does.
+// These two append a protobuf field. Like protobuf, they omit zero and empty values.
 void add_number_field(uint64_t field, uint64_t value, std::string& out) {
   if (value == 0) return;
   ByteWriter writer(out);
@@ -240,7 +240,7 @@ void add_bytes_field(uint64_t field, std::string_view bytes, std::string& out) {
   writer.sized(bytes);
 }
 
-// Without padding, as gRPC sends it.
+// Encodes without padding, as gRPC does.
 std::string base64(std::string_view bytes) {
   static constexpr std::string_view kDigits = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
   std::string out;
@@ -270,7 +270,7 @@ std::optional<Duration> parse_pushback(std::string_view text) {
 
 namespace {
 
-// As field 3 of a google.rpc.Status.
+// Appends an entry to the `details` field of a google.rpc.Status.
 void add_detail(std::string_view type, std::string_view message, std::string& out) {
   std::string detail;  // google.protobuf.Any
   add_bytes_field(1, type, detail);

@@ -1,5 +1,5 @@
-// gRPC's bytes inside HTTP/2: messages with their 5-byte prefix, the timeout header, the status message. Owns no
-// connection. Everything here takes hostile input.
+// The gRPC wire format on top of HTTP/2: length-prefixed messages, the timeout header and the status trailers. All
+// parsers here accept untrusted input.
 #pragma once
 
 #include <cstdint>
@@ -17,30 +17,30 @@ namespace conclave::net {
 
 inline constexpr size_t kGrpcPrefixBytes = 5;
 
-// Cuts messages out of a stream's bytes. feed() a piece, then next() until it gives kMore; a message that lies whole in
-// one piece is not copied. Holds at most one message's bytes, and those only as they arrive.
+// Splits a stream into messages. Call feed() with a piece, and then next() until it returns kMore. A message that lies
+// within one piece is not copied. At most one message is buffered, and memory grows only as bytes arrive.
 class MessageReader {
  public:
   enum class Next : uint8_t {
     kMessage,
-    kMore,        // the piece is used up
-    kTooLarge,    // and after these three nothing more is read
-    kCompressed,  // flagged so, without take_compressed()
-    kMalformed,   // a flag that is not defined
+    kMore,        // More input is needed.
+    kTooLarge,    // This error and the next two end the stream.
+    kCompressed,  // The message is compressed, and take_compressed() was not called.
+    kMalformed,   // The prefix has an undefined flag.
   };
 
   explicit MessageReader(size_t message_bytes_max) : message_bytes_max_(message_bytes_max) {}
 
-  // From now on compressed messages are given out as they are; the limit holds for what is on the wire.
+  // Makes next() return compressed messages unchanged. The size limit applies to their compressed size.
   void take_compressed() { takes_compressed_ = true; }
   void feed(ByteView piece) { piece_ = piece; }
-  // The view is good until the next call.
+  // The returned view is valid until the next call.
   [[nodiscard]] Next next(ByteView& message);
-  // Of the message that next() gave.
+  // Returns whether the last message from next() is compressed.
   [[nodiscard]] bool is_compressed() const { return is_compressed_; }
-  // Part of a message is there: the stream must not end here.
+  // Returns whether a message is incomplete, in which case the stream must not end.
   [[nodiscard]] bool in_message() const { return !partial_.empty(); }
-  // Of a message that is not whole yet.
+  // Returns the buffered size of the incomplete message.
   [[nodiscard]] size_t held_bytes() const { return partial_.size(); }
 
  private:
@@ -49,21 +49,21 @@ class MessageReader {
 
   size_t message_bytes_max_;
   ByteView piece_;
-  std::string partial_;     // prefix and what there is of the message
-  bool delivered_ = false;  // partial_ was given out
+  std::string partial_;     // the incomplete message, with its prefix
+  bool delivered_ = false;  // next() has returned the contents of partial_.
   bool takes_compressed_ = false;
   bool is_compressed_ = false;
 };
 
-// What was sent on a stream and not yet taken by the connection. Small messages share a segment; a large one becomes a
-// segment without being copied.
+// The send queue of one stream. Small messages share a segment, and a large message becomes a segment without being
+// copied.
 class OutboundMessages {
  public:
   void add(std::string&& message);
   void add(std::string_view message);
-  // One message, in pieces, which are taken.
+  // Adds one message by moving from its pieces.
   void add_pieces(std::span<std::string> pieces);
-  // As they are, for what is no message.
+  // Adds raw bytes without a message prefix.
   void add_bytes(std::string bytes);
   [[nodiscard]] size_t size() const { return bytes_; }
   [[nodiscard]] bool empty() const { return bytes_ == 0; }
@@ -76,29 +76,30 @@ class OutboundMessages {
   void add_prefix(std::string& segment, size_t size);
 
   std::vector<std::string> segments_;
-  size_t first_ = 0;   // segments before it are used up
-  size_t offset_ = 0;  // into the first
+  size_t first_ = 0;   // the index of the first segment with unsent bytes
+  size_t offset_ = 0;  // the bytes of that segment that were already taken
   size_t bytes_ = 0;
 };
 
-// "100m": at most 8 digits and a unit of H M S m u n. Nothing if it is not that.
+// Parses a value such as "100m": up to 8 digits and one of the units H, M, S, m, u, n. Returns nullopt if it is
+// malformed.
 [[nodiscard]] std::optional<Duration> parse_grpc_timeout(std::string_view text);
-// Rounded up to what 8 digits hold.
+// Rounds the timeout up so that it fits into 8 digits.
 [[nodiscard]] std::string format_grpc_timeout(Duration timeout);
 
-// grpc-message: everything but printable ASCII, and the percent sign, as %XX.
+// Encodes a grpc-message value. The percent sign and all bytes outside printable ASCII become %XX.
 [[nodiscard]] std::string percent_encode(std::string_view text);
-// What is no valid escape stays as it is.
+// Invalid escapes are left unchanged.
 [[nodiscard]] std::string percent_decode(std::string_view text);
 
-// grpc-retry-pushback-ms: whole milliseconds, rounded up; and read, where what is negative or no number is nothing, and
-// at most an hour is believed.
+// These convert grpc-retry-pushback-ms. Formatting rounds up to milliseconds. Parsing rejects negative or malformed
+// values, and caps the result at one hour.
 [[nodiscard]] std::string format_pushback(Duration retry_after);
 [[nodiscard]] std::optional<Duration> parse_pushback(std::string_view text);
-// Whose reasons they are, in google.rpc.ErrorInfo.
+// The domain field of google.rpc.ErrorInfo.
 inline constexpr std::string_view kErrorDomain = "conclave";
-// grpc-status-details-bin: a google.rpc.Status in base64 that repeats the status and holds a google.rpc.ErrorInfo where
-// there is a reason, and a google.rpc.RetryInfo where it is known when to ask again. Empty if there is neither.
+// Returns grpc-status-details-bin: a base64 google.rpc.Status with an ErrorInfo for the reason and a RetryInfo for the
+// retry delay. It is empty if the status has neither.
 [[nodiscard]] std::string format_status_details(const GrpcStatus& status);
 
 }  // namespace conclave::net

@@ -155,7 +155,7 @@ TEST(RetryHint, PushbackIsWholeMilliseconds) {
   for (const char* odd : {"", "-1", "1.5", "soon", "1 ", "99999999999"}) EXPECT_FALSE(parse_pushback(odd)) << odd;
 }
 
-// The bytes are those that protobuf makes of the message.
+// The expected bytes are protobuf's own encoding of the message.
 TEST(RetryHint, DetailsAreAStatusWithARetryInfo) {
   const GrpcStatus status{.code = 8, .message = "etcdserver: too many requests", .retry_after = kRetryAfter};
   EXPECT_EQ(

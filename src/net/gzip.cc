@@ -8,9 +8,9 @@
 namespace conclave::net {
 namespace {
 
-// The largest window there is, and gzip's wrapping only.
+// This selects zlib's largest window (15) and accepts only the gzip format (16).
 constexpr int kWindowBits = 15 + 16;
-// So that a small message takes little, and a bomb goes off in small pieces.
+// Decompressing in small pieces saves memory and stops a decompression bomb early.
 constexpr size_t kPieceBytes = size_t{16} << 10;
 
 class Inflater {
@@ -26,7 +26,7 @@ class Inflater {
     if (is_ready_) inflateEnd(&stream_);
   }
 
-  // zlib's code: Z_OK where there is more to come.
+  // Returns zlib's result code, which is Z_OK if more output follows.
   int next(std::array<char, kPieceBytes>& piece, size_t& made) {
     if (!is_ready_) return Z_MEM_ERROR;
     stream_.next_out = reinterpret_cast<Bytef*>(piece.data());
@@ -51,7 +51,7 @@ Gunzip gunzip(ByteView compressed, size_t bytes_max, std::string& out) {
   for (;;) {
     std::array<char, kPieceBytes> piece;
     size_t made = 0;
-    // No progress is an error of zlib's: the input is cut.
+    // zlib reports truncated input as an error, so this loop always ends.
     const int code = inflater.next(piece, made);
     if (code != Z_OK && code != Z_STREAM_END) return Gunzip::kMalformed;
     if (made > bytes_max - (out.size() - before)) return Gunzip::kTooLarge;

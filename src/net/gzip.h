@@ -1,5 +1,4 @@
-// Messages that clients send compressed. Takes hostile input: never makes more than it was told, whatever the input
-// claims, and holds nothing afterwards.
+// Decompresses gzip messages from clients. The input is untrusted, so the output size is limited.
 #pragma once
 
 #include <cstddef>
@@ -12,10 +11,11 @@ namespace conclave::net {
 
 enum class Gunzip : uint8_t {
   kDone,
-  kTooLarge,   // more than bytes_max
-  kMalformed,  // not gzip, cut, damaged, or with something behind it
+  kTooLarge,   // The output would exceed bytes_max.
+  kMalformed,  // The input is not gzip, is truncated or damaged, or has trailing bytes.
 };
-// One member of RFC 1952. Appends to `out`; unless kDone, some part of it or nothing. Beside that: 64 KiB.
+// Decompresses one gzip member (RFC 1952) and appends it to `out`, using 64 KiB of extra memory. After an error, `out`
+// may hold partial output.
 [[nodiscard]] Gunzip gunzip(ByteView compressed, size_t bytes_max, std::string& out);
 
 }  // namespace conclave::net

@@ -1,4 +1,4 @@
-// Compressed messages: the decoder alone, and requests over a bare socket.
+// Tests the gzip decoder, and compressed requests over a raw socket.
 #include "net/gzip.h"
 
 #include <gtest/gtest.h>
@@ -48,7 +48,7 @@ TEST(Gunzip, WhatIsCutDamagedOrLongerIsRefused) {
   }
   EXPECT_EQ(gunzip(whole + "x", 10'000, out), Gunzip::kMalformed);
   EXPECT_EQ(gunzip(whole + whole, 10'000, out), Gunzip::kMalformed) << "one member";
-  // The checksum and the length at its end.
+  // Corrupt each byte of the trailing checksum and length.
   for (size_t i = whole.size() - 8; i < whole.size(); ++i) {
     std::string damaged = whole;
     damaged[i] = static_cast<char>(damaged[i] ^ 1);
@@ -98,7 +98,7 @@ TEST_F(GzipTest, ACompressedRequestIsTheRequest) {
   for (const Frame& got : frames_in(peer->received())) {
     if (got.type == kData) body += got.payload;
   }
-  // Answers are not compressed.
+  // Responses are not compressed.
   EXPECT_TRUE(body == message(text) + message("plain") + message(""));
   auto found = headers(*peer)[1];
   EXPECT_EQ(found["grpc-status"], "0");
@@ -113,9 +113,9 @@ TEST_F(GzipTest, ABombIsRefusedAndTheConnectionLives) {
   EXPECT_EQ(answer(call_with("gzip", compressed_message("not gzip")))["grpc-status"], "13");
   EXPECT_EQ(answer(call_with("gzip", compressed_message("")))["grpc-status"], "13");
   EXPECT_EQ(service.counts.cancelled, 3U);
-  // What is too long on the wire is not collected.
+  // A message whose compressed size exceeds the limit is rejected before it is buffered.
   EXPECT_EQ(answer(call_with("gzip", std::string("\1\xff\xff\xff\xff", 5) + "x"))["grpc-status"], "8");
-  // The largest there may be; answered by a header of the request.
+  // A message of exactly the maximum size is accepted.
   const std::string largest = compressed_message(gzip_bytes(std::string(kRequestBytesMax, 'b')));
   EXPECT_EQ(answer(call_with("gzip", largest, "/test.Echo/Header"))["grpc-status"], "0");
   expect_alive();
@@ -135,7 +135,7 @@ TEST_F(GzipTest, ManyThatBecomeMuchLongerAreAFlood) {
   EXPECT_TRUE(run_until([&] { return peer->is_closed(); }));
   EXPECT_EQ(goaway(*peer), kEnhanceYourCalm);
   expect_alive();
-  // As long as they are on the wire, or some times so: as many as there are.
+  // Messages with a normal compression ratio are not rate-limited.
   Random random(3);
   std::string noise;
   while (noise.size() < 10'000) noise.push_back(static_cast<char>(random.next()));
@@ -158,13 +158,13 @@ TEST_F(GzipTest, AnotherEncodingIsUnimplementedAndToldWhichThereAre) {
     EXPECT_EQ(found["grpc-status"], "12");
     EXPECT_EQ(found["grpc-accept-encoding"], "identity,gzip");
   }
-  // A message that says it is compressed and not how is malformed.
+  // A compressed message without a grpc-encoding is malformed.
   for (const std::string& bytes :
        {call_with("identity", body),
         frame(kHeaders, kEndHeaders, 1, request_headers("/test.Echo/Unary")) + frame(kData, kEndStream, 1, body)}) {
     EXPECT_EQ(answer(bytes)["grpc-status"], "13");
   }
-  // Nobody else is told.
+  // A client that uses a supported encoding gets no grpc-accept-encoding header.
   EXPECT_FALSE(answer(call_with("identity", message("x"))).contains("grpc-accept-encoding"));
 }
 

@@ -10,7 +10,7 @@
 namespace conclave::net {
 namespace {
 
-// Of the line that begins a chunk: its size, and extensions that nobody sends.
+// The limit for a chunk's size line, including extensions.
 constexpr size_t kChunkLineBytesMax = 256;
 
 bool is_token(char c) {
@@ -52,7 +52,7 @@ struct Fields {
   std::optional<size_t> content_length;
 };
 
-// "http://HOST/path", as proxies are asked: whom it names counts, and not the field Host (RFC 9112, 3.2.2).
+// Handles a target of the form "http://HOST/path", whose host overrides the Host header (RFC 9112, 3.2.2).
 bool take_authority(std::string_view& target, std::string& authority) {
   const size_t scheme = target.find("://");
   if (scheme == std::string_view::npos) return false;
@@ -84,7 +84,7 @@ bool parse_request_line(std::string_view line, Http1Request& out, bool& is_1_1) 
 }
 
 bool parse_length(std::string_view value, Fields& fields) {
-  // Twice is how requests are smuggled past proxies.
+  // A duplicate Content-Length would allow request smuggling.
   if (fields.content_length || value.empty() || value.size() > 9) return false;
   size_t length = 0;
   for (const char c : value) {
@@ -122,7 +122,7 @@ bool parse_field(std::string_view line, Fields& fields, HttpRequest& request) {
   }
   if (equals_ignoring_case(name, "content-length")) return parse_length(value, fields);
   if (equals_ignoring_case(name, "transfer-encoding")) {
-    // No other coding, and this one once.
+    // Only a single "chunked" encoding is accepted.
     return !std::exchange(fields.chunked, true) && equals_ignoring_case(value, "chunked");
   }
   if (equals_ignoring_case(name, "connection")) return parse_connection(value, fields);
@@ -166,7 +166,7 @@ std::string_view reason(int status) {
   }
 }
 
-// A response built by us; still, no value of it may begin a header of its own.
+// Cuts a header value at the first line break, to prevent header injection.
 std::string_view one_line(std::string_view text) {
   return text.substr(0, std::min(text.find_first_of("\r\n"), text.size()));
 }
@@ -186,7 +186,7 @@ Http1Next parse_http1(ByteView bytes, Http1Request& out) {
   out = {};
   const size_t searched = std::min(bytes.size(), kHttp1HeaderBytesMax);
   const size_t end = bytes.substr(0, searched).find("\r\n\r\n");
-  // Refused early: a client that begins with other bytes is not left waiting for the rest of its header.
+  // Reject a bad first byte immediately, so that a client of another protocol is not left waiting.
   const ByteView head = bytes.substr(0, end == ByteView::npos ? searched : end);
   if (!head.empty() && !is_token(head.front())) return Http1Next::kBad;
   if (end == ByteView::npos) return searched == kHttp1HeaderBytesMax ? Http1Next::kBad : Http1Next::kMore;
@@ -202,7 +202,7 @@ Http1Next parse_http1(ByteView bytes, Http1Request& out) {
     if (!good) return Http1Next::kBad;
   }
   if (is_1_1 && !fields.host) return Http1Next::kBad;
-  // Two lengths are how requests are smuggled past proxies, and one that HTTP/1.0 does not know is as bad.
+  // Chunked encoding with a Content-Length, or in HTTP/1.0, would allow request smuggling.
   if (fields.chunked && (fields.content_length || !is_1_1)) return Http1Next::kBad;
   const size_t length = fields.content_length.value_or(0);
   if (length > kHttpBodyBytesMax) return Http1Next::kTooLarge;
@@ -247,7 +247,7 @@ Http1Next ChunkedBody::take(std::string& input, std::string& body) {
   return next;
 }
 
-// kMore: a good one.
+// Returns kMore if the line is valid and the body continues.
 Http1Next ChunkedBody::take_line(std::string_view line, size_t body_bytes) {
   if (part_ == Part::kDataEnd) {
     part_ = Part::kSize;
@@ -285,7 +285,7 @@ void format_http1_head(const HttpResponse& response, bool keep_alive, bool chunk
 }
 
 void format_http1_chunk(std::string_view piece, std::string& out) {
-  if (piece.empty()) return;  // would end the body
+  if (piece.empty()) return;  // An empty chunk would end the body.
   fmt::format_to(std::back_inserter(out), "{:x}\r\n{}\r\n", piece.size(), piece);
 }
 

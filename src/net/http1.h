@@ -1,6 +1,5 @@
-// HTTP/1.1 for plain requests: a small strict parser and the answer's bytes. Owns no connection. What is not plainly a
-// request is refused, since a proxy in front may read it otherwise: no folded headers, no bare line feeds, no body
-// whose length is said twice.
+// A small, strict HTTP/1.1 request parser and response writer. Ambiguous requests are rejected, because a proxy might
+// parse them differently: folded headers, bare line feeds and duplicate body lengths.
 #pragma once
 
 #include <cstdint>
@@ -16,28 +15,28 @@ inline constexpr size_t kHttp1HeaderBytesMax = size_t{16} << 10;
 
 enum class Http1Next : uint8_t {
   kRequest,
-  kChunks,    // its head; the body follows, for ChunkedBody
-  kMore,      // not all there yet
-  kBad,       // answer 400 and close
-  kTooLarge,  // the body: answer 413 and close
+  kChunks,    // The headers are complete, and a chunked body follows (see ChunkedBody).
+  kMore,      // More input is needed.
+  kBad,       // Respond with 400 and close.
+  kTooLarge,  // The body is too large. Respond with 413 and close.
 };
 
 struct Http1Request {
   HttpRequest request;
   bool keep_alive = true;
   bool is_1_1 = false;
-  bool expects_continue = false;  // it waits with the body for our word
-  size_t bytes = 0;               // of the input, used up; after kMore how many it will be, zero if that is not known
+  bool expects_continue = false;  // The client waits for "100 Continue" before it sends the body.
+  size_t bytes = 0;               // the input bytes consumed; after kMore, the total needed, or zero if unknown
 };
 
-// `bytes` begins with a request. Called again with more after kMore.
+// Parses the request at the start of `bytes`. After kMore, call it again with the longer input.
 [[nodiscard]] Http1Next parse_http1(ByteView bytes, Http1Request& out);
 
-// A body whose length is not known when it begins (RFC 9112, 7.1). Names and values of chunk extensions and trailers
-// are passed over.
+// Decodes a chunked body (RFC 9112, 7.1). Chunk extensions and trailers are ignored.
 class ChunkedBody {
  public:
-  // Takes from the front of `input` what it has understood, and adds to `body` what was sent. kRequest: all is there.
+  // Consumes bytes from the front of `input` and appends the decoded data to `body`. Returns kRequest when the body is
+  // complete.
   [[nodiscard]] Http1Next take(std::string& input, std::string& body);
 
  private:
@@ -45,13 +44,13 @@ class ChunkedBody {
   [[nodiscard]] Http1Next take_line(std::string_view line, size_t body_bytes);
 
   Part part_ = Part::kSize;
-  size_t left_ = 0;  // of the chunk
+  size_t left_ = 0;  // the bytes remaining in the current chunk
   size_t trailer_bytes_ = 0;
 };
 
-// `head`: the answer to a HEAD request, without its body.
+// If `head` is true, the body is omitted, as a HEAD request requires.
 void format_http1(const HttpResponse& response, bool keep_alive, bool head, std::string& out);
-// The head of an answer whose body comes in pieces: chunked, or, for HTTP/1.0, up to the connection's end.
+// Writes the headers of a streamed response. The body is chunked, or for HTTP/1.0 ends when the connection closes.
 void format_http1_head(const HttpResponse& response, bool keep_alive, bool chunked, std::string& out);
 void format_http1_chunk(std::string_view piece, std::string& out);
 inline constexpr std::string_view kHttp1LastChunk = "0\r\n\r\n";

@@ -1,4 +1,4 @@
-// The server's side of HTTP/1.1: one request at a time, answered in order, at once, later or in pieces.
+// The server side of an HTTP/1.1 connection. It handles one request at a time, so responses stay in order.
 #include <optional>
 #include <utility>
 
@@ -12,7 +12,7 @@ namespace conclave::net {
 namespace {
 
 constexpr Duration kIdlePatience = std::chrono::seconds(60);
-// What a client may send ahead of the answer it waits for.
+// The limit for pipelined input that arrives while a response is pending.
 constexpr size_t kAheadBytesMax = size_t{160} << 10;
 constexpr size_t kInputBytesMax = kHttp1HeaderBytesMax + kHttpBodyBytesMax + kAheadBytesMax;
 
@@ -42,7 +42,7 @@ class Http1Server final : public Protocol, private HttpAnswer {
       REACHED(net_http1_requests_full);
       return refuse(503);
     }
-    // A body that comes in drops is not looked at before it is whole.
+    // Do not parse again until the whole body has arrived.
     if (!answering_ && input_.size() >= wanted_) serve();
   }
 
@@ -86,12 +86,12 @@ class Http1Server final : public Protocol, private HttpAnswer {
   void refuse(int status) {
     over_ = true;
     exchange_.cancel();
-    // In the middle of an answer there is no place for a word.
+    // An error response cannot be sent in the middle of another response.
     if (!answering_) format_http1(http_refusal(status), false, false, output_);
     host_.touch();
   }
 
-  // What is held for all connections together.
+  // Updates the server-wide count of buffered bytes.
   void count() {
     const size_t input = input_.size() + parsed_.request.body.size();
     held_.requests += input - counted_input_;
@@ -120,7 +120,7 @@ class Http1Server final : public Protocol, private HttpAnswer {
     exchange_.begin(service_, asked.request, *this);
   }
 
-  // These two: true once `parsed_` is a whole request.
+  // This function and the next return true once `parsed_` holds a complete request.
   bool take_request() {
     const Http1Next next = parse_http1(input_, parsed_);
     if (next == Http1Next::kMore) {
@@ -193,7 +193,7 @@ class Http1Server final : public Protocol, private HttpAnswer {
     patience_ = loop_.now() + kIdlePatience;
     count();
     host_.touch();
-    // What was sent ahead is served in a later turn: answers given at once do not nest.
+    // Serve pipelined requests in a later turn, so that immediate responses do not recurse.
     if (!over_ && !input_.empty()) {
       loop_.post([at = std::weak_ptr(alive_)] {
         const std::shared_ptr<Http1Server*> self = at.lock();
@@ -209,17 +209,17 @@ class Http1Server final : public Protocol, private HttpAnswer {
   HeldBytes& held_;
   const std::shared_ptr<Http1Server*> alive_ = std::make_shared<Http1Server*>(this);
   std::string input_;
-  size_t wanted_ = 0;  // of the input, before it is worth another look
+  size_t wanted_ = 0;  // the input size at which parsing is tried again
   std::string output_;
-  size_t sent_ = 0;  // of the output, given out
+  size_t sent_ = 0;  // the bytes of output_ that were already sent
   size_t counted_input_ = 0;
   size_t counted_output_ = 0;
-  Http1Request parsed_;                // while its body is not whole
-  std::optional<ChunkedBody> chunks_;  // if that comes in chunks
-  HttpExchange exchange_;              // of the request that is being answered
+  Http1Request parsed_;                // the request whose body is being received
+  std::optional<ChunkedBody> chunks_;  // set while a chunked body is being received
+  HttpExchange exchange_;              // the request that is being answered
   Instant patience_;
   bool answering_ = false;
-  bool asked_ = false;  // a whole request came
+  bool asked_ = false;  // At least one complete request has arrived.
   bool keep_alive_ = false;
   bool is_head_ = false;
   bool is_1_1_ = false;

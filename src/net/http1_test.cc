@@ -1,4 +1,4 @@
-// The parser by itself, and the server's HTTP/1.1 over a bare socket.
+// Tests the HTTP/1.1 parser, and the server over a raw socket.
 #include "net/http1.h"
 
 #include <algorithm>
@@ -50,7 +50,7 @@ TEST(Http1Parser, KnowsWhenTheConnectionEnds) {
 TEST(Http1Parser, RefusesWhatIsOdd) {
   for (const std::string& bytes : {
            std::string("GET / HTTP/1.1\r\n\r\n"),                           // no host
-           std::string("GET / HTTP/1.1\r\nHost: x\r\nHost: y\r\n\r\n"),     // two
+           std::string("GET / HTTP/1.1\r\nHost: x\r\nHost: y\r\n\r\n"),     // two hosts
            std::string("GET / HTTP/2.0\r\nHost: x\r\n\r\n"),                //
            std::string("GET /  HTTP/1.1\r\nHost: x\r\n\r\n"),               // two spaces
            std::string("GET x HTTP/1.1\r\nHost: x\r\n\r\n"),                // no path
@@ -74,7 +74,7 @@ TEST(Http1Parser, RefusesWhatIsOdd) {
            std::string("GET ftp://x/ HTTP/1.1\r\nHost: x\r\n\r\n"),
            std::string("GET http:///x HTTP/1.1\r\nHost: x\r\n\r\n"),
            std::string("GET http://a@x/ HTTP/1.1\r\nHost: x\r\n\r\n"),
-           std::string("GET http://x/ HTTP/1.1\r\n\r\n"),  // no host beside it
+           std::string("GET http://x/ HTTP/1.1\r\n\r\n"),  // no Host header
            std::string("POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\nContent-Length: 1\r\n\r\nx"),
            std::string("POST / HTTP/1.1\r\nHost: x\r\nContent-Length: +1\r\n\r\nx"),
            std::string("POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 1, 1\r\n\r\nx"),
@@ -117,7 +117,7 @@ TEST(Http1Parser, ATargetMayNameItsServer) {
   EXPECT_EQ(read("http://target?x"), std::pair("target"s, "/?x"s));
 }
 
-// The body and what follows it, whichever way the bytes are cut; or "bad", "large" or "more".
+// Decodes `bytes` in pieces of the given size. Returns the body and the leftover input, or "bad", "large" or "more".
 std::string chunked(const std::string& bytes, size_t piece) {
   ChunkedBody chunks;
   std::string input;

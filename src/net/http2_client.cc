@@ -1,6 +1,5 @@
-// The client's side of HTTP/2 with gRPC's framing, over nghttp2. nghttp2 is given bytes when they arrive and asked for
-// bytes at the end of a turn, never from within a caller's function. A stream is a Stream in a list; what it tells
-// comes from arriving bytes, timers and the connection's end.
+// The client side of gRPC over HTTP/2, built on nghttp2. Input is processed as it arrives, and output is produced at
+// the end of a turn. Callbacks never run from within a function that the user called.
 #include "net/http2_client.h"
 
 #include <nghttp2/nghttp2.h>
@@ -50,7 +49,7 @@ nghttp2_nv header(std::string_view name, std::string_view value, uint8_t flags) 
           .valuelen = value.size(),
           .flags = flags};
 }
-// Of texts that live as long as the session.
+// Makes a header from strings that outlive the session.
 nghttp2_nv constant(std::string_view name, std::string_view value) {
   return header(name, value, NGHTTP2_NV_FLAG_NO_COPY_NAME | NGHTTP2_NV_FLAG_NO_COPY_VALUE);
 }
@@ -59,7 +58,7 @@ std::string_view view(const uint8_t* data, size_t size) {
   return {reinterpret_cast<const char*>(data), size};
 }
 
-// gRPC's table for answers that are not gRPC's.
+// Maps an HTTP status to a gRPC status, as the gRPC specification does.
 GrpcStatus status_of_http(int http_status) {
   const auto code = [&]() -> uint32_t {
     switch (http_status) {
@@ -83,7 +82,7 @@ GrpcStatus status_of_http(int http_status) {
   return {.code = code(), .message = fmt::format("the server answered with HTTP status {}", http_status)};
 }
 
-// And for streams that were reset.
+// Maps the error code of RST_STREAM to a gRPC status.
 GrpcStatus status_of_reset(uint32_t error) {
   const auto code = [&]() -> uint32_t {
     switch (error) {
@@ -104,7 +103,7 @@ GrpcStatus status_of_reset(uint32_t error) {
 
 class Session;
 
-// One call. Owned by the session's list, from its start until nghttp2 closed the stream.
+// One call. The session owns it until nghttp2 closes the stream.
 class Stream {
  public:
   explicit Stream(Session& session) : session_(session) {}
@@ -114,14 +113,13 @@ class Stream {
 
   void add_header(std::string_view name, std::string_view value);
   void on_data(ByteView piece);
-  // The server sent its last.
+  // Called when the server has ended the stream.
   void on_end();
   void on_closed(uint32_t error);
-  // Tells the caller, once. Nothing is told afterwards.
+  // Reports the final status to the caller. Later calls do nothing.
   void finish(const GrpcStatus& status);
-  // The caller is not interested any more.
+  // Suppresses all further callbacks.
   void forget() { finished_ = true; }
-  // Resets the stream.
   void reset();
 
   void send(std::string_view message);
@@ -209,20 +207,19 @@ class Session final : public Http2Client, public TcpEvents, public std::enable_s
   std::unique_ptr<TcpSocket> socket_;
   Stream* streams_ = nullptr;
   size_t calls_ = 0;
-  std::string unsent_;   // given by nghttp2 and not taken by the kernel
-  std::string scratch_;  // during flush()
+  std::string unsent_;   // output that the kernel has not accepted yet
+  std::string scratch_;  // a buffer for flush()
   TimerId patience_ = 0;
   TimerId silence_ = 0;  // runs while there are calls
   Instant heard_at_{};
-  std::optional<Instant> asked_at_;  // whether it is there; nothing: not since it was heard
-  bool connected_ = false;           // the socket
-  bool established_ = false;         // and the server's SETTINGS arrived
-  std::string farewell_;             // the server's, with an error
+  std::optional<Instant> asked_at_;  // unset unless a keep-alive ping is outstanding
+  bool connected_ = false;           // The socket is connected.
+  bool established_ = false;         // The server's SETTINGS have arrived.
+  std::string farewell_;             // the debug text of a GOAWAY with an error
   bool touched_ = false;
   bool dead_ = false;
 };
 
-// Unary.
 class CallStream final : public Stream {
  public:
   CallStream(Session& session, Http2Client::Done done) : Stream(session), done_(std::move(done)) {}
@@ -259,9 +256,9 @@ class CallStream final : public Stream {
   TimerId timer_ = 0;
 };
 
-// Between a stream and its caller's handle: either may end first.
+// The state shared by a stream and the caller's handle, either of which may be destroyed first.
 struct Link {
-  Stream* stream = nullptr;  // null: closed
+  Stream* stream = nullptr;  // null once the stream is closed
   ClientCallEvents events;
 };
 
@@ -363,7 +360,7 @@ GrpcStatus Stream::final_status() const {
 
 void Stream::on_end() {
   finish(final_status());
-  // The server is done; what we would still send is of no use to it.
+  // The server has finished, so stop sending.
   if (!sent_all_) reset();
 }
 
@@ -488,7 +485,7 @@ Session::~Session() {
 
 void Session::connect(const std::string& host, uint16_t port, const std::shared_ptr<const TlsContext>& tls) {
   socket_ = tls ? connect_tls(loop_, *this, host, port, tls, host) : TcpSocket::connect(loop_, *this, host, port);
-  // Until the server's SETTINGS: something that accepts and says nothing is no server.
+  // The timeout runs until the server's SETTINGS arrive, in case the peer accepts but never responds.
   patience_ = loop_.call_at(loop_.now() + kConnectPatience, [at = weak_from_this()] {
     const std::shared_ptr<Session> session = at.lock();
     if (!session) return;
@@ -531,7 +528,7 @@ void Session::start(std::unique_ptr<Stream> stream, std::string_view path, Durat
   provider.read_callback = [](nghttp2_session*, int32_t, uint8_t*, size_t length, uint32_t* flags,
                               nghttp2_data_source* source,
                               void*) { return static_cast<Stream*>(source->ptr)->read(length, flags); };
-  // Fails only where takes_calls() is false, or without memory.
+  // This fails only if takes_calls() is false or memory runs out.
   const int32_t id = nghttp2_submit_request(session_, nullptr, headers.data(), count, &provider, stream.get());
   ASSERT_CMP(id, >, 0);
   Stream* const raw = stream.release();
@@ -573,7 +570,7 @@ void Session::remove(Stream& stream) {
 }
 
 void Session::on_frame(const nghttp2_frame& frame) {
-  // Told before the streams are closed that it refuses: a server that sends us away may say why.
+  // nghttp2 reports a GOAWAY before it closes the refused streams, so their errors can include its text.
   if (frame.hd.type == NGHTTP2_GOAWAY && frame.goaway.error_code != NGHTTP2_NO_ERROR) {
     farewell_ = view(frame.goaway.opaque_data, std::min<size_t>(frame.goaway.opaque_data_len, kFarewellBytesMax));
     while (!farewell_.empty() && farewell_.back() == '\n') farewell_.pop_back();
@@ -607,7 +604,7 @@ void Session::on_connected() {
 
 void Session::on_bytes(ByteView bytes) {
   const std::shared_ptr<Session> alive = shared_from_this();
-  touch();  // to be read on
+  touch();  // The flush requests the next read.
   heard_at_ = loop_.now();
   asked_at_.reset();
   const ssize_t used = nghttp2_session_mem_recv(session_, reinterpret_cast<const uint8_t*>(bytes.data()), bytes.size());
@@ -650,7 +647,7 @@ bool Session::send_output() {
     }
     if (piece.size() < kPumpBytes) return true;
   }
-  touch();  // the rest in the next turn
+  touch();  // Send the rest in the next turn.
   return true;
 }
 
@@ -671,8 +668,8 @@ void Session::die(const GrpcStatus& status) {
   socket_->close();
   loop_.cancel(std::exchange(patience_, 0));
   loop_.cancel(std::exchange(silence_, 0));
-  // Those told may end other calls of this session: they only mark them, and each is told at most once. None is freed
-  // here; a stream may be further up on this thread's stack.
+  // A callback may end other calls, which only marks them. No stream is freed here, because one may still be in use
+  // further up the stack.
   for (Stream* stream = streams_; stream != nullptr; stream = stream->next) stream->finish(status);
   calls_ = 0;
 }

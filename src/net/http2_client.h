@@ -1,4 +1,4 @@
-// Http2Client: one connection of a channel, from its making to its end. Calls may be started before it stands.
+// Http2Client is one connection of a Channel. Calls may be started before it is established.
 #pragma once
 
 #include <functional>
@@ -18,7 +18,7 @@ class Http2Client {
                                                             const std::shared_ptr<const TlsContext>& tls);
   virtual ~Http2Client() = default;
 
-  // False: broken, told to go away, or out of stream numbers: the next call needs another connection.
+  // Returns false if the connection is broken, has received GOAWAY or has run out of stream ids.
   [[nodiscard]] virtual bool takes_calls() const = 0;
   [[nodiscard]] virtual bool is_connected() const = 0;
   [[nodiscard]] virtual bool is_dead() const = 0;
@@ -26,7 +26,7 @@ class Http2Client {
   virtual void call(std::string_view path, std::string_view request, Duration timeout, Done done) = 0;
   [[nodiscard]] virtual std::unique_ptr<ClientCall> open(std::string_view path, ClientCallEvents events) = 0;
   virtual void set_metadata(const std::string& name, const std::string& value) = 0;
-  // Closes; nobody is told.
+  // Closes the connection without invoking any callbacks.
   virtual void abandon() = 0;
 };
 

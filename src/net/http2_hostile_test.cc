@@ -1,4 +1,4 @@
-// The server against clients that no library would be: frames by hand over a bare socket.
+// Tests the server against malformed and abusive HTTP/2 traffic, sent as raw frames.
 #include <gtest/gtest.h>
 
 #include <algorithm>
@@ -12,7 +12,7 @@ namespace {
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-// HTTP/2's numbers.
+// HTTP/2 error codes.
 constexpr uint32_t kProtocolError = 1;
 constexpr uint32_t kFrameSizeError = 6;
 
@@ -123,7 +123,7 @@ TEST_F(Http2HostileTest, AReasonIsInTheDetailsWithoutAHint) {
             format_status_details({.code = 9, .message = "NOT_TODAY: ask tomorrow", .reason = "NOT_TODAY"}));
 }
 
-// Go's clients make an authority of the URL that is their endpoint.
+// Go clients send their whole endpoint URL as the authority.
 TEST_F(Http2HostileTest, AnAuthorityMayBeAUrl) {
   EXPECT_EQ(answer(frame(kHeaders, kEndHeaders, 1,
                          hpack({{":method", "POST"},
@@ -156,7 +156,7 @@ TEST_F(Http2HostileTest, HeadersThatCannotBeResetTheirCallOnly) {
     stream += 2;
   }
   EXPECT_EQ(service.counts.opened, 0U);
-  // Trailers that do not end the request, and such as would be headers.
+  // Trailers must end the stream and must not contain pseudo-headers.
   for (const std::string& bad : {frame(kHeaders, kEndHeaders, stream, trailers),
                                  frame(kHeaders, kEndHeaders | kEndStream, stream + 2, hpack({{":path", "/other"}}))}) {
     peer->send(frame(kHeaders, kEndHeaders, stream, good) + bad);
@@ -177,7 +177,7 @@ TEST_F(Http2HostileTest, ACallPastItsTimeIsEndedByTheServer) {
   EXPECT_TRUE(run_until([&] { return ended(*peer) == 1; }));
   EXPECT_EQ(headers(*peer)[1]["grpc-status"], "4");
   EXPECT_EQ(service.counts.cancelled, 1U);
-  // The client had not ended its half: it is told to stop.
+  // The client has not half-closed, so the server resets the stream.
   const auto frames = frames_in(peer->received());
   EXPECT_TRUE(std::any_of(frames.begin(), frames.end(), [](const Frame& got) { return got.type == kReset; }));
 }
@@ -217,7 +217,7 @@ TEST_F(Http2HostileTest, DataOfPaddingOnlyIsEmpty) {
 }
 
 TEST_F(Http2HostileTest, WindowUpdatesAreCountedButForWhatWasSent) {
-  // A byte each, of the connection's window.
+  // Each update adds one byte to the connection's window.
   const auto updates = [](int count) {
     std::string bytes;
     for (int i = 0; i < count; ++i) bytes += frame(kWindowUpdate, 0, 0, be32(1));
@@ -273,8 +273,7 @@ TEST_F(Http2HostileTest, RapidResetsAreEndedWithGoaway) {
 TEST_F(Http2HostileTest, StreamsThatTheServerHasToResetAreCountedToo) {
   auto peer = connect();
   uint32_t stream = 1;
-  // A window beyond what there may be ends its stream; a call that is answered wipes out what is charged for bad
-  // frames.
+  // A window overflow resets its stream. Each completed call refills the allowance for bad frames.
   for (size_t answers = 1; answers <= 100 && !peer->is_closed(); ++answers) {
     std::string bytes;
     for (int i = 0; i < 100; ++i, stream += 2) {
@@ -306,13 +305,13 @@ TEST_F(Http2HostileTest, FramesThatCannotBeEndTheConnection) {
   const std::vector<std::string> bad = {
       frame(kData, 0, 0, "x"),                                                            // no stream
       frame(kData, 0, 1, "x"),                                                            // a stream never opened
-      frame(kHeaders, kEndHeaders, 2, request_headers("/x")),                             // an even number
+      frame(kHeaders, kEndHeaders, 2, request_headers("/x")),                             // an even stream id
       frame(kHeaders, kEndHeaders, 1, "\xff\xff\xff\xff\xff\xff\xff"),                    // not HPACK
-      frame(kSettings, 0, 1),                                                             // of a stream
-      frame(kSettings, 0, 0, "12345"),                                                    // not whole entries
+      frame(kSettings, 0, 1),                                                             // on a stream
+      frame(kSettings, 0, 0, "12345"),                                                    // a partial entry
       frame(kPing, 0, 0, "short"),                                                        //
       frame(kWindowUpdate, 0, 0, be32(0)),                                                //
-      frame(kContinuation, kEndHeaders, 1, "x"),                                          // of nothing
+      frame(kContinuation, kEndHeaders, 1, "x"),                                          // without HEADERS
       std::string("\x01\x00\x01\x00\x00\x00\x00\x00\x01", 9) + std::string(65'537, 'x'),  // longer than allowed
   };
   for (const std::string& bytes : bad) {
@@ -329,7 +328,7 @@ TEST_F(Http2HostileTest, FramesThatCannotBeEndTheConnection) {
 }
 
 TEST_F(Http2HostileTest, TenMebibytesToASlowReaderStayWithinBounds) {
-  // A window of 20,000 bytes for each stream, opened by hand.
+  // Each stream starts with a window of 20,000 bytes, which the test extends manually.
   auto peer = connect(std::string_view("\0\4\0\0\x4e\x20", 6));
   peer->send(request(1, "/test.Echo/Flood", message("0123456789")));
   size_t body = 0;
@@ -361,10 +360,10 @@ TEST_F(Http2HostileTest, TenMebibytesToASlowReaderStayWithinBounds) {
 }
 
 TEST_F(Http2HostileTest, AConnectionWhoseAnswersAreNotReadIsNotRead) {
-  // All windows wide open, so that only the socket holds the answers up.
+  // Open all windows fully, so that only the socket limits the responses.
   auto peer = connect(std::string_view("\0\4\x7f\xff\xff\xff", 6));
   peer->send(frame(kWindowUpdate, 0, 0, be32(0x7fff0000)));
-  // Let the server's SETTINGS arrive, then hear nothing.
+  // Wait for the server's SETTINGS, and then stop reading.
   EXPECT_TRUE(run_until([&] { return !frames_in(peer->received()).empty(); }));
   peer->set_reading(false);
   constexpr uint32_t kCalls = 60;
@@ -377,14 +376,14 @@ TEST_F(Http2HostileTest, AConnectionWhoseAnswersAreNotReadIsNotRead) {
     }
     peer->send(bytes);
   }
-  // Until nothing moves any more.
+  // Run until the server makes no more progress.
   size_t before = 0;
   do {
     before = service.counts.half_closed;
     run_for(milliseconds(200));
   } while (service.counts.half_closed != before);
   EXPECT_FALSE(peer->sent_all());
-  // 8 MiB waiting, what the kernel holds of answers, and one turn's reading.
+  // The limit covers 8 MiB of queued output, the kernel's buffers and one turn of reading.
   EXPECT_LT(service.counts.half_closed, 30U);
   peer->set_reading(true);
   EXPECT_TRUE(run_until([&] { return service.counts.destroyed == kCalls; }));
@@ -425,7 +424,7 @@ TEST_F(Http2HostileTest, MessagesThatNeverEndDoNotGrowMemoryForEver) {
     peer->send(bytes);
   }
   EXPECT_TRUE(run_until([&] { return service.counts.opened == kCalls && service.counts.destroyed > 50; }));
-  // 64 MiB of them are waiting; the others were refused.
+  // 64 MiB of requests are buffered, and the rest were refused.
   EXPECT_GE(service.counts.opened - service.counts.destroyed, 60U);
   EXPECT_LE(service.counts.opened - service.counts.destroyed, 68U);
   peer->close();

@@ -1,6 +1,6 @@
-// A plain request on a stream of HTTP/2: its body collected, then served as one over HTTP/1.1 is. What is wrong with it
-// is told when all of it has come, and not kept until then: clients take the end of a stream on which they still send
-// for an error, and do not show the answer.
+// Implements a plain request on an HTTP/2 stream. The body is buffered and then served like an HTTP/1.1 request. The
+// body of a rejected request is discarded, and the error is sent only after it has arrived, because clients do not show
+// a response that comes while they are still sending.
 #include <array>
 #include <charconv>
 #include <optional>
@@ -14,7 +14,7 @@
 namespace conclave::net {
 namespace {
 
-// What is wrong with a request before its body has come.
+// Returns an error response if the headers alone make the request invalid.
 std::optional<HttpResponse> early_refusal(const RequestHead& head, const HttpRequest& request, const PageGuard& guard) {
   if (head.is_too_large()) return http_refusal(431);
   const bool is_path = request.target.starts_with('/') &&
@@ -43,7 +43,7 @@ class Http2Request final : public Http2Stream, private HttpAnswer {
 
   // ---- Http2Stream ----
   void begin() override {
-    // These send nothing more before they have heard, or never end.
+    // Reject at once if the client is waiting for a response or may never end the stream.
     if (refusal_ && is_told_at_once_) return answer(*refusal_);
     if (!refusal_ && !hold(head_bytes_)) refuse(503);
     timer_ = connection_.loop().call_at(connection_.loop().now() + kHttpRequestPatience, [this] {
@@ -75,7 +75,7 @@ class Http2Request final : public Http2Stream, private HttpAnswer {
   void serve() override {
     if (connection_.quota().is_full()) return answer(http_refusal(503));
     const HttpRequest request = std::exchange(request_, {});
-    (void)hold(head_bytes_);  // whoever answers may keep the fields
+    (void)hold(head_bytes_);  // The handler may keep the headers, so they stay counted.
     exchange_.begin(connection_.service(), request, *this);
   }
   void cancel() override {
@@ -145,7 +145,7 @@ class Http2Request final : public Http2Stream, private HttpAnswer {
     start(std::span(headers).first(count));
   }
 
-  // What the request takes, of what a connection and all together may.
+  // Charges the request's size to the buffer quota. Returns false if the quota is exceeded.
   [[nodiscard]] bool hold(size_t bytes) {
     return connection_.quota().resize_request(std::exchange(held_, bytes), bytes);
   }
@@ -161,15 +161,15 @@ class Http2Request final : public Http2Stream, private HttpAnswer {
     length_ = length;
   }
 
-  HttpRequest request_;  // until it is served
+  HttpRequest request_;  // cleared once the request is dispatched
   std::optional<HttpResponse> refusal_;
-  std::optional<size_t> length_;  // as told
+  std::optional<size_t> length_;  // the value of content-length
   const size_t head_bytes_;
   size_t held_ = 0;
-  TimerId timer_ = 0;  // until the request is whole
+  TimerId timer_ = 0;  // runs until the request is complete
   HttpExchange exchange_;
   const bool is_head_;
-  bool asks_for_word_ = false;  // before it sends the body
+  bool asks_for_word_ = false;  // The client waits for "100 Continue" before it sends the body.
   bool is_told_at_once_ = false;
 };
 

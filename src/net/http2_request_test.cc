@@ -1,4 +1,4 @@
-// Plain requests over HTTP/2: to their handlers the same as over HTTP/1.1.
+// Tests that plain requests over HTTP/2 behave like those over HTTP/1.1.
 #include <gtest/gtest.h>
 
 #include "net/http_exchange.h"
@@ -22,7 +22,7 @@ class Http2RequestTest : public Http2Test {
   static std::string post(uint32_t stream, std::string_view path, std::string_view body, Fields more = {}) {
     return frame(kHeaders, kEndHeaders, stream, head("POST", path, more)) + frame(kData, kEndStream, stream, body);
   }
-  // Of one stream, so far.
+  // Returns the response body received so far on a stream.
   static std::string body(RawPeer& peer, uint32_t stream = 1) {
     std::string all;
     for (const Frame& got : frames_in(peer.received())) {
@@ -36,7 +36,7 @@ class Http2RequestTest : public Http2Test {
       return (got.type == kHeaders || got.type == kData) && (got.flags & kEndStream) != 0;
     }));
   }
-  // Status and body of one request on a connection of its own.
+  // Sends one request on a new connection, and returns the status and the body.
   std::string ask(const std::string& bytes) {
     auto peer = connect();
     peer->send(bytes);
@@ -110,7 +110,7 @@ TEST_F(Http2RequestTest, AClientThatTakesItBackCancels) {
   peer->send(frame(kReset, 0, 1, be32(8)) + frame(kReset, 0, 3, be32(8)));
   EXPECT_TRUE(run_until([&] { return service.counts.cancelled == 1 && service.counts.destroyed == 1; }));
   service.later({.body = "nobody waits"});
-  // Taken back before its turn.
+  // A request that is reset while it is queued is never served.
   peer->send(get(5, "/never") + frame(kReset, 0, 5, be32(8)) + get(7, "/next"));
   EXPECT_TRUE(run_until([&] { return over(*peer) == 1; }));
   EXPECT_EQ(body(*peer, 7), "GET /next ");
@@ -118,7 +118,7 @@ TEST_F(Http2RequestTest, AClientThatTakesItBackCancels) {
 }
 
 TEST_F(Http2RequestTest, ASlowReaderIsToldToTheHandler) {
-  auto peer = connect(std::string("\0\4\0\0\0\0", 6));  // a window of nothing
+  auto peer = connect(std::string("\0\4\0\0\0\0", 6));  // an initial window of zero
   peer->send(post(1, "/pieces", ""));
   EXPECT_TRUE(run_until([&] { return service.pieces != nullptr; }));
   service.pieces->begin({});
@@ -154,7 +154,7 @@ TEST_F(Http2RequestTest, WhatCannotBeIsRefused) {
   EXPECT_TRUE(ask(frame(kHeaders, kEndHeaders | kEndStream, 1,
                         head("GET", "/a", {{"x", long_value}}) + hpack({{"y", long_value.substr(0, 7300)}})))
                   .starts_with("431 "));
-  // Before the body has come.
+  // An oversized content-length is rejected before the body arrives.
   EXPECT_TRUE(
       ask(frame(kHeaders, kEndHeaders, 1, head("POST", "/b", {{"content-length", "4194305"}}))).starts_with("413 "));
   EXPECT_EQ(service.http_requests, 0U);
@@ -177,7 +177,7 @@ TEST_F(Http2RequestTest, ABodyHasALimit) {
 
 TEST_F(Http2RequestTest, BodiesOfOneConnectionHaveALimitTogether) {
   auto peer = connect();
-  // 4 MB each: 17 of them are beyond 64 MiB.
+  // Each request has 4 MB, so the 17th exceeds the limit of 64 MiB.
   constexpr uint32_t kRequests = 20;
   std::string all;
   for (uint32_t i = 0; i < kRequests; ++i) all += frame(kHeaders, kEndHeaders, 2 * i + 1, head("POST", "/b"));
@@ -199,7 +199,7 @@ TEST_F(Http2RequestTest, APageOfAnotherServerIsRefused) {
   EXPECT_TRUE(ask(post(1, "/b", "x", {{"origin", "http://evil.example"}})).starts_with("403 a web page of another"));
   EXPECT_TRUE(ask(get(1, "/a", {{"sec-fetch-site", "cross-site"}})).starts_with("200 "));
   EXPECT_TRUE(ask(post(1, "/b", "x", {{"origin", "http://127.0.0.1:1"}})).starts_with("200 "));
-  // Calls of gRPC as well, which may never end their half.
+  // gRPC calls from a browser are rejected too, even if they never half-close.
   EXPECT_TRUE(
       ask(frame(kHeaders, kEndHeaders, 1, request_headers("/test.Echo/Stream") + hpack({{"origin", "http://here"}})))
           .starts_with("403 a web page asked for 'here'"));

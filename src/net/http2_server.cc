@@ -11,12 +11,12 @@ namespace {
 constexpr int32_t kStreamWindowBytes = 1 << 20;
 constexpr int32_t kConnectionWindowBytes = 16 << 20;
 constexpr Duration kPrefacePatience = std::chrono::seconds(10);
-// For the headers of one request, from their first byte to their last.
+// The time allowed for receiving all headers of one request.
 constexpr Duration kHeadersPatience = std::chrono::seconds(10);
-constexpr std::string_view kTooManyPings = "too_many_pings";  // as gRPC's clients know it: they ask less often then
-// Between the two GOAWAY of a drain: calls already on their way are still taken.
+constexpr std::string_view kTooManyPings = "too_many_pings";  // gRPC clients recognize this text and ping less often.
+// The delay between the two GOAWAY frames of a drain, during which calls in transit are still accepted.
 constexpr Duration kDrainGrace = std::chrono::milliseconds(100);
-// A compressed message may be so many times as long when it is not, and costs nothing but itself.
+// Decompression up to this ratio is not rate-limited.
 constexpr size_t kInflationUsual = 16;
 
 std::string_view view(const uint8_t* data, size_t size) {
@@ -25,7 +25,7 @@ std::string_view view(const uint8_t* data, size_t size) {
 
 }  // namespace
 
-// What nghttp2 calls. None of these may throw or fail the session but where it says so.
+// The callbacks for nghttp2. They must not throw.
 struct Http2Server::Callbacks {
   Callbacks() {
     nghttp2_session_callbacks_new(&callbacks);
@@ -65,7 +65,7 @@ struct Http2Server::Callbacks {
         });
     nghttp2_session_callbacks_set_on_stream_close_callback(
         callbacks, [](nghttp2_session*, int32_t stream, uint32_t, void* user_data) {
-          // Reset for a header that cannot be: the rest of them is not read.
+          // If the stream was reset for a malformed header, its remaining headers are never delivered.
           if (self(user_data).heading_ == stream) self(user_data).heading_ = 0;
           if (Http2Stream* found = self(user_data).find(stream)) self(user_data).close_stream(*found);
           return 0;
@@ -84,11 +84,11 @@ struct Http2Server::Callbacks {
     nghttp2_session_callbacks_set_on_frame_send_callback(
         callbacks, [](nghttp2_session* session, const nghttp2_frame* frame, void* user_data) {
           if (frame->hd.type == NGHTTP2_HEADERS) self(user_data).strikes_.wipe();
-          // Ours, for what the client did: a frame that cannot be resets a stream as well as RST_STREAM.
+          // A client can provoke a reset with an invalid frame, so charge that like its own RST_STREAM.
           if (frame->hd.type == NGHTTP2_RST_STREAM && frame->rst_stream.error_code != NGHTTP2_NO_ERROR) {
             self(user_data).charge(self(user_data).resets_);
           }
-          // Answered before the client was done: it may stop sending.
+          // The response is complete, so tell a client that is still sending to stop.
           const bool is_answer = frame->hd.type == NGHTTP2_HEADERS || frame->hd.type == NGHTTP2_DATA;
           if (is_answer && (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0 &&
               nghttp2_session_get_stream_remote_close(session, frame->hd.stream_id) == 0) {
@@ -96,8 +96,8 @@ struct Http2Server::Callbacks {
           }
           return 0;
         });
-    // Frames that HTTP/2 does not know are passed over, as it says, but not for nothing. nghttp2 tells of those only
-    // that somebody asked for.
+    // Unknown frame types are ignored, as HTTP/2 requires, but they are rate-limited. nghttp2 reports only the types
+    // that are registered below.
     nghttp2_session_callbacks_set_on_begin_frame_callback(
         callbacks, [](nghttp2_session*, const nghttp2_frame_hd* head, void* user_data) {
           if (head->type > NGHTTP2_CONTINUATION) self(user_data).charge(self(user_data).controls_);
@@ -110,9 +110,9 @@ struct Http2Server::Callbacks {
       nghttp2_option_set_user_recv_extension_type(option, static_cast<uint8_t>(type));
     }
     nghttp2_option_set_no_closed_streams(option, 1);
-    // RequestFields does it.
+    // RequestFields validates the headers instead.
     nghttp2_option_set_no_http_messaging(option, 1);
-    // Ours comes first, and says why it ends the connection.
+    // Raise nghttp2's limit so that our own rate limit triggers first, and reports a reason.
     nghttp2_option_set_max_outbound_ack(option, 10'000);
   }
   ~Callbacks() {
@@ -166,7 +166,7 @@ void Http2Server::on_bytes(ByteView bytes) {
   heard_at_ = loop_.now();
   ping_until_ = kNever;
   const ssize_t used = nghttp2_session_mem_recv(session_, reinterpret_cast<const uint8_t*>(bytes.data()), bytes.size());
-  // Beyond what a GOAWAY tells: not HTTP/2 at all, or out of memory.
+  // This is a fatal error without a GOAWAY: the input is not HTTP/2, or memory ran out.
   if (used < 0) broken_ = true;
   host_.touch();
 }
@@ -200,11 +200,11 @@ bool Http2Server::on_field(const nghttp2_frame& frame, std::string_view name, st
 void Http2Server::open_stream(int32_t id) {
   RequestHead head = std::exchange(head_, {});
   if (!head.end_of_headers()) return reset_malformed(id);
-  // A page's call that may not be is answered as a plain request, which says why.
+  // A forbidden gRPC call from a browser is handled as a plain request, so that it gets a readable 403.
   const bool is_call = head.is_grpc() && (!head.is_of_page() || !guard_.refusal(head.plain()));
   std::unique_ptr<Http2Stream> made =
       is_call ? make_grpc_call(*this, id, std::move(head)) : make_http2_request(*this, id, head);
-  if (nghttp2_session_set_stream_user_data(session_, id, made.get()) != 0) return;  // it is gone
+  if (nghttp2_session_set_stream_user_data(session_, id, made.get()) != 0) return;  // The stream is already closed.
   Http2Stream& stream = *made.release();
   stream.next = streams_;
   if (streams_ != nullptr) streams_->previous = &stream;
@@ -241,7 +241,7 @@ void Http2Server::begin_keep_alive() {
 }
 
 void Http2Server::keep_alive() {
-  // The next call begins it again; or the answer did not come, and patience() ends the connection.
+  // Without streams, the next call restarts the timer. With an unanswered ping, the connection is about to time out.
   if (streams_ == nullptr || ping_until_ != kNever) return;
   const Instant now = loop_.now();
   if (now >= heard_at_ + keep_alive_.interval) {
@@ -261,7 +261,7 @@ void Http2Server::on_ping(bool is_answer) {
   }
   if (strikes_.allows(loop_.now(), streams_ != nullptr)) return charge(controls_);
   REACHED(net_too_many_pings);
-  // Two of them: only this one can say why, and only nghttp2's own ends the session.
+  // Two GOAWAY frames are needed. Only the first can carry a reason, and only the second terminates the session.
   nghttp2_submit_goaway(session_, NGHTTP2_FLAG_NONE, nghttp2_session_get_last_proc_stream_id(session_),
                         NGHTTP2_ENHANCE_YOUR_CALM, reinterpret_cast<const uint8_t*>(kTooManyPings.data()),
                         kTooManyPings.size());
@@ -285,7 +285,7 @@ void Http2Server::on_headers(const nghttp2_frame& frame) {
   if (frame.headers.cat == NGHTTP2_HCAT_REQUEST) {
     open_stream(frame.hd.stream_id);
   } else if (!ends) {
-    return reset_malformed(frame.hd.stream_id);  // trailers are the end
+    return reset_malformed(frame.hd.stream_id);  // Trailers must end the stream.
   }
   if (Http2Stream* stream = find(frame.hd.stream_id); stream != nullptr && ends) stream->on_half_close();
 }
@@ -343,7 +343,7 @@ void Http2Server::end() {
   request_queue_.close();
   loop_.cancel(drain_timer_);
   loop_.cancel(keep_alive_timer_);
-  // A handler told here may finish other calls of this connection: they are all still there.
+  // Cancel all streams before deleting any, because a handler may finish other calls of this connection.
   for (Http2Stream* stream = streams_; stream != nullptr; stream = stream->next) stream->cancel();
   while (streams_ != nullptr) delete std::exchange(streams_, streams_->next);
   buried_.clear();

@@ -1,8 +1,8 @@
-// The server's side of HTTP/2, over nghttp2: a connection, and its streams, each a call of gRPC (grpc_call.cc) or a
-// plain request (http2_request.cc). For these files only.
+// The server side of an HTTP/2 connection, built on nghttp2. Each stream is a gRPC call (grpc_call.cc) or a plain
+// request (http2_request.cc). For use inside src/net only.
 //
-// The streams of a connection are in a list and are found by nghttp2's pointer. nghttp2 is given bytes in on_bytes()
-// and asked for bytes in pump(), never from within a handler; everything a handler does only queues.
+// A connection keeps its streams in a linked list, and finds them through nghttp2's user data. nghttp2 receives bytes
+// only in on_bytes() and produces them only in pump(). Handlers just queue their output.
 #pragma once
 
 #include <nghttp2/nghttp2.h>
@@ -27,7 +27,8 @@ namespace conclave::net {
 
 class Http2Server;
 
-// A stream from the end of its request's headers on: what its connection tells it, and how its answer leaves.
+// The base class of a stream whose request headers are complete. It receives the connection's events and queues the
+// response.
 class Http2Stream {
  public:
   Http2Stream(Http2Server& connection, int32_t id) : connection_(connection), id_(id) {}
@@ -38,11 +39,11 @@ class Http2Stream {
   virtual void begin() = 0;
   virtual void on_data(ByteView piece) = 0;
   virtual void on_half_close() = 0;
-  // The stream is gone.
+  // Called when the stream is closed.
   virtual void cancel() = 0;
-  // queued_bytes() fell below kDrainedBytes after having been above.
+  // Called when the queued output drops back below kDrainedBytes.
   virtual void tell_drained() = 0;
-  // A plain request's turn has come: Http2Server::serve_in_turn().
+  // Called by RequestQueue when it is this request's turn.
   virtual void serve() {}
 
   [[nodiscard]] ssize_t read(size_t length, uint32_t* flags);
@@ -52,27 +53,27 @@ class Http2Stream {
   Http2Stream* previous = nullptr;
 
  protected:
-  // Behind the last byte; flags as nghttp2 wants them.
+  // Called after the last response byte, to set nghttp2's data flags.
   virtual void end_data(uint32_t& flags) { flags |= NGHTTP2_DATA_FLAG_EOF; }
-  // A whole message came, or the end.
+  // Marks the stream as active, once a complete message or the end of the request has arrived.
   void note_spoken();
-  // Something was added to `out_`.
+  // Call this after appending to `out_`.
   void note_sent(size_t queued_before);
-  // The answer's headers; what `out_` holds and will hold follows.
+  // Submits the response headers. The body is then read from `out_`.
   void start(std::span<const nghttp2_nv> headers);
-  // There is more in `out_`, or nothing more will be.
+  // Tells nghttp2 that `out_` has more data or is finished.
   void resume();
 
   Http2Server& connection_;
   const int32_t id_;
   OutboundMessages out_;
-  bool started_ = false;   // the answer's headers are submitted
-  bool finished_ = false;  // nothing is added to `out_` any more
+  bool started_ = false;   // The response headers were submitted.
+  bool finished_ = false;  // Nothing more will be appended to `out_`.
 
  private:
   bool spoken_ = false;
-  bool deferred_ = false;  // nghttp2 waits to be told of more data
-  bool above_ = false;     // queued bytes were above kDrainedBytes since tell_drained() was called
+  bool deferred_ = false;  // nghttp2 is waiting for resume().
+  bool above_ = false;     // The queue has exceeded kDrainedBytes since the last tell_drained().
 };
 
 class Http2Server final : public Protocol {
@@ -99,7 +100,7 @@ class Http2Server final : public Protocol {
   }
   void end() override;
 
-  // ---- What its streams ask ----
+  // ---- The interface for streams ----
 
   Loop& loop() { return loop_; }
   Service& service() { return service_; }
@@ -114,7 +115,7 @@ class Http2Server final : public Protocol {
     return static_cast<Http2Stream*>(nghttp2_session_get_stream_user_data(session_, stream));
   }
   void charge_inflated(size_t compressed, size_t inflated);
-  // Handlers end when none of their functions is running.
+  // Destroys the handler later, because one of its functions may be running.
   void bury(std::unique_ptr<CallHandler> handler) { buried_.push_back(std::move(handler)); }
   void note_drained(int32_t stream) { drained_.push_back(stream); }
   void note_spoken() {
@@ -144,51 +145,51 @@ class Http2Server final : public Protocol {
   const PageGuard& guard_;
   BufferQuota quota_;
   nghttp2_session* session_ = nullptr;
-  Http2Stream* streams_ = nullptr;  // owned
-  std::string* out_ = nullptr;      // during pump()
+  Http2Stream* streams_ = nullptr;  // the head of the list, which owns the streams
+  std::string* out_ = nullptr;      // set only during pump()
   std::vector<std::unique_ptr<CallHandler>> buried_;
   std::vector<int32_t> drained_;
   Instant begun_at_;
   Instant heard_at_;
   TimerId drain_timer_ = 0;
   const KeepAlive keep_alive_;
-  TimerId keep_alive_timer_ = 0;  // while there are streams
-  Instant ping_until_ = kNever;   // a ping of ours is out and nothing was heard since
-  bool pinged_ = false;           // one of ours is not answered
+  TimerId keep_alive_timer_ = 0;  // runs while there are streams
+  Instant ping_until_ = kNever;   // set from a ping until the client sends anything
+  bool pinged_ = false;           // The server's last ping is not acknowledged yet.
   PingStrikes strikes_;
-  int32_t heading_ = 0;  // the stream whose headers, or trailers, are not whole
+  int32_t heading_ = 0;  // the stream whose headers or trailers are being received, or 0
   Instant heading_since_;
-  RequestHead head_;        // what there is of the headers
-  RequestFields trailers_;  // or the rules that the trailers must keep to
+  RequestHead head_;        // the headers received so far
+  RequestFields trailers_;  // validates the trailers being received
   RequestQueue request_queue_{*this};
-  size_t speaking_ = 0;       // streams that a whole message came of, or the end
-  bool asked_ = false;        // there was such a one
+  size_t speaking_ = 0;       // the number of streams that have received a complete message or request
+  bool asked_ = false;        // At least one stream has been active.
   bool established_ = false;  // the client's first SETTINGS arrived
   bool broken_ = false;
   bool ended_ = false;
-  // Opening a stream and resetting it at once, or having it reset, costs the client nothing (the "rapid reset"); a
-  // client whose many calls run into their time limits does it too, at a lower rate.
+  // Limits stream resets, which cost a client nothing (the "rapid reset" attack). A legitimate client whose calls time
+  // out resets streams too, but at a lower rate.
   Budget resets_{2000, 500};
-  // PING (on which PingStrikes is stricter, unless it is told otherwise) and answers to none of ours, PRIORITY, GOAWAY,
-  // empty DATA, frames that HTTP/2 does not know. Restored when we send data: clients measure their bandwidth by a ping
-  // for each answer.
+  // Limits PING, unsolicited PING acks, PRIORITY, GOAWAY, empty DATA and unknown frames. Sending data refills it,
+  // because clients ping after each response to estimate bandwidth.
   Budget controls_{1000, 100};
-  // SETTINGS, the dearest of them: each is acknowledged, and goes through all streams. Restored likewise: a client that
-  // measures its bandwidth says so by new ones, a few in all.
+  // Limits SETTINGS, which are expensive because each is acknowledged and touches every stream. Sending data refills
+  // it, because bandwidth estimation changes settings.
   Budget settings_{100, 10};
-  // WINDOW_UPDATE. Restored likewise; more of them, since a client with wide windows may give back what it read in
-  // pieces, long after we sent the last one.
+  // Limits WINDOW_UPDATE. Sending data refills it. The limit is high, because a client with large windows may return
+  // credit in many pieces long after the last response.
   Budget windows_{10'000, 1000};
-  // KiB of messages that became more than kInflationUsual times as long: a few bytes that cost milliseconds each.
+  // Limits the KiB by which messages decompress beyond the ratio kInflationUsual, since a tiny message can cost
+  // milliseconds.
   Budget inflated_{16 << 10, 1 << 10};
 };
 
-// Neither does anything before begin(), which the connection calls when it can find the stream.
+// The returned streams do nothing until the connection has registered them and called begin().
 [[nodiscard]] std::unique_ptr<Http2Stream> make_grpc_call(Http2Server& connection, int32_t id, RequestHead head);
 [[nodiscard]] std::unique_ptr<Http2Stream> make_http2_request(Http2Server& connection, int32_t id,
                                                               const RequestHead& head);
 
-// Of texts that outlive the call, or that nghttp2 is to copy.
+// The strings must outlive the call, unless `flags` lets nghttp2 copy them.
 [[nodiscard]] inline nghttp2_nv http2_header(std::string_view name, std::string_view value, uint8_t flags) {
   return {.name = const_cast<uint8_t*>(reinterpret_cast<const uint8_t*>(name.data())),
           .value = const_cast<uint8_t*>(reinterpret_cast<const uint8_t*>(value.data())),
@@ -196,7 +197,7 @@ class Http2Server final : public Protocol {
           .valuelen = value.size(),
           .flags = flags};
 }
-// Of texts that live for ever.
+// Makes a header from static strings, which nghttp2 does not copy.
 [[nodiscard]] inline nghttp2_nv http2_constant(std::string_view name, std::string_view value) {
   return http2_header(name, value, NGHTTP2_NV_FLAG_NO_COPY_NAME | NGHTTP2_NV_FLAG_NO_COPY_VALUE);
 }

@@ -1,4 +1,4 @@
-// How the answer of any stream of HTTP/2 leaves: nghttp2 asks for its bytes as the client's windows allow.
+// Sends the response of an HTTP/2 stream. nghttp2 pulls the bytes as flow control allows.
 #include "net/http2_server.h"
 
 namespace conclave::net {

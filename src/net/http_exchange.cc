@@ -29,7 +29,7 @@ void HttpExchange::begin(Service& service, const HttpRequest& request, HttpAnswe
   answer_ = open;
   std::unique_ptr<HttpHandler> handler = service.open_http(request, answer);
   if (*open == nullptr) {
-    buried_ = std::move(handler);  // answered at once
+    buried_ = std::move(handler);  // The handler has already responded.
     return;
   }
   handler_ = std::move(handler);

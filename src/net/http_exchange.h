@@ -1,5 +1,5 @@
-// HttpExchange: one plain request from its service to its answer, the same over HTTP/1.1 and HTTP/2: whom it is asked
-// of, and that it is answered once, now or later, or cancelled.
+// HttpExchange dispatches one plain request to the service, for both HTTP/1.1 and HTTP/2. It ensures that the request
+// is answered or cancelled exactly once.
 #pragma once
 
 #include <memory>
@@ -8,36 +8,36 @@
 
 namespace conclave::net {
 
-// The longest body of a request: one of 1.5 MiB with its bytes in base64, or with every byte of it escaped in a way
-// nobody writes.
+// This is enough for a 1.5 MiB request after base64 encoding and JSON escaping.
 inline constexpr size_t kHttpBodyBytesMax = size_t{4} << 20;
-// For a whole request, from its first byte to its last; over HTTP/1.1 of the first one on a connection.
+// The time allowed for receiving a whole request. With HTTP/1.1 it applies to the first request of a connection.
 inline constexpr Duration kHttpRequestPatience = std::chrono::seconds(10);
-// HttpHandler::on_drained().
+// The threshold for HttpHandler::on_drained().
 inline constexpr size_t kHttpDrainedBytes = size_t{64} << 10;
 
-// What the server answers by itself, in words: 400, 408, 413, 431 or 503.
+// Returns the server's own error response for status 400, 408, 413, 431 or 503.
 [[nodiscard]] HttpResponse http_refusal(int status);
-// HttpResponse::retry_after as the field's value; empty: without.
+// Returns the value of the Retry-After header, or an empty string if there is none.
 [[nodiscard]] std::string format_retry_after(const HttpResponse& response);
 
 class HttpExchange {
  public:
-  // `answer` may be used, from within this function too, until it was told end() or cancel().
+  // The service may use `answer` immediately, and until end() or cancel() is called.
   void begin(Service& service, const HttpRequest& request, HttpAnswer& answer);
   [[nodiscard]] bool is_open() const { return answer_ != nullptr && *answer_ != nullptr; }
-  // It is answered.
+  // Marks the request as answered.
   void end();
-  // It will not be: the client or the connection is gone.
+  // Cancels the request because the client has gone.
   void cancel();
   void on_drained() {
     if (handler_) handler_->on_drained();
   }
-  // Frees what ended, when none of its functions is running.
+  // Destroys the finished handler. None of its functions may be running.
   void forget() { buried_.reset(); }
 
  private:
-  std::shared_ptr<HttpAnswer*> answer_;  // shared with who answers later; null in it once that comes too late
+  // shared with the response callback; points to null once the exchange has ended
+  std::shared_ptr<HttpAnswer*> answer_;
   std::unique_ptr<HttpHandler> handler_;
   std::unique_ptr<HttpHandler> buried_;
 };

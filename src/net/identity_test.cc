@@ -1,4 +1,4 @@
-// What a server learns about its clients: from their certificates, and from the Unix socket.
+// Tests how the server identifies clients by their certificates and on the Unix socket.
 #include <gtest/gtest.h>
 #include <sys/stat.h>
 #include <unistd.h>

@@ -1,4 +1,4 @@
-// Pings of HTTP/2, the server's own and those of clients.
+// Tests HTTP/2 pings from the server and from clients.
 #include <gtest/gtest.h>
 
 #include <algorithm>
@@ -140,7 +140,7 @@ TEST_F(KeepAliveTest, TheChannelAnswers) {
   EXPECT_TRUE(run_until([&] { return heard; }));
 }
 
-// Accepts connections and then says nothing: as behind a proxy that has forgotten them, or a server that is stopped.
+// Accepts connections and then stays silent, like a stopped server or a proxy that has dropped them.
 class SilentServerTest : public KeepAliveTest, private TcpEvents {
  protected:
   void on_bytes(ByteView) override {}
@@ -216,7 +216,7 @@ TEST_F(KeepAliveTest, ClientsThatAskAtTheirTimeAreAnswered) {
     ASSERT_TRUE(run_until([&] { return answered(*peer) == i; }));
   }
   EXPECT_FALSE(goaway(*peer).has_value());
-  // Without a call there is no need to.
+  // A connection without calls is not allowed frequent pings.
   auto idle = connect();
   for (size_t i = 1; i <= 3; ++i) {
     pass(seconds(5));

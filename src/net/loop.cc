@@ -17,20 +17,19 @@
 namespace conclave::net {
 namespace {
 
-// Completions of one turn: enough that a turn serves every busy connection once, few enough (some microseconds each)
-// that deadlines are looked at every few milliseconds.
+// This is enough for one turn to serve every busy connection, and small enough that timers are checked every few
+// milliseconds.
 constexpr size_t kCompletionsPerTurnMax = 512;
 constexpr Duration kSleepMax = std::chrono::seconds(60);
 
-// ---- What can wait ----
-// One part of so many of the time while others want something.
+// ---- Low-priority work ----
+// While the loop is busy, low-priority work gets one part in this many of its time.
 constexpr int64_t kLeisureParts = 4;
-// Saved up at most, and overdrawn at most.
+// The limit on both the saved and the overdrawn time credit.
 constexpr Duration kLeisureMax = std::chrono::milliseconds(1);
-// At once while nobody wants anything: who comes now waits no longer than that, and one call.
+// An idle loop runs low-priority work in slices of this length, which bounds the delay for a new request.
 constexpr Duration kLeisureTurn = std::chrono::microseconds(250);
-// Others are taken to want more for so long after they wanted something: between a client's answer and its next
-// request.
+// The loop still counts as busy for this long after normal work, to cover the gap before a client's next request.
 constexpr Duration kOthersPatience = std::chrono::milliseconds(2);
 
 }  // namespace
@@ -39,30 +38,30 @@ struct Loop::Implementation {
   explicit Implementation(env::Clock& from) : clock(from) {}
 
   env::Clock& clock;
-  // One thread runs it; others only post.
+  // Only one thread runs the context. Other threads only post to it.
   asio::io_context context{1};
   asio::executor_work_guard<asio::io_context::executor_type> work{context.get_executor()};
   TimerHeap timers;
   std::vector<std::function<void(Instant)>> ends;
   std::vector<std::move_only_function<void()>> last_calls;
-  std::vector<std::move_only_function<void()>> last_calls_taken;  // the turn's; kept for its capacity
+  std::vector<std::move_only_function<void()>> last_calls_taken;  // a reusable buffer for the current turn
   std::function<Instant()> deadline;
   bool in_turn = false;
-  bool others_asked = false;  // in this turn: something that is not at leisure
+  bool others_asked = false;  // This turn has handled normal-priority work.
   std::deque<std::move_only_function<void()>> leisure;
-  Duration leisure_left{};  // of the share
-  Instant leisure_since{};  // up to where the share is counted
-  Instant others_until{};   // others want something until then
+  Duration leisure_left{};  // the time that low-priority work may still use
+  Instant leisure_since{};  // when the credit was last updated
+  Instant others_until{};
   [[nodiscard]] Instant leisure_next(Instant now);
   std::atomic<bool> stopping{false};
 
   std::mutex mutex;
-  std::vector<std::move_only_function<void()>> posted;  // under the mutex
-  bool asleep = false;                                  // under the mutex: the next post must wake the loop
-  std::vector<std::move_only_function<void()>> taken;   // the turn's; kept for its capacity
+  std::vector<std::move_only_function<void()>> posted;  // guarded by the mutex
+  bool asleep = false;                                  // guarded by mutex; if true, the next post() must wake the loop
+  std::vector<std::move_only_function<void()>> taken;   // a reusable buffer for the current turn
 };
 
-// When the next call at leisure may begin.
+// Returns when the next low-priority call may start.
 Instant Loop::Implementation::leisure_next(Instant now) {
   leisure_left = std::min(leisure_left + (now - leisure_since) / kLeisureParts, kLeisureMax);
   leisure_since = now;
@@ -156,7 +155,7 @@ void Loop::wait() {
   self.asleep = false;
 }
 
-// Runs within a turn, before its ends: what it answers is sent with the rest.
+// This runs before the end-of-turn callbacks, so its output is flushed in the same turn.
 void Loop::run_leisure() {
   Implementation& self = *implementation_;
   Instant now = self.clock.now();
@@ -176,7 +175,7 @@ void Loop::run_leisure() {
 void Loop::turn() {
   Implementation& self = *implementation_;
   enter_at_leisure();
-  // What they add waits for the next turn: neither can hold this one for ever.
+  // Timers and posts that are added here wait for the next turn, so that this turn always ends.
   for (size_t due = self.timers.size(); due > 0 && self.timers.next() <= now_; --due) self.timers.take()();
   {
     const std::lock_guard lock(self.mutex);

@@ -1,9 +1,8 @@
-// Loop: one thread's event loop, in turns. A turn handles all that is ready, then calls the turn's ends in the order
-// they were added: what came in one turn is proposed, written and sent together (one system call per connection, not
-// per message). Owns the thread's clock reading; nothing else here reads a clock.
+// Loop is a single-threaded event loop that runs in turns. Each turn handles all ready events and then calls the
+// end-of-turn callbacks in order. The requests of one turn are therefore proposed, written and sent together, with one
+// system call per connection. The loop reads the clock for the rest of this folder.
 //
-// Life: made, given its turn ends and deadline, run() by one thread until stop(). Only post() and stop() may be called
-// from other threads.
+// One thread calls run(). Only post() and stop() may be called from other threads.
 #pragma once
 
 #include <cstdint>
@@ -19,7 +18,7 @@ class io_context;
 
 namespace conclave::net {
 
-// A callback by number, so that it can be cancelled; zero is none.
+// Identifies a timer for cancel(). Zero means no timer.
 using TimerId = uint64_t;
 
 class Loop {
@@ -29,33 +28,34 @@ class Loop {
   Loop& operator=(const Loop&) = delete;
   ~Loop();
 
-  // For the .cc files of net.
+  // For use inside src/net only.
   [[nodiscard]] asio::io_context& context();
-  // First in every completion that they hand to the context: the first one of a turn reads the clock.
+  // Every Asio completion handler must call this first. The first call in a turn reads the clock.
   void enter();
-  // Instead, where all that follows is at_leisure().
+  // Replaces enter() in handlers that only schedule low-priority work.
   void enter_at_leisure();
-  // Once, at the end of this turn, after all that add_turn_end() named; from there: at the end of the next.
+  // Runs `call` once at the end of this turn, after the add_turn_end() callbacks. If scheduled from such a call, it
+  // runs at the end of the next turn.
   void at_turn_end(std::move_only_function<void()> call);
 
-  // When this turn began.
+  // Returns the time at which the current turn began.
   [[nodiscard]] Instant now() const { return now_; }
 
-  // Runs `work` on the loop's thread in a later turn. Any thread. Many calls before the loop wakes cost one wake-up.
+  // Runs `work` on the loop's thread in a later turn. Safe to call from any thread. Several calls share one wake-up.
   void post(std::move_only_function<void()> work);
 
-  // `call` in this turn or a later one, in the order asked, on the loop's thread: what can wait for what others want.
-  // While others want something such calls get a quarter of the time, and all of it when nobody did for some
-  // milliseconds. Each should be done within a few hundred microseconds: that much it may hold up everybody else.
+  // Queues low-priority work, which runs in order on the loop's thread. It gets a quarter of the time while the loop is
+  // busy, and all of it when the loop is idle. Each call blocks the loop, so it should take at most a few hundred
+  // microseconds.
   void at_leisure(std::move_only_function<void()> call);
 
-  // Called at the end of each turn, in the order added. May queue more work, which makes the next turn come at once.
+  // Registers a callback for the end of every turn. If it posts more work, the next turn starts immediately.
   void add_turn_end(std::function<void(Instant now)> end);
-  // Asked after the turn ends: the loop sleeps no longer than until then. kNever: no deadline. At or before now:
-  // another turn follows at once, after what is ready by then was handled.
+  // Sets the function that is called after each turn to decide how long the loop may sleep. It returns kNever for no
+  // deadline, or a time that has passed to request another turn immediately.
   void set_deadline(std::function<Instant()> deadline);
 
-  // `call` on the loop's thread, at `at` or up to some milliseconds later.
+  // Runs `call` on the loop's thread at time `at`, or up to a few milliseconds later.
   TimerId call_at(Instant at, std::move_only_function<void()> call);
   void cancel(TimerId timer);
 

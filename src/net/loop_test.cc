@@ -19,7 +19,7 @@ using std::chrono::seconds;
 TEST(TimerHeap, AgreesWithASortedMap) {
   Random random(7);
   TimerHeap heap;
-  std::multimap<Instant, uint64_t> model;  // to the id
+  std::multimap<Instant, uint64_t> model;  // maps times to timer ids
   std::map<uint64_t, Instant> by_id;
   uint64_t called = 0;
   const auto remove = [&](Instant at, uint64_t id) {
@@ -145,7 +145,7 @@ TEST_F(LoopTurns, AnIdleLoopSleeps) {
   run_for(milliseconds(300));
   timespec after{};
   clock_gettime(CLOCK_THREAD_CPUTIME_ID, &after);
-  // The turn that starts it, and the one of the limit, which may be rung a little early once.
+  // Expect only the first turn and the timeout's turn, whose timer may fire slightly early once.
   EXPECT_LE(turns, 4U);
   EXPECT_LT((after.tv_sec - before.tv_sec) * 1'000'000'000 + after.tv_nsec - before.tv_nsec, 30'000'000);
 }
@@ -193,8 +193,8 @@ TEST(Loop, StopFromAnotherThreadWakesIt) {
   }
 }
 
-// Calls at leisure of 100 us each, for ever, by a clock that they put forward; the part that they got of so much time.
-// `busy`: others ask all the while, 50 us each.
+// Measures the share of time that an endless series of 100 us low-priority calls gets, on a simulated clock. If `busy`
+// is set, normal work of 50 us per call competes with them.
 struct Leisure : LoopTest {
   double part(bool busy, seconds time) {
     Duration used{};

@@ -49,14 +49,14 @@ bool read_host(std::string_view text, Authority& out) {
   return is_name(out.host);
 }
 
-// HOST or HOST:PORT.
+// Parses HOST or HOST:PORT.
 std::optional<Authority> parse_authority(std::string_view text) {
   Authority found;
   const size_t colon = text.rfind(':');
   if (colon != std::string_view::npos && text.find(']', colon) == std::string_view::npos) {
     const std::string_view digits = text.substr(colon + 1);
     text = text.substr(0, colon);
-    // A port may be left out behind its colon.
+    // The port after the colon may be empty.
     if (!digits.empty()) {
       uint16_t port = 0;
       const auto [end, error] = std::from_chars(digits.data(), digits.data() + digits.size(), port);
@@ -68,20 +68,20 @@ std::optional<Authority> parse_authority(std::string_view text) {
   return found;
 }
 
-// Whether a page of `origin` is one of the server that was asked for as `asked`.
+// Returns whether `origin` has the same host and port as the requested authority.
 bool is_own(std::string_view origin, Authority asked) {
   const bool is_https = origin.starts_with("https://");
-  if (!is_https && !origin.starts_with("http://")) return false;  // "null" among them: it may be anybody's
+  if (!is_https && !origin.starts_with("http://")) return false;  // This also rejects the origin "null".
   std::optional<Authority> page = parse_authority(origin.substr(is_https ? 8 : 7));
   if (!page) return false;
-  // Where the server's port is not said either, the page's scheme counts: TLS may end at a proxy.
+  // A missing port defaults to that of the origin's scheme, because a proxy may terminate TLS.
   const uint16_t by_default = is_https ? 443 : 80;
   page->port = page->port.value_or(by_default);
   asked.port = asked.port.value_or(by_default);
   return *page == asked;
 }
 
-// What a client said, as part of a line.
+// Shortens and sanitizes client input for an error message.
 std::string shown(std::string_view text) {
   constexpr size_t kLongest = 100;
   std::string out(text.substr(0, kLongest));

@@ -1,10 +1,9 @@
-// PageGuard: what a web page may ask of a server. A page in anybody's browser can send requests to whatever that
-// browser reaches, this server on its loopback included. Browsers say so, by Origin and Sec-Fetch-Site, which no page
-// can forge; programs send neither, and everything of theirs passes.
+// OriginGuard protects the server from cross-site requests. Any web page can make a browser send requests to this
+// server, even on loopback. Browsers mark such requests with Origin and Sec-Fetch-Site, which a page cannot forge.
+// Requests without these headers always pass.
 //
-// A page changes something only if it came from this server. And every request of a page names the server by an IP
-// address or by a name that is known as its own: somebody else's name that was made to lead here ("DNS rebinding")
-// would make his page one of this server.
+// A page may change data only if this server served it. In addition, every browser request must address the server by
+// an IP address or a known host name, which defeats DNS rebinding.
 #pragma once
 
 #include <optional>
@@ -19,22 +18,22 @@ namespace conclave::net {
 
 class PageGuard {
  public:
-  // `hosts`: names of this server, beside its IP addresses and "localhost".
+  // `hosts` lists the server's names, in addition to IP addresses and "localhost".
   explicit PageGuard(const std::vector<std::string>& hosts);
-  // Whether a request with this field, its name in lower case, comes from a page.
+  // Returns whether this lower-case header name marks a browser request.
   [[nodiscard]] static bool is_of_page(std::string_view field) {
     return field == "origin" || field == "sec-fetch-site";
   }
-  // 403 with the cause and what to do about it; nothing: the request may pass.
+  // Returns a 403 response that explains the problem, or nullopt if the request is allowed.
   [[nodiscard]] std::optional<HttpResponse> refusal(const HttpRequest& request) const;
 
  private:
-  // In a line; empty: nothing is wrong.
+  // Describes the violation in one line, or returns an empty string.
   [[nodiscard]] std::string fault(const HttpRequest& request) const;
   std::vector<std::string> hosts_;
 };
 
-// --allowed-hosts: "HOST,HOST", as people write it. kInvalidArgument for what is no host's name or address.
+// Parses the "HOST,HOST" list of --allowed-hosts. Fails with kInvalidArgument.
 [[nodiscard]] Result<std::vector<std::string>> parse_hosts(std::string_view list);
 
 }  // namespace conclave::net

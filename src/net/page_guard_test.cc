@@ -7,7 +7,7 @@ namespace {
 
 using Fields = std::vector<std::pair<std::string, std::string>>;
 
-// What is said of a POST; "" where it may pass.
+// Returns the text of the refusal, or "" if the request is allowed.
 std::string refusal(const std::string& authority, Fields fields, const std::string& method = "POST") {
   const PageGuard guard({"Db.Example.org", "127.0.0.1"});
   const auto refused =

@@ -8,7 +8,7 @@ namespace conclave::net {
 namespace {
 
 constexpr uint32_t kMagic = 0x70776c43;
-// A buffer this large is kept between frames.
+// A buffer up to this size is reused for the next frame.
 constexpr size_t kPartialBytesKept = size_t{64} << 10;
 
 uint32_t frame_checksum(char lane, ByteView payload) {
@@ -63,7 +63,7 @@ Result<PeerHello> decode_peer_hello(ByteView bytes) {
   if (bytes.size() != kPeerHelloBytes) return fail(ErrorCode::kMalformed, "hello of {} bytes", bytes.size());
   ByteReader reader(bytes);
   if (reader.fixed<uint32_t>() != kMagic) return fail(ErrorCode::kMalformed, "not a server's link");
-  // Before the checksum: a later version may have another layout behind the first five bytes.
+  // Check the version before the checksum, because a later version may use a different layout.
   if (const auto version = reader.fixed<uint8_t>(); version != kPeerVersion) {
     return fail(ErrorCode::kVersion, "link of version {}", version);
   }

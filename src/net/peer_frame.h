@@ -1,5 +1,5 @@
-// The bytes of a link between servers: the hello both sides say, and frames (docs/internals/formats/peer.md). Owns no
-// connection. What arrives is checked before it is believed, and held only as it arrives.
+// The wire format of peer links: the hello and the frames (docs/internals/formats/peer.md). All input is validated, and
+// buffers grow only as bytes arrive.
 #pragma once
 
 #include <array>
@@ -14,12 +14,12 @@
 
 namespace conclave::net {
 
-// In the answer to a hello. The numbers are wire format.
+// The result in the response to a hello. The values are part of the wire format.
 enum class PeerVerdict : uint8_t {
   kWelcome = 0,
   kWrongCluster = 1,
   kWrongReceiver = 2,  // the hello was meant for another server: an address is wrong
-  kOldBoot = 3,        // a later life of the sender is connected
+  kOldBoot = 3,        // a newer process of the sender is already connected
   kFull = 4,           // too many links
   kVersion = 5,        // not a version the receiver speaks
   kUntrusted = 6,      // with TLS: no certificate of the peers' CA, or one that does not name the member
@@ -40,22 +40,22 @@ struct FeatureRange {
 
 struct PeerHello {
   bool is_answer = false;
-  PeerVerdict verdict = PeerVerdict::kWelcome;  // of an answer
+  PeerVerdict verdict = PeerVerdict::kWelcome;  // used only in a response
   ClusterId cluster;
-  NodeId member;  // who says this
+  NodeId member;  // the sender
   Boot boot;
-  NodeId receiver;  // and whom it means
+  NodeId receiver;  // the intended recipient
   FeatureRange features;
 };
 
 inline constexpr uint8_t kPeerVersion = 1;
 inline constexpr size_t kPeerHelloBytes = 48;
 [[nodiscard]] std::string encode(const PeerHello& hello);
-// Of exactly kPeerHelloBytes. kMalformed; kVersion if it is a hello of a version not known here.
+// `bytes` must be kPeerHelloBytes long. Fails with kMalformed, or with kVersion for an unknown version.
 [[nodiscard]] Result<PeerHello> decode_peer_hello(ByteView bytes);
 
 inline constexpr size_t kPeerFrameHeadBytes = 9;
-// No sender has a larger one; a length above it is damage.
+// No sender produces a larger frame, so a greater length indicates corruption.
 inline constexpr size_t kPeerFrameBytesMax = size_t{64} << 20;
 [[nodiscard]] std::array<char, kPeerFrameHeadBytes> encode_peer_frame_head(env::Lane lane, ByteView payload);
 
@@ -64,13 +64,13 @@ struct PeerFrame {
   ByteView payload;
 };
 
-// Cuts frames out of a link's bytes, as MessageReader does with messages.
+// Splits the bytes of a link into frames. It is used like MessageReader.
 class PeerFrameReader {
  public:
-  enum class Next : uint8_t { kFrame, kMore, kBad };  // after kBad the link is of no use
+  enum class Next : uint8_t { kFrame, kMore, kBad };  // After kBad the link must be closed.
 
   void feed(ByteView piece) { piece_ = piece; }
-  // The payload is good until the next call.
+  // The payload is valid until the next call.
   [[nodiscard]] Next next(PeerFrame& frame);
   [[nodiscard]] bool in_frame() const { return !partial_.empty(); }
 
@@ -80,7 +80,7 @@ class PeerFrameReader {
 
   ByteView piece_;
   std::string partial_;
-  bool delivered_ = false;  // partial_ was given out
+  bool delivered_ = false;  // next() has returned the contents of partial_.
 };
 
 }  // namespace conclave::net

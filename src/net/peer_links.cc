@@ -1,4 +1,4 @@
-// Links accepted from peers, and the table of those made to them (peer_sender.cc).
+// Implements the incoming peer links, and manages the outgoing ones (peer_sender.cc).
 #include "net/peer_links.h"
 
 #include <algorithm>
@@ -15,15 +15,15 @@
 namespace conclave::net {
 namespace {
 
-// Members are at most 16; the rest is room for connections that were not yet noticed to be dead, and for strangers.
-// Beyond it the oldest that has not said hello makes room: who connects and says nothing keeps no member out.
+// A cluster has at most 16 members; the rest is room for dead connections and unknown clients. At the limit, the oldest
+// link without a hello is evicted, so silent connections cannot lock members out.
 constexpr size_t kAcceptedMax = 64;
 constexpr Duration kHelloPatience = std::chrono::seconds(2);
 constexpr Duration kSilencePatience = std::chrono::seconds(3);
 
 class TcpPeerLinks;
 
-// A link accepted from a peer: its hello, then its frames.
+// An incoming link. It reads the peer's hello and then its frames.
 class PeerReader final : public TcpEvents {
  public:
   PeerReader(TcpPeerLinks& links, std::unique_ptr<TcpSocket> socket);
@@ -37,17 +37,17 @@ class PeerReader final : public TcpEvents {
   void on_closed(TcpEnd end) override;
 
   void read_next() { socket_->read_next(); }
-  // Nobody is told.
+  // Closes the link without notifying the receiver.
   void close();
-  [[nodiscard]] NodeId from() const { return from_; }  // not set before its hello
+  [[nodiscard]] NodeId from() const { return from_; }  // unset until the hello has arrived
   [[nodiscard]] Boot boot() const { return boot_; }
   [[nodiscard]] bool is_closed() const { return closed_; }
-  // Null: plain.
+  // Returns null for a plaintext link.
   [[nodiscard]] const TlsSession* tls() const { return socket_->tls(); }
   [[nodiscard]] std::string remote() const { return socket_->remote(); }
 
  private:
-  // How many of the bytes were the hello's; the rest are frames.
+  // Returns how many of the bytes belonged to the hello.
   [[nodiscard]] size_t take_hello(ByteView bytes);
   void greet(const PeerHello& hello);
   [[nodiscard]] bool answer(PeerVerdict verdict, NodeId to);
@@ -109,7 +109,7 @@ class TcpPeerLinks final : public PeerLinks {
   Loop& loop() { return loop_; }
   env::NetworkReceiver& receiver() { return receiver_; }
   const PeerLinksOptions& options() { return options_; }
-  // What to answer to this hello; replaces an earlier link of the same peer.
+  // Decides whether to accept the hello. An accepted link replaces an earlier link from the same peer.
   [[nodiscard]] PeerVerdict judge(const PeerHello& hello, PeerReader& reader);
   void on_heard(NodeId from, Boot boot) {
     if (PeerSender* sender = find(from)) sender->on_heard(boot);
@@ -151,14 +151,14 @@ class TcpPeerLinks final : public PeerLinks {
   PeerLinksOptions options_;
   std::unique_ptr<TcpListener> listener_;
   uint16_t port_ = 0;
-  std::vector<std::unique_ptr<PeerSender>> senders_;  // few: searched in order
-  std::vector<Leaving> leaving_;                      // named no more, until their time is over
+  std::vector<std::unique_ptr<PeerSender>> senders_;  // small enough for a linear search
+  std::vector<Leaving> leaving_;                      // removed peers whose grace period is still running
   TimerId farewell_ = 0;
-  std::vector<std::unique_ptr<PeerSender>> stopped_;  // until the next flush(): its functions may be running
+  std::vector<std::unique_ptr<PeerSender>> stopped_;  // destroyed in the next flush(), because they may be on the stack
   std::vector<std::unique_ptr<PeerReader>> readers_;
   Counts corruptions_;
   Counts impostors_;
-  Counts received_;  // bytes
+  Counts received_;  // bytes received from each peer
   uint64_t tls_failures_ = 0;
   PortCounts port_counts_;
 };
@@ -240,7 +240,7 @@ size_t PeerReader::take_hello(ByteView bytes) {
 void PeerReader::greet(const PeerHello& hello) {
   const PeerVerdict verdict = links_.judge(hello, *this);
   if (!answer(verdict, hello.member) || verdict != PeerVerdict::kWelcome) {
-    // Ended in order, so that the answer arrives.
+    // Shut down cleanly, so that the peer receives the refusal.
     socket_->end_writing();
     closed_ = true;
     return;
@@ -293,8 +293,8 @@ PeerVerdict TcpPeerLinks::judge(const PeerHello& hello, PeerReader& reader) {
   for (const auto& other : readers_) {
     if (other.get() == &reader || other->is_closed() || other->from() != hello.member) continue;
     if (other->boot() > hello.boot) return PeerVerdict::kOldBoot;
-    // The same life connects again before we noticed that its last link broke: nothing to tell. A newer one: the old
-    // process is gone.
+    // If the same process has reconnected, there is nothing to report. A higher boot number means that the old process
+    // has died.
     const bool is_newer = other->boot() < hello.boot;
     other->close();
     if (is_newer) receiver_.on_link_broken(hello.member);
@@ -302,7 +302,7 @@ PeerVerdict TcpPeerLinks::judge(const PeerHello& hello, PeerReader& reader) {
   return PeerVerdict::kWelcome;
 }
 
-// Those closed stay in the list until the next flush(): as many come in one turn as the listener takes.
+// Only open links are counted, because closed ones stay in the list until the next flush().
 bool TcpPeerLinks::make_room() {
   const auto is_open = [](const auto& reader) { return !reader->is_closed(); };
   if (std::ranges::count_if(readers_, is_open) < static_cast<std::ptrdiff_t>(kAcceptedMax)) return true;
@@ -319,7 +319,7 @@ void TcpPeerLinks::accept(std::unique_ptr<TcpSocket> socket) {
   if (!make_room()) {
     REACHED(net_peer_links_full);
     ++port_counts_.refused;
-    return;  // destroys, and so closes it
+    return;  // Dropping the socket closes it.
   }
   ++port_counts_.accepted;
   if (options_.tls) socket = accept_tls(std::move(socket), options_.tls);
@@ -328,7 +328,7 @@ void TcpPeerLinks::accept(std::unique_ptr<TcpSocket> socket) {
 
 void TcpPeerLinks::set_peers(std::vector<PeerAddress> peers) {
   std::vector<std::unique_ptr<PeerSender>> before = std::exchange(senders_, {});
-  // Who comes back in its time finds its link.
+  // A peer that is added back during its grace period keeps its link.
   for (Leaving& leaving : leaving_) before.push_back(std::move(leaving.sender));
   leaving_.clear();
   for (PeerAddress& peer : peers) {
@@ -354,7 +354,7 @@ void TcpPeerLinks::set_peers(std::vector<PeerAddress> peers) {
 
 void TcpPeerLinks::retire(std::unique_ptr<PeerSender> sender) {
   if (find(sender->address().id) != nullptr) {
-    // Its address is another one now: nothing is lost that would not be said again.
+    // The peer only changed its address. Its queued frames can be dropped, because they are retransmitted.
     sender->stop();
     stopped_.push_back(std::move(sender));
     return;

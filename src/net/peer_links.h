@@ -1,10 +1,12 @@
-// PeerLinks: the real env::Network: TCP links between the servers of one cluster. Each server connects to each other
-// and sends on the connection it made; what it accepts it only reads. A link begins with a hello {cluster, member,
-// boot} that both sides check; then frames, each with its length and CRC32C (docs/internals/formats/peer.md). A broken
-// link (reset, end of stream, refused connection after it stood) is told at once. All on the loop's thread; what is
-// sent in a turn leaves at its end. With TLS each end shows a certificate of the peers' CA that names the member it
-// claims to be (TlsSession::names_member()); by what name or address it was reached does not matter. Bounded: 64 MiB a
-// peer of kBulk, 64 MiB of the rest; beyond it frames are dropped and counted.
+// PeerLinks implements env::Network with TCP links between the servers of a cluster. Each server dials every peer and
+// sends on that connection; it only reads from the connections it accepts. A link starts with a hello that both sides
+// check, followed by frames with a length and a CRC32C (docs/internals/formats/peer.md). A broken link is reported
+// immediately.
+//
+// With TLS, each side presents a certificate from the peer CA that names its member (TlsSession::names_member()); the
+// dialled address is not checked. Each peer has a queue of 64 MiB for kBulk and 64 MiB for the other lanes. Frames
+// beyond that are dropped and counted. The class runs on the loop's thread, and sends each turn's frames at the end of
+// that turn.
 #pragma once
 
 #include <cstdint>
@@ -30,8 +32,8 @@ struct PeerAddress {
   NodeId id;
   std::string host;
   uint16_t port = 0;
-  std::string name;  // the member's, for its certificate; only with TLS
-  // Where it may be as well: attempts go there and to the address above in turn, until one of them is answered by it.
+  std::string name;  // the name that the peer's certificate must have; used only with TLS
+  // A second possible address. Connection attempts alternate between the two until the peer responds.
   std::optional<Address> elsewhere;
 };
 
@@ -40,61 +42,60 @@ struct PeerLinksOptions {
   NodeId self;
   Boot boot;
   FeatureRange features;
-  std::string address = "127.0.0.1";      // to listen on
-  uint16_t port = 0;                      // 0: a free one
+  std::string address = "127.0.0.1";      // the listen address
+  uint16_t port = 0;                      // 0 selects a free port
   std::vector<PeerAddress> peers;         // without this server
-  std::shared_ptr<const TlsContext> tls;  // of TlsRole::kPeer; null: plain
-  // Without TLS: whether to take a link of this server. Null: of any server of the cluster. With TLS only whom
-  // set_peers() names can show who it is.
+  std::shared_ptr<const TlsContext> tls;  // must have TlsRole::kPeer; null for plaintext
+  // Decides whether to accept a plaintext link from a server. If null, every server of the cluster is accepted. With
+  // TLS, only the peers given to set_peers() are accepted.
   std::function<bool(NodeId)> is_known;
-  // Told of each link to this server that could not agree on TLS, or on having none. May be null.
+  // Called when an incoming link fails its TLS handshake, or only one side uses TLS. May be null.
   OnTlsRefused on_tls_refused;
 };
 
-// The last words take a round trip or two; a peer that cannot be reached costs no more than its link for so long.
+// A removed peer keeps its link for this long, which allows a round trip or two for the last messages.
 inline constexpr Duration kPeerFarewell = std::chrono::seconds(1);
 
 struct PeerLinkState {
   NodeId id;
-  bool connected = false;  // the link this server sends on stands
-  uint64_t breaks = 0;     // times that it stood and ended, whoever ended it
+  bool connected = false;  // The outgoing link is established.
+  uint64_t breaks = 0;     // how often an established link has closed
   uint64_t frames_sent = 0;
   uint64_t frames_dropped = 0;
   uint64_t bytes_sent = 0;
   uint64_t bytes_received = 0;
-  // Attempts that the peer answered, but not with a welcome (or that another server answered); and why the last one, if
-  // none was welcome since.
+  // The number of refused connection attempts, and the reason for the last one. A successful attempt resets the reason.
   uint64_t refusals = 0;
   PeerVerdict refusal = PeerVerdict::kWelcome;
-  std::string untrusted_why;  // where that is kUntrusted and this side saw it
-  // Why the newest attempt met nobody. Nothing: somebody answered it, or none has ended yet.
+  std::string untrusted_why;  // details of kUntrusted, if this side detected the problem
+  // Why the last attempt failed to connect. It is unset if a server responded or no attempt has finished.
   std::optional<TcpEnd> unmet;
-  bool is_heard = false;  // the link that the peer made stands
-  // Links accepted from the peer that ended for a frame with a wrong checksum, length or lane.
+  bool is_heard = false;  // The incoming link from the peer is established.
+  // The number of incoming links that were closed because a frame had a bad checksum, length or lane.
   uint64_t corruptions = 0;
-  // Links accepted from who claimed to be the peer, with a certificate of another.
+  // The number of incoming links that claimed to be this peer but presented another member's certificate.
   uint64_t impostors = 0;
 };
 
 class PeerLinks : public env::Network {
  public:
-  // The receiver must outlive this; it is called while the loop runs. on_link_up when the connection to the peer was
-  // made and its hello was good; on_link_broken when that connection, or the one accepted from it, broke.
+  // `receiver` must outlive the result. It gets on_link_up() when an outgoing link completes its hello, and
+  // on_link_broken() when either link to a peer breaks.
   [[nodiscard]] static Result<std::unique_ptr<PeerLinks>> listen(Loop& loop, env::NetworkReceiver& receiver,
                                                                  const PeerLinksOptions& options);
   [[nodiscard]] virtual uint16_t port() const = 0;
-  // Whom to link to from now on. Links whose address stays are not touched. One that is named no more is kept for
-  // kPeerFarewell, for what was or is yet to be sent to it: its removal, and answers.
+  // Replaces the set of peers. Links whose address is unchanged stay open. A removed peer still receives messages for
+  // kPeerFarewell, so that it learns of its removal.
   virtual void set_peers(std::vector<PeerAddress> peers) = 0;
-  // Those who are waited for before another attempt: at once.
+  // Reconnects immediately to all peers that are in backoff.
   virtual void try_now() = 0;
-  // For links to come; those that stand are not touched. Only where there was one.
+  // Replaces the TLS context for new links. The links must have been started with TLS.
   virtual void set_tls(std::shared_ptr<const TlsContext> tls) = 0;
-  // Links accepted that ended before TLS was agreed on: strangers, and peers with certificates of another CA.
+  // Returns the number of incoming links that closed before their TLS handshake completed.
   [[nodiscard]] virtual uint64_t tls_failures() const = 0;
-  // Of the links accepted: silent is who has not said hello.
+  // Returns the counts for incoming links. A link counts as silent until it has sent its hello.
   [[nodiscard]] virtual PortCounts port_counts() const = 0;
-  // Sends what the turn queued. The wiring calls it at the end of each turn.
+  // Sends the queued frames. The owner calls this at the end of each turn.
   virtual void flush() = 0;
   [[nodiscard]] virtual std::vector<PeerLinkState> states() const = 0;
 };

@@ -1,4 +1,4 @@
-// Links between servers over loopback; and a bare socket that plays a peer that breaks, lies or damages.
+// Tests peer links over loopback, including against a raw socket that misbehaves.
 #include "net/peer_links.h"
 
 #include <gtest/gtest.h>
@@ -146,7 +146,7 @@ TEST_F(PeerLinksTest, AHeartbeatWaitsForLittleOfABulkTransfer) {
     }
     return machines[2].heard.frames.size() == 61;
   }));
-  // What the kernels of both sides hold, some frames; by no means all.
+  // The urgent frame waits only for the data in the kernel buffers, not for the whole bulk queue.
   EXPECT_LT(waited_for, size_t{16} << 20);
   EXPECT_EQ(state(1, 2).frames_dropped, 0U);
 }
@@ -159,8 +159,8 @@ TEST_F(PeerLinksTest, AFrameLargerThanAnyBufferArrivesWhole) {
   for (size_t i = 0; i < large.size(); i += 1000) large[i] = static_cast<char>(i / 1000);
   machines[1].links->send(NodeId(2), Lane::kBulk, large);
   machines[1].links->send(NodeId(2), Lane::kBulk, large + "x");
-  // Both ends are one thread here. Under a sanitizer the checksums of so much take about as long as a silent link is
-  // given; what was under way is lost with it, and its sender sends it again.
+  // Both ends share one thread. Under a sanitizer, checksumming this much data can time the link out, so the test
+  // resends after a break.
   int breaks = 0;
   EXPECT_TRUE(run_until([&] {
     if (machines[1].heard.breaks[NodeId(2)] > breaks) {
@@ -195,7 +195,7 @@ TEST_F(PeerLinksTest, ALinkThatBreaksIsToldAtOnceAndMadeAgain) {
   const uint16_t port = machines[2].links->port();
   machines[2].links.reset();
   const Instant before = clock.now();
-  // Both links end, and then nobody listens there.
+  // Expect three breaks: one for each direction, and one for the refused reconnect.
   EXPECT_TRUE(run_until([&] { return machines[1].heard.breaks[NodeId(2)] >= 3; }));
   EXPECT_LT(clock.now() - before, seconds(1));
   run_for(milliseconds(300));
@@ -218,7 +218,7 @@ TEST_F(PeerLinksTest, APeerThatIsHeardIsConnectedToAtOnce) {
   const uint16_t port = machines[2].links->port();
   machines[2].links.reset();
   machines[1].links->set_peers({{.id = NodeId(2), .host = "127.0.0.1", .port = port}});
-  // Until the wait between attempts is long.
+  // Let the backoff grow.
   run_for(milliseconds(1500));
   start(2, 2, port);
   introduce(2, {1});
@@ -274,13 +274,13 @@ TEST_F(PeerLinksTest, AMiswiredAddressIsRefused) {
   EXPECT_FALSE(stands(1, 2));
 }
 
-// It is looked for in both places; when it publishes the one where it is, its link stays.
+// A peer is dialled at both of its addresses, and keeps its link when it publishes the working one.
 TEST_F(PeerLinksTest, APeerIsFoundElsewhere) {
   start(1);
   start(2);
   start(3);
   const Address there{.host = "127.0.0.1", .port = machines[2].links->port()};
-  // Where it was, somebody else is by now.
+  // Another server now listens at the peer's old address.
   const uint16_t before = machines[3].links->port();
   machines[1].links->set_peers({{.id = NodeId(2), .host = "127.0.0.1", .port = before}});
   EXPECT_TRUE(run_until([&] { return state(1, 2).refusals > 0; }));
@@ -333,7 +333,7 @@ TEST_F(PeerLinksTest, ADamagedFrameEndsTheLink) {
   Machine& one = start(1);
   one.links->set_peers({{.id = NodeId(2), .host = "127.0.0.1", .port = 1}});
   const std::string good = frame(Lane::kConsensus, "payload");
-  // Checksum, lane and payload; the length is next.
+  // Corrupt each byte of the checksum, the lane and the payload. The length is tested separately.
   int broken = 0;
   for (size_t at = 4; at < good.size(); ++at) {
     RawPeer peer(loop, one.links->port());

@@ -13,17 +13,17 @@ namespace {
 
 constexpr size_t kUrgentBytesMax = size_t{64} << 20;
 constexpr size_t kBulkBytesMax = size_t{64} << 20;
-// Frames chosen, and bytes in the kernel that have not left: what a heartbeat waits behind.
+// Limits both the write batch and the kernel's unsent bytes, since a heartbeat has to wait behind them.
 constexpr size_t kChosenBytes = size_t{256} << 10;
 constexpr size_t kFlushBytesMax = size_t{4} << 20;
 constexpr Duration kWaitMin = std::chrono::milliseconds(10);
 constexpr Duration kWaitMax = std::chrono::seconds(1);
-// Where waiting changes nothing: the address or the cluster is wrong.
+// The backoff after a permanent refusal, such as a wrong address or cluster.
 constexpr Duration kRefusedWait = std::chrono::seconds(5);
 constexpr Duration kConnectPatience = std::chrono::seconds(2);
-// A name is waited for longer: a DNS server that is asked after a dead one answers late, and each time as late.
+// The connect timeout is extended this often during a DNS lookup, because a dead first name server delays every lookup.
 constexpr int kLooksMax = 15;
-// A partition that heals is noticed by the next attempt, not by TCP's next retransmission, which may be minutes away.
+// Drop a silent link early. After a partition heals, reconnecting is much faster than TCP's retransmission backoff.
 constexpr Duration kSilencePatience = std::chrono::seconds(3);
 
 bool is_bulk(env::Lane lane) {
@@ -89,7 +89,7 @@ void PeerSender::set_address(PeerAddress address) {
   address_ = std::move(address);
   is_elsewhere_ = address_.elsewhere == before;
   if (!is_news || phase_ == Phase::kStanding) return;
-  // Whoever has just said where it is waits to be reached.
+  // The peer has just announced a new address, so try it immediately.
   if (phase_ != Phase::kWaiting) give_up(Duration::zero());
   is_elsewhere_ = true;
   try_now();
@@ -137,7 +137,7 @@ void PeerSender::on_connected() {
 }
 
 void PeerSender::on_bytes(ByteView bytes) {
-  // Nothing follows the answer on this link.
+  // A peer sends nothing on this link except its hello.
   if (phase_ != Phase::kGreeting || answer_.size() + bytes.size() > kPeerHelloBytes) {
     const bool stood = phase_ == Phase::kStanding;
     give_up(next_wait());
@@ -167,7 +167,7 @@ void PeerSender::on_answer(const PeerHello& hello) {
   writable_ = true;
   counts_.unmet = std::nullopt;
   counts_.refusal = PeerVerdict::kWelcome;
-  socket_->read_next();  // only its end can come
+  socket_->read_next();  // Keep reading, to detect when the link closes.
   receiver_.on_link_up(address_.id);
 }
 
@@ -176,7 +176,7 @@ void PeerSender::refuse(PeerVerdict verdict) {
   ++counts_.refusals;
   counts_.refusal = verdict;
   counts_.unmet = std::nullopt;
-  // Who is not known yet may be in a moment: a peer that is behind learns of a new member late.
+  // These three refusals are temporary. For example, a lagging peer learns of a new member late.
   const bool for_long =
       verdict != PeerVerdict::kFull && verdict != PeerVerdict::kOldBoot && verdict != PeerVerdict::kStranger;
   give_up(for_long && !address_.elsewhere ? kRefusedWait : next_wait());
@@ -189,7 +189,7 @@ void PeerSender::on_closed(TcpEnd end) {
     return refuse(PeerVerdict::kUntrusted);
   }
   if (!stood) counts_.unmet = end;
-  // Nobody listens there any more: now it is sure that the process ended.
+  // A refused reconnect right after a break proves that the peer's process has exited.
   const bool gone = just_broke_ && end == TcpEnd::kRefused;
   give_up(next_wait());
   just_broke_ = stood;
@@ -211,7 +211,7 @@ void PeerSender::give_up(Duration wait) {
 
 void PeerSender::on_heard(Boot boot) {
   if (phase_ == Phase::kStanding && peer_boot_ < boot) {
-    // The process this link went to is gone; TCP does not know yet.
+    // The peer has restarted, so this link leads to a dead process.
     REACHED(net_peer_heard_in_new_boot);
     give_up(Duration::zero());
     receiver_.on_link_broken(address_.id);
@@ -222,7 +222,7 @@ void PeerSender::on_heard(Boot boot) {
 void PeerSender::send(env::Lane lane, std::string frame) {
   size_t& queued = is_bulk(lane) ? bulk_bytes_ : urgent_bytes_;
   const size_t queued_max = is_bulk(lane) ? kBulkBytesMax : kUrgentBytesMax;
-  // While an attempt is under way frames wait for it: the first messages of a starting cluster are not lost.
+  // Frames are queued during a connection attempt, so that the first messages of a starting cluster are not lost.
   if (phase_ == Phase::kWaiting || phase_ == Phase::kStopped || frame.size() > kPeerFrameBytesMax ||
       queued + frame.size() > queued_max) {
     ++counts_.frames_dropped;
@@ -242,7 +242,7 @@ void PeerSender::drop_queued() {
   urgent_bytes_ = bulk_bytes_ = chosen_bytes_ = written_ = 0;
 }
 
-// The next frames to go, in the order of lanes. Only when all chosen before are with the kernel.
+// Fills the next write batch in lane order. The previous batch must be fully written.
 void PeerSender::choose() {
   for (size_t i = 0; i < kLanes; ++i) {
     Ring<std::string>& lane = lanes_[i];
@@ -258,7 +258,7 @@ void PeerSender::choose() {
   }
 }
 
-// False: the socket takes no more for now.
+// Returns false if the socket is full.
 bool PeerSender::write_chosen() {
   while (!chosen_.empty()) {
     std::array<ByteView, 64> pieces;

@@ -1,5 +1,5 @@
-// PeerSender: the link this server makes to one peer: connecting, hello, lanes, trying again. Owns what waits to be
-// sent. On the loop's thread.
+// PeerSender is the outgoing link to one peer. It connects, exchanges hellos, queues frames by lane and reconnects with
+// backoff. It is used on the loop's thread.
 #pragma once
 
 #include <array>
@@ -16,7 +16,7 @@ namespace conclave::net {
 
 class PeerSender final : public TcpEvents {
  public:
-  // Who greets.
+  // This server's identity, as sent in the hello.
   struct Self {
     ClusterId cluster;
     NodeId id;
@@ -31,19 +31,19 @@ class PeerSender final : public TcpEvents {
   ~PeerSender() override;
 
   void start() { connect(); }
-  // For good; nobody is told.
+  // Closes the link permanently, without notifying the receiver.
   void stop();
-  // If it waits before another attempt: at once.
+  // Skips the current backoff, if there is one.
   void try_now();
-  // The same member where it was, or where the link leads already: set_address() is all there is to do.
+  // Returns whether this sender already targets that member and address, so set_address() suffices.
   [[nodiscard]] bool leads_to(const PeerAddress& address) const;
   void set_address(PeerAddress address);
-  // For the next attempt.
+  // Takes effect at the next connection attempt.
   void set_tls(std::shared_ptr<const TlsContext> tls) { tls_ = std::move(tls); }
   void send(env::Lane lane, std::string frame);
-  // True if there is more than one turn's share.
+  // Returns true if frames remain after this turn's byte limit.
   bool flush();
-  // The peer was heard: it is there, in this boot.
+  // Called when the peer has connected to this server, which shows that it is up with this boot number.
   void on_heard(Boot boot);
 
   [[nodiscard]] const PeerAddress& address() const { return address_; }
@@ -64,14 +64,14 @@ class PeerSender final : public TcpEvents {
   void connect();
   void on_answer(const PeerHello& hello);
   void refuse(PeerVerdict verdict);
-  // Back to waiting, then connect again.
+  // Closes the socket and reconnects after `wait`.
   void give_up(Duration wait);
   void drop_queued();
   void choose();
   [[nodiscard]] bool write_chosen();
   void set_timer(Duration in, void (PeerSender::*call)());
   void on_patience_ended();
-  // The attempt under way, or the link that stands, goes there.
+  // Returns the address of the current attempt or link.
   [[nodiscard]] Address place() const;
   [[nodiscard]] Duration next_wait();
 
@@ -79,24 +79,24 @@ class PeerSender final : public TcpEvents {
   env::NetworkReceiver& receiver_;
   const Self self_;
   PeerAddress address_;
-  bool is_elsewhere_ = false;              // this attempt, or the link that stands, goes to address_.elsewhere
-  std::shared_ptr<const TlsContext> tls_;  // null: plain
-  Random random_;                          // for the waits
+  bool is_elsewhere_ = false;              // The current attempt or link uses the alternate address.
+  std::shared_ptr<const TlsContext> tls_;  // null for plaintext
+  Random random_;                          // for backoff jitter
 
   Phase phase_ = Phase::kWaiting;
   std::unique_ptr<TcpSocket> socket_;
-  std::string answer_;  // what there is of the peer's hello
-  Boot peer_boot_;      // while it stands
-  TimerId timer_ = 0;   // one thing at a time: the end of a wait, or of patience
-  int looks_ = 0;       // times that patience was renewed since the name was still being looked up
+  std::string answer_;  // the part of the peer's hello received so far
+  Boot peer_boot_;      // valid while the link is established
+  TimerId timer_ = 0;   // either the backoff or the connect timeout
+  int looks_ = 0;       // how often the connect timeout was extended for a slow DNS lookup
   Duration wait_{};
-  bool just_broke_ = false;  // it stood, and no attempt ended since
+  bool just_broke_ = false;  // An established link broke, and no attempt has finished since.
 
   static constexpr size_t kLanes = 3;
   std::array<Ring<std::string>, kLanes> lanes_;
-  size_t urgent_bytes_ = 0;  // of the first two lanes
+  size_t urgent_bytes_ = 0;  // the bytes queued in the first two lanes
   size_t bulk_bytes_ = 0;
-  Ring<Chosen> chosen_;  // on their way: the first `written_` bytes of the front one are gone
+  Ring<Chosen> chosen_;  // the frames being written; `written_` bytes of the first are already sent
   size_t chosen_bytes_ = 0;
   size_t written_ = 0;
   bool writable_ = false;

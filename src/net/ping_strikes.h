@@ -1,6 +1,6 @@
-// PingStrikes: how often a client may ask whether this server is there, as servers of gRPC judge it: a ping sooner than
-// min_time after the last one is a strike, one without a stream open is due every two hours only, and the third strike
-// ends the connection. What the server sends wipes them out: clients measure their bandwidth by a ping for each answer.
+// PingStrikes enforces gRPC's policy on client pings. A ping is a strike if it comes sooner than min_time after the
+// previous one, or sooner than two hours when no stream is open. The third strike closes the connection. Sending a
+// response clears the strikes, because clients ping after each response to estimate bandwidth.
 #pragma once
 
 #include <algorithm>
@@ -16,7 +16,7 @@ class PingStrikes {
 
   explicit PingStrikes(Duration min_time) : min_time_(min_time) {}
 
-  // False: one too many.
+  // Records a ping. Returns false if the client has too many strikes.
   [[nodiscard]] bool allows(Instant now, bool has_streams) {
     const Duration apart = has_streams ? min_time_ : std::max(min_time_, kWithoutStreams);
     if (is_known_ && now - last_ < apart) ++strikes_;
@@ -24,7 +24,7 @@ class PingStrikes {
     last_ = now;
     return strikes_ <= kMax;
   }
-  // Headers or data were sent: the next ping is free.
+  // Called when headers or data are sent. The next ping is never a strike.
   void wipe() {
     strikes_ = 0;
     is_known_ = false;
@@ -33,7 +33,7 @@ class PingStrikes {
  private:
   Duration min_time_;
   Instant last_{};
-  bool is_known_ = false;  // `last_`
+  bool is_known_ = false;
   int strikes_ = 0;
 };
 

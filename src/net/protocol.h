@@ -1,5 +1,5 @@
-// What a server's connection speaks once its first bytes have told: HTTP/2 or HTTP/1.1. Bytes in, bytes out; owns no
-// socket.
+// The interface between a server connection and its protocol, HTTP/2 or HTTP/1.1. A protocol only consumes and produces
+// bytes; the connection owns the socket.
 #pragma once
 
 #include <cstdint>
@@ -17,15 +17,15 @@ namespace conclave::net {
 class ProtocolHost {
  public:
   virtual ~ProtocolHost() = default;
-  // There is something to send: pump() is called at the end of this turn.
+  // Requests a call of pump() at the end of this turn.
   virtual void touch() = 0;
-  // As TcpSocket::remote().
+  // Returns the client's address; see TcpSocket::remote().
   [[nodiscard]] virtual std::string client() const { return {}; }
   [[nodiscard]] virtual ClientIdentity identity() const { return {}; }
 };
 
-// What all connections of a server hold together, of messages not yet whole and of answers not yet sent. Each
-// connection has its own limit; many together have these.
+// The bytes of incomplete requests and unsent responses, summed over all connections of a server. The limits below
+// apply to these totals.
 struct HeldBytes {
   size_t requests = 0;
   size_t responses = 0;
@@ -33,37 +33,37 @@ struct HeldBytes {
 inline constexpr size_t kRequestBytesHeldMax = size_t{512} << 20;
 inline constexpr size_t kResponseBytesHeldMax = size_t{1} << 30;
 
-// What a connection is doing, in the order in which those are closed that have to make room.
+// A connection's activity. When the port is full, connections are evicted in this order.
 enum class Presence : uint8_t {
-  kGreeting,  // has not asked for anything whole yet, or is being ended
-  kIdle,      // did, and does not now
-  kBusy,      // has a call under way
+  kGreeting,  // has not sent a complete request yet, or is closing
+  kIdle,      // has sent requests, but none is in flight
+  kBusy,      // has a request in flight
 };
 inline constexpr size_t kPresences = 3;
 
 class Protocol {
  public:
-  virtual ~Protocol() = default;  // after end()
+  virtual ~Protocol() = default;  // end() must have been called.
   virtual void on_bytes(ByteView bytes) = 0;
-  // Appends what is to be sent to `out` until that holds bytes_max or a little more, or nothing is left.
+  // Appends pending output to `out`, stopping once it holds at least `bytes_max` bytes.
   virtual void pump(std::string& out, size_t bytes_max) = 0;
-  // Nothing more will be read; to be closed once what pump() gave is sent.
+  // Returns whether the connection should close once the output of pump() is sent.
   [[nodiscard]] virtual bool is_over() const = 0;
-  // Kept for the peer and not yet given out by pump().
+  // Returns the size of the output that pump() has not produced yet.
   [[nodiscard]] virtual size_t queued_bytes() const = 0;
-  // The connection is closed if it is still in this state at that time; kNever: it may take its time.
+  // Returns when the connection times out unless it makes progress, or kNever.
   [[nodiscard]] virtual Instant patience() const = 0;
-  // A stream counts from its first whole message, or its end: opening one costs a client nothing.
+  // A stream counts as busy only from its first complete message, because merely opening one costs a client nothing.
   [[nodiscard]] virtual Presence presence() const = 0;
-  // Finish what is under way, take nothing new.
+  // Finishes the requests in flight and refuses new ones.
   virtual void drain() = 0;
-  // Take nothing new, and be over once pump() has given what is left: with a last word, if the protocol knows one.
+  // Refuses new requests and ends after the pending output. HTTP/2 also sends a GOAWAY frame.
   virtual void take_leave() = 0;
-  // The connection is gone: calls are cancelled. Nothing is called afterwards.
+  // Cancels all calls because the connection has closed. No other function may be called afterwards.
   virtual void end() = 0;
 };
 
-// What a server's connections share.
+// The objects that all connections of a server share.
 struct ProtocolWorld {
   Loop& loop;
   Service& service;

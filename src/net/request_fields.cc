@@ -8,11 +8,11 @@ namespace {
 
 constexpr std::array<std::string_view, 4> kPseudo = {":method", ":scheme", ":path", ":authority"};
 constexpr uint8_t kRequired = 0b0111;
-// They speak of a connection of HTTP/1.1.
+// HTTP/2 forbids these connection-specific headers.
 constexpr std::array<std::string_view, 5> kForbidden = {"connection", "keep-alive", "proxy-connection",
                                                         "transfer-encoding", "upgrade"};
 
-// A token without capitals.
+// Returns whether `name` is an HTTP token in lower case.
 bool is_name(std::string_view name) {
   constexpr std::string_view kMarks = "!#$%&'*+-.^_`|~";
   return !name.empty() && std::all_of(name.begin(), name.end(), [&](char c) {
@@ -22,7 +22,7 @@ bool is_name(std::string_view name) {
 
 constexpr size_t kBlockBytes = 16;
 
-// 0 or 1, without a branch.
+// Returns 0 or 1 without branching.
 uint8_t is_control(char c) {
   const auto byte = static_cast<uint8_t>(c);
   return static_cast<uint8_t>((static_cast<uint8_t>(byte < 0x20) & static_cast<uint8_t>(byte != '\t')) |

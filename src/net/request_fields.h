@@ -1,7 +1,6 @@
-// RequestFields: HTTP/2's rules for the header fields of one request and for its trailers (RFC 9113, 8.2 and 8.3), told
-// field by field. nghttp2 knows them too, but takes an :authority for malformed that etcd's clients do send: a Go
-// client that is given a URL as its endpoint has all of "http://HOST:PORT" as its authority, and servers of gRPC look
-// at none of it. A content-length is not compared with what comes: gRPC's messages have lengths of their own.
+// RequestFields validates the headers and trailers of one HTTP/2 request (RFC 9113, 8.2 and 8.3). nghttp2's own
+// validation rejects the :authority "http://HOST:PORT", which etcd's Go client sends and gRPC servers accept.
+// content-length is not checked, because gRPC messages carry their own lengths.
 #pragma once
 
 #include <cstdint>
@@ -11,16 +10,16 @@ namespace conclave::net {
 
 class RequestFields {
  public:
-  // False: the request is malformed.
+  // Returns false if the field makes the request malformed.
   [[nodiscard]] bool take(std::string_view name, std::string_view value);
-  // At the end of the first fields: whether all came that must. What is taken from here on are trailers.
+  // Returns whether all required headers were present. Later fields are treated as trailers.
   [[nodiscard]] bool end_of_headers();
 
  private:
   [[nodiscard]] bool take_pseudo(std::string_view name, std::string_view value);
 
-  uint8_t pseudo_ = 0;    // a bit for each that came
-  bool regular_ = false;  // no pseudo-header may follow
+  uint8_t pseudo_ = 0;    // one bit for each pseudo-header seen
+  bool regular_ = false;  // A regular header was seen, so no pseudo-header may follow.
 };
 
 }  // namespace conclave::net

@@ -18,7 +18,7 @@ bool are_good(Fields fields) {
   return rules.end_of_headers();
 }
 
-// With all that must be there before it.
+// Validates one header that follows the required pseudo-headers.
 bool is_good(std::string_view name, std::string_view value) {
   return are_good({{":method", "POST"}, {":scheme", "http"}, {":path", "/a"}, {name, value}});
 }

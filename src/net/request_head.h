@@ -1,4 +1,4 @@
-// RequestHead: the header fields of one request over HTTP/2, in one piece of memory, and what they make of it.
+// RequestHead stores the headers of one HTTP/2 request in a single buffer, and classifies the request.
 #pragma once
 
 #include <cstdint>
@@ -14,19 +14,18 @@ inline constexpr size_t kHeaderListBytesMax = size_t{16} << 10;
 
 class RequestHead {
  public:
-  // False: the request is malformed.
+  // Returns false if the field makes the request malformed.
   [[nodiscard]] bool take(std::string_view name, std::string_view value);
   [[nodiscard]] bool end_of_headers() { return rules_.end_of_headers(); }
 
   [[nodiscard]] std::string_view path() const { return std::string_view(fields_).substr(path_at_, path_size_); }
-  // Empty if there is none.
+  // Returns an empty string if the header is missing.
   [[nodiscard]] std::string_view header(std::string_view name) const;
-  // As RFC 9113 counts them. What is above kHeaderListBytesMax is not kept.
+  // Returns the header list size as defined by RFC 9113. Headers beyond kHeaderListBytesMax are counted but not stored.
   [[nodiscard]] size_t bytes() const { return bytes_; }
   [[nodiscard]] bool is_too_large() const { return bytes_ > kHeaderListBytesMax; }
-  // A call of gRPC; all else is a plain request.
   [[nodiscard]] bool is_grpc() const { return is_grpc_ && is_post_; }
-  // Sent by a web page (page_guard.h).
+  // Returns whether a browser sent the request (page_guard.h).
   [[nodiscard]] bool is_of_page() const { return is_of_page_; }
   [[nodiscard]] HttpRequest plain() const;
 
@@ -35,7 +34,7 @@ class RequestHead {
   template <typename See>
   void each(See see) const;
 
-  std::string fields_;  // the sizes of a name and its value, then both
+  std::string fields_;  // for each header: the two sizes, the name and the value
   size_t path_at_ = 0;
   size_t path_size_ = 0;
   size_t bytes_ = 0;

@@ -19,7 +19,7 @@ void RequestQueue::schedule() {
 void RequestQueue::serve_next() {
   Http2Stream* stream = nullptr;
   while (stream == nullptr && !waiting_.empty()) {
-    stream = connection_.find(waiting_.front());  // null: its client took it back
+    stream = connection_.find(waiting_.front());  // null if the client has reset the stream
     waiting_.pop_front();
   }
   if (!waiting_.empty()) schedule();

@@ -1,5 +1,5 @@
-// Connections of the server: which protocol they speak, their output, when they are read and when they end. The
-// protocols are in http2_server.cc and http1_server.cc.
+// Manages the server's connections: protocol detection, output, backpressure and closing. The protocols are in
+// http2_server.cc and http1_server.cc.
 #include "net/server.h"
 
 #include <algorithm>
@@ -20,21 +20,21 @@ namespace conclave::net {
 namespace {
 
 constexpr std::string_view kHttp2Preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-// Given to the kernel at once, and in one turn: one fast reader does not hold up the others.
+// The limits for one write and for one turn, so that a fast reader cannot starve other connections.
 constexpr size_t kPumpBytes = size_t{256} << 10;
 constexpr size_t kFlushBytesMax = size_t{1} << 20;
-// While the socket takes no more and this much waits for it, nothing more is read from it.
+// The server stops reading from a connection whose socket is full and has this much output queued.
 constexpr size_t kUnsentBytesMax = size_t{8} << 20;
-// A connection that we end is read on this long: closing at once would reset it, and our last words would be lost.
+// A closing connection is still read for this long. Closing it at once would send a reset and lose the last response.
 constexpr Duration kLingerPatience = std::chrono::seconds(1);
 
 constexpr std::string_view kSpeakTls = "this port speaks TLS only: use https\n";
-// The server's empty SETTINGS, then GOAWAY with error 12, INADEQUATE_SECURITY; the words follow.
+// The parts of the HTTP/2 response to a plaintext client: empty SETTINGS, and GOAWAY with INADEQUATE_SECURITY (12).
 constexpr std::string_view kHttp2Settings("\0\0\0\4\0\0\0\0\0", 9);
 constexpr std::string_view kHttp2GoawayHead("\7\0\0\0\0\0", 6);  // type, flags, stream
 constexpr std::string_view kHttp2GoawayBody("\0\0\0\0\0\0\0\14", 8);
 
-// In the language in which it was asked, so that the client's own message says it.
+// Responds in the client's own protocol, so that the client can show the error text.
 std::string answer_plaintext(ByteView first_bytes) {
   std::string answer;
   if (first_bytes.starts_with(kHttp2Preface.substr(0, 4))) {
@@ -72,18 +72,18 @@ class Connection final : public TcpEvents, public ProtocolHost {
   void hang_up();
   void watch_patience();
 
-  // Makes room for another.
+  // Closes this connection to make room for a new one.
   void evict();
   [[nodiscard]] Presence presence() const {
     return protocol_ && !lingering_ ? protocol_->presence() : Presence::kGreeting;
   }
 
-  size_t place = 0;  // in the server's list
-  // In the server's lists by presence.
+  size_t place = 0;  // the position in the server's vector of connections
+  // The activity list that holds this connection, and its position there.
   Presence presence_known = Presence::kGreeting;
   std::list<Connection*>::iterator presence_place;
   bool is_touched = false;
-  // In the server's list of handshakes under way.
+  // The position in the server's list of unfinished handshakes.
   std::optional<std::list<Connection*>::iterator> handshake;
 
   void close();
@@ -96,13 +96,13 @@ class Connection final : public TcpEvents, public ProtocolHost {
   std::unique_ptr<TcpSocket> socket_;
   std::string certificate_name_;
   ClientIdentity identity_;             // refers to certificate_name_
-  std::unique_ptr<Protocol> protocol_;  // null until the first bytes told
+  std::unique_ptr<Protocol> protocol_;  // null until the protocol is detected
   std::string first_bytes_;
-  std::string unsent_;  // given by the protocol and not taken by the kernel
+  std::string unsent_;  // output that the kernel has not accepted yet
   Instant silent_until_;
   TimerId timer_ = 0;
   Instant timer_at_ = kNever;
-  bool heard_ = false;  // since the last flush()
+  bool heard_ = false;  // Bytes have arrived since the last flush().
   bool lingering_ = false;
   bool closed_ = false;
   bool draining_ = false;
@@ -158,7 +158,7 @@ class TcpServer final : public Server {
       if (connection->is_touched) std::erase(touched_, connection.get());
     }
     ended_.clear();
-    // Handlers that were told of room sent more, or there was more than one turn's share.
+    // Some connections still have output, so request another turn.
     if (!touched_.empty()) loop_.post([] {});
   }
 
@@ -188,7 +188,7 @@ class TcpServer final : public Server {
   void count_received(size_t bytes) { counts_.bytes_received += bytes; }
   void count_sent(size_t bytes) { counts_.bytes_sent += bytes; }
   std::string& scratch() { return scratch_; }
-  // It was heard, or its presence changed: the last of its list.
+  // Moves the connection to the back of the list for its activity, where it is evicted last.
   void note_presence(Connection& connection, Presence presence) {
     auto& from = present_[static_cast<size_t>(connection.presence_known)];
     auto& to = present_[static_cast<size_t>(presence)];
@@ -196,7 +196,7 @@ class TcpServer final : public Server {
     connection.presence_known = presence;
   }
   void note_touched(Connection& connection) { touched_.push_back(&connection); }
-  // Destroyed at the end of flush(): its functions may be running.
+  // The connection is destroyed at the end of flush(), because it may still be on the stack.
   void note_ended(Connection& connection) {
     present_[static_cast<size_t>(connection.presence_known)].erase(connection.presence_place);
     const size_t place = connection.place;
@@ -209,7 +209,7 @@ class TcpServer final : public Server {
   }
 
  private:
-  // False: all are busy.
+  // Evicts one connection. Returns false if all are busy.
   bool make_room() {
     for (const Presence silent : {Presence::kGreeting, Presence::kIdle}) {
       const auto& list = present_[static_cast<size_t>(silent)];
@@ -229,11 +229,11 @@ class TcpServer final : public Server {
       handshakes_.front()->close();
     }
     if (connections_.size() >= options_.connections_max && !make_room()) {
-      // Closed and not left in the backlog: there the kernel has already told its client that it is connected, and it
-      // would wait for as long as its patience lasts. This way it learns at once, and asks another server.
+      // Close the connection instead of leaving it in the backlog, where the client would wait until it times out. This
+      // way it tries another server at once.
       REACHED(net_connections_full);
       ++counts_.refused;
-      return;  // destroys, and so closes it
+      return;  // Dropping the socket closes it.
     }
     ++counts_.accepted;
     if (options_.tls) socket = accept_tls(std::move(socket), options_.tls, answer_plaintext);
@@ -249,7 +249,7 @@ class TcpServer final : public Server {
 
   Loop& loop_;
   Service& service_;
-  ServerOptions options_;  // constant but for `tls`
+  ServerOptions options_;  // Only `tls` ever changes.
   const PageGuard guard_;
   std::unique_ptr<TcpListener> listener_;
   uint16_t port_ = 0;
@@ -262,9 +262,9 @@ class TcpServer final : public Server {
   std::string scratch_;
   std::list<Connection*> handshakes_;  // the oldest first
   TlsCounts tls_counts_;
-  std::array<std::list<Connection*>, kPresences> present_;  // in each, the one silent for longest first
+  std::array<std::list<Connection*>, kPresences> present_;  // each list starts with the longest-silent connection
   PortCounts counts_;
-  uint64_t failures_before_ = 0;  // the listener's, once it is gone
+  uint64_t failures_before_ = 0;  // the listener's failure count, saved when it is closed
 };
 
 Connection::Connection(TcpServer& server, std::unique_ptr<TcpSocket> socket)
@@ -298,7 +298,7 @@ void Connection::on_connected() {
 }
 
 void Connection::on_bytes(ByteView bytes) {
-  touch();  // to be read on
+  touch();  // The flush requests the next read.
   server_.count_received(bytes.size());
   if (lingering_) return;
   heard_ = true;
@@ -366,10 +366,10 @@ void Connection::drain() {
 
 void Connection::hang_up() {
   if (protocol_) protocol_->take_leave();
-  touch();  // to say so, and to end once that is sent
+  touch();  // The flush sends the remaining output and then closes.
 }
 
-// One timer, moved only when it rings: a patience that grew while it ran costs nothing.
+// The timer is not moved when the deadline is extended. It is set again when it fires, which is cheaper.
 void Connection::watch_patience() {
   Instant until = silent_until_;
   if (protocol_ && !lingering_) until = protocol_->patience();
@@ -414,7 +414,8 @@ bool Connection::send_output() {
       unsent_.assign(piece.substr(taken));
       return false;
     }
-    if (piece.size() < kPumpBytes) return false;  // that was all, but for what on_drained() added: touched again
+    // All output is sent. If on_drained() added more, it has scheduled another flush.
+    if (piece.size() < kPumpBytes) return false;
   }
   return flushed >= kFlushBytesMax;
 }
@@ -429,11 +430,11 @@ bool Connection::flush() {
     socket_->end_writing();
   }
   watch_patience();
-  // A greeting is no younger for the bytes it comes in.
+  // Trickling in the first request does not protect a connection from eviction.
   const Presence now = presence();
   const bool is_heard = std::exchange(heard_, false) && now != Presence::kGreeting;
   if (is_heard || now != presence_known) server_.note_presence(*this, now);
-  // Reading stops while the socket is what is slow; it goes on when the socket drains (on_writable, then here).
+  // Stop reading while the socket is backed up. on_writable() leads back here once it drains.
   const bool full = !unsent_.empty() && unsent_.size() + (protocol_ ? protocol_->queued_bytes() : 0) > kUnsentBytesMax;
   if (!full) socket_->read_next();
   return more;

@@ -1,7 +1,7 @@
-// Server: one listening address that speaks HTTP/2 and HTTP/1.1, told apart by ALPN or the first bytes, with TLS or
-// without, never both. Calls of gRPC come over HTTP/2; plain requests (JSON, /health, /metrics and so on) over either,
-// and are the same to their handlers. Frames calls; knows no method. All on the loop's thread; what handlers send in a
-// turn leaves at its end.
+// Server listens on one address, either with or without TLS, and speaks HTTP/2 and HTTP/1.1. It detects the protocol by
+// ALPN or from the first bytes. gRPC calls use HTTP/2; plain requests (JSON, /health, /metrics) may use either. The
+// server handles framing only and knows no methods. It runs on the loop's thread, and sends each turn's output at the
+// end of that turn.
 #pragma once
 
 #include <cstdint>
@@ -23,183 +23,185 @@
 
 namespace conclave::net {
 
-// What a connection proves about its client. The view is good as long as the call.
+// The client's identity, as established by its connection. The string view is valid for the duration of the call.
 struct ClientIdentity {
   // The connection came through ServerOptions::socket_path, from root or from the server's own user.
   bool is_local = false;
   // The common name of the client's verified certificate; empty if it showed none.
   std::string_view certificate_name;
-  // That certificate is one by which servers prove themselves to each other.
+  // True if the certificate is a peer certificate of a cluster member.
   bool is_member = false;
 };
 
-// One call, as its handler sees it. Good until finish() was called or the handler's on_cancel() returned.
+// The handler's interface to one gRPC call. It is valid until finish() is called or on_cancel() returns.
 class ServerCall {
  public:
   virtual ~ServerCall() = default;
-  [[nodiscard]] virtual std::string_view path() const = 0;  // "/etcdserverpb.KV/Put"
-  // A request header's value, empty if there is none. Names in lower case.
+  [[nodiscard]] virtual std::string_view path() const = 0;  // for example "/etcdserverpb.KV/Put"
+  // Returns the value of a request header, or an empty string. `name` must be in lower case.
   [[nodiscard]] virtual std::string_view header(std::string_view name) const = 0;
-  // From grpc-timeout; kNever if the client gave none. The server itself cancels the call then.
+  // Returns the deadline from grpc-timeout, or kNever. The server cancels the call when it passes.
   [[nodiscard]] virtual Instant deadline() const = 0;
   // Queues one serialised message.
   virtual void send(std::string message) = 0;
-  // One serialised message in pieces, in order, which are taken: a large one is never in one piece of memory.
+  // Queues one serialised message by moving from its pieces, so that a large message never needs contiguous memory.
   virtual void send_pieces(std::span<std::string> pieces) {
     std::string message;
     for (const std::string& piece : pieces) message.append(piece);
     send(std::move(message));
   }
-  // Ends the call. Nothing after it; the handler is destroyed in a later step of the loop.
+  // Ends the call, which must not be used afterwards. The handler is destroyed later.
   virtual void finish(const GrpcStatus& status) = 0;
-  // Sent, and not yet taken by the connection: a handler that streams stops at a bound of its own and goes on in
-  // on_drained().
+  // Returns the number of bytes waiting to be sent. A streaming handler should pause at a limit of its own and resume
+  // in on_drained().
   [[nodiscard]] virtual size_t queued_bytes() const = 0;
-  // Whose connection it is, "HOST:PORT"; empty if that is not known.
+  // Returns the client's address as "HOST:PORT", or an empty string if it is unknown.
   [[nodiscard]] virtual std::string client() const { return {}; }
   [[nodiscard]] virtual ClientIdentity identity() const { return {}; }
 };
 
-// The far end of a call: made per call by Service::open, destroyed by the server after finish() or on_cancel().
+// Handles one gRPC call. Service::open() creates it, and the server destroys it after finish() or on_cancel().
 class CallHandler {
  public:
   virtual ~CallHandler() = default;
-  // A whole message; the view is good during the call.
+  // Receives one complete message. The view is valid only during this call.
   virtual void on_message(ByteView message) = 0;
-  // The client sends no more.
+  // Called when the client has finished sending.
   virtual void on_half_close() = 0;
-  // Reset by the client, past its deadline, or the connection is gone. ServerCall must not be used afterwards.
+  // Called when the client cancels, the deadline passes or the connection closes. The ServerCall must not be used
+  // afterwards.
   virtual void on_cancel() = 0;
-  // queued_bytes() fell below 64 KiB after having been above.
+  // Called when queued_bytes() drops back below 64 KiB.
   virtual void on_drained() {}
 };
 
-// A request over HTTP/1.1, or one over HTTP/2 that is no call of gRPC.
+// A plain HTTP request, meaning any request that is not a gRPC call.
 struct HttpRequest {
   std::string method;
   std::string target;  // path and query as sent
   std::string body;
   std::vector<std::pair<std::string, std::string>> fields;  // names in lower case, in the order sent
-  std::string authority;  // HOST or HOST:PORT that the client asked for; empty: it did not say
+  std::string authority;                                    // the requested HOST or HOST:PORT; may be empty
 };
 struct HttpResponse {
   int status = 200;
   std::string content_type = "text/plain; charset=utf-8";
   std::string body;
-  // As Retry-After, in whole seconds, rounded up: GrpcStatus::retry_after. Zero: without.
+  // Sent as Retry-After, rounded up to whole seconds. Zero omits the header.
   Duration retry_after{};
-  std::string allow;  // with 405: the methods that there are
+  std::string allow;  // the Allow header of a 405 response
 };
 
-// The answer to one such request that is not there at once, or comes in pieces. Good until answer() or
-// finish(), or until the handler's on_cancel() returned.
+// Writes a delayed or streamed response to a plain request. It is valid until answer() or finish() is called, or
+// on_cancel() returns.
 class HttpAnswer {
  public:
   virtual ~HttpAnswer() = default;
-  // All of it. Nothing after it.
+  // Sends the complete response.
   virtual void answer(const HttpResponse& response) = 0;
-  // Its head; the body follows in pieces: send() any number of times, then finish().
+  // Sends the headers of a streamed response. Follow with any number of send() calls, and then finish().
   virtual void begin(const HttpResponse& head) = 0;
   virtual void send(std::string_view piece) = 0;
   virtual void finish() = 0;
-  // As ServerCall's.
+  // These behave like the functions of ServerCall.
   [[nodiscard]] virtual size_t queued_bytes() const = 0;
   [[nodiscard]] virtual std::string client() const { return {}; }
   [[nodiscard]] virtual ClientIdentity identity() const { return {}; }
 };
 
-// The far end of a HttpAnswer: destroyed by the server in a later step, after the answer's end or on_cancel().
+// Receives the events of a delayed or streamed response. The server destroys it after the response ends or is
+// cancelled.
 class HttpHandler {
  public:
   virtual ~HttpHandler() = default;
   // The connection is gone. HttpAnswer must not be used afterwards.
   virtual void on_cancel() = 0;
-  // queued_bytes() fell below 64 KiB after having been above.
+  // Called when queued_bytes() drops back below 64 KiB.
   virtual void on_drained() {}
 };
 
 class Service {
  public:
   virtual ~Service() = default;
-  // Null: no such method; the server answers UNIMPLEMENTED.
+  // Returns null for an unknown method, and the server then responds with UNIMPLEMENTED.
   [[nodiscard]] virtual std::unique_ptr<CallHandler> open(ServerCall& call) = 0;
-  // Plain requests, asked first. Null: what on_http() serves.
+  // Called first for each plain request. If it returns null, the request goes to on_http().
   [[nodiscard]] virtual std::unique_ptr<HttpHandler> open_http(const HttpRequest& /*request*/, HttpAnswer& /*answer*/) {
     return nullptr;
   }
-  // The others. `answer` is called once, now or later, on the loop's thread; calling it after the connection is gone
-  // does nothing.
+  // Handles a plain request by calling `answer` once, now or later, on the loop's thread. The call is ignored if the
+  // connection has closed.
   virtual void on_http(const HttpRequest& request, std::function<void(HttpResponse)> answer) = 0;
 };
 
-// Pings of HTTP/2, with etcd's defaults.
+// HTTP/2 keep-alive settings, with etcd's defaults.
 struct KeepAlive {
-  // Nothing heard for so long on a connection with streams open: it is asked whether it is there. Zero: never.
+  // The server pings a connection with open streams after this much silence. Zero disables pings.
   Duration interval = std::chrono::hours(2);
-  // And closed, with nothing heard for so long after that.
+  // The server closes the connection if it stays silent for this long after a ping.
   Duration timeout = std::chrono::seconds(20);
-  // Clients ask no more often (ping_strikes.h).
+  // The minimum interval between a client's pings (ping_strikes.h).
   Duration min_time = std::chrono::seconds(5);
 };
 
 struct ServerOptions {
-  std::string address = "127.0.0.1";  // as the host's resolver takes it
-  uint16_t port = 0;                  // 0: a free one
+  std::string address = "127.0.0.1";  // a host name or IP address
+  uint16_t port = 0;                  // 0 selects a free port
   // If set, the server listens on a Unix socket of mode 0600 at this path instead, and removes it when it stops
   // listening. Only root and the server's own user may connect; ServerCall::client() calls them "local".
   std::string socket_path;
-  // Whether a member has this name, for certificates that name their member by a DNS name (TlsSession::names_member).
-  // Asked once for each connection. May be null.
+  // Returns whether a cluster member has this name. It is called once per connection, to recognize peer certificates by
+  // their DNS name. May be null.
   std::function<bool(std::string_view name)> is_member_name;
-  // Beyond it those that say nothing are closed for new ones: first who never asked for anything, then who asks for
-  // nothing now, the one silent for longest first. Where there is none, the new one is closed.
+  // At this limit, a new connection evicts the longest-silent connection that never sent a request, or else an idle
+  // one. If all are busy, the new connection is closed.
   size_t connections_max = 10'000;
   KeepAlive keep_alive;
   uint32_t streams_per_connection_max = 10'000;
-  // By which web pages may name this server, beside its IP addresses and "localhost" (page_guard.h).
+  // The host names that browsers may use, in addition to IP addresses and "localhost" (page_guard.h).
   std::vector<std::string> page_hosts;
-  // With it each connection must speak TLS; who does not is told so and closed. Of TlsRole::kServer.
+  // If set, TLS is required, and plaintext clients get an error message. The context must have TlsRole::kServer.
   std::shared_ptr<const TlsContext> tls;
-  // Of TLS, not finished: beyond it the oldest is closed. A handshake takes a few round trips, and those who hold one
-  // open keep nobody out.
+  // The limit on unfinished TLS handshakes. Beyond it the oldest is closed, so stalled handshakes cannot lock clients
+  // out.
   size_t handshakes_max = 1'000;
-  // For the handshake of TLS and the first bytes that tell the protocol, together.
+  // The time allowed for the TLS handshake and for the first bytes that identify the protocol.
   Duration hello_patience = std::chrono::seconds(10);
-  // Told of each connection that could not agree on TLS, or on having none. May be null.
+  // Called when a TLS handshake fails, or only one side uses TLS. May be null.
   OnTlsRefused on_tls_refused;
 };
 
-// What ALPN of TlsRole::kServer offers, the best first.
+// Returns the ALPN protocols that a server offers, in order of preference.
 [[nodiscard]] inline std::vector<std::string> server_protocols() {
   return {"h2", "http/1.1"};
 }
 
 struct TlsCounts {
-  uint64_t handshakes = 0;  // done
-  uint64_t failures = 0;    // by either side: certificates, versions, plaintext, cut or too slow
-  uint64_t evictions = 0;   // of the failures: above handshakes_max
+  uint64_t handshakes = 0;  // completed handshakes
+  uint64_t failures = 0;    // failed handshakes, whatever the cause and the side
+  uint64_t evictions = 0;   // the failures that were caused by handshakes_max
 };
 
 class Server {
  public:
-  // Binds and listens; calls come while the loop runs.
+  // Binds the port and listens. Calls are served once the loop runs.
   [[nodiscard]] static Result<std::unique_ptr<Server>> listen(Loop& loop, Service& service,
                                                               const ServerOptions& options);
   virtual ~Server() = default;
   [[nodiscard]] virtual uint16_t port() const = 0;
-  // Sends what the turn queued, on all connections. The wiring calls it as the last end of each turn.
+  // Sends the queued output of all connections. The owner calls this last in each turn.
   virtual void flush() = 0;
-  // No new connections; GOAWAY on all; what is in flight may finish.
+  // Stops accepting connections and sends GOAWAY. Calls in flight may finish.
   virtual void drain() = 0;
-  // After drain(): calls that are still open end here, and each connection once what was sent on it has arrived: its
-  // client closes it, or a second has passed. Destroying the server instead would cut what is on its way.
+  // Call this after drain(). It cancels the remaining calls, and closes each connection when its client does, or after
+  // a second. Unlike destroying the server, this lets sent responses arrive.
   virtual void hang_up() = 0;
   [[nodiscard]] virtual size_t connections() const = 0;
-  // Of answers, not yet given to the kernel.
+  // Returns the number of response bytes not yet written to a socket.
   [[nodiscard]] virtual size_t queued_bytes() const = 0;
-  // Timeouts: first words or headers not in time, idle over HTTP/1.1, a ping not answered.
+  // The timeouts in the result cover late first bytes, late headers, idle HTTP/1.1 connections and unanswered pings.
   [[nodiscard]] virtual PortCounts port_counts() const = 0;
-  // For connections to come; those that stand are not touched. Only of a server that was given one.
+  // Replaces the TLS context for new connections. The server must have been started with TLS.
   virtual void set_tls(std::shared_ptr<const TlsContext> tls) = 0;
   [[nodiscard]] virtual TlsCounts tls_counts() const = 0;
 };

@@ -1,4 +1,4 @@
-// Server and channel together, in one loop.
+// Tests Server and Channel together on one loop.
 #include "net/server.h"
 
 #include <gtest/gtest.h>
@@ -37,7 +37,7 @@ class ServerTest : public LoopTest {
     GrpcStatus status;
     std::string response;
   };
-  // Fills in `answer` when it comes; that must outlive the call.
+  // Starts a call and stores its result in `answer`, which must outlive the call.
   void call(Channel& over, std::string_view path, std::string_view request, Answer& answer,
             Duration timeout = Duration::zero()) {
     over.call(path, request, timeout, [&answer](const GrpcStatus& status, ByteView response) {
@@ -197,7 +197,7 @@ TEST_F(ServerTest, ACallCancelledBeforeItsConnectionStandsLeavesNothing) {
 }
 
 TEST_F(ServerTest, ATimeLimitEndsTheCallOnBothSides) {
-  // The loop's time: it counts from the turn in which the call was made.
+  // Use the loop's time, because the timeout counts from the start of the turn.
   const Instant before = loop.now();
   const Answer answer = call("/test.Echo/Never", "x", milliseconds(50));
   EXPECT_EQ(answer.status.code, 4U) << answer.status.message;
@@ -272,7 +272,7 @@ TEST_F(ServerTest, DrainLetsCallsFinishAndTakesNoConnections) {
   EXPECT_TRUE(run_until([&] { return finished && server->connections() == 0; }));
 }
 
-// Two GOAWAY: the first takes all that is on its way, the second, a little later, names the last call that was taken.
+// The first GOAWAY still accepts calls in transit. The second, shortly afterwards, names the last accepted stream.
 TEST_F(ServerTest, DrainSaysGoawayTwice) {
   RawPeer peer(loop, server->port());
   const auto ask = [](uint32_t stream) {

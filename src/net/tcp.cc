@@ -22,12 +22,12 @@ namespace {
 
 using asio::ip::tcp;
 
-// What one connection may read in one turn: a fast sender does not starve the others.
+// This limit keeps a fast sender from starving other connections.
 constexpr size_t kReadBytesPerTurn = size_t{256} << 10;
 constexpr size_t kReadBytes = size_t{64} << 10;
 constexpr size_t kPiecesPerWrite = 64;
 
-// One for all sockets of a thread: an idle connection holds no buffer.
+// All sockets of a thread share one buffer, so idle connections hold none.
 char* read_buffer() {
   thread_local const std::unique_ptr<char[]> buffer = std::make_unique_for_overwrite<char[]>(kReadBytes);
   return buffer.get();
@@ -35,7 +35,7 @@ char* read_buffer() {
 
 template <class T>
 void set_option(int socket, int level, int name, T value) {
-  // A kernel that does not know the option goes on without.
+  // Errors are ignored, because the socket also works without the option.
   (void)::setsockopt(socket, level, name, &value, sizeof(value));
 }
 
@@ -60,7 +60,7 @@ class Socket : public std::enable_shared_from_this<Socket> {
   }
   [[nodiscard]] bool is_looking_up() const { return dial_ != nullptr && dial_->is_looking_up(); }
 
-  // After it is connected.
+  // Sets the options of a newly connected socket.
   void prepare() {
     asio::error_code ignored;
     socket_.non_blocking(true, ignored);
@@ -179,14 +179,14 @@ class Socket : public std::enable_shared_from_this<Socket> {
       const ssize_t got = ::recv(socket_.native_handle(), buffer, kReadBytes, 0);
       if (got < 0 && errno == EINTR) continue;
       if (got < 0 && (errno == EAGAIN || errno == EWOULDBLOCK)) {
-        if (total == 0) read_next();  // woken for nothing
+        if (total == 0) read_next();  // a spurious wake-up
         return;
       }
       if (got < 0) return end(TcpEnd::kReset);
       if (got == 0) return end(TcpEnd::kClosed);
       total += static_cast<size_t>(got);
       events_->on_bytes(ByteView(buffer, static_cast<size_t>(got)));
-      if (static_cast<size_t>(got) < kReadBytes) return;  // that was all
+      if (static_cast<size_t>(got) < kReadBytes) return;  // A short read has drained the socket.
     }
   }
 
@@ -216,15 +216,15 @@ class Socket : public std::enable_shared_from_this<Socket> {
 
   Loop& loop_;
   tcp::socket socket_;
-  std::shared_ptr<Dial> dial_;   // until it is connected
-  TcpEvents* events_ = nullptr;  // null: closed, or not yet wanted
+  std::shared_ptr<Dial> dial_;   // set while connecting
+  TcpEvents* events_ = nullptr;  // null before set_events() and after close()
   bool is_local_ = false;
   bool at_leisure_ = false;
   bool reading_ = false;
   bool waiting_writable_ = false;
 };
 
-// Completions under way keep the socket; its user keeps this.
+// The user owns this handle, while pending completion handlers keep the socket itself alive.
 class SocketHandle final : public TcpSocket {
  public:
   explicit SocketHandle(std::shared_ptr<Socket> socket) : socket_(std::move(socket)) {}

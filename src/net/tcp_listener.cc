@@ -16,7 +16,7 @@ using asio::ip::tcp;
 
 constexpr Duration kAcceptPause = std::chrono::milliseconds(100);
 
-// Those that the host has; looked up here and now.
+// Resolves the host's addresses synchronously.
 Result<std::vector<tcp::endpoint>> look_up(Loop& loop, const std::string& host, uint16_t port) {
   asio::error_code error;
   tcp::resolver resolver(loop.context());
@@ -39,8 +39,8 @@ asio::error_code bind(tcp::acceptor& acceptor, const tcp::endpoint& endpoint) {
   return error;
 }
 
-// `open` on each address of the host. Those that are not this machine's do not count (localhost may be ::1 where there
-// is no IPv6, a name may have addresses of several machines) as long as one is.
+// Calls `open` for each address of the host. Addresses that are not local, such as ::1 without IPv6, are skipped as
+// long as one address works.
 Status open_each(Loop& loop, const std::string& host, uint16_t port,
                  const std::function<asio::error_code(const tcp::endpoint&)>& open) {
   ASSIGN_OR_RETURN(const std::vector<tcp::endpoint> endpoints, look_up(loop, host, port));
@@ -80,7 +80,7 @@ class Acceptor : public std::enable_shared_from_this<Acceptor> {
     ASSIGN_OR_RETURN(const int socket, listen_unix(path));
     path_ = path;
     asio::error_code error;
-    // Asio is never asked for an address here, so its class for TCP serves.
+    // Asio never needs this socket's address, so its TCP acceptor also works for a Unix socket.
     acceptor_.assign(tcp::v4(), socket, error);
     if (error) ::close(socket);
     if (!error) acceptor_.non_blocking(true, error);
@@ -93,7 +93,7 @@ class Acceptor : public std::enable_shared_from_this<Acceptor> {
   }
 
   void close() {
-    // Removed while it still listens: after that the file could be a successor's.
+    // Unlink the file before closing, because afterwards it might belong to a new server.
     if (!path_.empty()) (void)::unlink(path_.c_str());
     asio::error_code ignored;
     acceptor_.close(ignored);
@@ -110,7 +110,7 @@ class Acceptor : public std::enable_shared_from_this<Acceptor> {
     });
   }
 
-  // One, and as many more as there is time for.
+  // Accepts one connection, and further ones as time allows.
   void accept() {
     if (!acceptor_.is_open()) return;
     asio::error_code error;
@@ -118,8 +118,7 @@ class Acceptor : public std::enable_shared_from_this<Acceptor> {
     acceptor_.accept(socket, error);
     if (error == asio::error::would_block || error == asio::error::try_again) return accept_next();
     if (error && error != asio::error::connection_aborted) {
-      // Out of descriptors or memory, of this process or of the machine: the backlog waits, and nobody spins. Nothing
-      // ends this listener but its owner.
+      // Descriptors or memory have run out. Pause instead of spinning, and leave the connections in the backlog.
       ++failures_;
       pause_ = loop_.call_at(loop_.now() + kAcceptPause, [this] {
         pause_ = 0;
@@ -160,7 +159,7 @@ class Listener final : public TcpListener {
   }
 
  private:
-  std::vector<std::shared_ptr<Acceptor>> acceptors_;  // one for each address of the host; one at least
+  std::vector<std::shared_ptr<Acceptor>> acceptors_;  // one for each address of the host; never empty
 };
 
 class Held final : public HeldPort {
@@ -180,7 +179,7 @@ Result<std::unique_ptr<TcpListener>> TcpListener::listen(Loop& loop, const std::
                                                          OnAccept on_accept) {
   std::vector<std::shared_ptr<Acceptor>> acceptors;
   RETURN_IF_ERROR(open_each(loop, address, port, [&](tcp::endpoint endpoint) {
-    // One free port for all.
+    // With port 0, all addresses use the port that the first one was given.
     if (port == 0 && !acceptors.empty()) endpoint.port(acceptors.front()->port());
     auto acceptor = std::make_shared<Acceptor>(loop, on_accept);
     const asio::error_code error = acceptor->open(endpoint);

@@ -1,4 +1,4 @@
-// What the sockets of tcp.cc and the listener of tcp_listener.cc have to do with each other.
+// The internal interface between tcp_listener.cc and tcp.cc.
 #pragma once
 
 #include <memory>

@@ -1,5 +1,5 @@
-// TimerHeap: callbacks by time, for one thread. Owns no clock. A timeout of a call that is answered in time costs one
-// add and one cancel and leaves nothing behind, whatever its length.
+// TimerHeap orders callbacks by time. It reads no clock and is not thread-safe. Cancelling removes a timer immediately,
+// so long timeouts do not accumulate.
 #pragma once
 
 #include <cstdint>
@@ -14,21 +14,21 @@ class TimerHeap {
  public:
   using Call = std::move_only_function<void()>;
 
-  // Never zero.
+  // Returns the timer's id, which is never zero.
   uint64_t add(Instant at, Call call);
-  // False if it was taken or cancelled before.
+  // Returns false if the timer has already fired or been cancelled.
   bool cancel(uint64_t id);
-  // kNever if there is none.
+  // Returns the time of the earliest timer, or kNever.
   [[nodiscard]] Instant next() const;
-  // Removes the earliest; only if next() is not kNever.
+  // Removes and returns the earliest callback. The heap must not be empty.
   [[nodiscard]] Call take();
   [[nodiscard]] size_t size() const { return heap_.size(); }
 
  private:
-  // An id is the slot and how often the slot was used: a late cancel never hits a newer timer.
+  // An id combines a slot's index and its reuse count, so a late cancel never hits a newer timer.
   struct Slot {
     Instant at{};
-    uint32_t place = 0;  // in heap_
+    uint32_t place = 0;
     uint32_t use = 1;
     Call call;
   };
@@ -41,7 +41,7 @@ class TimerHeap {
 
   std::vector<Slot> slots_;
   std::vector<uint32_t> free_;
-  std::vector<uint32_t> heap_;  // slots; each no later than its two children
+  std::vector<uint32_t> heap_;  // a binary min-heap of slot indexes
 };
 
 }  // namespace conclave::net

@@ -23,15 +23,15 @@
 namespace conclave::net {
 namespace {
 
-// Enough for an intermediate CA or two; a longer chain only costs whoever has to check it.
+// This allows an intermediate CA or two, and limits the cost of verifying a chain.
 constexpr int kChainMax = 4;
 constexpr size_t kRecordBytes = size_t{16} << 10;
-// What OpenSSL negotiates for 1.2: forward secrecy and an authenticated cipher. 1.3 has no others.
+// The TLS 1.2 suites with forward secrecy and authenticated encryption. All TLS 1.3 suites have both.
 constexpr const char* kCiphers12 =
     "ECDHE-ECDSA-AES128-GCM-SHA256:ECDHE-RSA-AES128-GCM-SHA256:ECDHE-ECDSA-AES256-GCM-SHA384:"
     "ECDHE-RSA-AES256-GCM-SHA384:ECDHE-ECDSA-CHACHA20-POLY1305:ECDHE-RSA-CHACHA20-POLY1305";
 
-// The first reason of OpenSSL's queue, which is emptied.
+// Returns the first error in OpenSSL's queue, and clears the queue.
 std::string take_reason() {
   const unsigned long error = ERR_get_error();
   ERR_clear_error();
@@ -39,7 +39,8 @@ std::string take_reason() {
   return reason == nullptr ? "unknown reason" : reason;
 }
 
-// A file that cannot be opened is told in the system's words: OpenSSL has none for it. `maker`: what makes such files.
+// Reports an unreadable file with the system's error, which OpenSSL would hide. `maker` is the command that creates
+// such a file.
 Status check_file(std::string_view what, const std::string& path, std::string_view maker) {
   if (::access(path.c_str(), R_OK) == 0) return {};
   return fail(ErrorCode::kInvalidArgument, "{} {}: {}; `{}` makes one", what, path,
@@ -66,7 +67,7 @@ Status use_certificate(ssl_ctx_st* native, const TlsFiles& files) {
   if (SSL_CTX_use_certificate_chain_file(native, files.certificate.c_str()) != 1) {
     return fail(ErrorCode::kInvalidArgument, "certificate {}: {}", files.certificate, take_reason());
   }
-  // Checks that it is the certificate's.
+  // OpenSSL also checks that the key matches the certificate.
   if (SSL_CTX_use_PrivateKey_file(native, files.key.c_str(), SSL_FILETYPE_PEM) != 1) {
     return fail(ErrorCode::kInvalidArgument, "key {}: {}", files.key, take_reason());
   }
@@ -83,7 +84,7 @@ Status use_ca(ssl_ctx_st* native, const std::string& path, bool names_to_clients
   return {};
 }
 
-// Looks at all certificates of the file, which OpenSSL has read before without an error.
+// Returns the earliest expiry in a file that OpenSSL has already loaded successfully.
 CertificateEnd first_end_in(const std::string& path) {
   CertificateEnd first{.file = path, .ends = std::numeric_limits<int64_t>::max()};
   const std::unique_ptr<BIO, decltype(&BIO_free)> file(BIO_new_file(path.c_str(), "r"), BIO_free);
@@ -132,7 +133,7 @@ std::string_view text_of(const ASN1_STRING* text) {
 
 struct AlternativeNames {
   std::vector<std::string> dns;
-  std::vector<std::string> members;  // what follows kMemberUri
+  std::vector<std::string> members;  // the member URIs, without the prefix kMemberUri
 };
 
 AlternativeNames alternative_names_of(const X509* certificate) {
@@ -196,7 +197,7 @@ Result<std::shared_ptr<const TlsContext>> TlsContext::load(TlsRole role, const T
       native, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION | SSL_OP_NO_TICKET | SSL_OP_CIPHER_SERVER_PREFERENCE);
   SSL_CTX_set_num_tickets(native, 0);
   SSL_CTX_set_session_cache_mode(native, SSL_SESS_CACHE_OFF);
-  // Buffers are given back while nothing is in them: most connections are idle.
+  // Release empty buffers, because most connections are idle.
   SSL_CTX_set_mode(native, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
   SSL_CTX_set_verify_depth(native, kChainMax);
   // A key with a passphrase is refused; asking the terminal would hang a server.
@@ -234,8 +235,8 @@ bool TlsContext::names_member(std::string_view name) const {
 
 // ---- Session ----
 
-// The BIO through which OpenSSL reads what receive() was given and writes to what the caller wants it in: no buffer of
-// its own, where OpenSSL's memory BIO keeps one per connection and never shrinks it.
+// A BIO that reads and writes the caller's buffers directly. OpenSSL's memory BIO would keep a buffer per connection
+// and never shrink it.
 struct TlsSession::Wire {
   static int read(BIO* bio, char* into, int size) {
     auto& session = *static_cast<TlsSession*>(BIO_get_data(bio));

@@ -1,10 +1,8 @@
-// TLS 1.2 and 1.3 as a state machine: bytes of the wire in, plain bytes out, and the other way round. Owns no socket
-// and no clock but the one that OpenSSL checks a certificate's dates with. OpenSSL is in tls.cc and certificates.cc,
-// and nowhere else.
+// TLS 1.2 and 1.3 as a state machine that converts between ciphertext and plaintext, without sockets.
 //
-// What is left out on purpose: renegotiation and compression (attacks, no use), and session tickets. Connections here
-// live long, so that resuming saves little; a resumed one would not be checked against a CA that has been changed
-// since, and the tickets' key would be one more secret to rotate.
+// Renegotiation and compression are disabled, because they only enable attacks. Session tickets are disabled too.
+// Connections are long-lived, so resumption saves little; a resumed session would skip the check against a replaced CA;
+// and the ticket key would be another secret to rotate.
 #pragma once
 
 #include <cstdint>
@@ -22,21 +20,21 @@ struct ssl_st;
 
 namespace conclave::net {
 
-// Of a certificate that says which member of the cluster it is: the rest of the URI is the member's name, byte by byte.
+// A peer certificate names its member with this URI prefix followed by the member's exact name.
 inline constexpr std::string_view kMemberUri = "conclave://member/";
 
-// Paths of PEM files; empty: none.
+// The paths of PEM files. Each may be empty.
 struct TlsFiles {
-  std::string certificate;  // and the chain to the CA, without that itself
-  std::string key;          // not readable by everybody
-  std::string ca;           // whom to believe
+  std::string certificate;  // includes the intermediate certificates, but not the CA
+  std::string key;          // must not be world-readable
+  std::string ca;           // the trusted CAs
   friend bool operator==(const TlsFiles&, const TlsFiles&) = default;
 };
 
-// Why two sides could not agree, in one line for people, and the other one's address.
+// Receives a one-line description of a failed handshake, and the remote address.
 using OnTlsRefused = std::function<void(std::string_view why, const std::string& from)>;
 
-// When the first certificate of a file ends.
+// The earliest expiry among the certificates in a file.
 struct CertificateEnd {
   std::string file;
   int64_t ends = 0;  // seconds since 1970
@@ -44,25 +42,25 @@ struct CertificateEnd {
 };
 
 enum class TlsRole : uint8_t {
-  kServer,  // shows a certificate; with a CA, each client must show one of its
-  kClient,  // without a CA, believes those that the system does; shows a certificate if it has one
-  kPeer,    // both ends: shows one and demands one, of the CA
+  kServer,  // presents a certificate; requires client certificates if a CA is given
+  kClient,  // trusts the given CA or else the system's; a certificate is optional
+  kPeer,    // both presents and requires a certificate from the CA
 };
 
-// Keys, certificates and rules of many sessions. Never changes: to reload, load another one and use it for new
-// sessions; those that stand keep theirs. Any thread.
+// The keys, certificates and settings that many sessions share. It is immutable and thread-safe. To reload, create a
+// new context; existing sessions keep the old one.
 class TlsContext {
  public:
-  // kInvalidArgument with what is wrong in which file. `protocols` for ALPN, the best first; a side that offers none of
-  // them is refused, one that does not speak ALPN is not.
+  // Fails with kInvalidArgument, naming the bad file. `protocols` is the ALPN list in order of preference. A peer that
+  // uses ALPN must offer one of them.
   [[nodiscard]] static Result<std::shared_ptr<const TlsContext>> load(TlsRole role, const TlsFiles& files,
                                                                       const std::vector<std::string>& protocols);
   TlsContext(const TlsContext&) = delete;
   TlsContext& operator=(const TlsContext&) = delete;
   ~TlsContext();
-  // Of the certificate's file and the CA's, as far as there are any.
+  // Returns the expiry of the certificate file and of the CA file, if they were given.
   [[nodiscard]] const std::vector<CertificateEnd>& ends() const { return ends_; }
-  // Whether its own certificate is this member's, as TlsSession::names_member() has it of the other side's.
+  // Returns whether this context's own certificate names the member; see TlsSession::names_member().
   [[nodiscard]] bool names_member(std::string_view name) const;
 
  private:
@@ -70,51 +68,51 @@ class TlsContext {
   TlsContext() = default;
 
   ssl_ctx_st* native_ = nullptr;
-  std::string protocols_;  // as the handshake has them, each behind its length
+  std::string protocols_;  // in ALPN wire format, each name prefixed by its length
   std::vector<CertificateEnd> ends_;
 };
 
-// What the other side's verified certificate says; all empty if it showed none.
+// The names in the peer's verified certificate. All are empty if it presented none.
 struct CertificateNames {
   std::string common_name;  // UTF-8; the last one if there are several, as etcd takes it
   std::vector<std::string> dns_names;
   bool has_member_uri = false;
 };
 
-// One connection's. Holds what OpenSSL does (some KiB while nothing arrives) and at most one unfinished record.
+// The TLS state of one connection. It holds a few KiB of OpenSSL state and at most one incomplete record.
 class TlsSession {
  public:
   enum class Phase : uint8_t {
     kHandshake,
     kOpen,
-    kEnded,  // the other side ended it in order
+    kEnded,  // the peer closed the session cleanly
     kFailed  // see failure()
   };
 
   [[nodiscard]] static std::unique_ptr<TlsSession> accept(std::shared_ptr<const TlsContext> context);
-  // `host`: the name or address that the certificate must be made out to; empty: any that the CA vouches for, who it is
-  // being asked with names_member().
+  // The server's certificate must be valid for `host`. If `host` is empty, any certificate from the CA is accepted, and
+  // the caller checks it with names_member().
   [[nodiscard]] static std::unique_ptr<TlsSession> connect(std::shared_ptr<const TlsContext> context,
                                                            const std::string& host);
   TlsSession(const TlsSession&) = delete;
   TlsSession& operator=(const TlsSession&) = delete;
   ~TlsSession();
 
-  // Takes all of `wire`, appends what it says to `plain` and what is to be sent because of it to `wire_out`. The side
-  // that connects begins with an empty one.
+  // Consumes all of `wire`, appending plaintext to `plain` and protocol output to `wire_out`. A client starts the
+  // handshake by passing empty input.
   void receive(ByteView wire, std::string& plain, std::string& wire_out);
-  // In kOpen. False: failed.
+  // Encrypts `plain`, or returns false on failure. The phase must be kOpen.
   [[nodiscard]] bool send(ByteView plain, std::string& wire_out);
-  // Says that nothing more is sent.
+  // Appends the close_notify alert.
   void end(std::string& wire_out);
 
   [[nodiscard]] Phase phase() const { return phase_; }
-  // In kFailed: one line for people.
+  // Returns a one-line description of the error in phase kFailed.
   [[nodiscard]] const std::string& failure() const { return failure_; }
-  // What ALPN agreed on, or empty.
+  // Returns the negotiated ALPN protocol, or an empty string.
   [[nodiscard]] std::string protocol() const;
-  // The other side's certificate says that it is the member of this name: by a URI kMemberUri + name among its
-  // alternative names; where it has no URI that begins so, by a DNS name equal to it, byte by byte.
+  // Returns whether the peer's certificate names this member, by the alternative name kMemberUri + name. If the
+  // certificate has no such URI, an identical DNS name also counts.
   [[nodiscard]] bool names_member(std::string_view name) const;
   [[nodiscard]] CertificateNames remote_names() const;
 
@@ -125,7 +123,7 @@ class TlsSession {
 
   const std::shared_ptr<const TlsContext> context_;
   ssl_st* native_ = nullptr;
-  // Where OpenSSL reads from and writes to, during a call.
+  // OpenSSL's input and output, valid only during a call.
   ByteView in_;
   std::string* out_ = nullptr;
   Phase phase_ = Phase::kHandshake;

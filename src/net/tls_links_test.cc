@@ -1,4 +1,4 @@
-// The client port, the channel and the links between servers with TLS over loopback; and who does not keep to it.
+// Tests the client port, the channel and the peer links with TLS over loopback.
 #include <gtest/gtest.h>
 
 #include <map>
@@ -31,7 +31,7 @@ class TlsServerTest : public LoopTest {
     ASSERT_TRUE(made.has_value()) << made.error().message;
     server = std::move(*made);
   }
-  // Asks clients for no certificate.
+  // Returns a server context that does not require client certificates.
   [[nodiscard]] static std::shared_ptr<const TlsContext> server_tls(TlsFiles files) {
     files.ca.clear();
     return load_tls(TlsRole::kServer, files, server_protocols());
@@ -126,7 +126,7 @@ TEST_F(TlsServerTest, Http1IsSpokenOverTlsToo) {
     EXPECT_TRUE(browser.received.starts_with("HTTP/1.1 200")) << browser.received;
     EXPECT_NE(browser.received.find("GET /health"), std::string::npos) << browser.received;
   }
-  // Who agreed on h2 and speaks HTTP/1.1 is closed.
+  // A client that negotiates h2 and then speaks HTTP/1.1 is disconnected.
   Browser liar;
   liar.socket = connect_tls(loop, liar, "127.0.0.1", server->port(),
                             load_tls(TlsRole::kClient, {.ca = authority.ca()}, {"h2"}), "127.0.0.1");
@@ -165,7 +165,7 @@ TEST_F(TlsServerTest, PlaintextIsToldToUseTls) {
   EXPECT_TRUE(run_until([&] { return http1.is_closed(); }));
   EXPECT_TRUE(http1.received().starts_with("HTTP/1.1 400")) << http1.received();
   EXPECT_NE(http1.received().find("speaks TLS only"), std::string::npos);
-  // The channel reads the GOAWAY as what it is.
+  // A plaintext channel reports the text of the server's GOAWAY.
   const auto plain = Channel::make(loop, "127.0.0.1", server->port());
   const Answer refused = call(*plain, "x");
   EXPECT_EQ(refused.status.code, 14U) << refused.status.message;
@@ -305,7 +305,7 @@ TEST_F(TlsPeersTest, MembersLinkAndFramesArrive) {
   start(2, issue(2));
   introduce_both();
   EXPECT_TRUE(run_until([&] { return state(1).connected && state(2).connected; }));
-  // More than the kernel takes at once, small and large together.
+  // Send a mix of small and large frames that overflows the kernel's buffer.
   const std::string large(size_t{3} << 20, 'l');
   for (int i = 0; i < 10; ++i) {
     machines[1].links->send(NodeId(2), env::Lane::kBulk, large);
@@ -329,9 +329,9 @@ TEST_F(TlsPeersTest, AnEndIsToldAtOnce) {
 
 TEST_F(TlsPeersTest, WhoCannotShowThatItIsTheMemberIsRefused) {
   start(1, issue(1));
-  start(2, issue(3));  // of the same CA, and another's
+  start(2, issue(3));  // Server 2 uses the certificate of server 3.
   introduce_both();
-  // Neither what it accepts nor what it makes.
+  // Both the incoming and the outgoing link are refused.
   EXPECT_TRUE(run_until([&] { return state(1).refusals > 0 && state(1).impostors > 0 && state(2).refusals > 0; }));
   EXPECT_EQ(state(1).refusal, PeerVerdict::kUntrusted);
   EXPECT_EQ(state(2).refusal, PeerVerdict::kUntrusted);
@@ -364,7 +364,7 @@ TEST_F(TlsPeersTest, PlainPeersAreRefused) {
   start(1, issue(1));
   start(2, nullptr);
   introduce_both();
-  // Twice: that it tried again shows that the first attempt came to nothing.
+  // A second failure shows that the first attempt did not establish a link.
   EXPECT_TRUE(run_until([&] { return machines[1].links->tls_failures() > 1; }));
   EXPECT_FALSE(state(1).connected || state(2).connected);
   EXPECT_EQ(machines[1].heard.ups + machines[2].heard.ups, 0);
@@ -382,7 +382,7 @@ TEST_F(TlsPeersTest, AReloadIsForNewLinks) {
   machines[1].links->send(NodeId(2), env::Lane::kConsensus, "the old link stands");
   EXPECT_TRUE(run_until([&] { return machines[2].heard.frames == 1; }));
   EXPECT_EQ(machines[1].heard.breaks + machines[2].heard.breaks, 0);
-  // A new one is made with what was loaded.
+  // A new link uses the reloaded certificates.
   machines[2].links.reset();
   start(2, load_tls(TlsRole::kPeer, next.issue(CertificateUse::kPeer, "n2")));
   introduce_both();

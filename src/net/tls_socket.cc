@@ -8,18 +8,18 @@
 namespace conclave::net {
 namespace {
 
-// Small pieces are put together up to this: one record, not one each.
+// Small writes are coalesced into records of up to this size.
 constexpr size_t kRecordBytes = size_t{16} << 10;
-// Encrypted at once and then given to the kernel; what that does not take is kept.
+// This much is encrypted per write. Ciphertext that the kernel does not accept is buffered.
 constexpr size_t kEncryptBytes = size_t{64} << 10;
-// Only a peer that asks for answers (new keys) and does not read them comes here.
+// Only a peer that requests key updates without reading the replies can reach this limit.
 constexpr size_t kUnsentBytesMax = size_t{512} << 10;
 
-// Shared by all connections of a thread; in use only during one call.
+// Temporary buffers that all connections of a thread share.
 struct Scratch {
-  std::string plain;     // what was received, while the owner looks at it
-  std::string wire;      // what is being sent
-  std::string gathered;  // one record's pieces
+  std::string plain;     // decrypted input
+  std::string wire;      // encrypted output
+  std::string gathered;  // small writes coalesced into one record
 };
 Scratch& scratch() {
   thread_local Scratch shared;
@@ -57,7 +57,7 @@ class TlsSocket final : public TcpSocket, private TcpEvents {
   void accept(std::unique_ptr<TcpSocket> socket) {
     socket_ = std::move(socket);
     socket_->set_events(*this);
-    // A handshake costs as much as many requests, and whoever has not finished one can wait for those who have.
+    // Handshakes are expensive, so they run at low priority and do not delay established connections.
     socket_->set_at_leisure(true);
   }
   void connect(Loop& loop, TcpEvents& events, const std::string& host, uint16_t port) {
@@ -94,15 +94,15 @@ class TlsSocket final : public TcpSocket, private TcpEvents {
 
   const std::unique_ptr<TlsSession> session_;
   std::unique_ptr<TcpSocket> socket_;
-  TcpEvents* events_ = nullptr;  // null: closed, or not yet wanted
+  TcpEvents* events_ = nullptr;  // null before set_events() and after close()
   PlaintextAnswer answer_;       // null once the first bytes were seen
-  bool* destroyed_ = nullptr;    // set while an event is told that may destroy this
-  bool wanted_ = false;          // read_next() was called, and nothing given since
+  bool* destroyed_ = nullptr;    // set during a callback that may destroy this object
+  bool wanted_ = false;          // read_next() was called, and no bytes were delivered since.
   bool writable_wanted_ = false;
-  bool ending_ = false;   // end_writing(), once all is sent
-  bool refused_ = false;  // answered in plain text: nothing more is heard
+  bool ending_ = false;   // Shut down the sending side once all output is written.
+  bool refused_ = false;  // A plaintext error was sent, and further input is ignored.
   std::string unsent_;
-  std::string remote_;  // once TLS failed: the socket below may be closed already
+  std::string remote_;  // saved when TLS fails, because the socket may be closed by then
 };
 
 size_t TlsSocket::write(std::span<const ByteView> pieces) {
@@ -114,7 +114,8 @@ size_t TlsSocket::write(std::span<const ByteView> pieces) {
     while (!pieces.empty() && wire.size() < kEncryptBytes) {
       const ByteView record = take_record(pieces, skip, scratch().gathered);
       if (!session_->send(record, wire)) {
-        // Before the handshake, or the session broke: the other side is told and ends it.
+        // The handshake is unfinished or the session has failed. After a failure, shut down so that the peer
+        // disconnects.
         if (session_->phase() == TlsSession::Phase::kFailed) socket_->end_writing();
         writable_wanted_ = true;
         return total;
@@ -157,7 +158,7 @@ void TlsSocket::close() {
   events_ = nullptr;
   if (!socket_) return;
   if (unsent_.empty() && !ending_) {
-    // So that the other side can tell it from a cut; whether it arrives does not matter.
+    // Send close_notify on a best-effort basis, so that the peer can tell a close from a truncation.
     std::string& wire = scratch().wire;
     wire.clear();
     session_->end(wire);
@@ -175,7 +176,7 @@ void TlsSocket::end(TcpEnd how) {
 }
 
 void TlsSocket::on_connected() {
-  // A name that cannot be asked for: no handshake begins.
+  // The session fails before the handshake if the host name is invalid.
   if (session_->phase() == TlsSession::Phase::kFailed) return end(TcpEnd::kTls);
   socket_->read_next();
   step({});
@@ -193,12 +194,12 @@ bool TlsSocket::refuses_plaintext(ByteView wire) {
   REACHED(net_tls_plaintext_refused);
   refused_ = true;
   remote_ = socket_->remote();
-  // Fails, so that the session says why; its alert is for those who speak TLS.
+  // Let the session fail on this input so that it records the reason. Its TLS alert is discarded.
   std::string plain;
   std::string alert;
   session_->receive(wire, plain, alert);
   const ByteView piece = words;
-  // A few bytes on a fresh connection: if the kernel does not take them, nobody reads.
+  // A new connection always has room for these few bytes.
   (void)socket_->write({&piece, 1});
   socket_->end_writing();
   return true;
@@ -206,7 +207,7 @@ bool TlsSocket::refuses_plaintext(ByteView wire) {
 
 void TlsSocket::on_bytes(ByteView wire) {
   if (refused_ || refuses_plaintext(wire)) {
-    // To its end: closing over unread bytes would take the answer back.
+    // Keep reading, because closing with unread input would reset the connection and lose the response.
     socket_->read_next();
     return;
   }
@@ -246,7 +247,7 @@ void TlsSocket::step(ByteView wire) {
     remote_ = socket_->remote();
     return end(TcpEnd::kTls);
   }
-  // A handshake, or half a record: the owner has not been given what he asked for.
+  // Keep reading during the handshake, or if the owner still waits because the record is incomplete.
   if (wanted_ || session_->phase() == Phase::kHandshake) socket_->read_next();
 }
 

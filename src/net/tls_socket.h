@@ -1,6 +1,6 @@
-// TLS over a socket, as a socket: on_connected() comes when the handshake is done, bytes are the plain ones, and an end
-// by TLS is TcpEnd::kTls. How long a handshake may take is the owner's affair. Beside what the session holds, a
-// connection keeps only ciphertext that the kernel did not take, 512 KiB at most.
+// Wraps a socket in TLS behind the same interface. on_connected() fires after the handshake, and a TLS error closes the
+// socket with TcpEnd::kTls. The owner must enforce a handshake timeout. A connection buffers at most 512 KiB of unsent
+// ciphertext.
 #pragma once
 
 #include <memory>
@@ -11,17 +11,18 @@
 
 namespace conclave::net {
 
-// Of every record that TLS knows; what begins a connection is the handshake's.
+// The record type of a TLS handshake, which is the first byte of every TLS connection.
 inline constexpr char kTlsHandshakeRecord = 22;
 
-// Answers one who does not speak TLS: what to send before the end, of his first bytes. Empty: TLS's own alert.
+// Builds the error response for a plaintext client from its first bytes. An empty result sends a TLS alert instead.
 using PlaintextAnswer = std::string (*)(ByteView first_bytes);
 
-// `socket` was accepted and is still silent. After a PlaintextAnswer the owner's patience ends the connection.
+// `socket` must be newly accepted. After a plaintext error response, the connection stays open until the owner's
+// timeout.
 [[nodiscard]] std::unique_ptr<TcpSocket> accept_tls(std::unique_ptr<TcpSocket> socket,
                                                     std::shared_ptr<const TlsContext> context,
                                                     PlaintextAnswer answer = nullptr);
-// `name`: as in TlsSession::connect().
+// `name` is the host that the certificate must be valid for; see TlsSession::connect().
 [[nodiscard]] std::unique_ptr<TcpSocket> connect_tls(Loop& loop, TcpEvents& events, const std::string& host,
                                                      uint16_t port, std::shared_ptr<const TlsContext> context,
                                                      const std::string& name);

@@ -1,4 +1,4 @@
-// TLS without sockets: two sessions whose bytes the test carries.
+// Tests TLS without sockets, by passing bytes between two sessions.
 #include "net/tls.h"
 
 #include <gtest/gtest.h>
@@ -14,8 +14,8 @@ using Phase = TlsSession::Phase;
 
 struct Side {
   std::unique_ptr<TlsSession> session;
-  std::string plain;  // what it received
-  std::string wire;   // what it sent, not yet carried
+  std::string plain;  // the received plaintext
+  std::string wire;   // output that was not delivered yet
 };
 
 class TlsTest : public testing::Test {
@@ -26,7 +26,7 @@ class TlsTest : public testing::Test {
     client = {.session = TlsSession::connect(connecting, host), .plain = {}, .wire = {}};
     client.session->receive({}, client.plain, client.wire);
   }
-  // Until both are silent, in pieces of this many bytes.
+  // Delivers output in both directions, in pieces of the given size, until there is none.
   void carry(size_t piece_bytes = SIZE_MAX) {
     while (!client.wire.empty() || !server.wire.empty()) {
       give(client, server, piece_bytes);
@@ -49,7 +49,7 @@ class TlsTest : public testing::Test {
     return server.session->phase() == Phase::kOpen && client.session->phase() == Phase::kOpen;
   }
   [[nodiscard]] static TlsFiles trust(const TestAuthority& believed) { return {.ca = believed.ca()}; }
-  // Shows a certificate and asks for none.
+  // Removes the CA, so that the server does not require client certificates.
   [[nodiscard]] static TlsFiles alone(TlsFiles files) {
     files.ca.clear();
     return files;
@@ -126,7 +126,7 @@ TEST_F(TlsTest, AnotherNameOrAddressIsRefused) {
 }
 
 TEST_F(TlsTest, ACertificateIsGoodForItsUseOnly) {
-  // Of a client, shown by a server; and the other way round.
+  // A server cannot use a client certificate, nor a client a server certificate.
   shake(alone(authority.issue(CertificateUse::kClient, "one", {"one.example"})), trust(authority), "one.example");
   EXPECT_EQ(client.session->phase(), Phase::kFailed);
   const TlsFiles good = authority.issue(CertificateUse::kServer, "one", {"one.example"});
@@ -190,12 +190,12 @@ TEST_F(TlsTest, AMemberIsNamedByUriOrElseByDnsName) {
   shake_peers(authority.issue(CertificateUse::kPeer, "n1", {"n2", "127.0.0.1"}));
   EXPECT_TRUE(client.session->names_member("n1"));
   EXPECT_TRUE(server.session->names_member("n1"));
-  // It says by URI who it is; its DNS names are only where it can be reached.
+  // The certificate has a member URI, so its DNS names do not identify a member.
   EXPECT_FALSE(client.session->names_member("n2"));
   EXPECT_FALSE(client.session->names_member("n"));
   EXPECT_FALSE(client.session->names_member(""));
-  // Without a URI of ours the DNS names count; such as other tools issue. Both usages are in none that we issue
-  // without the URI, so each end shows its own kind.
+  // Certificates from other tools have no member URI, so their DNS names count. Our server and client certificates
+  // stand in for them here.
   make(load_tls(TlsRole::kServer, authority.issue(CertificateUse::kServer, "any", {"n2", "N3", "10.0.0.1"})),
        load_tls(TlsRole::kClient, authority.issue(CertificateUse::kClient, "any", {"n4"})), "");
   carry();
@@ -246,7 +246,7 @@ TEST_F(TlsTest, OnlyAnAuthorityIssues) {
   EXPECT_FALSE(issue_certificate(*ca, {.name = "x", .validity = {.from = now, .until = now}}).has_value());
 }
 
-// What a connection costs while nothing is under way: the reason for released buffers and no memory BIOs.
+// Checks the memory use of an idle session, which is why buffers are released and memory BIOs avoided.
 TEST_F(TlsTest, AnIdleSessionIsSmall) {
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
   GTEST_SKIP() << "the sanitizer's allocator is not the one to measure";

@@ -16,7 +16,7 @@ namespace {
 
 constexpr mode_t kOwnerOnly = 0600;
 
-// bind() or connect().
+// The signature of bind() and connect().
 using AddressCall = int (*)(int, const sockaddr*, socklen_t);
 
 // This and the next function return errno, or 0.

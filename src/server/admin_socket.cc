@@ -7,7 +7,7 @@
 namespace conclave::server {
 namespace {
 
-// They come out of the descriptors that the client port leaves free (descriptors.h).
+// These connections use the descriptors that the client port leaves free (descriptors.h).
 constexpr size_t kAdminConnectionsMax = 32;
 
 }  // namespace

@@ -1,6 +1,6 @@
-// AdminSocket: the client API on the Unix socket `admin` in the data directory. Its callers count as root, which is the
-// way back in when root's password is lost. Only root and the server's own user can connect, and both could replace the
-// server's files anyway. On the loop's thread.
+// AdminSocket serves the client API on the Unix socket `admin` in the data directory. Its callers count as root, which
+// restores access when root's password is lost. Only root and the server's own user can connect, and both could replace
+// the server's files anyway. It is used on the loop's thread.
 #pragma once
 
 #include <memory>
@@ -17,7 +17,8 @@ class AdminSocket {
   // system that has no sockets.
   void open(net::Loop& loop, net::Service& service, const std::string& directory);
 
-  // These are net::Server's, and do nothing without a socket. drain() and the destructor remove the file.
+  // These forward to net::Server, and do nothing if the socket is not open. drain() and the destructor remove the
+  // socket file.
   void flush() {
     if (server_) server_->flush();
   }

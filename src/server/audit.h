@@ -1,4 +1,4 @@
-// The lines of the log that say who did what: the audit trail of access control, and forced ends of locks and sessions.
+// Writes the audit log: access control events, and locks and sessions that were ended by force.
 #pragma once
 
 #include <string>
@@ -8,7 +8,7 @@
 
 namespace conclave::server {
 
-// Refusals are warnings, and the rest is information.
+// Refusals are logged as warnings, and all other events as info.
 void log_audit(const api::AuditEvent& event);
 void log_decision(const api::Decision& decision);
 

@@ -8,8 +8,8 @@
 namespace conclave::server {
 namespace {
 
-// Leaves the thread a quarter of a processor that the loop wants too. With much less, logins would time out on a busy
-// machine.
+// This gives the thread a quarter of a CPU that it shares with the event loop. With much less, logins would time out on
+// a busy machine.
 constexpr int kAddedNiceness = 5;
 
 void lower_own_priority() {

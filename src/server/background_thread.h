@@ -1,6 +1,5 @@
-// BackgroundThread: runs jobs that are too long for the loop, such as hashing a password, in order and at a lower
-// priority. It is created, used and destroyed on the loop's thread. The thread starts with the first job, so a cluster
-// without users has none.
+// BackgroundThread runs jobs that take too long for the event loop, such as hashing a password, in order and at a lower
+// priority. It is created, used and destroyed on the loop's thread. The thread starts with the first job.
 #pragma once
 
 #include <condition_variable>
@@ -33,7 +32,8 @@ class BackgroundThread {
   [[nodiscard]] std::function<void()> wait_for_work();
 
   net::Loop& loop_;
-  // Only the loop uses these. What is posted to it holds them weakly, so they end with this object.
+  // Used only on the loop's thread. Posted callbacks hold a weak pointer, so they do nothing once this object is
+  // destroyed.
   const std::shared_ptr<Calls> completions_ = std::make_shared<Calls>();
   std::mutex mutex_;
   std::condition_variable wake_;

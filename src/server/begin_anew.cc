@@ -25,7 +25,7 @@ Status make_empty_directory(const std::string& path) {
   return {};
 }
 
-// The state as a snapshot, and a log that begins behind it.
+// Writes the state as a snapshot, and an empty log that starts after it.
 Status write_directory(env::Disk& disk, const Identity& identity, keyspace::Keyspace& keyspace,
                        const SnapshotMark& mark) {
   env::PosixClock clock;
@@ -74,7 +74,7 @@ Result<BegunAnew> begin_anew(keyspace::Keyspace& keyspace, const NewServer& serv
   RETURN_IF_ERROR(make_empty_directory(server.data));
   ASSIGN_OR_RETURN(const auto disk, env::PosixDisk::open_directory(server.data));
   RETURN_IF_ERROR(write_directory(*disk, identity, keyspace, mark));
-  // Last: a directory without it is no server's.
+  // The identity is written last, because it marks the directory as complete.
   RETURN_IF_ERROR(write_identity(*disk, identity));
   return begun;
 }

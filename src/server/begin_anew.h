@@ -1,6 +1,6 @@
-// A new cluster that goes on with the state of an old one: of what is left of its directories (recover.h), or of a
-// saved snapshot (restore.h). It has an id of its own, so that no server of the old one is ever taken for one of it,
-// and its revisions go on far above the old ones, so that no fencing token is ever given out twice.
+// Creates a new cluster from the state of an old one, taken from a surviving data directory (recover.h) or from a saved
+// snapshot (restore.h). The new cluster has its own id, so old servers cannot join it by mistake. Its revisions start
+// far above the old ones, so no fencing token is issued twice.
 #pragma once
 
 #include <cstdint>
@@ -14,14 +14,15 @@
 
 namespace conclave::server {
 
-// More than any cluster writes in the time its last writes may have been lost in: at a million a second, eleven days.
+// The revision jumps by more than the number of writes that can have been lost: eleven days at a million writes per
+// second.
 inline constexpr int64_t kAnewMargin = 1'000'000'000'000;
 
-// One server of it.
+// One server of the new cluster.
 struct NewServer {
-  std::string data;  // its directory; must not exist, or be empty
+  std::string data;  // the data directory, which must be missing or empty
   std::string name;
-  std::vector<JoinEntry> servers;  // all of the new cluster, it among them
+  std::vector<JoinEntry> servers;  // all servers of the new cluster, including this one
 };
 struct OldState {
   ClusterId cluster;
@@ -29,11 +30,12 @@ struct OldState {
 };
 struct BegunAnew {
   ClusterId cluster;
-  LogIndex index;  // the state of the old cluster after this entry
+  LogIndex index;  // the last entry of the old cluster that the state includes
   int64_t revision_before = 0;
   int64_t revision = 0;
 };
-// The same state on the same servers gives the same cluster id everywhere. `term`: above each that the old log had.
+// Writes the data directory of `server`. The same state and server list always yield the same cluster id. `term` must
+// be higher than every term in the old log.
 [[nodiscard]] Result<BegunAnew> begin_anew(keyspace::Keyspace& keyspace, const NewServer& server, const OldState& old,
                                            Term term);
 

@@ -7,7 +7,7 @@ namespace conclave::server {
 namespace {
 
 constexpr Duration kTryAgain = std::chrono::milliseconds(200);
-// Servers are started by hand or by a script: those that come up at the same time are waited for.
+// This allows for servers that are still starting when init is called.
 constexpr Duration kGiveUp = std::chrono::seconds(10);
 
 }  // namespace
@@ -38,7 +38,7 @@ void Bootstrap::init(Instant now, Instant give_up, std::function<void(const Outc
   proceed();
 }
 
-// Those that have not answered yet.
+// Sends the current request to the peers that have not responded to it yet.
 void Bootstrap::ask() {
   for (const auto& [peer, name] : peers_) {
     const auto answer = answers_.find(peer);

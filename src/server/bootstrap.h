@@ -1,9 +1,9 @@
-// Bootstrap: how the servers of a new cluster agree that it begins. A server with an empty directory waits; `init`,
-// asked of any of them, has that one ask all the others. Only if every server answers, and none has seen an election,
-// do those that are empty begin, each with the same first entry. A server that is empty because it lost its disk is
-// thus never made a voter again by mistake: the others remember an election, and the leader re-admits it.
+// Bootstrap is the protocol by which empty servers agree to create a cluster. The server that receives `conclave init`
+// acts as coordinator and queries all the others. Only if every server responds, and none has seen an election, do the
+// empty servers write the same first log entry. A server that lost its disk therefore never becomes a voter by mistake:
+// the others remember an election, and the leader re-admits it.
 //
-// A pure exchange of frames: whoever owns it sends them and makes the beginning durable.
+// The class does no IO. Its owner sends the frames and persists the first entry.
 #pragma once
 
 #include <cstdint>
@@ -20,45 +20,45 @@
 
 namespace conclave::server {
 
-// In front of each frame; node's kinds are below it.
+// The first byte of a bootstrap frame. The frame types of node/frame.h have lower values.
 inline constexpr char kBootstrapFrame = 0x40;
 
 enum class BootstrapState : uint8_t {
-  kEmpty = 0,  // nothing there, waits
-  kBegun = 1,  // has the first entry, and no election was seen
-  kLed = 2,    // an election was seen, or this server cannot tell
+  kEmpty = 0,  // The server has no data.
+  kBegun = 1,  // The server has the first entry and has seen no election.
+  kLed = 2,    // The server has seen an election, or cannot rule that out.
 };
 
 class Bootstrap {
  public:
   struct Outcome {
     bool already = false;
-    std::string said_by;       // of `already`: the server that says so; empty: this one
-    std::string error;         // empty: the cluster has begun
-    bool unreachable = false;  // of an error: somebody did not answer, and may a little later
+    std::string said_by;       // the server that reported an existing cluster; empty for this server
+    std::string error;         // empty on success
+    bool unreachable = false;  // The error is that a server did not respond, so a retry may succeed.
   };
-  // What the link to a peer tells of why it does not answer.
+  // Explains why a peer does not respond, as far as its link shows.
   struct Trouble {
-    std::string why;        // for people; may be empty
-    uint64_t refusals = 0;  // times that it said a no which no waiting will change
+    std::string why;        // human-readable; may be empty
+    uint64_t refusals = 0;  // how often the peer has refused the link for a permanent reason
   };
   struct World {
     std::function<void(NodeId to, std::string frame)> send;
     std::function<BootstrapState()> state;
-    // Makes the first entry durable and starts the replica, then calls begun(). `told_by`: by whom this server was told
-    // to; nobody where it was asked itself.
+    // Persists the first entry, starts the replica and then calls begun(). `told_by` is unset if this server
+    // coordinates the bootstrap itself.
     std::function<void(NodeId told_by)> begin;
-    // May be null: nothing is known then.
+    // This callback is optional.
     std::function<Trouble(NodeId)> trouble;
   };
   Bootstrap(NodeId self, std::vector<std::pair<NodeId, std::string>> peers, uint64_t nonce, World world)
       : self_(self), peers_(std::move(peers)), nonce_(nonce), world_(std::move(world)) {}
 
-  // `done` is called once, with what became of it: by `give_up`, should that come before our own patience ends. Of
-  // several who ask at a time the first one's counts.
+  // Starts the protocol and calls `done` once, at the latest at `give_up` or after the built-in timeout. Concurrent
+  // calls share the deadline of the first.
   void init(Instant now, Instant give_up, std::function<void(const Outcome&)> done);
   void on_frame(NodeId from, ByteView frame);
-  // The beginning is durable here.
+  // Called once the first entry is durable on this server.
   void begun();
   void tick(Instant now);
   [[nodiscard]] Instant next_deadline() const { return done_.empty() ? kNever : next_try_; }
@@ -70,20 +70,21 @@ class Bootstrap {
   void proceed();
   void finish(const Outcome& outcome);
   [[nodiscard]] Trouble trouble_of(NodeId peer) const { return world_.trouble ? world_.trouble(peer) : Trouble(); }
-  // Those that have not answered, with why.
+  // Fails the init with an error that lists the peers that have not responded, and why.
   void give_up(bool is_final);
 
   const NodeId self_;
-  const std::vector<std::pair<NodeId, std::string>> peers_;  // with their names
-  uint64_t nonce_;                                           // of the queries asked here; never one of an earlier life
+  const std::vector<std::pair<NodeId, std::string>> peers_;  // ids and names
+  uint64_t nonce_;  // identifies this server's queries; never reused after a restart
   World world_;
-  std::vector<std::function<void(const Outcome&)>> done_;  // of those who asked for init
+  std::vector<std::function<void(const Outcome&)>> done_;  // the callbacks of pending init() calls
   std::map<NodeId, BootstrapState> answers_;
-  std::map<NodeId, uint64_t> refusals_;  // as they were when init was asked for
-  bool beginning_ = false;               // all were asked, and the empty ones were told
+  std::map<NodeId, uint64_t> refusals_;  // each peer's refusal count when init() was called
+  bool beginning_ = false;               // All peers have responded, and the empty ones were told to initialize.
   Instant next_try_ = kNever;
   Instant give_up_ = kNever;
-  // The nonce of the newest query answered as empty: only that asker may tell this server to begin.
+  // The sender and nonce of the last query that this server answered while empty. Only that sender may tell it to
+  // initialize.
   std::optional<std::pair<NodeId, uint64_t>> answered_;
   std::optional<std::pair<NodeId, uint64_t>> told_by_;
 };

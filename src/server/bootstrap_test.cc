@@ -11,13 +11,13 @@ namespace {
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-// Servers in one thread, with frames in the test's hands.
+// Simulates several servers on one thread. The test delivers their frames.
 struct Cluster {
   struct Member {
     BootstrapState state = BootstrapState::kEmpty;
     bool up = true;
     int begins = 0;
-    std::map<NodeId, Bootstrap::Trouble> troubles;  // with the others
+    std::map<NodeId, Bootstrap::Trouble> troubles;  // keyed by peer
     std::unique_ptr<Bootstrap> bootstrap;
   };
   std::map<uint64_t, Member> members;
@@ -45,7 +45,7 @@ struct Cluster {
                 },
             .trouble = [&member](NodeId peer) { return member.troubles[peer]; }});
   }
-  // Delivers everything; a beginning is durable at once.
+  // Delivers all frames. The first entry becomes durable immediately.
   void settle() {
     while (true) {
       for (auto& [id, member] : members) {
@@ -96,7 +96,7 @@ TEST(BootstrapTest, ASilentServerIsNamedAndNothingBegins) {
   for (auto& [id, member] : cluster.members) EXPECT_EQ(member.begins, 0) << id;
 }
 
-// Started with another --join: no waiting will change that. What it said before it was put right does not count.
+// A peer with a different --join fails the init at once. Refusals from before the init are ignored.
 TEST(BootstrapTest, ARefusalIsToldAtOnceWithItsCause) {
   Cluster cluster(3);
   cluster.members[3].up = false;
@@ -116,7 +116,7 @@ TEST(BootstrapTest, ARefusalIsToldAtOnceWithItsCause) {
   for (auto& [id, member] : cluster.members) EXPECT_EQ(member.begins, 0) << id;
 }
 
-// The one who was asked ended when only some had begun: asked again, the rest begins.
+// The coordinator crashed after only some servers had initialized. A second init completes the rest.
 TEST(BootstrapTest, ABeginningCutShortIsFinishedByTheNextInit) {
   Cluster cluster(3);
   cluster.members[1].state = BootstrapState::kBegun;
@@ -127,7 +127,7 @@ TEST(BootstrapTest, ABeginningCutShortIsFinishedByTheNextInit) {
   EXPECT_EQ(cluster.members[3].begins, 1);
 }
 
-// A server whose disk was lost is empty like a new one. The others have seen an election: it does not begin.
+// A server that lost its disk looks new, but must not initialize, because its peers have seen an election.
 TEST(BootstrapTest, AfterAnElectionNobodyBegins) {
   Cluster cluster(3);
   cluster.members[1].state = BootstrapState::kLed;
@@ -139,12 +139,13 @@ TEST(BootstrapTest, AfterAnElectionNobodyBegins) {
   for (auto& [id, member] : cluster.members) EXPECT_EQ(member.begins, 0) << id;
 }
 
-// Told to begin in answer to a question of its life before: it may have lost its disk since.
+// A server ignores an order to initialize that refers to a query from before its restart, since it may have lost its
+// disk in between.
 TEST(BootstrapTest, ABeginOfAnEarlierLifeIsIgnored) {
   Cluster cluster(2);
   std::optional<Bootstrap::Outcome> outcome;
   cluster.members[1].bootstrap->init(cluster.now, kNever, [&](const Bootstrap::Outcome& result) { outcome = result; });
-  // The question and the answer pass; server 2 starts again before it is told.
+  // Deliver the query and its response, then restart server 2 before it is told to initialize.
   for (int i = 0; i < 2; ++i) {
     auto [from, to, frame] = std::move(cluster.mail.front());
     cluster.mail.pop_front();

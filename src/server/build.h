@@ -1,4 +1,4 @@
-// Which build this is, for people and for who compares servers.
+// The version and commit of this build.
 #pragma once
 
 #include <string>
@@ -7,9 +7,9 @@
 namespace conclave::server {
 
 [[nodiscard]] std::string_view build_version();
-// Of the sources; "+" behind it: with changes. Empty where they were built outside of a checkout.
+// Returns the git commit, followed by "+" if the tree had local changes. It is empty for builds outside a checkout.
 [[nodiscard]] std::string_view build_commit();
-// Both: "0.1.0 (16045f8bc10d)".
+// Returns the version and the commit, as in "0.1.0 (16045f8bc10d)".
 [[nodiscard]] std::string build_text();
 
 }  // namespace conclave::server

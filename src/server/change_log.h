@@ -1,5 +1,5 @@
-// ChangeLog: what others will look for in the log afterwards: who led when, which alarms stood, when this server got
-// its state anew, when it lagged.
+// StateChangeLogger logs the events that operators search for after an incident: leader changes, alarms, installed
+// snapshots and replication lag.
 #pragma once
 
 #include <cstdint>
@@ -14,10 +14,10 @@ namespace conclave::server {
 
 class ChangeLog {
  public:
-  // `name_of`: a member's, as it is known here.
+  // `name_of` returns the name of a member.
   explicit ChangeLog(std::function<std::string(NodeId)> name_of) : name_of_(std::move(name_of)) {}
 
-  // Tells what has changed since the last time.
+  // Logs everything that has changed since the previous call.
   void look(Instant now, const node::Replica& replica, const raft::Status& role, const std::vector<api::Alarm>& alarms);
 
  private:

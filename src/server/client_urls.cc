@@ -12,7 +12,7 @@
 
 namespace conclave::server {
 bool is_loopback(std::string_view host) {
-  // A name may begin as an address does.
+  // A host name may also start with "127.".
   const bool is_address = host.find_first_not_of("0123456789.") == std::string_view::npos;
   return host == "localhost" || host == "::1" || (is_address && host.starts_with("127."));
 }
@@ -23,7 +23,7 @@ bool is_wildcard(std::string_view host) {
 
 std::string machine_name() {
   std::array<char, 256> name{};
-  // Cut short it may lack its end.
+  // gethostname() may omit the terminator when it truncates.
   if (::gethostname(name.data(), name.size() - 1) != 0) name.front() = 0;
   return name.data();
 }

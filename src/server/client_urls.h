@@ -1,6 +1,6 @@
-// Client URLs: where clients are told to reach this server, in its member's record. Clients that ask for the members
-// (etcd's Sync) dial what stands there, so it must be what can be dialled from elsewhere: what --client-advertise says,
-// else the address listened on; where that is a wildcard, a guess that the log tells.
+// Chooses the client URLs that this server publishes in its member record. Clients dial these URLs after listing the
+// members (etcd's Sync), so they must work from other machines. They come from --client-advertise, or else from the
+// listen address. For a wildcard address the server guesses, and logs the guess.
 #pragma once
 
 #include <cstdint>
@@ -14,17 +14,17 @@ namespace conclave::server {
 
 inline constexpr size_t kClientUrlsMax = 16;
 
-// "0.0.0.0", "::": every address of the machine, and so none to be dialled.
+// Returns whether `host` is "0.0.0.0" or "::", which clients cannot dial.
 [[nodiscard]] bool is_wildcard(std::string_view host);
 
-// An address of this machine to itself, without brackets, or "localhost".
+// Returns whether `host` is "localhost" or a loopback address without brackets.
 [[nodiscard]] bool is_loopback(std::string_view host);
 
-// Empty where it has none.
+// Returns the host name, or an empty string if there is none.
 [[nodiscard]] std::string machine_name();
 
-// "http://HOST:PORT,https://HOST:PORT", at most kClientUrlsMax; nothing of an empty text (net/address.h on lists).
-// kInvalidArgument with what is wrong.
+// Parses a list such as "http://HOST:PORT,https://HOST:PORT" with at most kClientUrlsMax entries. An empty text yields
+// an empty list. Fails with kInvalidArgument.
 [[nodiscard]] Result<std::vector<std::string>> parse_client_urls(std::string_view text);
 
 struct ClientUrl {
@@ -38,8 +38,8 @@ struct ListeningAddress {
   std::string_view peer_host;     // where the other servers reach this one
   std::string_view machine_name;  // may be empty
 };
-// What is published where nobody says. Of a wildcard: the host of the peers' address where that is one of the network,
-// since what servers reach clients may reach; else the machine's name.
+// Returns the URL to publish without --client-advertise. A wildcard address is replaced by the peer host if other
+// machines can reach that, and otherwise by the machine's name.
 [[nodiscard]] ClientUrl default_client_url(const ListeningAddress& address);
 
 }  // namespace conclave::server

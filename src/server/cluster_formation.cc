@@ -98,7 +98,7 @@ void ClusterFormation::start_replica(node::FoundReplica state) {
 void ClusterFormation::create_cluster(NodeId coordinator) {
   if (!is_empty_ || creating_) return;
   creating_ = true;
-  // Before the first entry: whoever has data knows of which cluster it is.
+  // The generation is persisted before the first entry, so a server with data always knows its generation.
   generation_.begin(coordinator, random_.next());
   storage_.add(
       node::PersistJob{.group = kRaftGroup,

@@ -75,7 +75,7 @@ class Viewer {
     const auto record = api::member_record(seen_.replica->keyspace(), member.id);
     const bool is_self = member.id == seen_.identity.node;
     std::string name = record ? record->name() : is_self ? seen_.identity.name : std::string();
-    // Of one that could not publish it yet, by --join.
+    // If the member has not published its name yet, take it from --join.
     if (name.empty()) {
       const auto places = seen_.peers.wanted();
       const auto place = std::ranges::find(places, member.id, &net::PeerAddress::id);
@@ -91,13 +91,14 @@ class Viewer {
     if (!view_.is_leaders_view() || is_self) return;
     const raft::Raft& raft = seen_.replica->raft();
     const auto peer = std::ranges::find(raft.peers(), member.id, &raft::Peer::id);
-    // Of one that was silent since this server leads, nothing is known.
+    // The lag is unknown if the follower has not responded during this term.
     if (peer == raft.peers().end() || !peer->heard) return;
     server.set_entries_behind(raft.status().last.index.value() -
                               std::min(peer->match, raft.status().last.index).value());
   }
 
-  // Those of --join. One that may be known by two ids is told once, by the one at which it is reached.
+  // Adds the servers of --join. A server that may have either of two ids is listed once, under the id that is
+  // connected.
   void add_unbegun() {
     add(seen_.identity.node, seen_.identity.name);
     for (const net::PeerAddress& peer : seen_.peers.wanted()) {

@@ -1,4 +1,4 @@
-// How this server sees its cluster: of each server what is known here, and what follows from all of it (findings.h).
+// Builds the cluster status as this server sees it: the state of each server, and the resulting findings (findings.h).
 #pragma once
 
 #include <cstdint>
@@ -17,14 +17,14 @@
 
 namespace conclave::server {
 
-// A peer that tells its condition every second and was not heard for so long does not run, or is cut off.
+// Peers report every second, so a peer that is silent for this long is down or partitioned.
 inline constexpr Duration kSilenceMax = 3 * kConditionInterval;
 
 struct Seen {
   Instant now;
   int64_t wall_seconds = 0;
   const Identity& identity;
-  const node::Replica* replica = nullptr;  // null: there is no state here
+  const node::Replica* replica = nullptr;  // null until the replica has started
   WaitsFor waits_for = WaitsFor::kNothing;
   const PeerBook& peers;
   std::span<const net::PeerLinkState> links;

@@ -1,5 +1,5 @@
-// Conditions: what each server says of itself to the others, every second, and how the leader sees the cluster, for who
-// asks another server. For people alone: nothing is decided by it. Sends and hears frames; owns no link and no clock.
+// StatusExchange sends this server's health to its peers every second, and fetches the leader's view of the cluster on
+// request. The data is only shown to operators; no decision depends on it. The class does no IO and reads no clock.
 #pragma once
 
 #include <cstdint>
@@ -18,14 +18,13 @@
 
 namespace conclave::server {
 
-// In front of each frame. A build that does not know it passes it over: it says nothing of itself, and nothing else is
-// missing.
+// The first byte of a status frame. Older builds ignore these frames, and simply report no health.
 inline constexpr char kConditionFrame = 0x44;
 
 inline constexpr Duration kConditionInterval = std::chrono::seconds(1);
-// For a leader's answer; beyond it this server's own view has to do.
+// If the leader does not respond within this time, the server reports its own view.
 inline constexpr Duration kViewPatience = std::chrono::milliseconds(700);
-// So many callers may wait for the leader's view; further ones get this server's own.
+// At most this many callers wait for the leader's view. Further callers get this server's own view.
 inline constexpr size_t kViewsAskedMax = 100;
 
 class Conditions {
@@ -33,19 +32,19 @@ class Conditions {
   struct World {
     std::function<void(NodeId to, std::string frame)> send;
     std::function<v1::ServerCondition()> own;
-    std::function<v1::StatusResponse()> view;  // as this server sees it
+    std::function<v1::StatusResponse()> view;  // returns this server's view of the cluster
   };
   using Done = std::function<void(std::optional<v1::StatusResponse>)>;
   explicit Conditions(World world) : world_(std::move(world)) {}
 
   void on_link_up(NodeId peer) { tell(peer); }
   void on_frame(Instant now, NodeId from, ByteView frame);
-  // Any word of a peer, of whatever kind.
+  // Records that a frame of any type has arrived from the peer.
   void note_heard(Instant now, NodeId from) { heard_[from] = now; }
-  // Now and then: tells the others, gives up on a leader that does not answer, forgets who is linked to no more.
+  // Called periodically to broadcast this server's health, time out pending requests and forget removed peers.
   void look(Instant now, std::span<const net::PeerLinkState> links);
 
-  // `done` once, later: without a view if none comes in time.
+  // Requests the leader's view. Calls `done` once, with nullopt on a timeout.
   void ask(Instant now, NodeId leader, Done done);
 
   [[nodiscard]] const v1::ServerCondition* of(NodeId peer) const;

@@ -14,11 +14,11 @@ using std::chrono::seconds;
 constexpr NodeId kA{1};
 constexpr NodeId kB{2};
 
-// Two servers, with what they say in the test's hands.
+// Simulates two servers. The test delivers their frames.
 struct Pair {
   explicit Pair(std::string build = "b's") : build_of_b(std::move(build)) {}
   std::string build_of_b;
-  std::deque<std::pair<NodeId, std::string>> said;  // by whom
+  std::deque<std::pair<NodeId, std::string>> said;  // senders and frames
   Instant now{seconds(100)};
   Conditions a{world(kA)};
   Conditions b{world(kB)};
@@ -96,7 +96,7 @@ TEST(ConditionsTest, WhoDoesNotAnswerIsNotWaitedForLong) {
   pair.now += kViewPatience;
   pair.look_at_a();
   EXPECT_EQ(answers, 1);
-  // The answer comes after all.
+  // The response arrives after the timeout.
   pair.said = question;
   pair.deliver();
   EXPECT_EQ(answers, 1);

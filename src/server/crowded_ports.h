@@ -1,6 +1,5 @@
-// CrowdedPorts: what an operator is to hear of connections that could not be taken, or that others had to make room
-// for: one line for both ports of the process, with the numbers since the last, and then none for a while, however
-// many come.
+// ConnectionLimitMonitor reports connections that were refused or evicted on the client and peer ports. It produces one
+// rate-limited log line with the counts since the previous line.
 #pragma once
 
 #include <optional>
@@ -15,12 +14,12 @@ class CrowdedPorts {
  public:
   static constexpr Duration kQuiet = std::chrono::seconds(5);
 
-  // A line for the log, if there is something to tell.
+  // Returns a log line if there is something to report.
   [[nodiscard]] std::optional<std::string> look(Instant now, const net::PortCounts& client,
                                                 const net::PortCounts& peer);
 
  private:
-  // What was told of.
+  // The counts at the time of the last report.
   net::PortCounts client_;
   net::PortCounts peer_;
   std::optional<Instant> told_at_;

@@ -18,7 +18,7 @@ Status make_directory(const std::string& path) {
   return fail(ErrorCode::kIo, "cannot make the directory {}: {}", path, std::generic_category().message(errno));
 }
 
-// Nothing was ever recorded here.
+// Returns whether the directory has neither a snapshot nor a log record.
 Result<bool> is_blank(env::Disk& disk) {
   const auto snapshots = disk.list(wal::kSnapshotDirectory);
   if (!snapshots && snapshots.error().code != ErrorCode::kNotFound) return std::unexpected(snapshots.error());
@@ -26,7 +26,7 @@ Result<bool> is_blank(env::Disk& disk) {
   return wal::is_blank(disk);
 }
 
-// Who this server is, without the boot of this life. Writes nothing.
+// Determines the server's identity, except for the new boot number. It writes nothing.
 Result<Identity> identify(env::Disk& disk, const Claim& claim, bool is_blank) {
   const Result<Identity> found = read_identity(disk);
   if (!found) {
@@ -39,7 +39,7 @@ Result<Identity> identify(env::Disk& disk, const Claim& claim, bool is_blank) {
     return *found;
   }
   Identity identity = claim.identity;
-  // Added to a cluster that has begun, and not reached by its leader yet: --cluster is needed once only.
+  // A server that was added but not yet contacted keeps its identity, so --cluster is needed only at the first start.
   const bool was_added = found->node != node_id_of(found->name);
   if (was_added && !claim.cluster && found->name == identity.name) identity = *found;
   identity.boot = found->boot;
@@ -53,7 +53,7 @@ Result<DataDirectory> open_data_directory(const std::string& path, env::Clock& c
   DataDirectory directory;
   ASSIGN_OR_RETURN(directory.disk, env::PosixDisk::open_directory(path));
   env::Disk& disk = *directory.disk;
-  // The log takes the lock for good. This is for who starts a server twice: nothing of the running one is touched.
+  // The log takes this lock later. Checking it now keeps a second process from touching the files of a running server.
   if (const auto lock = disk.lock(); !lock) {
     if (lock.error().code != ErrorCode::kLocked) return std::unexpected(lock.error());
     return fail(ErrorCode::kLocked, "another server runs on the directory {}: end it, or name another by --data", path);
@@ -69,7 +69,7 @@ Result<DataDirectory> open_data_directory(const std::string& path, env::Clock& c
                                      .write_path = wal::WritePath::kProbe};
   auto opened = node::Storage::open(disk, clock, options);
   if (!opened && was_blank && opened.error().code == ErrorCode::kForeign) {
-    // Made for whom an earlier command line named.
+    // The blank log was created for the identity on an earlier command line.
     RETURN_IF_ERROR(wal::Log::discard(disk));
     opened = node::Storage::open(disk, clock, options);
   }

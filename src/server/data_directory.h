@@ -1,23 +1,24 @@
-// DataDirectory: what a server finds where its data is, and who it therefore is: of a cluster that has begun what was
-// written down, else what the command line says. Until then nothing here binds: what a start left that failed, was
-// killed or had a typo in it counts as an empty directory.
+// Opens the data directory and determines the server's identity. Once the log has a record, the stored identity
+// applies. Before that the command line applies, so the leftovers of a failed, killed or mistyped start count as an
+// empty directory.
 //
-// That is safe wherever the process ends, since it writes in this order:
+// This is safe wherever the process crashes, because it writes in this order:
 //
-//   1. The identity, beside the old one and renamed.
-//   2. The log's files, without a record.
-//   3. The first record: the new cluster's first entry (bootstrap.h), or what a leader has this server keep.
+//   1. The identity file, by an atomic rename.
+//   2. The log files, without a record.
+//   3. The first record: the first entry of a new cluster (bootstrap.h), or data from a leader.
 //
-// - Up to the end of 2 the log is blank: the next start begins again at 1, with its own command line.
-// - Within 3 the record is torn. Nobody was told of it, and the log leaves it out: blank as before.
-// - After 3 the identity is the one the record was written under, since 1 came before it, and it holds.
+// - After a crash in step 1 or 2 the log is blank, and the next start repeats step 1 with its own command line.
+// - After a crash in step 3 the record is torn. It was never acknowledged and recovery drops it, so the log is blank.
+// - After step 3 the stored identity is the one under which the record was written.
 //
-// A server promises nothing, no vote and no entry, before that is durable here. So a blank log has promised nothing
-// since it was made. What an earlier disk had promised an empty directory cannot tell either, and the same two rules
-// take care of both: a new cluster begins only where every server answers and none has seen an election; and where one
-// has begun, such a server votes under a new incarnation, once the leader has re-admitted it. What was recorded and
-// cannot be read is not taken for blank, nor is a log without a record where the file `generation` says that there was
-// one: `is_lost`.
+// A server acknowledges no vote and no entry before it is durable, so a blank log has made no promises. An earlier disk
+// may have, just as with an empty directory, and the same two rules cover both cases. A cluster is created only if
+// every server responds and none has seen an election. In an existing cluster, such a server votes only after the
+// leader has re-admitted it under a new incarnation.
+//
+// A log does not count as blank if its records are unreadable, or if the file `generation` shows that it once had one.
+// See `is_lost`.
 #pragma once
 
 #include <memory>
@@ -31,23 +32,23 @@
 
 namespace conclave::server {
 
-// By the command line; of the identity all but the boot.
+// The identity that the command line specifies. The boot number is not set.
 struct Claim {
   Identity identity;
-  std::optional<ClusterId> cluster;  // by --cluster
+  std::optional<ClusterId> cluster;  // the value of --cluster
 };
 
 struct DataDirectory {
   std::unique_ptr<env::PosixDisk> disk;
-  Identity identity;            // durable, with the boot of this life
-  GenerationRecord generation;  // as written down
+  Identity identity;            // already persisted, with this run's boot number
+  GenerationRecord generation;  // as read from disk
   node::Storage::Opened opened;
-  // It held something and cannot tell what: never a new cluster's member.
+  // True if the directory once held data that is now lost. Such a server must never take part in creating a cluster.
   bool is_lost = false;
 };
 
-// Makes the directory where there is none. kLocked: another server runs on it; kForeign, kUnreadable: see
-// check_identity(); kMalformed, kVersion, kIo, kNoSpace.
+// Creates the directory if it is missing. Fails with kLocked if another server uses it, with the errors of
+// check_identity(), or with kMalformed, kVersion, kIo or kNoSpace.
 [[nodiscard]] Result<DataDirectory> open_data_directory(const std::string& path, env::Clock& clock, const Claim& claim);
 
 }  // namespace conclave::server

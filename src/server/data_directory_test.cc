@@ -1,4 +1,4 @@
-// What a start finds: above all, what an earlier one left that came to nothing.
+// Tests opening a data directory, especially one left behind by a failed start.
 #include "server/data_directory.h"
 
 #include <cstdlib>
@@ -25,7 +25,7 @@ class DataDirectoryTest : public testing::Test {
   static Claim claim(const std::string& name, uint64_t cluster) {
     return {.identity = {.cluster = ClusterId(cluster), .node = node_id_of(name), .name = name}};
   }
-  // Of a server added to a running cluster.
+  // Returns the identity of a server that was added to a running cluster.
   static Claim added(const std::string& name, uint64_t cluster) {
     Claim added = claim(name, cluster);
     added.identity.node = node_id_of("127.0.0.1:1");
@@ -33,7 +33,7 @@ class DataDirectoryTest : public testing::Test {
     return added;
   }
   Result<DataDirectory> open(const Claim& claim) { return open_data_directory(path_, clock_, claim); }
-  // The first record of a cluster that begins.
+  // Writes the first record of a new cluster.
   void record(DataDirectory& data) {
     const std::vector<NodeId> self{data.identity.node};
     data.opened.storage->add(
@@ -51,7 +51,7 @@ class DataDirectoryTest : public testing::Test {
 
 TEST_F(DataDirectoryTest, WithoutARecordTheNewestCommandLineHolds) {
   Boot last;
-  // A typo in the list, another name, the same again.
+  // Start with a mistyped --join, then with the right one, then twice under another name.
   for (const Claim& each : {claim("n1", 7), claim("n1", 8), claim("n2", 8), claim("n2", 8)}) {
     const auto data = open(each);
     ASSERT_TRUE(data) << data.error().message;
@@ -96,13 +96,13 @@ TEST_F(DataDirectoryTest, ASecondServerOnItIsRefusedAndChangesNothing) {
   EXPECT_EQ(read_identity(*first->disk)->cluster, ClusterId(7));
 }
 
-// Wherever the process ends before the first record is whole.
+// A crash at any point before the first record is complete leaves a directory that counts as empty.
 TEST_F(DataDirectoryTest, AStartThatEndedEarlyCountsAsNone) {
   ASSERT_TRUE(open(claim("n1", 7)));
-  // With the identity alone.
+  // Only the identity file exists.
   std::filesystem::remove_all(path("wal"));
   EXPECT_FALSE(open(claim("n1", 8))->is_lost);
-  // With the log's first file and no list of them.
+  // The first log segment exists, but the manifest does not.
   std::filesystem::remove(path("wal/manifest-a"));
   std::filesystem::remove(path("wal/manifest-b"));
   const auto unlisted = open(claim("n1", 9));
@@ -115,7 +115,7 @@ TEST_F(DataDirectoryTest, AFirstRecordCutShortCountsAsNone) {
     auto data = open(claim("n1", 7));
     record(*data);
   }
-  // Of the batch's sectors only the first came to the disk.
+  // Only the first sector of the batch reached the disk.
   for (const auto& entry : std::filesystem::directory_iterator(path("wal"))) {
     if (!entry.path().filename().string().starts_with("segment-")) continue;
     std::fstream file(entry.path(), std::ios::binary | std::ios::in | std::ios::out);
@@ -139,7 +139,7 @@ TEST_F(DataDirectoryTest, WhatIsLostIsNotTakenForNothing) {
   }
   std::filesystem::remove(path("wal/manifest-a"));
   std::filesystem::remove(path("wal/manifest-b"));
-  // As long as nothing is recorded anew.
+  // The loss is reported at every start until a new record is written.
   for (int start = 0; start < 3; ++start) {
     const auto data = open(claim("n1", 8));
     ASSERT_TRUE(data) << data.error().message;
@@ -163,7 +163,7 @@ TEST_F(DataDirectoryTest, ASnapshotWithoutItsLogIsALoss) {
   EXPECT_TRUE(open(claim("n1", 7))->is_lost);
 }
 
-// --cluster is needed at the first start alone, also where no leader came before the second.
+// --cluster is needed only at the first start, even if no leader made contact before the second.
 TEST_F(DataDirectoryTest, AnAddedServerStaysOne) {
   const NodeId node = open(added("n4", 7))->identity.node;
   const auto again = open(claim("n4", 99));

@@ -10,13 +10,13 @@
 namespace conclave::server {
 namespace {
 
-// 64 links that peers made and 32 to them, a few dozen files of log and snapshots, and as much again.
+// This covers 64 incoming and 32 outgoing peer links and a few dozen log and snapshot files, doubled for safety.
 constexpr uint64_t kReserved = 256;
-// An idle connection costs some 20 KiB, with TLS twice as much (bench_connections): at this many, memory is what runs
-// out first.
+// An idle connection uses about 20 KiB, or twice that with TLS (bench_connections). Beyond this limit, memory runs out
+// before descriptors do.
 constexpr uint64_t kConnectionsMax = 100'000;
 
-// Half a millisecond for a list, on the loop.
+// Listing this many descriptors blocks the event loop for half a millisecond.
 constexpr size_t kListedConnectionsMax = 1'000;
 
 }  // namespace
@@ -26,7 +26,7 @@ uint64_t DescriptorCount::count(size_t connections) {
     std::error_code error;
     const std::filesystem::directory_iterator listed("/proc/self/fd", error);
     if (error) return connections;
-    // The list itself is one of them.
+    // Subtract the descriptor that the listing itself uses.
     const auto open = static_cast<uint64_t>(std::distance(begin(listed), end(listed))) - 1;
     others_ = open - std::min<uint64_t>(open, connections);
   }
@@ -42,7 +42,7 @@ uint64_t raise_descriptor_limit() {
 }
 
 size_t connections_max_of(uint64_t descriptors) {
-  // Of very few, half: such a server serves little, but it works.
+  // With a very low limit, reserve only half, so that the server can still accept some clients.
   const uint64_t reserved = std::min(kReserved, descriptors / 2);
   return std::clamp<uint64_t>(descriptors - reserved, 1, kConnectionsMax);
 }

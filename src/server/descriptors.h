@@ -1,6 +1,5 @@
-// File descriptors of this process: how many it may have, and how many of them are for connections of clients. What
-// else it opens (the log, snapshots, links between servers, standard streams) must never find none left because clients
-// are many.
+// Divides the process's file descriptors between client connections and everything else. Clients must never use up the
+// descriptors that the log, snapshots and peer links need.
 #pragma once
 
 #include <cstddef>
@@ -8,16 +7,16 @@
 
 namespace conclave::server {
 
-// Raises the soft limit to the hard one, which needs no right. How many there may be now.
+// Raises the soft limit to the hard limit, which needs no privileges, and returns the new limit.
 [[nodiscard]] uint64_t raise_descriptor_limit();
 
 [[nodiscard]] size_t connections_max_of(uint64_t descriptors);
 
-// How many are open. The system counts them by listing them all, some hundred nanoseconds each, on the loop's thread:
-// so where connections are many only what was not one of them when they were few is taken from a list.
+// Counts the open descriptors. Listing them blocks the event loop for a few hundred nanoseconds each. With many
+// connections, the count is therefore estimated as the connections plus the other descriptors of the last listing.
 class DescriptorCount {
  public:
-  // With so many connections of clients, each of which is one.
+  // `connections` is the current number of client connections.
   [[nodiscard]] uint64_t count(size_t connections);
 
  private:

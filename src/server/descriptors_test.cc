@@ -42,7 +42,7 @@ TEST(DescriptorsTest, ThoseOpenAreCounted) {
   ASSERT_EQ(::pipe(ends.data()), 0);
   EXPECT_EQ(count.count(0), before + 2);
   EXPECT_EQ(count.count(2), before + 2) << "the two are connections";
-  // So many connections are not listed: what else there was before is added to them.
+  // With this many connections, the count is estimated from the previous listing.
   EXPECT_EQ(count.count(50'000), before + 50'000);
   ::close(ends[0]);
   ::close(ends[1]);

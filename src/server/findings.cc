@@ -16,7 +16,7 @@ constexpr std::string_view kCritical = "critical";
 constexpr std::string_view kWarning = "warning";
 constexpr std::string_view kNote = "note";
 
-// The largest unit that there is one of at least.
+// Formats a duration in the largest unit that suits it.
 std::string period(int64_t seconds) {
   if (seconds >= 2 * 86'400) return fmt::format("{} days", seconds / 86'400);
   if (seconds >= 2 * 3'600) return fmt::format("{} hours", seconds / 3'600);

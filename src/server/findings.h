@@ -1,5 +1,5 @@
-// What follows from how a cluster stands, for people: whether it works, how many more servers may fail, what is wrong
-// and what to do about it. Each finding is described in docs/on-call.md.
+// Diagnoses the cluster for operators: whether it works, how many more servers may fail, what is wrong and how to fix
+// it. docs/on-call.md describes each finding.
 #pragma once
 
 #include <cstdint>
@@ -11,19 +11,19 @@
 
 namespace conclave::server {
 
-// Certificates that end in less than this are told.
+// A certificate that expires within this time produces a finding.
 inline constexpr int64_t kCertificateWarningSeconds = int64_t{30} * 24 * 3600;
-// The slowest write of the log that nobody has to look into.
+// A log write that takes longer than this produces a finding.
 inline constexpr uint32_t kSlowDiskUs = 500'000;
-// A follower that is further behind is told: some seconds' worth of a busy cluster.
+// A follower that lags by more entries than this produces a finding. A busy cluster writes this many in seconds.
 inline constexpr uint64_t kFarBehindEntries = 10'000;
 
 // The event that a server without a state waits for.
 enum class WaitsFor : uint8_t {
   kNothing,
-  kInit,         // a new cluster begins by `conclave init`
-  kAddition,     // a leader reaches a server that was added
-  kReadmission,  // or takes one back whose data is lost
+  kInit,         // `conclave init`, which creates the cluster
+  kAddition,     // first contact from the leader, after the server was added
+  kReadmission,  // re-admission by the leader, after the server lost its data
 };
 
 struct Circumstances {
@@ -31,11 +31,11 @@ struct Circumstances {
   bool has_leader = false;
   int64_t wall_seconds = 0;
   std::span<const api::Alarm> alarms;
-  // Where it is held (node/settings.h).
+  // Set if an operator has pinned the feature level (node/settings.h).
   std::optional<uint64_t> held_feature_level;
 };
 
-// Fills in what view.servers imply: voters and everything behind it.
+// Computes the quorum summary and the findings of `view` from view.servers.
 void judge(const Circumstances& circumstances, v1::StatusResponse& view);
 
 }  // namespace conclave::server

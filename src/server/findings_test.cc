@@ -22,7 +22,7 @@ v1::StatusResponse cluster_of(int servers, int down = 0) {
   return view;
 }
 
-// "severity name: text", a line each.
+// Returns one line per finding, as "severity name: text".
 std::string judged(v1::StatusResponse& view, const Circumstances& circumstances) {
   judge(circumstances, view);
   std::string lines;

@@ -59,7 +59,7 @@ void Generation::tell(NodeId peer) {
   world_.send(peer, std::move(frame));
 }
 
-// Also to zero: the file may still have the number of data that is gone.
+// Zero is persisted too, because the file may still hold the generation of data that is gone.
 void Generation::set(uint64_t number) {
   record_.number = number;
   world_.keep(record_);
@@ -74,7 +74,7 @@ uint64_t Generation::number_of(NodeId peer) const {
 void Generation::begin(NodeId told_by, uint64_t random) {
   record_ = {};
   if (told_by.is_set()) return set(number_of(told_by));
-  // Where a beginning was cut short, the number of those that have begun.
+  // If an earlier init was interrupted, reuse the number of the servers that it initialized.
   uint64_t number = 0;
   for (const auto& [peer, told] : told_) {
     if (told.state != BootstrapState::kEmpty) number = std::max(number, told.number);
@@ -95,8 +95,8 @@ void Generation::look() {
   for (const NodeId peer : world_.peers()) tell(peer);
 }
 
-// Two servers may be asked to begin the cluster at the same time, and have two numbers. Then the number of a server
-// that was in an election counts, or else the larger one. A server without data takes its number when it gets data.
+// Concurrent inits on two servers can draw two numbers. The number of a server that has seen an election wins, or else
+// the larger one. An empty server adopts a number when it receives data.
 void Generation::give_way() {
   const BootstrapState own = world_.state();
   if (own == BootstrapState::kEmpty) return;

@@ -1,9 +1,9 @@
-// Generation: which of the clusters that began with the same --join a server's data is of. Servers that are emptied and
-// begin anew have the names, ids and addresses they had before. One of them whose old disk comes back would be taken
-// for a member: its entries have the same terms and numbers as theirs, and it could even lead. So each beginning has a
-// random number, which the servers tell each other, and one that has another number is not listened to.
+// Generation distinguishes clusters that were created with the same --join. Servers that are wiped and initialized
+// again keep their names, ids and addresses. If an old disk then comes back, its server would pass for a member and
+// could even become leader, because its entries have the same terms and indexes. Each initialization therefore draws a
+// random generation number, and servers ignore peers whose number differs.
 //
-// Life: one for each run of a server. Sends and hears frames; owns no link and no file.
+// The class does no IO. There is one instance per run of a server.
 #pragma once
 
 #include <cstdint>
@@ -18,18 +18,18 @@
 
 namespace conclave::server {
 
-// In front of each frame. A build that does not know it passes it over, and is listened to as ever.
+// The first byte of a generation frame. Older builds ignore these frames, and are still accepted as peers.
 inline constexpr char kGenerationFrame = 0x45;
 
-// What the file `generation` says.
+// The contents of the file `generation`.
 struct GenerationRecord {
-  // Zero: not known. There is no data, or an earlier build began the cluster.
+  // Zero if unknown, because the server has no data or an older build created the cluster.
   uint64_t number = 0;
   // The log has held a record. If it holds none now, its content was lost.
   bool has_data = false;
   friend bool operator==(const GenerationRecord&, const GenerationRecord&) = default;
 };
-// Where there is no file, or a damaged one, the number is not known. kIo.
+// A missing or damaged file yields an unknown generation. Fails with kIo.
 [[nodiscard]] Result<GenerationRecord> read_generation(env::Disk& disk);
 [[nodiscard]] Status write_generation(env::Disk& disk, const GenerationRecord& record);
 
@@ -38,24 +38,24 @@ class Generation {
   struct World {
     std::function<void(NodeId to, std::string frame)> send;
     std::function<std::vector<NodeId>()> peers;
-    std::function<BootstrapState()> state;              // kEmpty also where the data was lost
-    std::function<void(const GenerationRecord&)> keep;  // durable when it returns
+    std::function<BootstrapState()> state;              // also returns kEmpty if the data was lost
+    std::function<void(const GenerationRecord&)> keep;  // must make the record durable before it returns
   };
-  // `record`: without a number if this server has no data now.
+  // `record.number` must be zero if the server currently has no data.
   Generation(const GenerationRecord& record, World world) : record_(record), world_(std::move(world)) {}
 
-  // A new cluster begins here. `told_by`: the server that `conclave init` was asked of, whose number counts; not set if
-  // this is the one, and then `random` becomes the number.
+  // Called when a new cluster is created. Adopts the number of `told_by`, the server that received `conclave init`. If
+  // `told_by` is unset, this server received it, and uses `random`.
   void begin(NodeId told_by, uint64_t random);
-  // This server has no data and gets the leader's.
+  // Adopts the leader's generation, because this empty server is about to receive the leader's data.
   void join(NodeId leader) { set(number_of(leader)); }
   void note_data();
 
-  // Before anything else is sent to it.
+  // Must be called before any other frame is sent to the peer.
   void on_link_up(NodeId peer) { tell(peer); }
-  // Now and then: tells the others once this server has data, and once it was in an election.
+  // Called periodically. Notifies the peers when this server first has data, and when it first sees an election.
   void look();
-  // True where this shows that the peer's data is of another generation.
+  // Returns true if the frame reveals that the peer's data belongs to another generation.
   bool on_frame(NodeId from, ByteView frame);
   [[nodiscard]] bool is_other(NodeId peer) const;
   [[nodiscard]] const GenerationRecord& record() const { return record_; }
@@ -72,7 +72,7 @@ class Generation {
 
   GenerationRecord record_;
   World world_;
-  std::map<NodeId, Told> told_;  // by the others, each time their link to this server stands
+  std::map<NodeId, Told> told_;  // the last announcement of each peer
   BootstrapState told_state_ = BootstrapState::kEmpty;
 };
 

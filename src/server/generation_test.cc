@@ -14,7 +14,7 @@
 namespace conclave::server {
 namespace {
 
-// Servers in one thread, each linked to all others.
+// Simulates fully connected servers on one thread.
 struct Servers {
   struct Member {
     BootstrapState state = BootstrapState::kEmpty;
@@ -67,7 +67,7 @@ struct Servers {
       (void)at(to).on_frame(NodeId(from), frame);
     }
   }
-  // As `conclave init`, asked of `asked`.
+  // Simulates `conclave init` on server `asked`.
   void begin(uint64_t asked, uint64_t random, const std::vector<uint64_t>& told) {
     at(asked).begin(NodeId(), random);
     settle();
@@ -98,7 +98,7 @@ TEST(GenerationTest, AnOldDiskIsOfAnotherGeneration) {
     EXPECT_TRUE(servers.at(3).is_other(NodeId(id)));
   }
   EXPECT_FALSE(servers.at(1).is_other(NodeId(2)));
-  // Emptied, it is let in, and gets the number with the data.
+  // After it is wiped, server 3 is accepted and adopts the cluster's generation.
   servers.start(3, {}, BootstrapState::kEmpty);
   servers.meet(3);
   EXPECT_FALSE(servers.at(1).is_other(NodeId(3)));
@@ -129,7 +129,7 @@ TEST(GenerationTest, ABeginningCutShortIsFinishedWithItsNumber) {
   for (const uint64_t id : {1, 2, 3}) EXPECT_EQ(servers.number(id), 71U) << id;
 }
 
-// A cluster that an earlier build began has no number, and its builds may be mixed.
+// A cluster created by an older build has no generation number, and may run mixed builds.
 TEST(GenerationTest, WhoSaysNothingIsListenedTo) {
   Servers servers(2);
   servers.start(1, {.number = 71, .has_data = true}, BootstrapState::kLed);
@@ -145,7 +145,7 @@ TEST(GenerationTest, TheNumberOfDataThatIsGoneIsForgotten) {
   servers.start(1, {.number = 0, .has_data = true}, BootstrapState::kLed);
   for (const bool joins : {false, true}) {
     servers.start(2, {.number = 0, .has_data = joins}, BootstrapState::kEmpty);
-    servers.members[2].kept.number = 41;  // as the file still has it
+    servers.members[2].kept.number = 41;  // the stale number that is still in the file
     servers.meet(2);
     joins ? servers.at(2).join(NodeId(1)) : servers.at(2).begin(NodeId(1), 0);
     EXPECT_EQ(servers.members[2].kept.number, 0U);
@@ -172,7 +172,7 @@ TEST(GenerationTest, TheFileIsReadBackAndDamageIsNoNumber) {
   ASSERT_NE(::mkdtemp(path.data()), nullptr);
   const auto disk = env::PosixDisk::open_directory(path).value();
   EXPECT_EQ(read_generation(*disk).value(), GenerationRecord());
-  // Each over the one before, of which a spare lies ready.
+  // Each write replaces the previous file by using its spare.
   for (const bool has_data : {false, true, false}) {
     const GenerationRecord record{.number = 0xfedcba9876543210, .has_data = has_data};
     ASSERT_TRUE(write_generation(*disk, record));

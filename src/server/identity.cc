@@ -24,7 +24,7 @@ std::string encode(const Identity& identity) {
   return text;
 }
 
-// The rest of the line that begins with `key`, taken off the text.
+// If `text` starts with a line "KEY VALUE", stores the value, removes the line and returns true.
 bool take_line(std::string_view& text, std::string_view key, std::string_view& value) {
   if (!text.starts_with(key) || text.size() <= key.size() || text[key.size()] != ' ') return false;
   const size_t end = text.find('\n');
@@ -44,7 +44,7 @@ Result<Identity> decode(std::string_view whole) {
   std::string_view cluster, node, name, boot, removed, diverged, checksum;
   uint64_t cluster_number = 0, node_number = 0, boot_number = 0, diverged_number = 0, sum = 0;
   bool good = text.starts_with(kFirstLine);
-  // Before the checksum: a later version may have another layout behind its first line.
+  // Check the version before the checksum, because a later version may use a different layout.
   if (uint64_t version = 0; !good && text.starts_with(kFirstWords)) {
     const std::string_view number = text.substr(kFirstWords.size(), text.find('\n') - kFirstWords.size());
     if (parse_number(number, 10, version) && version > 1) {

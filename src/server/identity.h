@@ -1,6 +1,6 @@
-// Identity: who this server is, kept beside the log in the file `identity`: cluster, server, how often it started, and
-// what keeps it from starting again. Written anew at each start. Once the log has a record what the file says holds;
-// before that, what the command line says (data_directory.h).
+// The file `identity` stores a server's cluster id, node id and boot number, and any reason why it must not start
+// again. It is rewritten at each start. It is binding once the log has a record; until then the command line wins
+// (data_directory.h).
 #pragma once
 
 #include <optional>
@@ -21,17 +21,17 @@ struct Identity {
   ClusterId cluster;
   NodeId node;
   std::string name;
-  // Never repeats for a server, whatever became of its disk: messages of another life must be told from those of this
-  // one. So it is also at least the wall clock's milliseconds, which a restored directory does not take back.
+  // Distinguishes this run's messages from those of earlier runs, so it must never repeat. It is at least the wall
+  // clock in milliseconds, which keeps it growing even if the directory is lost or restored.
   Boot boot;
-  // From the cluster, for good: the directory is of no use any more.
+  // True if the server was removed from the cluster. The directory can never be used again.
   bool removed = false;
-  // The state here turned out to be another one than a majority's after this entry; zero if not. A snapshot in the
-  // directory may hold it, so nothing there is to be believed.
+  // The entry after which this server's state differed from the majority's, or zero. A local snapshot may contain the
+  // wrong state, so the whole directory is untrusted.
   LogIndex diverged_at;
 };
 
-// A server in the list that --join gives: "n1=host:2380", where the others reach it.
+// One entry of --join, such as "n1=host:2380": a server's name and its peer address.
 struct JoinEntry {
   std::string name;
   std::string host;
@@ -39,23 +39,24 @@ struct JoinEntry {
   [[nodiscard]] net::Address address() const { return {.host = host, .port = port}; }
   friend bool operator==(const JoinEntry&, const JoinEntry&) = default;
 };
-// "n1=127.0.0.1:2380,n2=..." (net/address.h on lists); nothing of an empty text. kInvalidArgument with what is wrong,
-// also where a list has commas and no server: who wanted a cluster must not get a server alone. Sorted by name.
+// Parses "n1=127.0.0.1:2380,n2=..." into entries sorted by name. An empty text yields an empty list. A list of only
+// commas fails with kInvalidArgument, so that a broken script does not start a single-server cluster by accident.
 [[nodiscard]] Result<std::vector<JoinEntry>> parse_join(std::string_view text);
 
-// Of a server that was added to a running cluster under this address.
+// Returns the id of a server that was added to a running cluster at this address.
 [[nodiscard]] NodeId address_id_of(const JoinEntry& server);
-// Of a cluster that begins with these servers; with the state that stood at `last` in another one, if that is not zero.
+// Derives the id of a new cluster from its servers. The second form is for a cluster that starts with the state of
+// cluster `from` at position `last`.
 [[nodiscard]] ClusterId cluster_id_of(const std::vector<JoinEntry>& servers);
 [[nodiscard]] ClusterId cluster_id_of(const std::vector<JoinEntry>& servers, ClusterId from, Position last);
 
-// The file as it is: kNotFound, kMalformed, kVersion, kIo.
+// Fails with kNotFound, kMalformed, kVersion or kIo.
 [[nodiscard]] Result<Identity> read_identity(env::Disk& disk);
-// Durable when this returns.
+// The file is durable when this returns.
 [[nodiscard]] Status write_identity(env::Disk& disk, const Identity& identity);
 
-// Whether a server that is started so may go on with what this one recorded. kForeign: it is another server's, another
-// cluster's than required, or one's that was removed; kUnreadable: its state diverged.
+// Checks that a server with this name and cluster may use the stored identity. Fails with kForeign if the directory
+// belongs to another server, another cluster or a removed server, and with kUnreadable if its state has diverged.
 [[nodiscard]] Status check_identity(const Identity& identity, const std::string& name,
                                     std::optional<ClusterId> cluster);
 [[nodiscard]] Boot next_boot(Boot last, int64_t wall_milliseconds);

@@ -7,7 +7,7 @@
 namespace conclave::server {
 namespace {
 
-// Of a name in DNS.
+// This is the maximum length of a DNS name.
 constexpr size_t kHostBytesMax = 253;
 
 }  // namespace

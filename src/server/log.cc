@@ -13,9 +13,9 @@
 namespace conclave::server {
 namespace {
 
-// Some seconds of the busiest server's lines.
+// The queue holds a few seconds of output from a very busy server.
 constexpr size_t kLinesMax = 8192;
-// At the end: a sink that takes nothing for so long is left to itself.
+// At exit, the process waits this long for a blocked log output.
 constexpr std::chrono::milliseconds kFlushPatience{500};
 
 constexpr const char* kTextPattern = "%Y-%m-%dT%H:%M:%S.%eZ %l %v";
@@ -30,7 +30,7 @@ struct Sink {
   Sink() { logger->set_pattern(kTextPattern, spdlog::pattern_time_type::utc); }
 };
 
-// Never destroyed: its thread may stand in a write that nobody reads, and the process must end all the same.
+// The sink is never destroyed, because its thread may be blocked in a write and must not keep the process from exiting.
 Sink& sink() {
   static Sink* const sink = new Sink();
   return *sink;
@@ -52,7 +52,7 @@ void log(LogLevel level, std::string_view event, std::string_view text, const Lo
   sink().logger->log(level_of(level), log_line(sink().format, event, text, fields));
 }
 
-// Bytes above 0x7f pass: words of people are UTF-8, and who reads lines shows the rest as it can.
+// Bytes above 0x7f are not escaped, so that UTF-8 text stays readable.
 void append_escaped(std::string_view text, std::string_view special, std::string& out) {
   for (const char c : text) {
     if (special.find(c) != std::string_view::npos) {
@@ -72,7 +72,7 @@ void append_quoted(std::string_view text, std::string& out) {
   out += '"';
 }
 
-// Needs no quotes.
+// Returns whether the value can be written without quotes.
 bool is_plain(std::string_view value) {
   return !value.empty() && std::ranges::all_of(value, [](char c) {
     return static_cast<unsigned char>(c) > 0x20 && c != 0x7f && c != '"' && c != '\\' && c != '=';
@@ -149,7 +149,7 @@ uint64_t log_lines_dropped() {
   return sink().pool->overrun_counter();
 }
 void log_flush() {
-  // Its one thread takes this after all lines before it are out.
+  // The logging thread handles the flush after all earlier lines.
   sink().logger->flush();
   const auto give_up = std::chrono::steady_clock::now() + kFlushPatience;
   while (sink().pool->queue_size() > 0 && std::chrono::steady_clock::now() < give_up) {

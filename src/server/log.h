@@ -1,6 +1,6 @@
-// What a server tells its operator: lines on stderr, written by a thread of their own. Never blocks: where the sink is
-// slower than the lines come, the oldest are dropped and counted. A line has the time (UTC), its level, a sentence for
-// people, the event's name, which stays the same for who searches and counts, and what belongs to it by name:
+// The server's log. A background thread writes it to stderr, so logging never blocks; if the output is too slow, the
+// oldest lines are dropped and counted. A line has the UTC time, the level, a message, a stable event name and named
+// fields:
 //
 //   2026-11-26T08:15:00.123Z info n2 leads event=leader_changed term=4 leader=9f3a
 //   {"time":"2026-11-26T08:15:00.123Z","level":"info","message":"n2 leads","event":"leader_changed","term":"4",...}
@@ -17,16 +17,16 @@ namespace conclave::server {
 enum class LogFormat : uint8_t { kText, kJson };
 enum class LogLevel : uint8_t { kInfo, kWarning, kError };
 
-// The name is ours: lower case letters and underscores. The value may be anybody's words.
+// The name consists of lower-case letters and underscores. The value may be untrusted text.
 struct LogField {
   std::string_view name;
   std::string value;
 };
 using LogFields = std::vector<LogField>;
 
-// For the whole process; before the first line. Lines below `least` are not written.
+// Configures logging for the process; call it before the first line. Lines below level `least` are dropped.
 void set_log(LogFormat format, LogLevel least);
-// Any thread, at any time.
+// Safe to call from any thread at any time.
 void set_log_level(LogLevel least);
 [[nodiscard]] LogLevel log_level();
 [[nodiscard]] std::string_view to_string(LogLevel level);
@@ -34,13 +34,12 @@ void set_log_level(LogLevel least);
 void log_info(std::string_view event, std::string_view text, const LogFields& fields = {});
 void log_warning(std::string_view event, std::string_view text, const LogFields& fields = {});
 void log_error(std::string_view event, std::string_view text, const LogFields& fields = {});
-// Lines dropped so far.
 [[nodiscard]] uint64_t log_lines_dropped();
-// Waits, for half a second at most, until what was said is written out; at the end of the process, which does not wait
-// for it otherwise.
+// Waits up to half a second for pending lines to be written. Call it before the process exits.
 void log_flush();
 
-// A line without its time and level, and whatever the words are it stays one line: of JSON the members of an object.
+// Formats a log line without its time and level, escaped so that it stays one line. For JSON, returns the members of
+// the object without the braces.
 [[nodiscard]] std::string log_line(LogFormat format, std::string_view event, std::string_view text,
                                    std::span<const LogField> fields);
 

@@ -18,7 +18,7 @@ TEST(LogTest, ALineForPeopleAndForPrograms) {
   EXPECT_EQ(log_line(LogFormat::kText, "ended", "ended", {}), "ended event=ended");
 }
 
-// Names of members and words of peers are in it: none of them may make a line of its own, or a field.
+// Log lines contain untrusted text, which must not be able to forge a line or a field.
 TEST(LogTest, WhateverTheWordsItStaysOneLine) {
   const std::array<LogField, 4> fields = {
       {{"name", "a b"}, {"odd", "x\nevent=forged\x7f"}, {"nothing", ""}, {"quotes", R"(say "no" \ = never)"}}};
@@ -30,7 +30,7 @@ TEST(LogTest, WhateverTheWordsItStaysOneLine) {
       R"("message":"two\u000alines","event":"e","name":"a b","odd":"x\u000aevent=forged\u007f","nothing":"","quotes":"say \"no\" \\ = never")");
 }
 
-// Nobody reads what is written, and the pipe is soon full.
+// Logging must not block when the output pipe is full.
 TEST(LogTest, WhoeverReadsItNobodyWaits) {
   GTEST_FLAG_SET(death_test_style, "threadsafe");
   constexpr int kLines = 30'000;

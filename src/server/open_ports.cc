@@ -5,7 +5,7 @@
 
 namespace conclave::server {
 
-// A server that starts does not know yet whether access control is enabled, so the words are true either way.
+// A starting server does not know yet whether access control is enabled, so the warnings must be true in both cases.
 void warn_of_open_ports(const ServerOptions& options, const Plan& plan) {
   const auto warn = [](const char* port, std::string_view text) { log_warning("open_to_all", text, {{"port", port}}); };
   if (!is_loopback(options.client_listen.host)) {

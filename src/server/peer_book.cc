@@ -40,8 +40,8 @@ const JoinEntry* PeerBook::join_entry_of(NodeId id) const {
   return found == servers_.end() ? nullptr : &*found;
 }
 
-// What a member published is right while the cluster works. At a start it may be old, and all of them at once where
-// servers were moved: then the command line is right, and before a leader is heard nothing could be published.
+// The published address is preferred while the cluster works. At startup, --join is preferred: the servers may all have
+// moved, and cannot publish new addresses without a leader.
 std::optional<net::PeerAddress> PeerBook::address_of(NodeId id) const {
   std::optional<net::PeerAddress> joined;
   if (const JoinEntry* entry = join_entry_of(id)) {
@@ -67,7 +67,8 @@ std::vector<net::PeerAddress> PeerBook::wanted() const {
     }
     peers.push_back(std::move(peer));
   };
-  // What is committed tells who still is to hear that it is out; what is not yet, who is to come.
+  // Use both configurations. The applied one includes members that must still learn of their removal, and the latest
+  // one includes members being added.
   if (replica_ != nullptr) {
     for (const Membership* membership : {&replica_->raft().membership(), &applied_membership()}) {
       for (const Member& member : membership->members()) {
@@ -76,7 +77,8 @@ std::vector<net::PeerAddress> PeerBook::wanted() const {
     }
   }
   if (is_settled()) return peers;
-  // Whom the leader may be that this server does not know of yet. By the address only where the cluster is not new.
+  // The leader may be a server that this one does not know yet, so also link to the --join list. Address-based ids are
+  // tried only for an existing cluster.
   for (const JoinEntry& entry : servers_) {
     if (entry.name == name_) continue;
     const NodeId by_name = node_id_of(entry.name);

@@ -1,5 +1,5 @@
-// PeerBook: who the other servers are and where each is reached. By the newest configuration and what its members have
-// published; before a leader is heard by --join, and by what others tell that know more (introduction.h).
+// PeerDirectory knows the other servers and their addresses. It uses the latest configuration and the addresses that
+// the members have published. Until a leader is known, it also uses --join and the addresses that peers announce.
 #pragma once
 
 #include <map>
@@ -14,31 +14,31 @@ namespace conclave::server {
 
 class PeerBook {
  public:
-  // `servers`: of --join. `self`: this server's name there.
+  // `servers` is the --join list, and `self` is this server's name in it.
   PeerBook(std::vector<JoinEntry> servers, std::string self) : servers_(std::move(servers)), name_(std::move(self)) {}
 
   void set_self(NodeId self) { self_ = self; }
-  // From when it runs; it must outlive this.
+  // Called when the replica starts. The replica must outlive all later calls.
   void set_replica(const node::Replica& replica) { replica_ = &replica; }
-  // The cluster has begun, and so may have members that were added: their ids are made of their addresses.
+  // Notes that the cluster already exists, so it may have added members, whose ids derive from their addresses.
   void expect_added() { expects_added_ = true; }
 
-  // Members have a leader, and this server is one of them: what --join says does not count any more.
+  // Returns whether this server is a member and knows a leader. From then on --join is ignored.
   [[nodiscard]] bool is_settled() const;
-  // To be called when that has come true.
+  // Call this when is_settled() has become true.
   void settle();
 
   [[nodiscard]] std::vector<net::PeerAddress> wanted() const;
-  // Whether a server without TLS may link to this one.
+  // Returns whether to accept a plaintext link from this server.
   [[nodiscard]] bool is_known(NodeId id) const;
-  // As it has published it; empty if it has not.
+  // Returns the name that the member has published, or an empty string.
   [[nodiscard]] std::string name_of(NodeId id) const;
   // Whether this server, or one that it links to, has this name.
   [[nodiscard]] bool has_name(std::string_view name) const;
-  // While a snapshot is being loaded what is applied is older than any configuration still known.
+  // While a snapshot is loading, the applied state is older than every configuration that Raft still knows.
   [[nodiscard]] const Membership& applied_membership() const;
 
-  // True if wanted() may be another one now.
+  // These return true if the result of wanted() may have changed.
   [[nodiscard]] bool on_introduction(ByteView frame);
   [[nodiscard]] bool on_whereabouts(NodeId from, ByteView frame);
 
@@ -51,9 +51,9 @@ class PeerBook {
   NodeId self_;
   const node::Replica* replica_ = nullptr;
   bool expects_added_ = false;
-  bool heard_leader_ = false;            // in this life
-  std::vector<net::PeerAddress> told_;   // by the newest introduction, while there is no leader
-  std::map<NodeId, net::Address> says_;  // of itself, at the newest link
+  bool heard_leader_ = false;            // since this process started
+  std::vector<net::PeerAddress> told_;   // the latest address list from a peer; used while there is no leader
+  std::map<NodeId, net::Address> says_;  // the address that each peer last announced for itself
 };
 
 }  // namespace conclave::server

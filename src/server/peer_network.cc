@@ -99,7 +99,8 @@ void PeerNetwork::log_unreachable_peers(Instant now) {
   const std::vector<net::PeerLinkState> links = links_->states();
   for (const net::PeerLinkState& link : unmet_peers_.look(now, links)) {
     const net::PeerAddress address = address_of(link.id);
-    // Before a leader is heard a server is looked for under both ids that it may have.
+    // Until a leader is known, a peer is dialled under both its name-based and its address-based id. One working link
+    // is enough.
     const bool has_another_id = std::ranges::any_of(links, [&](const net::PeerLinkState& other) {
       return other.connected && !address.name.empty() && address_of(other.id).name == address.name;
     });
@@ -134,9 +135,9 @@ void PeerNetwork::log_lost_peers(Instant now) {
   }
 }
 
-// Whether this server was removed while it was away. The last configuration it applied was committed, so of every
-// majority of its voters one has it, and does not know a member of it only because a later one was committed without
-// it.
+// Detects that this server was removed while it was offline. Its last applied configuration was committed, so every
+// majority of its voters includes one that has that configuration. Such a voter refuses this server only if a later
+// committed configuration removed it.
 bool PeerNetwork::is_refused_by_majority() const {
   if (directory_.is_settled()) return false;
   const Membership& membership = directory_.applied_membership();

@@ -8,7 +8,7 @@
 namespace conclave::server {
 namespace {
 
-// Three numbers.
+// Returns whether `text` has the form MAJOR.MINOR.PATCH.
 bool is_version(std::string_view text) {
   return std::ranges::count(text, '.') == 2 && text.find("..") == std::string_view::npos && text.front() != '.' &&
          text.back() != '.' && text.find_first_not_of("0123456789.") == std::string_view::npos;

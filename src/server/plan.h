@@ -1,6 +1,5 @@
-// Plan: what the options of a start come to, checked: who the servers are, where this one listens and where others
-// reach it. Those are two things: behind a published port, a load balancer or a second network card they differ. Opens
-// nothing.
+// Validates the server's options and resolves its addresses, without opening anything. The listen address and the
+// advertised address differ behind a published port, a load balancer or a second network card.
 #pragma once
 
 #include <optional>
@@ -13,15 +12,15 @@
 namespace conclave::server {
 
 struct Plan {
-  std::vector<JoinEntry> servers;  // of --join, sorted by name; without it this one alone
-  JoinEntry self;                  // of them this server: where others reach it. Port 0: where it will listen
-  bool is_guessed = false;         // of self: nobody said where others reach it, and it listens at every address
+  std::vector<JoinEntry> servers;  // the --join list sorted by name, or only this server
+  JoinEntry self;                  // this server's advertised address; port 0 means the port it will listen on
+  bool is_guessed = false;         // The advertised address is a guess, because the server listens on a wildcard.
   Address peer_listen;
-  std::vector<std::string> client_urls;  // where clients are told to come; empty: nobody said
-  std::optional<ClusterId> cluster;      // by --cluster
+  std::vector<std::string> client_urls;  // the value of --client-advertise; may be empty
+  std::optional<ClusterId> cluster;      // the value of --cluster
 };
 
-// kInvalidArgument.
+// Fails with kInvalidArgument.
 [[nodiscard]] Result<Plan> plan_start(const ServerOptions& options);
 
 }  // namespace conclave::server

@@ -42,7 +42,7 @@ Result<PortReservations> reserve_ports(net::Loop& loop, const ServerOptions& opt
     return fail(held.error().code, "{}; --peer-listen says where to listen, where that is not what --join says",
                 held.error().message);
   }
-  // As Debian has it of a machine's own name: 127.0.1.1.
+  // Debian resolves a machine's own name to 127.0.1.1, which other machines cannot reach.
   const bool is_loopback_by_name = plan.peer_listen.port != 0 && ports.back()->is_loopback() &&
                                    !is_loopback(plan.peer_listen.host) && plan.servers.size() > 1;
   if (is_loopback_by_name) {

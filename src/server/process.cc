@@ -18,7 +18,7 @@ api::ProcessMetrics process_metrics() {
   api::ProcessMetrics metrics;
   rusage used{};
   if (::getrusage(RUSAGE_SELF, &used) == 0) metrics.cpu_seconds = seconds(used.ru_utime) + seconds(used.ru_stime);
-  // In pages: the whole address space, then what is resident.
+  // The file starts with the virtual size and the resident size, in pages.
   std::ifstream file("/proc/self/statm");
   uint64_t whole = 0;
   uint64_t resident = 0;

@@ -1,11 +1,11 @@
-// What the system says of this process, for /metrics. Reads one small file of /proc; where there is none, zero.
+// Reads this process's resource usage for /metrics. Values that come from /proc are zero if it is not mounted.
 #pragma once
 
 #include "api/metrics.h"
 
 namespace conclave::server {
 
-// CPU and memory; the rest is left to who knows it.
+// Fills in CPU and memory usage. The caller fills in the other fields.
 [[nodiscard]] api::ProcessMetrics process_metrics();
 
 }  // namespace conclave::server

@@ -13,7 +13,7 @@ namespace {
 
 constexpr GroupId kGroup{1};
 
-// Of a survivor: who it is, what is on its disk. The lock is held as long as this stands.
+// An open surviving data directory. It stays locked while this object exists.
 struct Opened {
   std::unique_ptr<env::PosixDisk> disk;
   std::unique_ptr<env::DirectoryLock> lock;
@@ -41,7 +41,7 @@ Result<Opened> open_survivor(const std::string& directory) {
   return opened;
 }
 
-// The last entry that can be reached without passing one whose content is lost.
+// Returns the index of the last entry before the first damaged one.
 LogIndex readable_of(const Recovered& recovered) {
   LogIndex readable = recovered.snapshot.last.index;
   for (const Entry& entry : recovered.entries) {
@@ -52,7 +52,8 @@ LogIndex readable_of(const Recovered& recovered) {
   return readable;
 }
 
-// Everything the directory tells, committed or not: what was not may have been acknowledged by those that are lost.
+// Applies all readable entries. Entries not known to be committed are included, because the lost servers may have
+// acknowledged them to clients.
 Result<LogIndex> apply_all(node::FoundReplica& found) {
   keyspace::Keyspace& keyspace = *found.keyspace;
   const LogIndex readable = readable_of(found.recovered);
@@ -102,8 +103,7 @@ Result<RecoverPlan> plan_recovery(std::vector<Survivor> survivors) {
                   survivor.directory);
     }
   }
-  // As elections compare logs; of equal ones the one of which more can be read. Behind them those whose state is known
-  // to be another one than the others'.
+  // Order the logs as a Raft election does, preferring those that are fully readable. Diverged servers come last.
   std::ranges::sort(survivors, [](const Survivor& a, const Survivor& b) {
     if (a.has_diverged() != b.has_diverged()) return b.has_diverged();
     const bool a_whole = a.readable == a.last.index;
@@ -137,7 +137,7 @@ Result<RecoverPlan> plan_recovery(std::vector<Survivor> survivors) {
     }
     plan.complete = plan.complete && here > voters / 2;
   }
-  // A whole log that is behind a damaged one lacks what only that one has.
+  // If a damaged log is ahead of the best intact log, its extra entries are lost.
   plan.complete = plan.complete && best.readable == best.last.index && !best.has_diverged() &&
                   std::ranges::all_of(survivors, [&](const Survivor& each) { return each.last <= best.last; });
   plan.survivors = std::move(survivors);
@@ -153,7 +153,7 @@ Result<BegunAnew> recover(const RecoverOptions& options) {
   keyspace::Keyspace& keyspace = *opened.found.keyspace;
   ASSIGN_OR_RETURN(const LogIndex index, apply_all(opened.found));
   const Recovered& recovered = opened.found.recovered;
-  // In a term of its own: no entry of the old cluster has it.
+  // Start in a term that no entry of the old cluster has.
   const Term term = std::max(recovered.vote.term, recovered.last.term).next();
   return begin_anew(keyspace, {.data = options.data, .name = options.name, .servers = servers},
                     {.cluster = opened.identity.cluster, .last = {.term = recovered.last.term, .index = index}}, term);

@@ -1,6 +1,6 @@
-// Recover: what is left when so many servers are lost for good that the rest is no quorum. Offline: reads the data
-// directories that survived, says which one is the most advanced and what may be missing in it, and makes directories
-// of a new cluster from it (begin_anew.h). Nothing of the old directories is changed.
+// Offline disaster recovery after the permanent loss of a quorum. Reads the surviving data directories, reports which
+// is the most advanced and what it may lack, and creates the directories of a new cluster from it (begin_anew.h). The
+// old directories are not modified.
 #pragma once
 
 #include <cstdint>
@@ -15,44 +15,45 @@
 
 namespace conclave::server {
 
-// A directory of a server that does not run.
+// Describes the data directory of a stopped server.
 struct Survivor {
   std::string directory;
   Identity identity;
   Certainty certainty = Certainty::kEmpty;
-  Term term;              // the newest it has seen
-  Position last;          // of its log
-  LogIndex readable;      // everything up to here can be read: less than last.index if entries are damaged
-  LogIndex commit;        // known as committed, at least
-  Membership membership;  // the newest in its log
-  // Its state may be wrong: of use only where there is no other.
+  Term term;              // the highest term that the server has seen
+  Position last;          // the last entry of the log
+  LogIndex readable;      // the end of the readable prefix; below last.index if entries are damaged
+  LogIndex commit;        // a lower bound on the commit index
+  Membership membership;  // the latest configuration in the log
+  // A diverged state may be wrong, so it is used only as a last resort.
   [[nodiscard]] bool has_diverged() const { return identity.diverged_at.value() != 0; }
 };
-// kLocked: its server runs. kNotFound: no server's directory. kMalformed, kUnreadable, kIo.
+// Fails with kLocked if the server is running, kNotFound if this is no data directory, or kMalformed, kUnreadable or
+// kIo.
 [[nodiscard]] Result<Survivor> look_at(const std::string& directory);
 
-// The newest in the log, committed or not.
+// Returns the latest configuration in the log, whether or not it is committed.
 [[nodiscard]] Membership membership_of(const Recovered& recovered);
 
 struct RecoverPlan {
   std::vector<Survivor> survivors;  // the most advanced first
-  size_t members = 0;               // voters of the newest membership known
-  size_t here = 0;                  // of them, with a directory that remembers what it promised
-  // A quorum of the old cluster is here, so the most advanced has everything that was acknowledged. Otherwise what the
-  // missing servers alone had after `survivors.front().readable` is lost.
+  size_t members = 0;               // the number of voters in the latest known configuration
+  size_t here = 0;                  // how many of those voters have an intact directory
+  // True if a quorum survived, so the most advanced directory has every acknowledged write. Otherwise, entries after
+  // `survivors.front().readable` may be lost.
   bool complete = false;
 };
-// kInvalidArgument: they are not of one cluster, or there is none.
+// Fails with kInvalidArgument if the list is empty or mixes clusters.
 [[nodiscard]] Result<RecoverPlan> plan_recovery(std::vector<Survivor> survivors);
 
 struct RecoverOptions {
   std::string from;  // a survivor's directory
-  std::string data;  // the new one; must not exist, or be empty
-  std::string name;  // of the server whose directory it will be
-  std::string join;  // the new cluster, the same on all its servers
+  std::string data;  // the new directory, which must be missing or empty
+  std::string name;  // the name of the server that will use the new directory
+  std::string join;  // the new cluster's --join list, identical on all servers
 };
-// Makes the directory of one server of the new cluster. Each is made from the same survivor: the same directory gives
-// the same state and the same cluster id everywhere.
+// Creates the data directory of one server of the new cluster. Use the same survivor for every server, so that all get
+// the same state and cluster id.
 [[nodiscard]] Result<BegunAnew> recover(const RecoverOptions& options);
 
 }  // namespace conclave::server

@@ -38,7 +38,7 @@ class RecoverTest : public testing::Test {
     return keyspace::encode_command({.kind = keyspace::CommandKind::kPut}, request.SerializeAsString());
   }
 
-  // A server that knows of `puts` writes, and of no more.
+  // Creates a data directory whose log has exactly `puts` writes.
   std::string make(const std::string& name, uint64_t puts, uint64_t term = 3, ClusterId cluster = kOld) {
     const std::string path = root_ + "/" + name;
     std::filesystem::create_directory(path);

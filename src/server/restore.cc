@@ -16,11 +16,12 @@ namespace conclave::server {
 namespace {
 
 constexpr size_t kReadBytes = size_t{1} << 20;
-// Where etcd's own files (bbolt's) say what they are.
+// The offset and value of the magic number in etcd's own (bbolt) snapshot files.
 constexpr size_t kEtcdMagicAt = 16;
 constexpr std::string_view kEtcdMagic = "\xed\xda\x0c\xed";
 
-// Gives all but the hash, in pieces; the last is one block. Returns the hash, which was right.
+// Passes the file's content to `take` in pieces, the last of which is one block. Verifies and returns the trailing
+// hash.
 Result<std::string> read_file(const std::string& path, const std::function<Status(ByteView piece, bool last)>& take) {
   std::ifstream file(path, std::ios::binary | std::ios::ate);
   if (!file) return fail(ErrorCode::kIo, "{}: {}", path, std::generic_category().message(errno));
@@ -59,17 +60,17 @@ Result<std::string> read_file(const std::string& path, const std::function<Statu
 
 struct Read {
   std::unique_ptr<keyspace::Keyspace> keyspace;
-  // Of the file's hash: two snapshots never begin the same cluster.
+  // Derived from the file's hash, so different snapshots yield different clusters.
   ClusterId id;
 };
 
 Result<Read> read_saved(const std::string& path) {
-  // The hash first: of a damaged file the state would say something that nobody understands.
+  // Check the hash first, because parsing a damaged file would give a confusing error.
   RETURN_IF_ERROR(check_saved(path));
   Read saved{.keyspace = std::make_unique<keyspace::Keyspace>()};
   keyspace::SnapshotLoader loader(*saved.keyspace);
   const auto hash = read_file(path, [&](ByteView piece, bool last) {
-    // The content ends with a number in its shortest form, and so never with a zero: those behind it fill the block.
+    // Strip the zero padding. The content ends with a minimal varint, so its last byte is never zero.
     if (last) piece = piece.substr(0, piece.find_last_not_of('\0') + 1);
     return loader.feed(piece);
   });
@@ -105,7 +106,7 @@ Result<BegunAnew> restore(const RestoreOptions& options) {
     return fail(ErrorCode::kInvalidArgument, "--join does not name '{}'", options.name);
   }
   ASSIGN_OR_RETURN(const Read saved, read_saved(options.file));
-  // A new cluster begins in term 1; servers tell by a later one that theirs has been going on.
+  // Start in term 2, because servers take term 1 to mean that the cluster is still being created.
   return begin_anew(*saved.keyspace, {.data = options.data, .name = options.name, .servers = servers},
                     {.cluster = saved.id, .last = {.term = Term(1), .index = saved.keyspace->applied()}}, Term(2));
 }

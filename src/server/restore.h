@@ -1,5 +1,5 @@
-// Restore: a saved snapshot (`conclave snapshot save`, `etcdctl snapshot save`) read back: looked at, or made into the
-// directories of a new cluster (begin_anew.h). Offline.
+// Verifies a snapshot file from `conclave snapshot save` or `etcdctl snapshot save`, or restores it into the data
+// directories of a new cluster (begin_anew.h). Both work offline.
 #pragma once
 
 #include <cstdint>
@@ -16,19 +16,19 @@ struct SavedState {
   uint64_t leases = 0;
   uint64_t sessions = 0;
 };
-// Reads all of it: each byte is checked by the file's hash, the state by its own. kMalformed: not whole, damaged, or no
-// snapshot of Conclave's, such as etcd's; kVersion; kIo.
+// Loads the whole snapshot, checking the file's hash and the state's hash. Fails with kMalformed if the file is
+// truncated, damaged or written by etcd, or with kVersion or kIo.
 [[nodiscard]] Result<SavedState> verify_saved(const std::string& path);
-// By the hash alone: the file is as it was sent.
+// Checks only the file's hash, which shows that the download is intact.
 [[nodiscard]] Status check_saved(const std::string& path);
 
 struct RestoreOptions {
   std::string file;
   std::string data;  // the new directory; must not exist, or be empty
-  std::string name;  // of the server whose directory it will be
-  std::string join;  // the new cluster, the same on all its servers; empty: this server alone
+  std::string name;  // the name of the server that will use the new directory
+  std::string join;  // the new cluster's --join list; empty for a single server
 };
-// Makes the directory of one server of the new cluster; each of them from the same file.
+// Creates the data directory of one server of the new cluster. Use the same file for every server.
 [[nodiscard]] Result<BegunAnew> restore(const RestoreOptions& options);
 
 }  // namespace conclave::server

@@ -26,7 +26,7 @@ class RestoreTest : public testing::Test {
   }
   ~RestoreTest() override { std::filesystem::remove_all(root_); }
 
-  // As a server sends it: a state of so many keys.
+  // Returns a snapshot with `keys` keys, in the format that a server sends.
   static std::string snapshot(uint64_t keys) {
     keyspace::Keyspace keyspace;
     for (uint64_t i = 1; i <= keys; ++i) {
@@ -81,7 +81,7 @@ TEST_F(RestoreTest, ServersOfOneFileAreOneCluster) {
   node::FoundReplica& found = opened.replicas.at(GroupId(1));
   EXPECT_EQ(found.recovered.last, (Position{.term = Term(2), .index = LogIndex(40)}));
   EXPECT_EQ(keyspace::KeyspaceView(*found.keyspace).get("key7")->value, "vvvvvvv");
-  // Another state begins another cluster, with the same servers.
+  // A different snapshot yields a different cluster id, even with the same servers.
   const auto other = restore({.file = write(snapshot(41)), .data = root_ + "/c", .name = "a", .join = join});
   ASSERT_TRUE(other);
   EXPECT_NE(other->cluster, a->cluster);

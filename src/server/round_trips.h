@@ -1,6 +1,5 @@
-// Round trips: how long a word takes to each peer and back. Every few seconds each server sends a ping on its link to
-// the peer, which answers on its own link: what is measured is what a heartbeat and its answer take, the turns of both
-// servers' loops among it. Nothing is decided by it. Sends and hears frames; owns no link and no clock.
+// RoundTrips measures the round-trip time to each peer, for metrics only. A ping takes the same path as a heartbeat and
+// its response, including both servers' event loops. The class does no IO and reads no clock.
 #pragma once
 
 #include <array>
@@ -21,24 +20,22 @@
 
 namespace conclave::server {
 
-// In front of each frame; beside the kinds of node/frame.h, bootstrap.h and introduction.h. A build that does not know
-// it passes it over, so its peers learn no times of it and nothing else is missing.
+// The first byte of a ping frame. Older builds ignore these frames, so no times are measured for them.
 inline constexpr char kPingFrame = 0x42;
 
-// As often as etcd asks. What is not answered until the next is not counted: the times of those that are would be of
-// another network.
+// This is etcd's interval. A ping that is still unanswered when the next one is sent is not counted.
 inline constexpr Duration kPingInterval = std::chrono::seconds(5);
 
 class RoundTrips {
  public:
   using Send = std::function<void(NodeId to, std::string frame)>;
-  // `nonce` is never one of an earlier life.
+  // `nonce` must differ from the ping numbers of earlier runs.
   RoundTrips(uint64_t nonce, Send send) : last_(nonce), send_(std::move(send)) {}
 
-  // A new link is asked at once.
+  // Pings the peer immediately.
   void on_link_up(Instant now, NodeId peer);
   void on_frame(Instant now, NodeId from, ByteView frame);
-  // Now and then: asks those whose time has come, and forgets who is linked to no more.
+  // Called periodically to send the pings that are due and to forget removed peers.
   void look(Instant now, std::span<const net::PeerLinkState> links);
   [[nodiscard]] std::vector<api::RoundTripMetrics> metrics() const;
 
@@ -46,7 +43,7 @@ class RoundTrips {
   enum class Kind : uint8_t { kPing = 1, kAnswer = 2 };
   struct Peer {
     std::optional<Instant> asked_at;
-    uint64_t number = 0;  // of the newest ping, until it is answered
+    uint64_t number = 0;  // the number of the outstanding ping
     api::RoundTripMetrics times;
   };
   void ask(Instant now, NodeId id, Peer& peer);

@@ -13,9 +13,9 @@ using std::chrono::seconds;
 constexpr NodeId kA{1};
 constexpr NodeId kB{2};
 
-// Two servers, with what they say in the test's hands.
+// Simulates two servers. The test delivers their frames.
 struct Pair {
-  std::deque<std::pair<NodeId, std::string>> said;  // by whom
+  std::deque<std::pair<NodeId, std::string>> said;  // senders and frames
   RoundTrips a{uint64_t{7} << 16, [this](NodeId to, std::string frame) {
                  EXPECT_EQ(to, kB);
                  said.emplace_back(kA, std::move(frame));
@@ -26,7 +26,7 @@ struct Pair {
                }};
   Instant now{seconds(100)};
 
-  // The next frame arrives after so long.
+  // Advances the clock by `after` and delivers the next frame.
   void deliver(Duration after) {
     ASSERT_FALSE(said.empty());
     now += after;
@@ -54,7 +54,7 @@ TEST(RoundTripsTest, AnAnswerIsCountedByHowLongItTook) {
   const auto metrics = pair.a.metrics();
   ASSERT_EQ(metrics.size(), 1U);
   EXPECT_EQ(metrics[0].peer, kB);
-  // Above 1.6 ms, not above 3.2 ms.
+  // Bucket 5 covers 1.6 ms to 3.2 ms.
   EXPECT_EQ(metrics[0].counts[5], 1U);
   EXPECT_EQ(metrics[0].count(), 1U);
   EXPECT_EQ(metrics[0].sum, milliseconds(3));
@@ -84,8 +84,8 @@ TEST(RoundTripsTest, OnlyTheNewestPingIsAnsweredAndOnce) {
   pair.look();
   pair.now += kPingInterval;
   pair.look();
-  pair.deliver(milliseconds(1));  // the first, late
-  pair.deliver(milliseconds(1));  // the second
+  pair.deliver(milliseconds(1));  // the first ping, which is late
+  pair.deliver(milliseconds(1));  // the second ping
   pair.deliver(milliseconds(1));
   EXPECT_EQ(pair.counted(), 0U) << "too late to say anything";
   const std::string answer = pair.said.front().second;

@@ -58,7 +58,7 @@ Claim requested_identity(const ServerOptions& options, const Plan& plan, env::Ra
     claim.identity.cluster = *plan.cluster;
     claim.identity.node = address_id_of(plan.self);
   } else {
-    // Alone, a cluster has nobody to agree with on a name; two of them must still be told apart.
+    // A single server draws a random cluster id, so that two standalone servers never share one.
     claim.identity.cluster = options.join.empty() ? ClusterId(random.next() | 1) : cluster_id_of(plan.servers);
   }
   return claim;
@@ -401,8 +401,8 @@ void ServerProcess::end_turn(Instant now) {
     replica_->flush(now);
     track_membership(now);
   }
-  // The peers and the disk first: they are what a request waits for. The peers before the disk, whose thread may take
-  // this one's processor as soon as it wakes.
+  // Requests wait for the peers and the disk, so flush those first. The peers go before the disk, because the disk
+  // thread may preempt this thread as soon as it wakes.
   peers_->links().flush();
   storage_->submit();
   if (service_ != nullptr) {
@@ -413,7 +413,7 @@ void ServerProcess::end_turn(Instant now) {
   ports_.flush();
 }
 
-// The service's large reads, piece by piece.
+// Runs the service's large reads in small steps, so that they do not delay other requests.
 void ServerProcess::post_low_priority_work() {
   if (low_priority_work_posted_ || !service_->has_leisure_work()) return;
   low_priority_work_posted_ = true;
@@ -441,7 +441,7 @@ void ServerProcess::on_frame(NodeId from, ByteView frame) {
     }
     return;
   }
-  // How a cluster begins is told to all.
+  // Ignore peers of another generation, except for their bootstrap frames.
   if (formation_->generation().is_other(from) && !frame.empty() && frame.front() != kBootstrapFrame) return;
   if (frame.starts_with(kConditionFrame)) {
     conditions_->on_frame(loop_.now(), from, frame);
@@ -471,7 +471,7 @@ void ServerProcess::on_link_broken(NodeId peer) {
   if (replica_ != nullptr) replica_->on_link_broken(loop_.now(), peer);
 }
 
-// Nothing it holds is to be believed, so nothing is handed over or finished either.
+// The state cannot be trusted, so the server exits without transferring leadership or finishing requests.
 void ServerProcess::on_diverged(LogIndex index) {
   log_error("state_differs",
             "this server's state is not what a majority of the servers has: its memory or disk is at fault, or it runs "
@@ -482,7 +482,7 @@ void ServerProcess::on_diverged(LogIndex index) {
   std::_Exit(kDivergedExit);
 }
 
-// Nothing is lost: a build that knows the level goes on where this one ended.
+// No data is lost by exiting. A newer build can continue from the same directory.
 void ServerProcess::on_outdated(uint64_t level) {
   log_error(
       "outdated",
@@ -519,7 +519,7 @@ void ServerProcess::on_http(const net::HttpRequest& request, std::function<void(
       {.status = 503, .content_type = "application/json", .body = R"({"health":"false","reason":"NOT INITIALISED"})"});
 }
 
-// ---- Running and ending ----
+// ---- Running, reloading and shutdown ----
 
 void ServerProcess::run() {
   loop_.run();
@@ -542,7 +542,7 @@ void ServerProcess::stop() {
 }
 
 void ServerProcess::reload(const Reload& reload) {
-  // Read here, so that no file is waited for on the loop.
+  // Read the files on the caller's thread, so that the event loop never blocks on them.
   Result<TlsContexts> loaded = load_tls(options_, plan_.servers.size() > 1 || formation_->has_recorded_peers());
   if (!loaded) {
     log_error("reload_refused", "reload refused, what was loaded stays", {{"error", loaded.error().message}});
@@ -562,7 +562,7 @@ void ServerProcess::reload(const Reload& reload) {
     if (!reload.for_next_start.empty()) {
       fields.push_back({"for_next_start", fmt::format("{}", fmt::join(reload.for_next_start, ","))});
     }
-    // Told under the level that tells more: who quietens the log sees that it was done.
+    // Log the reload at the more verbose of the two levels, so that the operator sees the confirmation.
     const bool is_quieter = reload.log_level > log_level();
     if (!is_quieter) set_log_level(reload.log_level);
     log_info("reloaded",
@@ -600,7 +600,7 @@ Result<std::unique_ptr<Server>> Server::start(const ServerOptions& options) {
   ASSIGN_OR_RETURN(Plan plan, plan_start(options));
   auto server = std::make_unique<ServerProcess>(options, std::move(plan));
   const Status opened = server->open();
-  // What was found on the way is part of why.
+  // The lines logged so far may explain the failure.
   if (!opened) log_flush();
   RETURN_IF_ERROR(opened);
   return server;

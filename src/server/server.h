@@ -1,6 +1,6 @@
-// Server: one process of the cluster, wired: the data directory, its disk's thread, the replica, links to the peers,
-// the client port. One thread runs all but the disk: a hand-over between threads costs more than the work of a request
-// (docs/internals/performance.md). Only this folder and the simulator choose what is real.
+// Server is one process of the cluster: the data directory, the replica, the peer links and the client ports. One
+// thread runs everything except disk IO, because a handoff between threads costs more than handling a request
+// (docs/internals/performance.md). This folder supplies the real clock, disk and network that the simulator replaces.
 #pragma once
 
 #include <cstdint>
@@ -22,13 +22,13 @@ namespace conclave::server {
 
 inline constexpr uint16_t kPeerPortDefault = 2380;
 
-// To listen at. Port 0: a free one.
+// An address to listen on. Port 0 selects a free port.
 struct Address {
   std::string host = "127.0.0.1";
   uint16_t port = 0;
   [[nodiscard]] std::string text() const { return net::Address{.host = host, .port = port}.text(); }
 };
-// "HOST:PORT", or the port alone; kInvalidArgument.
+// Parses "HOST:PORT" or a bare port. Fails with kInvalidArgument.
 [[nodiscard]] Result<Address> parse_address(std::string_view text);
 
 inline constexpr Duration kWatchProgressIntervalMin = std::chrono::milliseconds(100);
@@ -37,33 +37,35 @@ struct ServerOptions {
   std::string name = "default";
   std::string data = "conclave-data";
   Address client_listen{.port = 2379};
-  // "http://HOST:PORT,...": where clients are told to reach this server; empty: where it listens (client_urls.h).
+  // The URLs advertised to clients, as "http://HOST:PORT,...". If empty, they derive from the listen address
+  // (client_urls.h).
   std::string client_advertise;
-  // By which names web pages may reach it, beside those of `client_listen` and `client_advertise` (net/page_guard.h).
+  // Host names that browsers may use, in addition to those of `client_listen` and `client_advertise`
+  // (net/page_guard.h).
   std::vector<std::string> allowed_hosts;
-  // Health and metrics, in plain HTTP and nothing else: for probes that have no certificate.
+  // An extra port that serves only health checks and metrics over plain HTTP, for probes without a certificate.
   std::optional<Address> ops_listen;
-  // Where this server listens for the others. Without it: where `join` says that they reach it; alone, kPeerPortDefault
-  // of loopback.
+  // The address of the peer port. It defaults to this server's entry in `join`, or else to kPeerPortDefault on
+  // loopback.
   std::optional<Address> peer_listen;
-  // All servers of the cluster and where the others reach them, this one among them; empty: alone. Once a cluster has
-  // begun they are only where to look first: who is a member, and where, the cluster knows.
+  // The names and peer addresses of all servers, including this one; empty for a single server. Once the cluster
+  // exists, the list is only a hint for finding the current members.
   std::string join;
-  // In hex: an empty directory joins this cluster, to which the server was added under its address in `join`. Not
-  // needed again after that.
+  // The id, in hex, of a running cluster to which this server was added. It is needed only at the first start.
   std::string cluster;
-  // Without a certificate: plaintext. Clients must show certificates if their CA is given; peers always must, and each
-  // one that names the member it is.
+  // A port without a certificate uses plaintext. Clients must present a certificate if a client CA is set. With TLS, a
+  // peer must always present a certificate that names it.
   net::TlsFiles client_tls;
   net::TlsFiles peer_tls;
-  // What clients of etcd are told they talk to: etcd's version whose API this is.
+  // The etcd version that is reported to etcd clients.
   std::string etcd_version = "3.6.0";
-  bool insecure_plaintext = false;  // off loopback, for clients and peers
-  net::KeepAlive keep_alive;        // of clients' connections
-  // Of notes to watches without events (etcd's progress_notify); zero: none. At least kWatchProgressIntervalMin.
+  bool insecure_plaintext = false;  // allows plaintext on addresses other than loopback
+  net::KeepAlive keep_alive;        // applies to client connections
+  // How often idle watches get etcd's progress notifications. It is zero to disable them, or at least
+  // kWatchProgressIntervalMin.
   Duration watch_progress_interval = std::chrono::minutes(10);
   uint64_t snapshot_log_bytes = uint64_t{64} << 20;
-  // When old history is compacted by itself.
+  // Controls the automatic compaction of old revisions.
   keyspace::HistoryBudget::Options history;
 };
 
@@ -73,29 +75,30 @@ struct ReadyInfo {
   Address peer;
   ClusterId cluster;
   bool alone = false;    // a single-node cluster
-  bool waiting = false;  // for init, or to be reached by a leader
+  bool waiting = false;  // The server waits for `conclave init` or for a leader.
 };
 
-// What can be changed while the server works, beside the files that it reads again.
+// The settings that can be changed while the server runs.
 struct Reload {
   LogLevel log_level = LogLevel::kInfo;
-  // Settings that were changed and count only from the next start on, for the log.
+  // The names of changed settings that need a restart. They are only logged.
   std::vector<std::string> for_next_start;
 };
 
 class Server {
  public:
-  // Recovers the directory, listens. kInvalidArgument, kLocked, kForeign, kIo and what else the directory says.
-  // kNotFound: a name to listen at is not known; nothing was begun.
+  // Recovers the data directory and opens the ports. Fails with kInvalidArgument or the errors of
+  // open_data_directory(). kNotFound means that a listen address did not resolve, and nothing was written.
   [[nodiscard]] static Result<std::unique_ptr<Server>> start(const ServerOptions& options);
   virtual ~Server() = default;
   [[nodiscard]] virtual ReadyInfo info() const = 0;
-  // Until stop(). The calling thread is the server's.
+  // Runs the server on the calling thread until stop() is called.
   virtual void run() = 0;
-  // Any thread. The first call hands leadership over and finishes what is in flight; the second ends at once.
+  // The first call transfers leadership and finishes the requests in flight; a second call stops at once. Safe to call
+  // from any thread.
   virtual void stop() = 0;
-  // Any thread. Certificates, keys and CAs are read again, for connections to come, and the rest of it taken. All or
-  // nothing: one bad file, and all that was there before stays; the log says so.
+  // Rereads certificates, keys and CAs for new connections, and applies `reload`. If any file is invalid, nothing
+  // changes and an error is logged. Safe to call from any thread.
   virtual void reload(const Reload& reload) = 0;
 };
 

@@ -14,7 +14,7 @@ double seconds(Duration duration) {
 std::optional<std::string> SlowWrites::look(Instant now, const wal::WriteGauge& gauge) {
   const Duration running = gauge.running_for(now);
   if (told_) {
-    // The gauge and the clock are read one after the other, so a begin is known to a few microseconds only.
+    // The gauge and the clock are not read atomically, so the computed start time needs some tolerance.
     const bool still = running > Duration(0) && now - running <= *told_ + std::chrono::milliseconds(1);
     if (still) return std::nullopt;
     told_.reset();

@@ -1,6 +1,5 @@
-// SlowWrites: which writes of the log an operator is to hear of: one that runs for more than a second, once; and once
-// more when it has ended. The disk's thread cannot tell while it hangs, so the loop's looks at its gauge from time to
-// time.
+// SlowWriteMonitor reports a log write that takes more than a second, and reports again when it finishes. The disk
+// thread cannot log while it is blocked, so the event loop polls its gauge.
 #pragma once
 
 #include <optional>
@@ -13,14 +12,14 @@ namespace conclave::server {
 
 class SlowWrites {
  public:
-  // Ten heartbeats and more: by now others notice.
+  // This is ten heartbeats or more, so other servers notice the delay.
   static constexpr Duration kSlow = std::chrono::seconds(1);
 
-  // A line for the log, if there is something to tell.
+  // Returns a log line if there is something to report.
   [[nodiscard]] std::optional<std::string> look(Instant now, const wal::WriteGauge& gauge);
 
  private:
-  // When the write that was told of began; another one began later.
+  // The start time of the slow write that was last reported.
   std::optional<Instant> told_;
 };
 

@@ -17,7 +17,7 @@ Status fill(env::File& file, std::string_view text) {
   return file.sync();
 }
 
-// Has the space for the next text. Without it only that space is missing then.
+// Reserves disk space for the next write of the file. A failure is ignored, because it only loses the reservation.
 void leave_spare(env::Disk& disk, std::string_view name, std::string_view text) {
   const auto file = disk.open(beside(name), {.mode = env::OpenMode::kCreate});
   if (file && !fill(**file, text)) (void)disk.remove(beside(name));

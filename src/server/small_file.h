@@ -1,5 +1,5 @@
-// SmallFile: files of the data directory with a few lines of text, replaced as a whole. One that was written before can
-// be written again on a disk without space: what takes its place lies ready beside it.
+// Reads and atomically replaces small text files in the data directory. A spare file is kept next to each, so an
+// existing file can be rewritten even on a full disk.
 #pragma once
 
 #include <string>
@@ -9,9 +9,9 @@
 
 namespace conclave::server {
 
-// kNotFound, kIo; kMalformed: too large to be one.
+// Fails with kNotFound or kIo, or with kMalformed if the file is too large.
 [[nodiscard]] Result<std::string> read_small_file(env::Disk& disk, std::string_view name);
-// Durable when this returns: the new text or, where that fails or the process ends, the old one.
+// On success the new text is durable. After a failure or a crash, the file still has the old text.
 [[nodiscard]] Status write_small_file(env::Disk& disk, std::string_view name, std::string_view text);
 
 }  // namespace conclave::server

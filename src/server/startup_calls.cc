@@ -20,7 +20,7 @@ constexpr uint32_t kGrpcUnavailable = 14;
 class RejectedCall final : public net::CallHandler {
  public:
   RejectedCall(net::ServerCall& call, net::GrpcStatus status) : call_(call), status_(std::move(status)) {}
-  // At its first message: who streams may never end his half.
+  // Fail at the first message, because a streaming client may never half-close.
   void on_message(ByteView) override { call_.finish(status_); }
   void on_half_close() override { call_.finish(status_); }
   void on_cancel() override {}
@@ -48,7 +48,7 @@ class InitCall final : public net::CallHandler {
  private:
   void on_outcome(const Bootstrap::Outcome& outcome) {
     if (!outcome.error.empty()) {
-      // Another server could say no more, unless this is about to pass.
+      // Only an unreachable peer is worth a retry. Any other error would be the same on every server.
       call_->finish(
           {.code = outcome.unreachable ? kGrpcUnavailable : kGrpcFailedPrecondition, .message = outcome.error});
       return;
@@ -56,7 +56,7 @@ class InitCall final : public net::CallHandler {
     outcome_ = outcome;
     wait_for_leader(std::min(loop_.now() + kFirstLeaderTimeout, respond_by_));
   }
-  // Whoever began a cluster wants to use it: the answer comes when it can be, and every server has told its addresses.
+  // Delays the response until the cluster is usable: it has a leader, and every server has published its addresses.
   void wait_for_leader(Instant deadline) {
     const Instant now = loop_.now();
     if (!formation_.is_complete() && now < deadline) {
@@ -96,7 +96,7 @@ std::unique_ptr<net::CallHandler> make_not_ready_call(net::ServerCall& call, Wai
       waits_for == WaitsFor::kAddition ? "this server waits for a leader to reach it: add it with `conclave member add`"
       : waits_for == WaitsFor::kReadmission ? "this server lost its data and waits to be re-admitted"
                                             : "the cluster has not begun: run `conclave init` once";
-  // Clients of conclave.v1 tell by its word that nothing was done, and ask again.
+  // The reason tells conclave.v1 clients that nothing was applied, so they retry.
   if (call.path().starts_with("/conclave.v1.")) {
     return std::make_unique<RejectedCall>(
         call, api::status_of(api::session_error(keyspace::GrpcCode::kUnavailable, api::kNoQuorumReason, why)));

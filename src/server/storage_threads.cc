@@ -10,13 +10,13 @@
 namespace conclave::server {
 namespace {
 
-// A batch behind which nothing comes for so long gets its mark (wal/log.h).
+// When the journal has been idle for this long, a mark is written after the last batch (wal/log.h).
 constexpr Duration kQuiet = std::chrono::milliseconds(20);
 constexpr int kHousekeepingNiceness = 10;
-// While writes wait for space.
+// How often writes are retried while the disk is full.
 constexpr Duration kSpaceRetry = std::chrono::milliseconds(100);
 
-// Nothing may be acknowledged after it, so nothing else is done either: no destructors, no flushing.
+// Nothing may be acknowledged after a disk failure, so exit without running destructors or flushing.
 [[noreturn]] void end_process(const Error& error) {
   std::fputs(fmt::format("conclave: the disk failed, ending: {}\n", error.message).c_str(), stderr);
   std::_Exit(74);
@@ -123,8 +123,8 @@ void StorageThreads::run_housekeeping() noexcept {
   bool gives_way = false;
   while (housekeeping_inbox_.take(jobs, housekeeping.has_work() ? std::optional(Duration(0)) : std::nullopt)) {
     for (node::StorageJob& job : jobs) {
-      // To compress a state takes seconds of a processor, which writes and answers would lack. It still gets a tenth of
-      // one that is wanted by others. Not before: a new server wants its reserve of segments soon.
+      // Compressing a snapshot takes seconds of CPU, so the thread drops to a tenth of a contended core. It does so
+      // only at the first snapshot, because a new server needs its spare segments quickly.
       if (!gives_way && std::holds_alternative<node::SnapshotBeginJob>(job)) {
         ::setpriority(PRIO_PROCESS, static_cast<id_t>(::gettid()), kHousekeepingNiceness);
         gives_way = true;

@@ -1,6 +1,6 @@
-// StorageThreads: the two threads of one disk, one for the journal, whose writes somebody waits for, and one for the
-// housekeeping. Jobs of a turn are handed over together, with one wake-up; results come back to the loop the same way.
-// What the disk cannot do ends the process.
+// StorageThreads runs the two disk threads: one for the journal, whose writes clients wait for, and one for
+// housekeeping. The jobs of one turn of the loop are submitted with a single wake-up, and results return the same way.
+// A disk failure terminates the process.
 #pragma once
 
 #include <condition_variable>
@@ -21,26 +21,26 @@ class StorageThreads {
   // `deliver` is called on the loop's thread.
   StorageThreads(std::unique_ptr<node::Storage> storage, net::Loop& loop,
                  std::function<void(std::vector<node::StorageResult>)> deliver);
-  // Ends the threads after what is under way; what waits is not written.
+  // Waits for the running jobs and drops the queued ones.
   ~StorageThreads();
   StorageThreads(const StorageThreads&) = delete;
   StorageThreads& operator=(const StorageThreads&) = delete;
 
-  // On the loop's thread.
+  // Queues a job. Call this on the loop's thread.
   void add(node::StorageJob job);
-  // At the end of each turn.
+  // Passes the queued jobs to the threads. Call this at the end of each turn of the loop.
   void submit();
-  // How long the write under way runs, and how long those took that ended; any thread.
+  // Returns the durations of the current and past writes. Safe to call from any thread.
   [[nodiscard]] const wal::WriteGauge& gauge() const { return storage_->gauge(); }
   [[nodiscard]] const wal::SpaceGauge& space() const { return storage_->space_gauge(); }
 
  private:
-  // Jobs on their way to one of the threads.
+  // The job queue of one thread.
   class Inbox {
    public:
     // Takes the jobs out of the vector.
     void put(std::vector<node::StorageJob>& jobs);
-    // Waits for jobs, for `at_most` or for good. False: the thread is to end.
+    // Waits for jobs, up to `at_most` if that is set. Returns false when the thread should exit.
     bool take(std::vector<node::StorageJob>& jobs, std::optional<Duration> at_most);
     void close();
 
@@ -58,15 +58,15 @@ class StorageThreads {
   std::unique_ptr<node::Storage> storage_;
   net::Loop& loop_;
   std::function<void(std::vector<node::StorageResult>)> deliver_;
-  // Of this turn.
+  // The jobs collected during the current turn of the loop.
   std::vector<node::StorageJob> for_journal_;
   std::vector<node::StorageJob> for_housekeeping_;
 
   Inbox journal_inbox_;
   Inbox housekeeping_inbox_;
   std::mutex mutex_;
-  std::vector<node::StorageResult> outbox_;  // under mutex_
-  bool delivery_posted_ = false;             // under mutex_
+  std::vector<node::StorageResult> outbox_;  // guarded by the mutex
+  bool delivery_posted_ = false;             // guarded by the mutex
   std::thread journal_;
   std::thread housekeeping_;
 };

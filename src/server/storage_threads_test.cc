@@ -47,7 +47,7 @@ class StuckDisk final : public env::Disk {
   std::shared_future<void> is_released_ = released_.get_future().share();
 };
 
-// Segments of 64 MiB and snapshots are made durable in a tenth of a second and more.
+// Syncing a snapshot or a 64 MiB segment takes 100 ms or more, which must not delay log writes.
 TEST(StorageThreads, NoWriteWaitsForASnapshot) {
   std::string path = ::testing::TempDir() + "conclave-storage-threads-XXXXXX";
   ASSERT_NE(mkdtemp(path.data()), nullptr);
@@ -93,8 +93,7 @@ TEST(StorageThreads, NoWriteWaitsForASnapshot) {
   std::filesystem::remove_all(path);
 }
 
-// A leader whose disk is full refuses what would be written, so that no job comes by which there being space again
-// would be seen: the server refused everything for ever.
+// A leader with a full disk refuses all writes, so it must detect free space without receiving a job.
 TEST(StorageThreads, SeesThatThereIsSpaceAgainWithNothingToWrite) {
   std::string path = ::testing::TempDir() + "conclave-storage-threads-XXXXXX";
   ASSERT_NE(mkdtemp(path.data()), nullptr);

@@ -63,7 +63,7 @@ LostPeers::News LostPeers::look(Instant now, const std::vector<net::PeerLinkStat
     return std::ranges::find(links, peer.first, &net::PeerLinkState::id) == links.end();
   });
   for (const net::PeerLinkState& link : links) {
-    // One may come and go between two looks.
+    // Skip peers that were never connected. `breaks` reveals a link that came and went between two polls.
     if (!link.connected && link.breaks == 0 && !met_.contains(link.id)) continue;
     std::optional<Lost>& lost = met_[link.id];
     if (link.connected) {

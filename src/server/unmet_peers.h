@@ -1,5 +1,4 @@
-// Why another server is not reached, in words for people, and of which ones the log is to tell: those never met
-// (UnmetPeers), and those lost and met again (LostPeers).
+// Explains why a peer is unreachable, and decides when to log peers that stay unreachable, disconnect or come back.
 #pragma once
 
 #include <map>
@@ -12,17 +11,17 @@
 
 namespace conclave::server {
 
-// Empty where the link stands or nothing is known yet. `peer`: where this server looks for it.
+// Returns an empty string if the link is up or no attempt has finished yet. `peer` is the address being dialled.
 [[nodiscard]] std::string why_unmet(const net::PeerLinkState& link, const net::PeerAddress& peer);
-// The peer's last answer is one that no waiting changes: somebody must put something right.
+// Returns whether the peer's last refusal needs an operator to fix the configuration.
 [[nodiscard]] bool is_refused_for_good(const net::PeerLinkState& link);
 
-// Long enough for a restart.
+// This is long enough for a peer to restart.
 inline constexpr Duration kUnmetPatience = std::chrono::seconds(10);
 
 class UnmetPeers {
  public:
-  // Those that have not been reached for kUnmetPatience, each once until it is reached again.
+  // Returns the peers that have been unreachable for kUnmetPatience. Each outage is reported once.
   [[nodiscard]] std::vector<net::PeerLinkState> look(Instant now, const std::vector<net::PeerLinkState>& links);
 
  private:
@@ -33,14 +32,14 @@ class UnmetPeers {
   std::map<NodeId, Unmet> unmet_;
 };
 
-// A link that breaks and is there again within this time is not worth a line.
+// An outage shorter than this is not logged.
 inline constexpr Duration kLostPatience = std::chrono::seconds(1);
 
 class LostPeers {
  public:
   struct News {
     std::vector<NodeId> lost;
-    std::vector<std::pair<NodeId, Duration>> back;  // after so long
+    std::vector<std::pair<NodeId, Duration>> back;  // reconnected peers, with the length of the outage
   };
   [[nodiscard]] News look(Instant now, const std::vector<net::PeerLinkState>& links);
 
@@ -49,7 +48,7 @@ class LostPeers {
     Instant since;
     bool is_told = false;
   };
-  std::map<NodeId, std::optional<Lost>> met_;  // in this life; nothing: it is there
+  std::map<NodeId, std::optional<Lost>> met_;  // every peer that was ever connected; nullopt while its link is up
 };
 
 }  // namespace conclave::server

@@ -73,7 +73,7 @@ TEST(UnmetPeersTest, SomeRefusalsPass) {
   EXPECT_TRUE(is_refused_for_good({.refusals = 1, .refusal = net::PeerVerdict::kWrongCluster}));
   EXPECT_FALSE(is_refused_for_good({.refusals = 1, .refusal = net::PeerVerdict::kStranger}));
   EXPECT_FALSE(is_refused_for_good({.refusals = 1, .refusal = net::PeerVerdict::kOldBoot}));
-  // Nobody answers any more: it may be being restarted.
+  // The peer no longer responds, so it may be restarting with a fixed configuration.
   EXPECT_FALSE(
       is_refused_for_good({.refusals = 1, .refusal = net::PeerVerdict::kWrongCluster, .unmet = net::TcpEnd::kRefused}));
 }

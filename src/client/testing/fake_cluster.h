@@ -1,7 +1,6 @@
-// For the tests of the client: servers of one cluster, in a thread of their own, that speak conclave.v1's Sessions over
-// real connections and keep all in one memory. Locks are first come, first served. What goes wrong is asked for: a
-// server that is silent, one that ends its streams, a claim or a session that is taken away. It keeps no time: no
-// session ends unless a test ends it.
+// FakeCluster serves the conclave.v1 session API over real connections, from one thread and one in-memory state. Locks
+// are granted in arrival order. Tests inject faults, such as silent servers, broken streams and revoked claims.
+// Sessions never expire unless a test expires them.
 #pragma once
 
 #include <algorithm>
@@ -52,8 +51,8 @@ class FakeCluster {
     return list;
   }
 
-  // ---- What goes wrong; each when it is done ----
-  // Of all servers, or of whichever the client speaks with now.
+  // ---- Fault injection. Each function returns once the fault is in effect. ----
+  // Makes all servers stop responding. silence_used() affects only those with an open stream.
   void set_silent(bool silent) {
     on_loop([&] {
       for (const auto& server : servers_) server->silent = silent;
@@ -94,7 +93,7 @@ class FakeCluster {
       forget(session);
     });
   }
-  // As a server that lags hands a session over.
+  // Tells the session to move, as a lagging server would.
   void move(int64_t session) {
     on_loop([&] {
       v1::SessionResponse ended;
@@ -103,7 +102,7 @@ class FakeCluster {
       sessions_.at(session).stream = nullptr;
     });
   }
-  // By its place in endpoints(): how many streams each has.
+  // Returns the number of open streams on each server, in the order of endpoints().
   [[nodiscard]] std::vector<size_t> streams() {
     std::vector<size_t> all;
     on_loop([&] {
@@ -122,7 +121,7 @@ class FakeCluster {
     });
   }
 
-  // Transactions take effect from here on, and are not answered until answer_transactions(). `seen` at each, in the
+  // Applies transactions but delays their responses until answer_transactions(). `seen` is called for each, on the
   // cluster's thread.
   void hold_transactions_back(std::function<void()> seen = [] {}) {
     on_loop([&] {
@@ -137,7 +136,7 @@ class FakeCluster {
     });
   }
 
-  // Keep-alives are heard from here on, and not answered until answer_keep_alives().
+  // Delays the responses to keep-alives until answer_keep_alives().
   void hold_keep_alives_back() {
     on_loop([&] { holding_keep_alives_ = true; });
   }
@@ -148,7 +147,7 @@ class FakeCluster {
     });
   }
 
-  // ---- What there is ----
+  // ---- Inspection ----
   [[nodiscard]] size_t sessions() {
     size_t count = 0;
     on_loop([&] { count = sessions_.size(); });
@@ -161,8 +160,8 @@ class FakeCluster {
   }
   struct Counts {
     size_t streams = 0;
-    size_t keep_alives = 0;       // messages
-    size_t sessions_renewed = 0;  // in them
+    size_t keep_alives = 0;       // the number of keep-alive messages
+    size_t sessions_renewed = 0;  // the number of sessions in those messages
     size_t attached = 0;
     size_t transactions = 0;
     std::map<std::string, size_t> unary;  // by path
@@ -172,7 +171,7 @@ class FakeCluster {
     on_loop([&] { counts = counts_; });
     return counts;
   }
-  // What unary calls of this path are answered from here on, instead of an empty message.
+  // Sets the response for unary calls to this path. The default is an empty message.
   void set_answer(const std::string& path, std::string answer) {
     on_loop([&] { answers_[path] = std::move(answer); });
   }
@@ -185,7 +184,7 @@ class FakeCluster {
   struct Claim {
     int64_t session = 0;
     int64_t token = 0;
-    uint64_t sequence = 0;  // of the operation
+    uint64_t sequence = 0;  // the operation that created the claim
     std::string value;
     bool is_campaign = false;
   };
@@ -252,8 +251,8 @@ class FakeCluster {
     net::ServerCall* call_;
   };
 
-  // As much of KV as the client asks for: transactions whose guards are claims, of puts that are counted. Of all else
-  // what the test says.
+  // Handles a unary call. A transaction checks its guards against the claims and stores nothing. Other calls get the
+  // response from set_answer().
   class Unary final : public net::CallHandler {
    public:
     Unary(FakeServer& server, net::ServerCall& call) : server_(server), call_(call), path_(call.path()) {}
@@ -434,7 +433,7 @@ class FakeCluster {
     response.mutable_released()->set_held(remove(name, request.session()));
   }
 
-  // Whether it stood.
+  // Returns whether the claim existed.
   bool remove(const std::string& name, int64_t session) {
     std::deque<Claim>& line = lines_[name];
     const auto found = std::ranges::find(line, session, &Claim::session);
@@ -504,7 +503,7 @@ class FakeCluster {
     }
     return response.SerializeAsString();
   }
-  // Of a claim's key.
+  // Returns the token of the claim with this key, or zero.
   int64_t create_revision(const std::string& key) {
     const size_t slash = key.rfind('/');
     for (const Claim& claim : lines_[key.substr(0, slash)]) {

@@ -1,4 +1,4 @@
-// For tests of the client's public face, whose callbacks come on another thread: what they told, and waits that end.
+// Helpers for tests that wait, with a timeout, for callbacks on another thread.
 #pragma once
 
 #include <algorithm>
@@ -15,10 +15,10 @@
 
 namespace conclave::client {
 
-// Longer than anything here takes: what has not happened by then does not.
+// This is far longer than any passing test needs.
 inline constexpr auto kLimit = std::chrono::seconds(20);
 
-// What callbacks told, and a wait for more of it.
+// Records values from callbacks, and lets the test wait for them.
 template <class T>
 class Told {
  public:
@@ -45,14 +45,14 @@ class Told {
   std::vector<T> all_;
 };
 
-// True once the token fired.
+// Waits for the token to fire. Returns false on a timeout.
 inline bool fires(const std::stop_token& token) {
   Told<int> told;
   const std::stop_callback callback(token, [&] { told.add(1); });
   return told.wait_for(1);
 }
 
-// Whether it came true.
+// Waits for the condition to hold. Returns false on a timeout.
 inline bool eventually(const std::function<bool()>& condition) {
   const auto end = BootClock::now() + kLimit;
   while (!condition() && BootClock::now() < end) std::this_thread::yield();

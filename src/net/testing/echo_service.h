@@ -1,4 +1,4 @@
-// A service for the tests of net, and what it saw.
+// An echo service for tests, which counts the events it receives.
 #pragma once
 
 #include <memory>
@@ -16,12 +16,16 @@ struct EchoCounts {
   size_t cancelled = 0;
   size_t destroyed = 0;
   size_t drained = 0;
-  size_t queued_max = 0;  // of any call, seen after a send
+  size_t queued_max = 0;  // the largest queued_bytes() seen after a send
 };
 
-// Unary: the message back. Stream: each message back, bounded in what it queues. Flood: as many MiB as the message's
-// length. Never: no answer. Refuse: status 9. Reason: the same with one. Busy: status 8 with a hint, behind the message
-// if there is one. Header: the value of x-test.
+// The methods are:
+// - Unary echoes the message, and Stream echoes each message with backpressure.
+// - Flood sends one MiB for each byte of the message.
+// - Never does not respond.
+// - Refuse fails with status 9, and Reason does so with a reason.
+// - Busy echoes any message and then fails with status 8 and a retry hint.
+// - Header returns the value of x-test.
 class EchoHandler final : public CallHandler {
  public:
   EchoHandler(ServerCall& call, EchoCounts& counts) : call_(call), counts_(counts), path_(call.path()) {
@@ -122,7 +126,7 @@ class EchoService final : public Service {
   EchoCounts counts;
   size_t http_requests = 0;
   std::function<void(HttpResponse)> later;
-  HttpAnswer* pieces = nullptr;  // of the last request for it
+  HttpAnswer* pieces = nullptr;  // the response of the last request for /pieces
 };
 
 }  // namespace conclave::net

@@ -1,4 +1,4 @@
-// For tests: bytes compressed as clients do it.
+// Compresses test data with gzip.
 #pragma once
 
 #include <zlib.h>

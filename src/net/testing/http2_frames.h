@@ -1,4 +1,4 @@
-// HTTP/2 frames by hand, as a client that does what no library would.
+// Builds and parses raw HTTP/2 frames, so that tests can send input that no client library would.
 #pragma once
 
 #include <cstdint>
@@ -40,7 +40,7 @@ inline std::string frame(FrameType type, uint8_t flags, uint32_t stream, std::st
   return out + be32(stream) + std::string(payload);
 }
 
-// A string of HPACK without Huffman's code.
+// Encodes an HPACK string without Huffman coding.
 inline std::string hpack_string(std::string_view text) {
   std::string out;
   size_t size = text.size();
@@ -80,7 +80,7 @@ struct Frame {
   std::string_view payload;
 };
 
-// The whole frames in `bytes`.
+// Parses the complete frames in `bytes`.
 inline std::vector<Frame> frames_in(std::string_view bytes) {
   std::vector<Frame> frames;
   const auto at = [&](size_t i) { return static_cast<uint32_t>(static_cast<unsigned char>(bytes[i])); };

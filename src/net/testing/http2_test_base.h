@@ -1,4 +1,4 @@
-// For tests of the server's HTTP/2: a server that echoes, clients that send frames by hand, and what they heard.
+// A fixture for HTTP/2 tests, with an echo server and clients that send raw frames.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -20,7 +20,7 @@
 
 namespace conclave::net {
 
-// HTTP/2's number.
+// An HTTP/2 error code.
 inline constexpr uint32_t kEnhanceYourCalm = 11;
 
 class Http2Test : public LoopTest {
@@ -29,7 +29,7 @@ class Http2Test : public LoopTest {
     loop.add_turn_end([this](Instant) { server->flush(); });
   }
 
-  // Another server in the place of the first one.
+  // Replaces the server with one that has these options.
   void restart(const ServerOptions& options) { server = std::move(*Server::listen(loop, service, options)); }
 
   std::unique_ptr<RawPeer> connect(std::string_view settings = {}) {
@@ -40,7 +40,7 @@ class Http2Test : public LoopTest {
   static std::string request(uint32_t stream, std::string_view path, std::string_view body) {
     return frame(kHeaders, kEndHeaders, stream, request_headers(path)) + frame(kData, kEndStream, stream, body);
   }
-  // The headers of a stream's answer, the last value of each name.
+  // Returns the response headers of each stream. For a repeated header, the last value wins.
   static std::map<uint32_t, std::map<std::string, std::string>> headers(RawPeer& peer) {
     nghttp2_hd_inflater* inflater = nullptr;
     nghttp2_hd_inflate_new(&inflater);
@@ -69,14 +69,14 @@ class Http2Test : public LoopTest {
     nghttp2_hd_inflate_del(inflater);
     return found;
   }
-  // The error of a GOAWAY, if there was one.
+  // Returns the error code of the first GOAWAY frame, if any.
   static std::optional<uint32_t> goaway(RawPeer& peer) {
     for (const Frame& got : frames_in(peer.received())) {
       if (got.type == kGoAway) return static_cast<unsigned char>(got.payload[7]);
     }
     return std::nullopt;
   }
-  // Streams whose answers ended.
+  // Returns the number of streams whose response is complete.
   static size_t ended(RawPeer& peer) {
     const auto frames = frames_in(peer.received());
     return static_cast<size_t>(std::count_if(frames.begin(), frames.end(), [](const Frame& got) {

@@ -1,4 +1,4 @@
-// For the tests of net: a loop that runs in the test's thread until something has come true, with a limit in time.
+// A fixture that runs a loop on the test's thread until a condition holds or a timeout passes.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -24,14 +24,14 @@ class ShiftedClock final : public env::Clock {
 class LoopTest : public testing::Test {
  protected:
   LoopTest() {
-    // Asked after all turn ends.
+    // The loop calls this after every turn.
     loop.set_deadline([this] {
       if (until_ && until_()) loop.stop();
       return kNever;
     });
   }
 
-  // False: the limit passed first.
+  // Returns false on a timeout.
   [[nodiscard]] bool run_until(std::function<bool()> condition, Duration limit = std::chrono::seconds(20)) {
     bool late = false;
     const TimerId timer = loop.call_at(clock.now() + limit, [&] {
@@ -45,7 +45,7 @@ class LoopTest : public testing::Test {
     loop.cancel(timer);
     return !late;
   }
-  // Timers that are due by then ring.
+  // Advances the clock and runs the timers that become due.
   void pass(Duration time) {
     clock.shift += time;
     (void)run_until([] { return true; });

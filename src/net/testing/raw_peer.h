@@ -1,4 +1,4 @@
-// A bare socket for the tests of net: sends what it is told, keeps what it hears.
+// A raw TCP client for tests, which records everything it receives.
 #pragma once
 
 #include <memory>
@@ -24,7 +24,7 @@ class RawPeer final : public TcpEvents {
     socket_->close();
     closed_ = true;
   }
-  // Hears nothing while it is false; true at first.
+  // Pauses or resumes reading. Reading is enabled initially.
   void set_reading(bool reading) {
     if (reading && !reading_ && connected_) socket_->read_next();
     reading_ = reading;
@@ -59,7 +59,7 @@ class RawPeer final : public TcpEvents {
   std::unique_ptr<TcpSocket> socket_;
 };
 
-// Accepts and says nothing.
+// Accepts connections and never responds.
 class RawListener {
  public:
   explicit RawListener(Loop& loop) {

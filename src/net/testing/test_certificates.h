@@ -1,4 +1,4 @@
-// Certificates for the tests of net: a CA of the test's own, files in a directory that goes with it.
+// Creates a CA and certificates for tests, in a temporary directory.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -29,7 +29,7 @@ class TestDirectory {
     std::error_code ignored;
     std::filesystem::remove_all(path_, ignored);
   }
-  // Keys are the owner's only.
+  // Writes a file with mode 0600, as key files require, and returns its path.
   std::string write(const std::string& name, const std::string& text) {
     const std::string path = (path_ / name).string();
     std::ofstream(path) << text;
@@ -52,7 +52,7 @@ class TestAuthority {
   }
   [[nodiscard]] const std::string& ca() const { return ca_; }
 
-  // A certificate of this CA, and whom to believe: this CA too.
+  // Issues a certificate. The returned files also name this CA as the trusted one.
   TlsFiles issue(CertificateUse use, const std::string& name, std::vector<std::string> hosts = {},
                  int64_t valid_seconds = 3600) {
     const int64_t now = std::time(nullptr);

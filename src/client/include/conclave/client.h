@@ -1,13 +1,13 @@
-// Client: the way into a Conclave cluster. Begin here.
+// Client is the entry point of the Conclave library.
 //
 //   auto client = Client::open({.endpoints = "a:2379,b:2379,c:2379"});
 //   auto session = client->open_session({.description = "backup on host a"});
 //   auto hold = session->lock("backup");
 //   if (hold) { ... hold->token() ... }
 //
-// One thread belongs to a client, from open() to its end: it speaks with one server at a time for all sessions, renews
-// them, moves to another server when one is silent, and makes the callbacks. What was under way is asked again there
-// and never done twice. There is no other thread but those of Held::run().
+// Each client has one background thread, called the client's thread. It talks to one server at a time, renews all
+// sessions, fails over when the server is silent, and runs the callbacks. After a failover, pending operations are
+// resent and never applied twice. Only Held::run(), workers and consumers start further threads.
 #pragma once
 
 #include "conclave/describe.h"
@@ -20,15 +20,16 @@ namespace conclave::client {
 
 class WorkingSession;
 
-// In all options each field has a default, so that a program names those it means and no warning asks for the rest.
+// Every field of an options struct has a default, so designated initializers may omit fields without a compiler
+// warning.
 struct ClientOptions {
-  // HOST:PORT,HOST:PORT, each with https:// or http:// before it or neither.
+  // A comma-separated list of HOST:PORT, each with an optional https:// or http:// prefix.
   std::string endpoints = "127.0.0.1:2379";
-  // Paths of PEM files; any of them: TLS, for endpoints that do not say otherwise.
-  std::string ca{};           // empty: those the system believes
-  std::string certificate{};  // to show; and its chain
+  // The paths of PEM files. Setting any of them enables TLS for endpoints without a prefix.
+  std::string ca{};           // if empty, the system's CAs are trusted
+  std::string certificate{};  // the client certificate and its chain
   std::string key{};
-  // Of what is no operation of a session: opening one, closing one, keys and values, what operators ask.
+  // The timeout for opening and closing sessions, key-value calls and administrative calls.
   std::chrono::milliseconds request_timeout{5000};
   // For access control; give both or neither. The client logs in when it needs to, and works while access control is
   // off.
@@ -39,117 +40,119 @@ struct ClientOptions {
 struct ElectOptions {
   SessionOptions session{};
   int32_t priority = 0;
-  // Ends the loop: a term under way is resigned when its body has returned.
+  // Stops the loop. A current term is resigned once its body returns.
   std::stop_token stop{};
-  // Of each session that a campaign could not be made with, and will be made again.
+  // Called for each failure after which the loop will retry.
   std::function<void(const Error& error)> on_error{};
 };
 
-// Any thread. Sessions and what they hold may outlive it, but nothing is held any more then. Move-only.
+// Client is thread-safe and move-only. Sessions and locks may outlive it, but they are no longer held then.
 class [[nodiscard]] Client {
  public:
-  // kRejected: the endpoints or files are not right. Whether a server is there is not asked.
+  // Fails with kRejected if the endpoints or files are invalid. It does not contact a server.
   [[nodiscard]] static std::expected<Client, Error> open(const ClientOptions& options);
   Client(Client&& other) noexcept;
   Client& operator=(Client&& other) noexcept = delete;
   Client(const Client&) = delete;
   Client& operator=(const Client&) = delete;
-  // Waits for callbacks that are running or due, but for no server.
+  // Waits for running and pending callbacks, but not for any server.
   ~Client();
 
-  // Answers when it stands. kNotApplied: no server could open it in time.
+  // Blocks until the session is open. Fails with kNotApplied if no server opens it in time, or with kRejected (CORRUPT)
+  // while the cluster has that alarm.
   [[nodiscard]] std::expected<Session, Error> open_session(SessionOptions options = {});
   [[nodiscard]] Kv kv();
 
-  // Campaigns for `name`, runs `body` on this thread for each term and, where it says so, campaigns again: with the
-  // same session while that stands, with a new one after it. `body` must return soon after the term's stop token fired.
-  // Ends with kCancelled when stopped, kRejected where asking again is of no use, and without an error where `body`
-  // says so.
+  // Campaigns for `name` in a loop, and runs `body` on the calling thread for each term. A lost session is replaced.
+  // `body` must return soon after the term's stop token fires. The loop succeeds when `body` returns Next::kEnd, and
+  // fails with kCancelled when it is stopped or with kRejected on a permanent error. It keeps retrying during a CORRUPT
+  // alarm.
   [[nodiscard]] std::expected<void, Error> elect(const std::string& name, const std::string& value,
                                                  const ElectOptions& options,
                                                  const std::function<Next(Term& term)>& body);
-  // Who leads, by a round to the servers.
+  // Asks the cluster for the current leader of an election.
   [[nodiscard]] std::expected<Leader, Error> leader(const std::string& name);
-  // Whether `token` owns the lock now, by a round to the servers: for a resource that cannot keep the highest token it
-  // has seen. Nothing says for how long.
+  // Asks the cluster whether `token` currently owns the lock. This is for resources that cannot remember the highest
+  // token they have seen. The result may be outdated as soon as it is returned.
   [[nodiscard]] std::expected<bool, Error> owns(const std::string& name, int64_t token);
 
   // ---- Groups ----
-  // The members as they are now, by a round to the servers.
+  // Asks the cluster for the current members.
   [[nodiscard]] std::expected<GroupView, Error> view_group(const std::string& group);
-  // `told` on the client's thread: the members, and then each change of them.
+  // Calls `told` on the client's thread, first with all members and then with each change.
   [[nodiscard]] GroupWatch watch_group(std::string group, std::function<void(const GroupChange& change)> told,
                                        WatchGroupOptions options = {});
-  // Until so many are there, or more; of zero: until nobody is.
+  // Waits until the group has at least `members` members. If `members` is zero, waits until the group is empty.
   [[nodiscard]] std::expected<GroupView, Error> wait_members(const std::string& group, size_t members,
                                                              const WaitOptions& options = {});
 
   // ---- Pools ----
-  // Becomes a worker. Answers once it is one. kRejected: NO_POOL, INVALID_REQUEST.
+  // Registers a worker and blocks until the cluster confirms. Fails with kRejected (NO_POOL, INVALID_REQUEST).
   [[nodiscard]] std::expected<Worker, Error> serve(const std::string& pool, WorkerOptions options);
   [[nodiscard]] Router route(const std::string& pool);
-  // False: it was there, with the same settings; shards that lack are made all the same. kRejected (POOL_DIFFERS): with
-  // others.
+  // Returns false if the pool already exists with the same settings; missing shards are still created. Fails with
+  // kRejected (POOL_DIFFERS) if its settings differ.
   [[nodiscard]] std::expected<bool, Error> create_pool(const std::string& pool, const PoolOptions& options = {});
-  // Its workers are asked for all they have, and then it is gone. Its items stay: they are keys of yours.
+  // Asks the workers to give back all items, and then deletes the pool. The items' keys are not deleted.
   [[nodiscard]] std::expected<void, Error> delete_pool(const std::string& pool);
   [[nodiscard]] std::expected<PoolDescription, Error> describe_pool(const std::string& pool);
-  [[nodiscard]] std::expected<std::vector<PoolDescription>, Error> list_pools();  // without workers
-  // `unsettled`: those without an owner, and those that are asked back.
+  [[nodiscard]] std::expected<std::vector<PoolDescription>, Error> list_pools();  // omits the workers
+  // If `unsettled` is true, lists only items that have no owner or are being recalled from one.
   [[nodiscard]] std::expected<std::vector<PoolItemStanding>, Error> pool_items(const std::string& pool,
                                                                                bool unsettled = false);
-  // Asks the owner for an item, for that worker. Answers whom.
+  // Asks an item's owner to give it back, so that worker `to` gets it. Returns the current owner.
   [[nodiscard]] std::expected<std::string, Error> move_item(const std::string& pool, const std::string& item,
                                                             const std::string& to);
-  // Asks a worker for all it has, and gives it nothing more; or takes that back. Answers how many it has.
+  // Recalls all items of a worker and assigns it no more; `undo` reverses this. Returns the number of items it has.
   [[nodiscard]] std::expected<int64_t, Error> drain_worker(const std::string& pool, const std::string& worker,
                                                            bool undo = false);
 
   // ---- Queues ----
-  // Takes tasks, from the first of these queues that has any. Answers once it does. kRejected: IS_A_POOL,
-  // INVALID_REQUEST.
+  // Starts consuming tasks, preferring earlier queues in the list. Blocks until the cluster confirms. Fails with
+  // kRejected (IS_A_POOL, INVALID_REQUEST).
   [[nodiscard]] std::expected<Consumer, Error> consume(std::vector<std::string> queues, ConsumerOptions options = {});
-  // As a put of QUEUE/TASK; nobody is given the task before the delay is over. While a task of that name stands, there
-  // is one: put again while somebody has it, it is done again with the new value.
+  // Puts the key QUEUE/TASK, which is not handed out before `delay` has passed. Task names are unique within a queue.
+  // If the task is already running, it runs again with the new value.
   [[nodiscard]] std::expected<void, Error> put_task(const std::string& queue, const std::string& task,
                                                     const std::string& value,
                                                     std::chrono::milliseconds delay = std::chrono::milliseconds(0));
   [[nodiscard]] std::expected<QueueDescription, Error> describe_queue(const std::string& queue);
   [[nodiscard]] std::expected<std::vector<QueueDescription>, Error> list_queues();
-  // The first `count`, in the order of their names. Those that are dead are the tasks of QUEUE.dead.
+  // Lists the first `count` tasks by name. Dead tasks are in the queue QUEUE.dead.
   [[nodiscard]] std::expected<std::vector<TaskDescription>, Error> queue_tasks(const std::string& queue,
                                                                                uint32_t count = UINT32_MAX);
-  // Tasks that failed are due at once, and have all their attempts again; dead ones too. Empty: all. Answers how many.
+  // Makes a failed or dead task due immediately and resets its attempts. An empty `task` selects all of them. Returns
+  // the number of tasks.
   [[nodiscard]] std::expected<int64_t, Error> retry_tasks(const std::string& queue, const std::string& task = {});
-  // Forgets a queue that nobody takes tasks from. Its tasks stay: they are keys of yours.
+  // Deletes a queue that has no consumers. The tasks' keys are not deleted.
   [[nodiscard]] std::expected<void, Error> delete_queue(const std::string& queue);
 
   // ---- For operators ----
-  // Any thread but the client's; in the request_timeout where nothing else is said. Each looks at a state that a round
-  // to the servers has proven. A name that nobody claims is free, and no error.
+  // These calls block for up to request_timeout, so they must not run on the client's thread. Their reads are
+  // linearizable. A lock without claims is reported as free, not as an error.
   [[nodiscard]] std::expected<LockDescription, Error> describe_lock(const std::string& name);
-  // A page of those that somebody claims; claims may come and go between two of them.
+  // Lists one page of the locks that have claims. Claims may change between pages.
   [[nodiscard]] std::expected<LockPage, Error> list_locks(const ListOptions& options = {});
   [[nodiscard]] std::expected<ElectionDescription, Error> describe_election(const std::string& name);
   [[nodiscard]] std::expected<ElectionPage, Error> list_elections(const ListOptions& options = {});
-  // kRejected (SESSION_EXPIRED): there is none, or not any more.
+  // Fails with kRejected (SESSION_EXPIRED) if the session does not exist.
   [[nodiscard]] std::expected<SessionDescription, Error> describe_session(int64_t session);
   [[nodiscard]] std::expected<SessionPage, Error> list_sessions(const SessionListOptions& options = {});
 
-  // Of changes that no server answered, kOutcomeUnknown: they are never repeated on a guess.
+  // The following changes are never retried blindly. If no server responds, they fail with kOutcomeUnknown.
   //
-  // Ends the claim that owns the lock, if it has this token: its Hold is lost (FORCED), and only the token protects
-  // what the lock guards. False: the token did not own it any more when it was looked at. kOutcomeUnknown where the
-  // timeout came before the owner's time was over.
+  // Revokes the lock from the holder with this token, whose Hold is lost with reason FORCED. Only fencing then protects
+  // the resource. Returns false if the token no longer owned the lock. Fails with kOutcomeUnknown if the timeout
+  // expires before the holder's grace period.
   [[nodiscard]] std::expected<bool, Error> force_release(const std::string& name, int64_t token,
                                                          const ForceReleaseOptions& options = {});
-  // Asks the owner to let go (on_release_wanted), who may do so or not; `note` has at most 256 bytes. Answers whose
-  // token it is. kRejected (NOT_HELD, NOT_A_SESSION): nobody owns it, or nobody who can be asked.
-  // `token` names one of several holders; zero: the oldest.
+  // Asks a holder to release the lock (see on_release_wanted), and returns its token. The holder may ignore the
+  // request. `note` has at most 256 bytes. `token` selects one of several holders; zero selects the oldest. Fails with
+  // kRejected (NOT_HELD, NOT_A_SESSION) if no session holds the lock.
   [[nodiscard]] std::expected<int64_t, Error> request_release(const std::string& name, const std::string& note = {},
                                                               int64_t token = 0);
-  // Ends the session and all it holds, in one revision, its locks without their delay; its owner is told. kRejected
-  // (SESSION_EXPIRED): as of describe_session().
+  // Ends the session and all its claims in one revision, skipping lock delays, and notifies its client. Fails with
+  // kRejected (SESSION_EXPIRED) if the session does not exist.
   [[nodiscard]] std::expected<void, Error> kill_session(int64_t session);
 
  private:

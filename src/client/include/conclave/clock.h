@@ -1,5 +1,5 @@
-// The clock that a holder's bounds are on. It goes on while the machine sleeps: a process that slept past its bound
-// sees so when it wakes.
+// The clock for session deadlines. It keeps running during system suspend, so a process that sleeps past its deadline
+// notices that when it wakes.
 #pragma once
 
 #include <chrono>

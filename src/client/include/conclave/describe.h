@@ -1,5 +1,5 @@
-// For operators: what locks, elections and sessions there are, who holds them and who waits; and what an end by
-// decision is told. See Client::describe_lock() and what follows it.
+// The types for inspecting and administering locks, elections and sessions. See Client::describe_lock() and the
+// functions after it.
 #pragma once
 
 #include <chrono>
@@ -14,52 +14,52 @@ namespace conclave::client {
 
 // ---- Locks ----
 
-// Of one who owns a lock, or waits for it.
+// Describes one holder or waiter of a lock.
 struct LockClaim {
-  std::string key{};  // of the claim, below the lock's name
-  int64_t token = 0;  // its create revision
-  // On which it stands: the session's number, or the lease of somebody who follows etcd's recipe; zero: none.
+  std::string key{};  // the claim's key, under the lock's name
+  int64_t token = 0;  // the key's create revision
+  // The lease that the claim is attached to: a session id, an etcd client's lease, or zero.
   int64_t lease = 0;
-  // Of a session. Somebody of the recipe cannot be asked to release; nor can a session that has expired, and whose lock
-  // is held back by its delay.
+  // True if a live session owns the claim. Only such a holder can be asked to release; an etcd client or an expired
+  // session in its lock delay cannot.
   bool is_session = false;
-  std::string note{};         // what it is held for
-  std::string description{};  // of the session
+  std::string note{};         // the holder's LockOptions::note
+  std::string description{};  // the session's description
   std::chrono::milliseconds lock_delay{0};
-  uint32_t at_once = 1;  // LockOptions
+  uint32_t at_once = 1;  // see LockOptions::at_once
 };
 
 struct LockDescription {
   std::string name{};
-  std::optional<LockClaim> owner{};  // nothing: it is free
-  // Those next in line, in order: at most 100. None in a list.
+  std::optional<LockClaim> owner{};  // unset if the lock is free
+  // The first 100 waiters, in order. list_locks() leaves this empty.
   std::vector<LockClaim> waiters{};
-  int64_t waiting = 0;   // how many wait
-  int64_t revision = 0;  // of the state that was looked at
-  // Those that hold it, the owner first: at most 100. None in a list.
+  int64_t waiting = 0;   // the total number of waiters
+  int64_t revision = 0;  // the revision at which the lock was read
+  // The first 100 holders, starting with the owner. list_locks() leaves this empty.
   std::vector<LockClaim> holders{};
-  int64_t holding = 0;  // how many; of a list at most 100 are counted
+  int64_t holding = 0;  // the number of holders; list_locks() counts at most 100
 };
 
-// Pages of names, in order.
+// Selects one page of a listing that is sorted by name.
 struct ListOptions {
-  std::string prefix{};  // of the names
-  std::string after{};   // names above this one only: what `next` of the page before says
-  uint32_t count = 0;    // on a page: 1 to 1,000; zero: 100
+  std::string prefix{};  // lists only names with this prefix
+  std::string after{};   // lists only later names; pass the previous page's `next`
+  uint32_t count = 0;    // the page size, up to 1,000; zero means 100
 };
 
 struct LockPage {
   std::vector<LockDescription> locks{};
-  std::optional<std::string> next{};  // `after` of the page behind this one; nothing: this is the last
+  std::optional<std::string> next{};  // the `after` value for the next page; unset on the last page
 };
 
 struct ForceReleaseOptions {
-  // Told to the owner, who is asked to release and is told of the loss. At most 256 bytes.
+  // An explanation that is sent to the holder, of at most 256 bytes.
   std::string reason{};
-  // At once. Otherwise the owner is asked first, and has as long as its session's TTL (or its lease's) from then on.
+  // Revokes the lock immediately. Otherwise the holder is first asked to release it, and gets one TTL to do so.
   bool now = false;
-  // How long to wait for the outcome; zero: the client's request_timeout and, without `now`, 60 s more. When it is over
-  // nothing is forced any more: without `now` it must be longer than that TTL.
+  // How long to wait for the outcome. Zero means request_timeout, plus 60 s unless `now` is set. Nothing is revoked
+  // after the timeout, so without `now` it must exceed the holder's TTL.
   std::chrono::milliseconds timeout{0};
 };
 
@@ -67,27 +67,27 @@ struct ForceReleaseOptions {
 
 struct ElectionDescription {
   std::string name{};
-  Leader leader{};  // token zero: nobody leads
-  // In the order in which they would be elected: at most 100. None in a list.
+  Leader leader{};  // its token is zero if there is no leader
+  // The first 100 candidates, in election order. list_elections() leaves this empty.
   std::vector<Candidate> candidates{};
-  int64_t waiting = 0;  // how many candidates there are; zero in a list
-  // Claims in line behind the leader: of etcd's recipe, and of sessions that were put behind those.
+  int64_t waiting = 0;  // the total number of candidates; zero in list_elections()
+  // The number of claims queued behind the leader, from etcd clients and from sessions that queued after them.
   int64_t claims_waiting = 0;
 };
 
 struct ElectionPage {
   std::vector<ElectionDescription> elections{};
-  std::optional<std::string> next{};  // as of LockPage
+  std::optional<std::string> next{};  // see LockPage::next
 };
 
 // ---- Sessions ----
 
-// What a session owns or waits for.
+// A lock or election that a session holds or waits for.
 struct SessionClaim {
   enum class Kind : uint8_t { kLock, kElection };
   std::string name{};
   Kind kind = Kind::kLock;
-  int64_t token = 0;  // zero: a candidate
+  int64_t token = 0;  // zero for a candidate that is not elected yet
   bool granted = false;
 };
 
@@ -95,21 +95,21 @@ struct SessionDescription {
   int64_t session = 0;
   std::string description{};
   std::chrono::milliseconds ttl{0};
-  // Of its time, by the leader's clock; nothing in a list.
+  // The time until expiry by the leader's clock. list_sessions() leaves this unset.
   std::optional<std::chrono::milliseconds> remaining{};
-  uint64_t incarnation = 0;            // counted up whenever its client attaches it anew
-  std::vector<SessionClaim> claims{};  // at most 1,000; none in a list
+  uint64_t incarnation = 0;            // incremented each time the client reattaches the session
+  std::vector<SessionClaim> claims{};  // at most 1,000; empty in list_sessions()
 };
 
-// Pages of sessions, in order of their numbers.
+// Selects one page of a listing that is sorted by session id.
 struct SessionListOptions {
-  int64_t after = 0;   // sessions above this number only: what `next` of the page before says
-  uint32_t count = 0;  // on a page: 1 to 1,000; zero: 1,000
+  int64_t after = 0;   // lists only higher ids; pass the previous page's `next`
+  uint32_t count = 0;  // the page size, up to 1,000; zero means 1,000
 };
 
 struct SessionPage {
   std::vector<SessionDescription> sessions{};
-  std::optional<int64_t> next{};  // as of LockPage
+  std::optional<int64_t> next{};  // see LockPage::next
 };
 
 }  // namespace conclave::client

@@ -1,4 +1,4 @@
-// Elections: candidacies, terms, and who leads. See Session::campaign(), Client::elect(), Session::observe().
+// The types for leader election. See Session::campaign(), Client::elect() and Session::observe().
 #pragma once
 
 #include <functional>
@@ -8,27 +8,27 @@
 namespace conclave::client {
 
 struct CampaignOptions {
-  // The highest is elected first; among equals, who came first.
+  // The candidate with the highest priority is elected. Ties go to the earliest candidate.
   int32_t priority = 0;
-  std::chrono::milliseconds timeout{0};  // zero: until elected or cancelled
+  std::chrono::milliseconds timeout{0};  // zero waits until elected or cancelled
   std::stop_token cancel{};
   bool stop_in_jeopardy = false;
   std::chrono::milliseconds release_timeout{5000};
   std::function<void(HeldEnd)> on_end{};
 };
 
-// A term as leader. At the end of its scope it resigns, as a Hold lets go. Move-only.
+// A term as leader. It is move-only, and resigns when it is destroyed.
 class [[nodiscard]] Term : public Held {
  public:
   Term(Term&& other) noexcept = default;
   Term& operator=(Term&& other) noexcept = default;
   // Blocks until the body of run() has returned, and then for `release_timeout` at most. So does an assignment.
   ~Term() = default;
-  // Another value, which observers see.
+  // Publishes a new value to the observers.
   [[nodiscard]] std::expected<void, Error> proclaim(std::string value);
   [[nodiscard]] HeldEnd resign() { return end(); }
-  // Resigns in favour of a candidate, who is named by its session. kRejected: FOREIGN_WAITERS (others stand in line who
-  // cannot be passed over), NO_CANDIDATE; the term goes on then.
+  // Resigns in favour of the candidate with session id `to`. If this fails with kRejected (FOREIGN_WAITERS,
+  // NO_CANDIDATE), the term continues.
   [[nodiscard]] std::expected<void, Error> transfer(int64_t to);
 
  private:
@@ -38,32 +38,32 @@ class [[nodiscard]] Term : public Held {
 
 struct Candidate {
   int64_t session = 0;
-  std::string description{};  // of the session
+  std::string description{};  // the session's description
   int32_t priority = 0;
-  std::string value{};  // in a description; observers are not told it
+  std::string value{};  // set by describe_election(), but not for observers
 };
 
 struct ObserveOptions {
-  bool candidates = false;  // also who waits to be elected
+  bool candidates = false;  // also report the waiting candidates
   // Called on the client's thread when access control refuses the observation. Nothing is seen afterwards.
   std::function<void(const Error& error)> on_error{};
 };
 
 struct Leader {
   std::string name{};
-  int64_t token = 0;  // zero: nobody leads
+  int64_t token = 0;  // zero if there is no leader
   std::string value{};
-  // Of its claim: the session's number, or the lease of somebody who follows etcd's recipe.
+  // The leader's session id, or its lease if it is an etcd client.
   int64_t lease = 0;
-  int64_t revision = 0;  // when the value was written; of a vacancy, when it was seen
-  bool skipped = false;  // there may have been others since the last one told
-  // To observers that asked for it, as it was told last: who waits, in the order in which they would be elected, the
-  // first 32; and how many.
+  int64_t revision = 0;  // the revision of the value, or at which the vacancy was seen
+  bool skipped = false;  // Other leaders may have been missed since the last notification.
+  // The first 32 candidates in election order, and their total number. They are set only if ObserveOptions::candidates
+  // is.
   std::vector<Candidate> candidates{};
   int64_t waiting = 0;
 };
 
-// While it lives, leaders and vacancies of an election are told, from the present one on. Move-only.
+// Reports an election's current and future leaders and vacancies until it is destroyed. It is move-only.
 class [[nodiscard]] Observation {
  public:
   class State;

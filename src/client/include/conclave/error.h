@@ -1,5 +1,5 @@
-// What can become of an operation, for programs that must act on it. No operation throws. Of a guarded transaction look
-// at `succeeded` too: its own compares may have failed.
+// The errors of the client library. No operation throws. For a guarded transaction, also check `succeeded`, because its
+// own comparisons may have failed.
 #pragma once
 
 #include <cstdint>
@@ -11,20 +11,20 @@
 
 namespace conclave::client {
 
-// A kind exists because a caller acts differently on it.
+// Each kind calls for a different reaction from the caller.
 enum class ErrorKind : uint8_t {
-  kRejected,        // the cluster, or this library, said no; asked again as it is, it will say no again
-  kNotApplied,      // it did not happen, and will not: there was no time, no leader, no room. Ask again
-  kOutcomeUnknown,  // it may have happened, or may yet
-  kLost,            // what it was about is not held: the session has ended, or the claim was taken away
-  kCancelled,       // by its caller; nothing of it is left
+  kRejected,        // The cluster or the library refused the request. Retrying it unchanged will not help.
+  kNotApplied,      // The operation did not and will not take effect. It is safe to retry.
+  kOutcomeUnknown,  // The operation may have taken effect, or may still do so.
+  kLost,            // The claim is no longer held, because it was revoked or its session ended.
+  kCancelled,       // The caller cancelled the operation, and it left nothing behind.
 };
 [[nodiscard]] std::string_view to_string(ErrorKind kind);
 
 struct Error {
   ErrorKind kind = ErrorKind::kRejected;
-  std::string reason{};   // stable, for programs: WOULD_BLOCK, SESSION_EXPIRED, ...; docs/client.md lists them
-  std::string message{};  // what happened, to what; for people
+  std::string reason{};   // stable and machine-readable; see reasons.h
+  std::string message{};  // human-readable
 };
 
 }  // namespace conclave::client

@@ -1,5 +1,4 @@
-// Groups: who is there. See Session::join(), Client::view_group(), Client::watch_group(); for processes that begin and
-// end together: Barrier.
+// The types for group membership and barriers. See Session::join(), Client::view_group() and Client::watch_group().
 #pragma once
 
 #include <chrono>
@@ -22,12 +21,12 @@ class Session;
 struct Member {
   std::string name{};
   std::string value{};
-  int64_t session = 0;  // or the lease of a client of etcd
-  int64_t since = 0;    // revisions: when the name was taken first,
-  int64_t changed = 0;  // and when the value or the session last changed
+  int64_t session = 0;  // the session id, or the lease of an etcd client
+  int64_t since = 0;    // the revision at which the name was first taken
+  int64_t changed = 0;  // the revision at which the value or the session last changed
 };
 
-// The same number means the same members, whoever asks.
+// The members of a group. Views with the same number have the same members, on every client.
 struct GroupView {
   int64_t number = 0;
   std::vector<Member> members{};  // in the order of their names
@@ -35,23 +34,23 @@ struct GroupView {
 
 struct GroupChange {
   int64_t number = 0;
-  // Forget what was told before: `joined` has all there are.
+  // If true, `joined` lists all members and replaces everything reported before.
   bool whole = false;
   std::vector<Member> joined{};
   std::vector<Member> changed{};
-  std::vector<Member> left{};  // without values. Another session under a name: one that left, and one that joined
+  std::vector<Member> left{};  // These have no values. A takeover of a name is reported as a leave and a join.
 };
 
 struct JoinOptions {
-  // Waits while another has the name, rather than taking it over: for who was replaced, or lost its session.
+  // Waits until the name is free instead of taking it over. Use this after being replaced or losing a session.
   bool if_free = false;
-  std::chrono::milliseconds timeout{0};  // of that wait; zero: none
+  std::chrono::milliseconds timeout{0};  // limits that wait; zero means no limit
   std::stop_token cancel{};
   bool stop_in_jeopardy = false;
   std::chrono::milliseconds leave_timeout{5000};
 };
 
-// While it lives, the session is a member. At the end of its scope it leaves. Move-only; any thread may ask.
+// Keeps the session in a group until it is destroyed. It is move-only, and may be queried from any thread.
 class [[nodiscard]] Membership {
  public:
   Membership(Membership&& other) noexcept = default;
@@ -63,16 +62,16 @@ class [[nodiscard]] Membership {
 
   [[nodiscard]] const std::string& group() const { return group_; }
   [[nodiscard]] const std::string& name() const { return name_; }
-  // By the clock at this call; false in jeopardy.
+  // Checks the session's deadline against the clock, so it returns false in jeopardy.
   [[nodiscard]] bool is_member() const;
-  // Fires once, when it is over: another session took the name, its key was deleted, the session has ended, or it
-  // leaves.
+  // Fires when the membership ends: by a takeover, the deletion of its key, the end of the session, or leave().
   [[nodiscard]] std::stop_token stop_token() const;
-  // Why it is over; kLost: REPLACED, DELETED, SESSION_EXPIRED, ...
+  // Waits up to `at_most` while the session is in jeopardy. Fails with kLost and the reason if the membership has
+  // ended.
   [[nodiscard]] std::expected<void, Error> wait_member(std::chrono::milliseconds at_most) const;
-  // Another value, which those who watch see. kLost: it is no member any more, and nothing was changed.
+  // Publishes a new value to the watchers. Fails with kLost, and changes nothing, if the membership has ended.
   [[nodiscard]] std::expected<void, Error> update(std::string value);
-  // kAlreadyLost: it was over before.
+  // Returns kAlreadyLost if the membership had already ended.
   [[nodiscard]] HeldEnd leave();
 
  private:
@@ -84,13 +83,14 @@ class [[nodiscard]] Membership {
 };
 
 struct WatchGroupOptions {
-  int64_t number = 0;  // go on behind it; zero: the whole first
-  // It cannot be watched, and nothing more is told: the name is wrong, or the cluster older than groups.
+  int64_t number = 0;  // resumes after this view number; zero starts with the full list
+  // Called when the watch fails permanently, for example because the name is invalid or the cluster does not support
+  // groups.
   std::function<void(const Error& error)> on_error{};
 };
 
-// While it lives, the changes of a group are told, through whichever server answers; none is skipped unless `whole`
-// says so. Move-only.
+// Reports a group's changes until it is destroyed, across server failures. If changes were missed, the next report has
+// `whole` set. It is move-only.
 class [[nodiscard]] GroupWatch {
  public:
   class State;
@@ -107,7 +107,7 @@ class [[nodiscard]] GroupWatch {
 };
 
 struct WaitOptions {
-  std::chrono::milliseconds timeout{0};  // zero: none
+  std::chrono::milliseconds timeout{0};  // zero means no limit
   std::stop_token cancel{};
 };
 
@@ -127,7 +127,7 @@ class [[nodiscard]] Barrier {
                                                            const WaitOptions& options = {});
   // The names of all that began together, this one included, in order.
   [[nodiscard]] const std::vector<std::string>& members() const { return members_; }
-  // Says that this one is done, and waits until the others are. Those that went without saying so.
+  // Marks this member as done and waits for the others. Returns the names of the members that left without finishing.
   [[nodiscard]] std::expected<std::vector<std::string>, Error> finish(const WaitOptions& options = {});
 
  private:

@@ -1,5 +1,5 @@
-// Held: something that a session holds by a claim: a lock (Hold) or the leadership of an election (Term). What both
-// can be asked. Of several names: what is lost of one is lost of all.
+// Held is the common interface of a lock (Hold) and a term as leader (Term). If it covers several names, losing one of
+// them loses all.
 #pragma once
 
 #include <atomic>
@@ -19,8 +19,8 @@
 
 namespace conclave::client {
 
-// What a transaction compares so that it takes effect only while a claim stands: the create revision of `key` is
-// `create_revision`. Decided by the cluster when the transaction is applied, so it holds whatever this process slept.
+// A transaction condition that is true only while a claim exists: `key` must have this create revision. The cluster
+// checks it when it applies the transaction, so it is safe however long this process was paused.
 struct Guard {
   std::string key{};
   int64_t create_revision = 0;
@@ -28,52 +28,50 @@ struct Guard {
   [[nodiscard]] std::string compare() const;
 };
 
-// How something that was held came to its end.
+// The outcome of a release.
 enum class HeldEnd : uint8_t {
-  kReleased,     // by us, and it was held until then
-  kAlreadyLost,  // it was not held any more when it was to be released: whatever it guarded may have been written by
-                 // others meanwhile
-  kUnknown,      // no server answered in time. It ends at the latest with the session; releasing goes on until then
+  kReleased,     // The claim was held until the release.
+  kAlreadyLost,  // The claim was lost earlier, so others may have written to the resource.
+  kUnknown,      // No server responded in time. The release is retried until the session ends.
 };
 [[nodiscard]] std::string_view to_string(HeldEnd end);
 
 class HeldState;
 
-// Any thread may ask; one begins run() and lets go.
+// Any thread may query a Held. Only one thread should call run() and release it.
 class Held {
  public:
   Held(Held&& other) noexcept;
   Held(const Held&) = delete;
   Held& operator=(const Held&) = delete;
 
-  [[nodiscard]] const std::string& name() const;  // the first, of several
+  [[nodiscard]] const std::string& name() const;  // the first name, if there are several
   [[nodiscard]] std::vector<std::string> names() const;
-  // The fencing token: the create revision of the claim. It grows from owner to owner of a name; a resource that keeps
-  // the highest it has seen and refuses lower ones is safe whatever its clients believe.
-  [[nodiscard]] int64_t token() const;  // of the first name
-  // Of one of the names; zero: it is not among them.
+  // Returns the fencing token, which is the claim's create revision and grows with each owner. A resource is safe from
+  // stale holders if it rejects tokens below the highest it has seen.
+  [[nodiscard]] int64_t token() const;  // for the first name
+  // Returns the token for one of the names, or zero for any other name.
   [[nodiscard]] int64_t token(std::string_view name) const;
 
-  // Held, as far as can be known: granted, not released, not lost, and by the clock *at this call* the session's bound
-  // is not over. True says nothing of the moment after: a process may stop between this and whatever it does next.
+  // Returns whether the claim is neither released nor lost, and the session's deadline has not passed. The result can
+  // be outdated immediately, because the process may be paused right after the call.
   [[nodiscard]] bool is_held() const;
-  // Until then the session stands, if nobody ends it by decision. It moves on while the session is renewed.
+  // Returns the time before which the session cannot expire, though an operator can still kill it. Each renewal extends
+  // it.
   [[nodiscard]] BootClock::time_point deadline() const;
-  // Waits while the session is in jeopardy, at most so long, and tells whether it is held after all: kLost if not,
-  // kNotApplied (IN_JEOPARDY) if that is still open.
+  // Waits up to `at_most` while the session is in jeopardy. Fails with kLost if the claim is lost, or with kNotApplied
+  // (IN_JEOPARDY) if that is still undecided.
   [[nodiscard]] std::expected<void, Error> wait_held(std::chrono::milliseconds at_most) const;
-  // Fires once, when it is not held any more and never will be again: when the claim was lost; when the session has
-  // ended or counts as ended, which is also the end of a jeopardy that did not end well; when it is being released, at
-  // the beginning of that. Not when jeopardy begins, unless the options say so (stop_in_jeopardy): is_held() is false
-  // from then on, and may become true again. What is called by it runs on the thread that it fires on: the client's, or
-  // the one that releases.
+  // The token fires when the claim is lost, when the session ends or stays in jeopardy too long, or when a release
+  // begins. It does not fire at the start of jeopardy unless stop_in_jeopardy is set; is_held() is false then, but may
+  // become true again. Stop callbacks run on the client's thread or on the releasing thread.
   [[nodiscard]] std::stop_token stop_token() const;
-  // One for each name.
+  // Returns one guard for each name.
   [[nodiscard]] std::vector<Guard> guards() const;
-  [[nodiscard]] Guard guard() const;  // of the first name
+  [[nodiscard]] Guard guard() const;  // for the first name
 
-  // Runs `body` on a thread of its own, the only kind this library starts besides a client's one. It is asked to stop
-  // by stop_token(), and waited for before anything is released. Once; without exceptions.
+  // Runs `body` on a new thread with stop_token(). A release waits until `body` has returned. Call this at most once;
+  // `body` must not throw.
   void run(std::move_only_function<void(std::stop_token)> body);
 
  protected:
@@ -89,7 +87,7 @@ class Held {
   friend class Term;
   void end_and_report();
 
-  std::shared_ptr<HeldState> state_;  // null: moved from
+  std::shared_ptr<HeldState> state_;  // null after a move
   std::optional<HeldEnd> end_;
   std::atomic<bool> let_go_{false};
 };

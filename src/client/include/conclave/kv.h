@@ -1,4 +1,4 @@
-// Keys and values: as much of etcd's API as a holder needs to keep its data in the cluster, under a guard.
+// The subset of etcd's key-value API that a lock holder needs to store guarded data in the cluster.
 #pragma once
 
 #include <optional>
@@ -14,12 +14,12 @@ struct KeyValue {
   int64_t mod_revision = 0;
 };
 
-// All of `when` true: all of `then`, at one revision; otherwise nothing.
+// If all guards in `when` hold, all operations are applied at one revision. Otherwise none is.
 struct Transaction {
   struct Put {
     std::string key{};
     std::string value{};
-    int64_t lease = 0;  // a session's number: the key ends with it
+    int64_t lease = 0;  // a session id; the key is deleted when that session ends
   };
   std::vector<Guard> when{};
   std::vector<Put> puts{};
@@ -28,24 +28,24 @@ struct Transaction {
 };
 
 struct Committed {
-  bool succeeded = false;  // the compares were true
+  bool succeeded = false;  // All guards held.
   int64_t revision = 0;
   std::vector<std::optional<KeyValue>> read{};  // one for each of `reads`
 };
 
 class Io;
 
-// Any thread but the client's. At most the client's request_timeout each; errors: kRejected with the server's words,
-// kNotApplied, and of changes kOutcomeUnknown, which are never repeated on a guess.
+// These calls block for up to request_timeout, so they must not run on the client's thread. They fail with kRejected or
+// kNotApplied. A write can also fail with kOutcomeUnknown, because it is never retried blindly.
 class Kv {
  public:
-  [[nodiscard]] std::expected<int64_t, Error> put(std::string key, std::string value);  // the revision
+  [[nodiscard]] std::expected<int64_t, Error> put(std::string key, std::string value);  // returns the revision
   [[nodiscard]] std::expected<std::optional<KeyValue>, Error> get(std::string key);
-  [[nodiscard]] std::expected<bool, Error> erase(std::string key);  // whether it was there
+  [[nodiscard]] std::expected<bool, Error> erase(std::string key);  // returns whether the key existed
   [[nodiscard]] std::expected<Committed, Error> commit(const Transaction& transaction);
-  // Only while `held` is. It waits while that is in jeopardy, is decided by the cluster, and succeeds only if it is
-  // still held when this returns. kLost says that it is not: nothing was changed, unless the reason is
-  // APPLIED_THEN_LOST: then it was applied while held, and the answer came too late to go on from.
+  // Commits the transaction only while `held` is held, waiting first if the session is in jeopardy. It succeeds only if
+  // the claim is still held on return. After kLost nothing was changed, unless the reason is APPLIED_THEN_LOST: then
+  // the claim was lost between the commit and the response.
   [[nodiscard]] std::expected<Committed, Error> commit(const Held& held, Transaction transaction);
 
  private:

@@ -1,4 +1,4 @@
-// Locks: what is asked for, and what is held then. See Session::lock().
+// The types for locks. See Session::lock().
 #pragma once
 
 #include "conclave/held.h"
@@ -6,24 +6,24 @@
 namespace conclave::client {
 
 struct LockOptions {
-  // How long to wait; zero: until granted or cancelled.
+  // How long to wait for the lock. Zero waits until it is granted or cancelled.
   std::chrono::milliseconds timeout{0};
-  // Ends the wait: the call answers kCancelled, or what came before.
+  // Cancels the wait. The call then fails with kCancelled, unless it has already completed.
   std::stop_token cancel{};
-  // After an owner whose session expired, nobody gets the lock for so long: at most 60 s.
+  // If the holder's session expires, the lock stays unavailable for this long. The maximum is 60 s.
   std::chrono::milliseconds lock_delay{0};
-  // For people: what it is held for. At most 256 bytes.
+  // Tells operators why the lock is held, in at most 256 bytes.
   std::string note{};
-  // Several names although the session holds claims: parties that do so can deadlock.
+  // Allows acquiring several names while the session has other claims, which can deadlock.
   bool while_holding = false;
-  // Where this session holds the very lock by such a call already, it is counted and held once more; the last to let go
-  // releases. Otherwise a second call waits for the first to let go. One name only.
+  // Lets the session acquire a single lock again that it already holds reentrantly; the last Hold releases it. Without
+  // this, a second call waits for the first Hold to be released.
   bool reentrant = false;
-  // The stop token fires when jeopardy begins: for what must not go on for a moment while nothing is known.
+  // Fires the stop token as soon as jeopardy begins, for work that must never continue while the lock is in doubt.
   bool stop_in_jeopardy = false;
-  // How long letting go waits for a server's answer, before it is kUnknown.
+  // How long a release waits for the server before it reports kUnknown.
   std::chrono::milliseconds release_timeout{5000};
-  // Where letting go has no caller to answer (the end of a scope).
+  // Receives the outcome of a release by the destructor or an assignment.
   std::function<void(HeldEnd)> on_end{};
   // How many sessions may hold the lock at the same time, this one included: 1 an exclusive lock, up to 1,000 a counted
   // one, kShared any number. A session counts once, and holds it once: `reentrant` for threads that share one.
@@ -31,15 +31,15 @@ struct LockOptions {
 };
 inline constexpr uint32_t kShared = UINT32_MAX;
 
-// Locks that are held. At the end of its scope it is let go: stop is asked for, run()'s body waited for, then the claim
-// released. Move-only.
+// One or more held locks. It is move-only. Its destructor fires the stop token, waits for the body of run(), and
+// releases the locks.
 class [[nodiscard]] Hold : public Held {
  public:
   Hold(Hold&& other) noexcept = default;
   Hold& operator=(Hold&& other) noexcept = default;
   // Blocks until the body of run() has returned, and then for `release_timeout` at most. So does an assignment.
   ~Hold() = default;
-  // The same now; what it says is the point of it. Again: the same answer.
+  // Releases the locks now and returns the outcome. Later calls return the same outcome.
   [[nodiscard]] HeldEnd release() { return end(); }
 
  private:

@@ -1,5 +1,5 @@
-// Pools: work that is spread over workers, each item of which has exactly one at a time. See Client::serve() for
-// workers, Client::route() for who looks for the owner of an item, and Client::create_pool().
+// A pool distributes items over workers, so that each item has one owner at a time. See Client::create_pool(),
+// Client::serve() for workers, and Client::route() for finding an item's owner.
 //
 //   auto worker = client.serve("tenants", {.address = "10.0.0.7:80",
 //                                          .assigned = [&](const WorkItem& item) { start(item.name, item.token); },
@@ -24,38 +24,38 @@ namespace conclave::client {
 
 struct WorkItem {
   std::string name{};
-  int64_t token = 0;  // grows with each owner: what fences the writes of earlier ones
+  int64_t token = 0;  // the fencing token, which grows with each owner
   std::string value{};
-  bool is_large = false;  // the value has more than 4 KiB, and is to be read
+  bool is_large = false;  // The value exceeds 4 KiB and must be read separately.
 };
 
-// The key that stands exactly as long as somebody owns the item. Its create revision is the token, so this guards a
-// transaction: {.key = owner_key(pool, item), .create_revision = token}.
+// Returns the key that exists while the item has an owner. Its create revision is the token, so a transaction can use
+// the guard {.key = owner_key(pool, item), .create_revision = token}.
 [[nodiscard]] std::string owner_key(const std::string& pool, const std::string& item);
 
 struct WorkerOptions {
-  std::string name{};     // empty: host, pid and four letters; no blanks
-  std::string address{};  // for who looks for the owner of an item
+  std::string name{};     // no spaces; defaults to the host, the pid and four random letters
+  std::string address{};  // published to routers
   uint32_t capacity = 4000;
-  uint32_t weight = 1;  // up to 1,000: so many times as many items as others
-  // How long items stay with a worker that is gone without a word.
+  uint32_t weight = 1;  // the worker's relative share of the items, up to 1,000
+  // How long a crashed or unreachable worker keeps its items.
   std::chrono::milliseconds ttl{10'000};
 
-  // On a thread of the worker's own, one after the other.
+  // The callbacks run one at a time on the worker's own thread.
   std::function<void(const WorkItem& item)> assigned{};
-  // Somebody else is to have it. True: the work on it has ended, and it is given back. False: give_back() follows.
+  // Called when the cluster recalls an item. Return true if work on it has stopped, or return false and call
+  // give_back() later.
   std::function<bool(const WorkItem& item)> wanted{};
-  // It is not owned any more, and was not given back: the session has ended.
+  // Called when an item is lost without being given back, because the session ended.
   std::function<void(const WorkItem& item)> lost{};
-  // For people: what it waits for, and why it has nothing.
+  // Receives human-readable status messages, such as why the worker is waiting.
   std::function<void(const std::string& text)> told{};
   // Called when the worker ends after a successful start because the cluster refuses its user. It owns nothing by then.
   std::function<void(const Error& error)> on_error{};
 };
 
-// Serves a pool for as long as it lives, with sessions of its own: where one is lost, with the next. At its end all
-// that it has is free at once, so the work must have ended; drain() first to hand over gently. Move-only; any thread
-// may ask.
+// Serves a pool until it is destroyed, opening a new session whenever one is lost. Destroying it frees all items at
+// once, so stop the work first, or call drain() for a graceful handover. It is move-only and thread-safe.
 class [[nodiscard]] Worker {
  public:
   class State;
@@ -68,18 +68,18 @@ class [[nodiscard]] Worker {
   ~Worker();
 
   [[nodiscard]] const std::string& name() const;
-  // The token of an item that may be worked on now, by the clock at this call; nothing: it is not owned, or its session
-  // could not be renewed in time.
+  // Returns the item's token if it is safe to work on now. Returns nullopt if the item is not owned or the session is
+  // in jeopardy.
   [[nodiscard]] std::optional<int64_t> token_of(const std::string& item) const;
-  // The same, and waits for it: who looks for the owner of an item may hear of this one before it does itself.
+  // Like token_of(), but waits for the item. A router may learn of an assignment before the worker does.
   [[nodiscard]] std::optional<int64_t> wait_token_of(const std::string& item, std::chrono::milliseconds timeout) const;
   [[nodiscard]] size_t items() const;
-  // Until then the session stands, by this clock.
+  // Returns the time before which the session cannot expire.
   [[nodiscard]] BootClock::time_point deadline() const;
-  // The work on it has ended.
+  // Returns an item to the pool. Work on it must have stopped.
   void give_back(const std::string& item);
   void set_capacity(uint32_t capacity);
-  // Is given nothing more, and is asked for all it has. False: it has some of it still after that time.
+  // Stops accepting items and has all current ones recalled. Returns false if some remain after `timeout`.
   [[nodiscard]] bool drain(std::chrono::milliseconds timeout);
 
  private:
@@ -88,8 +88,8 @@ class [[nodiscard]] Worker {
   std::shared_ptr<State> state_;
 };
 
-// Tells the owner of each item, as this client has heard last: a request that reaches an earlier owner is refused
-// there, and asked again. Move-only; any thread may ask.
+// Caches the owner of each item. The cache may lag, so a former owner should refuse the request and the caller should
+// retry. It is move-only and thread-safe.
 class [[nodiscard]] Router {
  public:
   struct Owner {
@@ -98,13 +98,13 @@ class [[nodiscard]] Router {
     int64_t token = 0;
   };
   class State;
-  // Nothing: nobody, for the moment.
+  // Returns nullopt if the item currently has no owner.
   [[nodiscard]] std::optional<Owner> owner(const std::string& item) const;
-  // Waits for one whose token is above this. Nothing: there was none in that time.
+  // Waits for an owner whose token is greater than `after`. Returns nullopt on a timeout.
   [[nodiscard]] std::optional<Owner> wait_owner(const std::string& item, std::chrono::milliseconds timeout,
                                                 int64_t after = 0) const;
-  // The reason why the cluster refused to let it follow the pool, if it did. From then on it names no owner, and
-  // wait_owner() returns at once. Call Client::route() again when the cause is removed.
+  // Returns the error if the cluster refused to let this router watch the pool. The router then knows no owners, and
+  // wait_owner() returns at once. Call Client::route() again after fixing the cause.
   [[nodiscard]] std::optional<Error> error() const;
 
  private:
@@ -118,40 +118,41 @@ class [[nodiscard]] Router {
 // ---- For operators ----
 
 struct PoolOptions {
-  // So many items are made with it, POOL/000 and so on; zero: none, they are keys that somebody puts.
+  // The number of items to create, named POOL/000 and so on. With zero, the application puts the item keys itself.
   uint32_t shards = 0;
-  std::chrono::milliseconds delay{0};   // items stay free for so long after their worker's session expired
-  std::chrono::milliseconds rejoin{0};  // and are kept for a worker of the same name
+  std::chrono::milliseconds delay{0};   // how long items stay unassigned after their worker's session expires
+  std::chrono::milliseconds rejoin{0};  // how long they are reserved for a worker of the same name
 };
 
 struct PoolWorker {
   std::string name{};
   int64_t session = 0;
   int64_t items = 0;
-  int64_t asked_back = 0;  // of these
+  int64_t asked_back = 0;  // how many of the items are being recalled
   uint32_t capacity = 0;
   uint32_t weight = 1;
   bool is_drained = false;
-  bool has_left = false;  // serves no more, and has items still
+  bool has_left = false;  // The worker has stopped serving but still owns items.
 };
 struct PoolDescription {
   std::string name{};
-  bool ends = false;  // it is being deleted
+  bool ends = false;  // The pool is being deleted.
   std::chrono::milliseconds delay{0};
   std::chrono::milliseconds rejoin{0};
   int64_t items = 0;
   int64_t asked_back = 0;
-  std::vector<std::pair<std::string, int64_t>> unserved{};  // by reason, as pool.proto has it: NO_WORKERS, NO_ROOM
+  // Counts of unassigned items by reason, such as NO_WORKERS or NO_ROOM (pool.proto).
+  std::vector<std::pair<std::string, int64_t>> unserved{};
   std::vector<PoolWorker> workers{};
 };
 struct PoolItemStanding {
   std::string name{};
-  std::string worker{};  // empty: it has none,
-  std::string reason{};  // and that is why
-  std::string next{};    // who is to have it
+  std::string worker{};  // empty if the item is unassigned
+  std::string reason{};  // why the item is unassigned
+  std::string next{};    // the worker that will get the item next
   int64_t token = 0;
-  std::chrono::milliseconds left{0};  // of a time for which it is kept free
-  bool is_late = false;               // asked back, and not given for a minute
+  std::chrono::milliseconds left{0};  // how much longer the item is kept unassigned
+  bool is_late = false;               // The item was recalled over a minute ago and not given back.
 };
 
 }  // namespace conclave::client

@@ -1,5 +1,5 @@
-// Queues: tasks that are each done once. A task is a key that anybody puts, directly below the queue's name:
-// client.kv().put("emails/8f3a", "...").
+// A queue hands each task to one consumer at a time, until it is done. A task is an ordinary key directly under the
+// queue's name: client.kv().put("emails/8f3a", "...").
 //
 //   auto consumer = client.consume({"emails"}, {.capacity = 4});
 //   while (auto task = consumer->take()) {
@@ -28,21 +28,20 @@ namespace conclave::client {
 struct Task {
   std::string queue{};
   std::string name{};
-  int64_t token = 0;  // grows with each worker that is given the task: what fences the writes of earlier ones
+  int64_t token = 0;  // the fencing token, which grows each time the task is handed out
   std::string value{};
-  bool is_large = false;  // the value has more than 64 KiB, and is to be read
-  uint32_t attempts = 0;  // that failed before
+  bool is_large = false;  // The value exceeds 64 KiB and must be read separately.
+  uint32_t attempts = 0;  // the number of earlier failed attempts
 };
 
 struct ConsumerOptions {
-  std::string name{};  // for people; empty: host, pid and four letters
+  std::string name{};  // shown to operators; defaults to the host, the pid and four random letters
   uint32_t capacity = 1;
-  // How long tasks stay with a worker that is gone without a word. One that lives keeps its tasks for as long as it
-  // takes.
+  // How long a crashed or unreachable consumer keeps its tasks. This does not limit a live consumer.
   std::chrono::milliseconds ttl{10'000};
-  // On a thread of the consumer's own: there is something to take, or some tasks were lost.
+  // Called on the consumer's own thread when tasks have arrived or were lost.
   std::function<void()> changed{};
-  // For people: what it waits for.
+  // Receives human-readable status messages, such as why the consumer is waiting.
   std::function<void(const std::string& text)> told{};
   // Called when the consumer ends after a successful start because the cluster refuses its user. It owns nothing by
   // then.
@@ -52,8 +51,8 @@ struct ConsumerOptions {
   std::chrono::milliseconds run_max{0};
 };
 
-// Takes tasks for as long as it lives, with sessions of its own: where one is lost, with the next. At its end others
-// get what it has; stop() first to end that. Move-only; any thread may ask.
+// Receives tasks until it is destroyed, opening a new session whenever one is lost. Destroying it passes its tasks to
+// other consumers, so call stop() first to finish them. It is move-only and thread-safe.
 class [[nodiscard]] Consumer {
  public:
   class State;
@@ -66,24 +65,26 @@ class [[nodiscard]] Consumer {
   ~Consumer();
 
   [[nodiscard]] const std::string& name() const;
-  // The next task. Nothing: there was none in that time, stop() was called, or the client is closed.
+  // Returns the next task, or nullopt after a timeout, after stop(), or if the client is closed.
   [[nodiscard]] std::optional<Task> take(std::chrono::milliseconds timeout = std::chrono::hours(24) * 3650);
-  // Whether it may be worked on now, by the clock at this call: otherwise another worker may have it.
+  // Returns whether the task is safe to work on now. If not, another consumer may have it.
   [[nodiscard]] bool owns(const Task& task) const;
-  // Until then the session stands, by this clock.
+  // Returns the time before which the session cannot expire.
   [[nodiscard]] BootClock::time_point deadline() const;
-  // Those taken, and those that are to be.
+  // Returns the number of assigned tasks, including those not taken yet.
   [[nodiscard]] size_t tasks() const;
 
-  // It is over, and gone from its queue. kRejected (NOT_OWNER): it is another worker's, or was done by a transaction.
+  // Completes the task and removes it from its queue. Fails with NOT_OWNER if it was reassigned, or already completed
+  // by a transaction.
   [[nodiscard]] std::expected<void, Error> done(const Task& task);
-  // It is tried again later, by whoever has time: after a second, and twice as long each time, or after that time. The
-  // tenth time it goes to the queue QUEUE.dead.
+  // Schedules a retry after `retry_after`, or by default after a backoff that starts at one second and doubles. The
+  // tenth failure moves the task to the queue QUEUE.dead.
   [[nodiscard]] std::expected<void, Error> failed(const Task& task, const std::string& error,
                                                   std::optional<std::chrono::milliseconds> retry_after = {});
-  // It was not tried.
+  // Returns the task to its queue without counting an attempt.
   [[nodiscard]] std::expected<void, Error> give_back(const Task& task);
-  // Is given nothing more, and gives back what nobody took. False: some that were taken have not ended after that time.
+  // Stops accepting tasks and gives back those not taken yet. Returns false if some taken tasks are unfinished after
+  // `timeout`.
   [[nodiscard]] bool stop(std::chrono::milliseconds timeout);
 
  private:
@@ -96,8 +97,8 @@ class [[nodiscard]] Consumer {
 
 struct TaskDescription {
   std::string name{};
-  std::string state{};   // as queue.proto has it: WAITING, RUNNING, LATER
-  std::string worker{};  // of one that runs
+  std::string state{};   // WAITING, RUNNING or LATER (queue.proto)
+  std::string worker{};  // set while the task is running
   int64_t token = 0;
   int64_t session = 0;
   std::chrono::milliseconds runs_for{0};
@@ -111,8 +112,8 @@ struct QueueDescription {
   int64_t later = 0;
   int64_t dead = 0;
   int64_t workers = 0;
-  std::chrono::milliseconds oldest{0};     // for how long the oldest task waits
-  std::optional<TaskDescription> longest;  // of those that run
+  std::chrono::milliseconds oldest{0};     // how long the oldest waiting task has waited
+  std::optional<TaskDescription> longest;  // the task that has been running the longest
 };
 
 }  // namespace conclave::client

@@ -1,4 +1,4 @@
-// Session: a client's presence in the cluster. What it holds stands while it does, and ends with it, all at once.
+// A Session owns locks, terms and group memberships. When it ends, all of them are released at once.
 #pragma once
 
 #include "conclave/election.h"
@@ -8,31 +8,31 @@
 namespace conclave::client {
 
 enum class State : uint8_t {
-  kOpening,   // not answered yet
-  kSafe,      // it stands, by this machine's clock
-  kJeopardy,  // not renewed within its time: it may stand or not. Nobody may act on what it holds; wait
-  kExpired,   // it has ended, or must be taken for ended: final
-  kClosed,    // by its owner: final
+  kOpening,   // The server has not responded yet.
+  kSafe,      // The session's deadline has not passed on this machine's clock.
+  kJeopardy,  // The session was not renewed in time and may have expired. Do not act on its claims.
+  kExpired,   // The session has expired, or must be treated as expired. This is final.
+  kClosed,    // The application closed the session. This is final.
 };
 [[nodiscard]] std::string_view to_string(State state);
 
 struct SessionOptions {
-  // 1 s to 30 days. What the session holds is free again so long after this process is gone.
+  // The session's claims are released this long after the process dies. The range is 1 s to 30 days.
   std::chrono::milliseconds ttl{10'000};
-  // For people: what this is, and where. At most 256 bytes.
+  // Identifies the session to operators, in at most 256 bytes.
   std::string description{};
-  // So long may it be in jeopardy before it counts as expired.
+  // A session that stays in jeopardy for this long is treated as expired.
   std::chrono::milliseconds jeopardy_max{45'000};
-  // Both on the client's thread, which they must not block. `reason` is for people.
+  // Both callbacks run on the client's thread and must not block. `reason` is human-readable.
   std::function<void(State state, const std::string& reason)> on_state{};
-  // Somebody asks the holder to let go of `name`, who may do so or not.
+  // Called when another client asks the holder to release `name`. The holder may ignore it.
   std::function<void(const std::string& name, int64_t token, const std::string& note)> on_release_wanted{};
 };
 
 struct SessionHandle;
 
-// May be used by many threads. The calls that wait are not for the client's thread (callbacks): they answer kRejected
-// (ON_CLIENT_THREAD) there; those with `done` answer on it. Move-only; at the end of its scope it is closed.
+// Session is thread-safe and move-only, and its destructor closes it. Blocking calls fail with kRejected
+// (ON_CLIENT_THREAD) inside a callback. The overloads with `done` do not block, and call it on the client's thread.
 class [[nodiscard]] Session {
  public:
   Session(Session&& other) noexcept;
@@ -43,44 +43,49 @@ class [[nodiscard]] Session {
   // Calls close() and ignores the result. It blocks for the client's `request_timeout` at most.
   ~Session();
 
-  [[nodiscard]] int64_t id() const;  // its lease has the same number
-  // By the clock at this call.
+  [[nodiscard]] int64_t id() const;  // also the id of the session's lease
+  // Reads the clock, so the result is current even after the process was paused.
   [[nodiscard]] State state() const;
   [[nodiscard]] BootClock::time_point deadline() const;
-  // Until it is safe: kNotApplied (IN_JEOPARDY) if it is not in time, kLost if it never will be.
+  // Waits until the session is safe. Fails with kNotApplied (IN_JEOPARDY) on a timeout, or with kLost if the session
+  // has ended.
   [[nodiscard]] std::expected<void, Error> wait_safe(std::chrono::milliseconds at_most) const;
-  // Ends it and all it holds, in one revision. kOutcomeUnknown: no server answered in time; it ends by itself.
+  // Ends the session and all its claims in one revision. Fails with kOutcomeUnknown if no server responds in time; the
+  // session then expires after its TTL.
   [[nodiscard]] std::expected<void, Error> close();
 
   // ---- Locks ----
-  // Waits its turn. kRejected with the server's reason; kNotApplied (TIMED_OUT): not in its time, and nothing of it is
-  // left; kOutcomeUnknown (TIMED_OUT, CANCELLED): no server could be asked to take it back, which is done as soon as
-  // one can. kLost: the claim or the session was lost while it waited.
+  // Waits for the lock. The errors are:
+  // - kRejected, with the server's reason.
+  // - kNotApplied (TIMED_OUT): the timeout expired, and the claim was withdrawn.
+  // - kOutcomeUnknown (TIMED_OUT, CANCELLED): the claim will be withdrawn as soon as a server is reachable.
+  // - kLost: the claim or the session was lost during the wait.
   [[nodiscard]] std::expected<Hold, Error> lock(std::string name, LockOptions options = {});
-  // Now or not at all: kNotApplied (WOULD_BLOCK).
+  // Fails with kNotApplied (WOULD_BLOCK) instead of waiting for other holders.
   [[nodiscard]] std::expected<Hold, Error> try_lock(std::string name, LockOptions options = {});
-  // Several, all or none, in one revision.
+  // Acquires all of the locks or none. Their claims are created in one revision.
   [[nodiscard]] std::expected<Hold, Error> lock_all(std::vector<std::string> names, LockOptions options = {});
   void lock(std::string name, LockOptions options, std::move_only_function<void(std::expected<Hold, Error>)> done);
   void lock_all(std::vector<std::string> names, LockOptions options,
                 std::move_only_function<void(std::expected<Hold, Error>)> done);
-  // Takes the lock, runs `body` on this thread, lets go, and says how it ended. An exception passes, after letting go.
+  // Acquires the lock, runs `body` on the calling thread, and returns the outcome of the release. If `body` throws, the
+  // lock is released and the exception propagates.
   [[nodiscard]] std::expected<HeldEnd, Error> with_lock(std::string name, LockOptions options,
                                                         const std::function<void(Hold& hold)>& body);
 
   // ---- Elections ----
-  // Waits to be elected. Errors as of lock().
+  // Waits until the session is elected. The errors are those of lock().
   [[nodiscard]] std::expected<Term, Error> campaign(std::string name, std::string value, CampaignOptions options = {});
   void campaign(std::string name, std::string value, CampaignOptions options,
                 std::move_only_function<void(std::expected<Term, Error>)> done);
-  // `seen` on the client's thread: who leads now, or that nobody does, and then each change, until the session ends;
-  // where asked for, of candidates too, several of them at once.
+  // Calls `seen` on the client's thread with the current leader or vacancy, and then with each change until the session
+  // ends. Changes to the candidates may be batched.
   [[nodiscard]] Observation observe(std::string name, std::function<void(const Leader& leader)> seen,
                                     ObserveOptions options = {});
 
   // ---- Groups ----
-  // Makes the session a member of the group. Whoever had the name is one no more, unless `if_free`. kRejected:
-  // NAME_TAKEN, ALREADY_MEMBER (update() changes the value); otherwise errors as of lock().
+  // Joins the group, replacing any member of the same name unless `if_free` is set. Fails with kRejected (NAME_TAKEN,
+  // ALREADY_MEMBER) or with the errors of lock(). Use Membership::update() to change the value.
   [[nodiscard]] std::expected<Membership, Error> join(std::string group, std::string member, std::string value,
                                                       JoinOptions options = {});
   void join(std::string group, std::string member, std::string value, JoinOptions options,
