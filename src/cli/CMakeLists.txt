@@ -1,7 +1,7 @@
 # What the verbs are made of, apart from the binary so that it can be tested.
 conclave_library(conclave_cli
-  SOURCES child.cc children.cc common.cc config.cc durations.cc endpoints.cc failure.cc family.cc files.cc guardian.cc histogram.cc json.cc nearest.cc password.cc prefix.cc
-          table.cc wakeups.cc watch_feed.cc with_client.cc
+  SOURCES child.cc child_supervisor.cc common.cc config.cc durations.cc endpoints.cc failure.cc descendants.cc files.cc guardian.cc histogram.cc json.cc closest_match.cc password.cc prefix.cc
+          table.cc event_waiter.cc watch_feed.cc with_client.cc
   DEPENDS conclave_base conclave_client conclave_env conclave_net conclave_proto CLI11::CLI11 Threads::Threads)
 conclave_test(cli_test
   SOURCES child_test.cc cli_test.cc config_test.cc histogram_test.cc

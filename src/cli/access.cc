@@ -25,7 +25,7 @@ using google::protobuf::MessageLite;
 constexpr std::string_view kZeroKey("\0", 1);
 
 struct Arguments {
-  Common common;
+  ConnectionFlags common;
   std::string user;
   std::string role;
   std::string action;
@@ -71,9 +71,9 @@ std::string etcd_path(std::string_view method) {
 }
 
 // Each public method implements a subcommand and returns its exit code.
-class AccessVerbs {
+class AccessCommands {
  public:
-  AccessVerbs(const Arguments& arguments, std::vector<Endpoint> endpoints)
+  AccessCommands(const Arguments& arguments, std::vector<Endpoint> endpoints)
       : arguments_(arguments), endpoints_(std::move(endpoints)) {}
 
   int init() {
@@ -127,18 +127,19 @@ class AccessVerbs {
       grants.push_back(fmt::format("role {}, {} {}", each.role(), access, keys_text(granted)));
       permissions.add(permission_json(each.role(), access, granted));
     }
-    const std::string listed = visible(fmt::format("{}", fmt::join(grants, "; ")));
+    const std::string listed = escape_controls(fmt::format("{}", fmt::join(grants, "; ")));
     if (arguments_.json) {
       fmt::print("{{\"allowed\":{},\"enabled\":{},\"root\":{},\"permissions\":{}}}\n", answer->allowed(),
                  answer->enabled(), answer->root(), permissions.array());
     } else if (answer->allowed()) {
       fmt::print("yes: {}\n", listed);
     } else {
-      fmt::print("no: {} needs {} {}{}\n", visible(arguments_.user), access_text(request.read(), request.write()),
-                 visible(keys_text(keys)), listed.empty() ? "" : " and has only " + listed);
+      fmt::print("no: {} needs {} {}{}\n", escape_controls(arguments_.user),
+                 access_text(request.read(), request.write()), escape_controls(keys_text(keys)),
+                 listed.empty() ? "" : " and has only " + listed);
     }
-    if (!answer->enabled()) narrate("access control is disabled, so everything is allowed for now");
-    return answer->allowed() ? kOk : kFalse;
+    if (!answer->enabled()) print_progress("access control is disabled, so everything is allowed for now");
+    return answer->allowed() ? kOk : kNegativeResult;
   }
 
   int add_user() {
@@ -271,14 +272,14 @@ class AccessVerbs {
  private:
   template <class Response>
   std::expected<Response, Failure> read(std::string_view path, const MessageLite& request) {
-    return endpoints_.ask<Response>(path, request, Repeat::kHarmless, arguments_.common.timeout);
+    return endpoints_.ask<Response>(path, request, RetryPolicy::kIdempotent, arguments_.common.timeout);
   }
 
   int change(std::string_view path, const MessageLite& request, const std::string& done) {
     const Answer answer =
-        endpoints_.call(path, request.SerializeAsString(), Repeat::kChange, arguments_.common.timeout);
+        endpoints_.call(path, request.SerializeAsString(), RetryPolicy::kNonIdempotent, arguments_.common.timeout);
     if (answer.status.ok()) {
-      fmt::print("{}\n", visible(done));
+      fmt::print("{}\n", escape_controls(done));
       return kOk;
     }
     Failure failure = endpoints_.failure_of(answer);
@@ -301,7 +302,8 @@ class AccessVerbs {
                   "there is no terminal to ask for the new password: give --new-password-file FILE, or - for the "
                   "standard input");
     }
-    ASSIGN_OR_RETURN(std::string password, prompt_for_password(fmt::format("New password of {}: ", visible(user))));
+    ASSIGN_OR_RETURN(std::string password,
+                     prompt_for_password(fmt::format("New password of {}: ", escape_controls(user))));
     ASSIGN_OR_RETURN(const std::string repeated, prompt_for_password("Repeat it: "));
     if (password != repeated) return fail(ErrorCode::kIo, "the passwords differ; nothing was changed");
     return password;
@@ -315,8 +317,8 @@ class AccessVerbs {
       fmt::print("{{\"{}\":{}}}\n", what, list.array());
       return kOk;
     }
-    for (const std::string& name : names) fmt::print("{}\n", visible(name));
-    if (names.empty()) narrate(fmt::format("no {}", what));
+    for (const std::string& name : names) fmt::print("{}\n", escape_controls(name));
+    if (names.empty()) print_progress(fmt::format("no {}", what));
     return kOk;
   }
 
@@ -334,31 +336,31 @@ class AccessVerbs {
 };
 
 // Declares a subcommand and then its arguments, in the order in which they are typed.
-class Verb {
+class SubcommandBuilder {
  public:
-  Verb(CLI::App& parent, const char* name, const char* text, int (AccessVerbs::*run)(), int& exit_code)
+  SubcommandBuilder(CLI::App& parent, const char* name, const char* text, int (AccessCommands::*run)(), int& exit_code)
       : verb_(*parent.add_subcommand(name, text)) {
-    add_common(verb_, arguments_->common);
+    add_connection_flags(verb_, arguments_->common);
     verb_.callback([arguments = arguments_, run, &exit_code] {
       auto endpoints = load_endpoints(arguments->common);
-      exit_code = endpoints ? (AccessVerbs(*arguments, std::move(*endpoints)).*run)()
+      exit_code = endpoints ? (AccessCommands(*arguments, std::move(*endpoints)).*run)()
                             : report(usage_failure(endpoints.error()));
     });
   }
 
-  Verb& user() {
+  SubcommandBuilder& user() {
     verb_.add_option("USER", arguments_->user, "the user's name")->required();
     return *this;
   }
-  Verb& role() {
+  SubcommandBuilder& role() {
     verb_.add_option("ROLE", arguments_->role, "the role's name")->required();
     return *this;
   }
-  Verb& action(const char* name, const std::vector<std::string>& choices) {
+  SubcommandBuilder& action(const char* name, const std::vector<std::string>& choices) {
     verb_.add_option(name, arguments_->action)->required()->check(CLI::IsMember(choices));
     return *this;
   }
-  Verb& keys() {
+  SubcommandBuilder& keys() {
     CLI::Option* const prefix = verb_.add_flag("--prefix", arguments_->prefix, "all keys that begin with KEY");
     CLI::Option* const from =
         verb_.add_flag("--from-key", arguments_->from_key, "all keys from KEY on")->excludes(prefix);
@@ -374,14 +376,14 @@ class Verb {
         });
     return *this;
   }
-  Verb& new_password() {
+  SubcommandBuilder& new_password() {
     verb_
         .add_option("--new-password-file", arguments_->new_password_file,
                     "the password to set; - is the standard input (default: ask on the terminal)")
         ->type_name("FILE");
     return *this;
   }
-  void or_no_password() {
+  void allow_no_password() {
     verb_.add_flag("--no-password", arguments_->no_password, "the user is known by a client certificate only")
         ->excludes("--new-password-file");
   }
@@ -396,39 +398,41 @@ class Verb {
 
 void add_access(CLI::App& app, int& exit_code) {
   CLI::App* parent = app.add_subcommand("auth", "enable, disable and explain access control")->require_subcommand(1);
-  const auto verb = [&](const char* name, const char* text, int (AccessVerbs::*run)()) {
-    return Verb(*parent, name, text, run, exit_code);
+  const auto verb = [&](const char* name, const char* text, int (AccessCommands::*run)()) {
+    return SubcommandBuilder(*parent, name, text, run, exit_code);
   };
-  verb("init", "create the user root and enable access control", &AccessVerbs::init).new_password();
-  verb("enable", "enable access control; the user root must exist", &AccessVerbs::enable);
-  verb("disable", "allow everything to everybody; users and roles are kept", &AccessVerbs::disable);
-  verb("status", "show whether access control is enabled", &AccessVerbs::status).output();
-  verb("why", "explain whether a user may do something; exit code 1 if not", &AccessVerbs::why)
+  verb("init", "create the user root and enable access control", &AccessCommands::init).new_password();
+  verb("enable", "enable access control; the user root must exist", &AccessCommands::enable);
+  verb("disable", "allow everything to everybody; users and roles are kept", &AccessCommands::disable);
+  verb("status", "show whether access control is enabled", &AccessCommands::status).output();
+  verb("why", "explain whether a user may do something; exit code 1 if not", &AccessCommands::why)
       .user()
       .action("ACTION", {"get", "put", "del", "watch", "lock", "elect", "read", "write", "readwrite"})
       .keys()
       .output();
 
   parent = app.add_subcommand("user", "manage users, their passwords and their roles")->require_subcommand(1);
-  verb("add", "create a user without roles", &AccessVerbs::add_user).user().new_password().or_no_password();
-  verb("delete", "delete a user", &AccessVerbs::delete_user).user();
-  verb("get", "list a user's roles", &AccessVerbs::get_user).user().output();
-  verb("list", "list all users", &AccessVerbs::list_users).output();
-  verb("passwd", "change a user's password and revoke its tokens", &AccessVerbs::change_password).user().new_password();
-  verb("grant", "give a role to a user", &AccessVerbs::grant_role).user().role();
-  verb("revoke", "take a role from a user", &AccessVerbs::revoke_role).user().role();
-  verb("sign-out", "revoke a user's tokens; the password stays valid", &AccessVerbs::sign_out).user();
+  verb("add", "create a user without roles", &AccessCommands::add_user).user().new_password().allow_no_password();
+  verb("delete", "delete a user", &AccessCommands::delete_user).user();
+  verb("get", "list a user's roles", &AccessCommands::get_user).user().output();
+  verb("list", "list all users", &AccessCommands::list_users).output();
+  verb("passwd", "change a user's password and revoke its tokens", &AccessCommands::change_password)
+      .user()
+      .new_password();
+  verb("grant", "give a role to a user", &AccessCommands::grant_role).user().role();
+  verb("revoke", "take a role from a user", &AccessCommands::revoke_role).user().role();
+  verb("sign-out", "revoke a user's tokens; the password stays valid", &AccessCommands::sign_out).user();
 
   parent = app.add_subcommand("role", "manage roles and their permissions")->require_subcommand(1);
-  verb("add", "create a role without permissions", &AccessVerbs::add_role).role();
-  verb("delete", "delete a role and take it from all users", &AccessVerbs::delete_role).role();
-  verb("get", "list a role's permissions", &AccessVerbs::get_role).role().output();
-  verb("list", "list all roles", &AccessVerbs::list_roles).output();
-  verb("grant", "give a permission to a role", &AccessVerbs::grant_permission)
+  verb("add", "create a role without permissions", &AccessCommands::add_role).role();
+  verb("delete", "delete a role and take it from all users", &AccessCommands::delete_role).role();
+  verb("get", "list a role's permissions", &AccessCommands::get_role).role().output();
+  verb("list", "list all roles", &AccessCommands::list_roles).output();
+  verb("grant", "give a permission to a role", &AccessCommands::grant_permission)
       .role()
       .action("ACCESS", {"read", "write", "readwrite"})
       .keys();
-  verb("revoke", "take a permission from a role", &AccessVerbs::revoke_permission).role().keys();
+  verb("revoke", "take a permission from a role", &AccessCommands::revoke_permission).role().keys();
 }
 
 }  // namespace conclave::cli

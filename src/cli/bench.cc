@@ -20,9 +20,9 @@ using namespace std::chrono_literals;
 // This pause keeps clients from flooding a server that is down.
 constexpr Duration kPauseAfterFailure = 10ms;
 constexpr Duration kCallTimeout = 30s;
-constexpr size_t kPreparedAtOnce = 256;
+constexpr size_t kPrepareConcurrency = 256;
 // The run is aborted if setting up the load takes longer than this.
-constexpr Duration kPrepareMax = 60s;
+constexpr Duration kPrepareTimeout = 60s;
 
 double milliseconds(Duration duration) {
   return std::chrono::duration<double, std::milli>(duration).count();
@@ -49,35 +49,35 @@ void print(const BenchOptions& options, const BenchMeter& meter, bool json) {
       milliseconds(meter.latency.max()), meter.errors);
 }
 
-int run(const BenchOptions& options, bool json, std::unique_ptr<BenchLoad> (*make)(BenchWorld&)) {
-  BenchWorld world(options);
-  const std::unique_ptr<BenchLoad> load = make(world);
-  net::Loop& loop = world.loop();
+int run(const BenchOptions& options, bool json, std::unique_ptr<BenchLoad> (*make)(BenchContext&)) {
+  BenchContext context(options);
+  const std::unique_ptr<BenchLoad> load = make(context);
+  net::Loop& loop = context.loop();
   bool prepared = false;
-  const net::TimerId too_long = loop.call_at(loop.now() + kPrepareMax, [&] { loop.stop(); });
+  const net::TimerId too_long = loop.call_at(loop.now() + kPrepareTimeout, [&] { loop.stop(); });
   loop.post([&] {
     load->prepare([&] {
       prepared = true;
       loop.cancel(too_long);
       load->begin();
       const Instant from = loop.now() + warm_up(options);
-      loop.call_at(from, [&] { world.meter().measuring = true; });
+      loop.call_at(from, [&] { context.meter().measuring = true; });
       loop.call_at(from + options.length, [&] {
-        world.meter().measuring = false;
+        context.meter().measuring = false;
         loop.stop();
       });
     });
   });
   loop.add_turn_end([&](Instant) {
-    if (world.meter().refusal) loop.stop();
+    if (context.meter().refusal) loop.stop();
   });
   loop.run();
-  if (const auto& refusal = world.meter().refusal) return report(*refusal);
+  if (const auto& refusal = context.meter().refusal) return report(*refusal);
   if (!prepared) {
-    return report({kUnavailable, fmt::format("the load could not be prepared: {}", world.meter().first_error), ""});
+    return report({kUnavailable, fmt::format("the load could not be prepared: {}", context.meter().first_error), ""});
   }
-  print(options, world.meter(), json);
-  return world.meter().operations == 0 ? kUnavailable : kOk;
+  print(options, context.meter(), json);
+  return context.meter().operations == 0 ? kUnavailable : kOk;
 }
 
 // Logs in once, so that the load sends a token as client libraries do. Without a user, finds out whether one is needed.
@@ -86,22 +86,22 @@ std::expected<std::string, Failure> token_for(std::vector<Endpoint> servers, Dur
   for (Endpoint& server : servers) server.credentials = nullptr;
   Endpoints endpoints(std::move(servers));
   if (!credentials) {
-    const Answer answer = endpoints.call("/etcdserverpb.Maintenance/Status", {}, Repeat::kHarmless, timeout);
-    if (client::is_unauthenticated(answer.status)) return std::unexpected(endpoints.as_told(answer));
+    const Answer answer = endpoints.call("/etcdserverpb.Maintenance/Status", {}, RetryPolicy::kIdempotent, timeout);
+    if (client::is_unauthenticated(answer.status)) return std::unexpected(endpoints.failure_from_status(answer));
     return "";
   }
   etcdserverpb::AuthenticateRequest request;
   request.set_name(credentials->user);
   request.set_password(credentials->password);
   const auto answer = endpoints.ask<etcdserverpb::AuthenticateResponse>("/etcdserverpb.Auth/Authenticate", request,
-                                                                        Repeat::kHarmless, timeout);
+                                                                        RetryPolicy::kIdempotent, timeout);
   if (answer) return answer->token();
   if (answer.error().message.ends_with("authentication is not enabled")) return "";
   return std::unexpected(answer.error());
 }
 
 struct Arguments {
-  Common common;
+  ConnectionFlags common;
   BenchOptions options;
   bool json = false;
 };
@@ -117,7 +117,7 @@ void BenchMeter::failed(const net::GrpcStatus& status) {
     refusal = access_failure(client::reason_of(status), status.message);
 }
 
-BenchWorld::BenchWorld(const BenchOptions& options) : options_(options) {
+BenchContext::BenchContext(const BenchOptions& options) : options_(options) {
   for (size_t i = 0; i < options_.connections; ++i) {
     const Endpoint& endpoint = options_.endpoints[i % options_.endpoints.size()];
     channels_.push_back(net::Channel::make(loop_, endpoint.host, endpoint.port, endpoint.tls));
@@ -125,8 +125,8 @@ BenchWorld::BenchWorld(const BenchOptions& options) : options_(options) {
   }
 }
 
-void BenchWorld::call(size_t client, std::string_view path, std::string_view request,
-                      std::move_only_function<void(bool ok, ByteView response)> next) {
+void BenchContext::call(size_t client, std::string_view path, std::string_view request,
+                        std::move_only_function<void(bool ok, ByteView response)> next) {
   channel(client).call(path, request, kCallTimeout,
                        [this, next = std::move(next)](const net::GrpcStatus& status, ByteView response) mutable {
                          if (status.ok()) return next(true, response);
@@ -136,8 +136,8 @@ void BenchWorld::call(size_t client, std::string_view path, std::string_view req
                        });
 }
 
-void BenchWorld::for_each(size_t count, std::function<void(size_t index, std::function<void()> done)> make,
-                          std::function<void()> ready) {
+void BenchContext::for_each(size_t count, std::function<void(size_t index, std::function<void()> done)> make,
+                            std::function<void()> ready) {
   struct State {
     size_t started = 0;
     size_t finished = 0;
@@ -153,7 +153,7 @@ void BenchWorld::for_each(size_t count, std::function<void(size_t index, std::fu
       if (state->started < count) (*self)();
     });
   };
-  const size_t first = std::min(count, kPreparedAtOnce);
+  const size_t first = std::min(count, kPrepareConcurrency);
   for (size_t i = 0; i < first; ++i) (*start_one)();
 }
 
@@ -162,9 +162,9 @@ void add_bench(CLI::App& app, int& exit_code) {
   bench->require_subcommand(1);
   const auto arguments = std::make_shared<Arguments>();
   BenchOptions& options = arguments->options;
-  const auto verb = [&](const char* name, const char* text, std::unique_ptr<BenchLoad> (*make)(BenchWorld&)) {
+  const auto verb = [&](const char* name, const char* text, std::unique_ptr<BenchLoad> (*make)(BenchContext&)) {
     CLI::App* added = bench->add_subcommand(name, text);
-    add_common(*added, arguments->common);
+    add_connection_flags(*added, arguments->common);
     add_duration(*added, "--for", options.length,
                  "how long it is measured, after a tenth of it to warm up (default 10s)");
     added->add_option("--connections", options.connections, "connections, spread over the endpoints (default 16)")

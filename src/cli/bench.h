@@ -47,9 +47,9 @@ struct BenchMeter {
 };
 
 // The loop, channels and meter that the clients of a run share. It is not thread-safe.
-class BenchWorld {
+class BenchContext {
  public:
-  explicit BenchWorld(const BenchOptions& options);
+  explicit BenchContext(const BenchOptions& options);
   [[nodiscard]] const BenchOptions& options() const { return options_; }
   // Returns a client's channel. Channels are assigned to the endpoints round-robin.
   [[nodiscard]] net::Channel& channel(size_t client) { return *channels_[client % channels_.size()]; }
@@ -80,12 +80,12 @@ class BenchLoad {
   virtual void begin() = 0;
 };
 
-[[nodiscard]] std::unique_ptr<BenchLoad> make_kv_load(BenchWorld& world);
-[[nodiscard]] std::unique_ptr<BenchLoad> make_lock_load(BenchWorld& world);
-[[nodiscard]] std::unique_ptr<BenchLoad> make_session_lock_load(BenchWorld& world);
-[[nodiscard]] std::unique_ptr<BenchLoad> make_queue_load(BenchWorld& world);
-[[nodiscard]] std::unique_ptr<BenchLoad> make_watch_load(BenchWorld& world);
+[[nodiscard]] std::unique_ptr<BenchLoad> make_kv_load(BenchContext& context);
+[[nodiscard]] std::unique_ptr<BenchLoad> make_lock_load(BenchContext& context);
+[[nodiscard]] std::unique_ptr<BenchLoad> make_session_lock_load(BenchContext& context);
+[[nodiscard]] std::unique_ptr<BenchLoad> make_queue_load(BenchContext& context);
+[[nodiscard]] std::unique_ptr<BenchLoad> make_watch_load(BenchContext& context);
 // Writes through all endpoints in turn, and records the gaps between acknowledged writes as latencies.
-[[nodiscard]] std::unique_ptr<BenchLoad> make_failover_load(BenchWorld& world);
+[[nodiscard]] std::unique_ptr<BenchLoad> make_failover_load(BenchContext& context);
 
 }  // namespace conclave::cli

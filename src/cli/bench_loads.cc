@@ -63,28 +63,28 @@ class KeyedRequest {
 
 class KvLoad final : public BenchLoad {
  public:
-  explicit KvLoad(BenchWorld& world) : world_(world), random_(world.options().seed) {
+  explicit KvLoad(BenchContext& context) : context_(context), random_(context.options().seed) {
     etcdserverpb::PutRequest put;
     put.set_key(KeyedRequest::key(0));
-    put.set_value(std::string(world.options().value_bytes, 'v'));
+    put.set_value(std::string(context.options().value_bytes, 'v'));
     put_ = std::make_unique<KeyedRequest>(put.SerializeAsString());
     etcdserverpb::RangeRequest range;
     range.set_key(KeyedRequest::key(0));
     range_ = std::make_unique<KeyedRequest>(range.SerializeAsString());
   }
   void prepare(std::function<void()> ready) override {
-    if (world_.options().workload != "get") return ready();
+    if (context_.options().workload != "get") return ready();
     // Only some of the keys are created, because hits and misses cost about the same.
-    world_.for_each(
-        std::min<size_t>(world_.options().keys, 10'000),
+    context_.for_each(
+        std::min<size_t>(context_.options().keys, 10'000),
         [this](size_t index, std::function<void()> done) {
-          world_.call(index, kPutPath, put_->with(index), [done = std::move(done)](bool, ByteView) { done(); });
+          context_.call(index, kPutPath, put_->with(index), [done = std::move(done)](bool, ByteView) { done(); });
         },
         std::move(ready));
   }
   void begin() override {
-    const std::string& workload = world_.options().workload;
-    for (size_t client = 0; client < world_.options().clients; ++client) {
+    const std::string& workload = context_.options().workload;
+    for (size_t client = 0; client < context_.options().clients; ++client) {
       if (workload == "get") {
         run(client, kRangePath, *range_);
       } else if (workload == "lease") {
@@ -97,30 +97,31 @@ class KvLoad final : public BenchLoad {
 
  private:
   void run(size_t client, std::string_view path, KeyedRequest& request) {
-    const Instant from = world_.now();
-    world_.call(client, path, request.with(random_.below(world_.options().keys)),
-                [this, client, path, &request, from](bool ok, ByteView) {
-                  if (ok) world_.meter().done(world_.now() - from);
-                  run(client, path, request);
-                });
+    const Instant from = context_.now();
+    context_.call(client, path, request.with(random_.below(context_.options().keys)),
+                  [this, client, path, &request, from](bool ok, ByteView) {
+                    if (ok) context_.meter().done(context_.now() - from);
+                    run(client, path, request);
+                  });
   }
   void grant(size_t client) {
-    const Instant from = world_.now();
+    const Instant from = context_.now();
     const int64_t lease = random_lease(random_);
-    world_.call(client, kGrantPath, grant_request(lease, lease_seconds(world_.options())),
-                [this, client, lease, from](bool ok, ByteView) {
-                  if (!ok) return grant(client);
-                  etcdserverpb::PutRequest put;
-                  put.set_key(KeyedRequest::key(random_.below(world_.options().keys)));
-                  put.set_lease(lease);
-                  world_.call(client, kPutPath, put.SerializeAsString(), [this, client, from](bool put_ok, ByteView) {
-                    if (put_ok) world_.meter().done(world_.now() - from);
-                    grant(client);
+    context_.call(client, kGrantPath, grant_request(lease, lease_seconds(context_.options())),
+                  [this, client, lease, from](bool ok, ByteView) {
+                    if (!ok) return grant(client);
+                    etcdserverpb::PutRequest put;
+                    put.set_key(KeyedRequest::key(random_.below(context_.options().keys)));
+                    put.set_lease(lease);
+                    context_.call(client, kPutPath, put.SerializeAsString(),
+                                  [this, client, from](bool put_ok, ByteView) {
+                                    if (put_ok) context_.meter().done(context_.now() - from);
+                                    grant(client);
+                                  });
                   });
-                });
   }
 
-  BenchWorld& world_;
+  BenchContext& context_;
   Random random_;
   std::unique_ptr<KeyedRequest> put_;
   std::unique_ptr<KeyedRequest> range_;
@@ -130,10 +131,10 @@ class KvLoad final : public BenchLoad {
 // time since the previous grant.
 class LockLoad final : public BenchLoad {
  public:
-  explicit LockLoad(BenchWorld& world) : world_(world), contended_(world.options().workload == "contended") {
-    Random random(static_cast<uint64_t>(to_nanoseconds(world.now())));
+  explicit LockLoad(BenchContext& context) : context_(context), contended_(context.options().workload == "contended") {
+    Random random(static_cast<uint64_t>(to_nanoseconds(context.now())));
     const uint64_t run = random.next();
-    for (size_t i = 0; i < world.options().clients; ++i) {
+    for (size_t i = 0; i < context.options().clients; ++i) {
       Client client{.lease = random_lease(random), .lock = {}, .unlock = {}};
       v3lockpb::LockRequest lock;
       lock.set_name(contended_ ? fmt::format("bench/lock/{:x}", run) : fmt::format("bench/lock/{:x}/{}", run, i));
@@ -146,16 +147,16 @@ class LockLoad final : public BenchLoad {
     }
   }
   void prepare(std::function<void()> ready) override {
-    world_.for_each(
+    context_.for_each(
         clients_.size(),
         [this](size_t index, std::function<void()> done) {
-          world_.call(index, kGrantPath, grant_request(clients_[index].lease, lease_seconds(world_.options())),
-                      [done = std::move(done)](bool, ByteView) { done(); });
+          context_.call(index, kGrantPath, grant_request(clients_[index].lease, lease_seconds(context_.options())),
+                        [done = std::move(done)](bool, ByteView) { done(); });
         },
         std::move(ready));
   }
   void begin() override {
-    last_grant_ = world_.now();
+    last_grant_ = context_.now();
     for (size_t i = 0; i < clients_.size(); ++i) lock(i);
   }
 
@@ -167,25 +168,25 @@ class LockLoad final : public BenchLoad {
   };
 
   void lock(size_t index) {
-    const Instant from = world_.now();
-    world_.call(index, kLockPath, clients_[index].lock, [this, index, from](bool ok, ByteView) {
+    const Instant from = context_.now();
+    context_.call(index, kLockPath, clients_[index].lock, [this, index, from](bool ok, ByteView) {
       if (!ok) return lock(index);
       if (contended_) {
-        const Instant now = world_.now();
-        world_.meter().done(now - std::exchange(last_grant_, now));
+        const Instant now = context_.now();
+        context_.meter().done(now - std::exchange(last_grant_, now));
       }
       unlock(index, from);
     });
   }
   void unlock(size_t index, Instant from) {
-    world_.call(index, kUnlockPath, clients_[index].unlock, [this, index, from](bool ok, ByteView) {
+    context_.call(index, kUnlockPath, clients_[index].unlock, [this, index, from](bool ok, ByteView) {
       if (!ok) return unlock(index, from);
-      if (!contended_) world_.meter().done(world_.now() - from);
+      if (!contended_) context_.meter().done(context_.now() - from);
       lock(index);
     });
   }
 
-  BenchWorld& world_;
+  BenchContext& context_;
   const bool contended_;
   std::vector<Client> clients_;
   Instant last_grant_;
@@ -211,24 +212,24 @@ bool has_events(ByteView message) {
 // Each put is sent after all watchers have received the previous one.
 class WatchLoad final : public BenchLoad {
  public:
-  explicit WatchLoad(BenchWorld& world) : world_(world) {
-    Random random(static_cast<uint64_t>(to_nanoseconds(world.now())));
+  explicit WatchLoad(BenchContext& context) : context_(context) {
+    Random random(static_cast<uint64_t>(to_nanoseconds(context.now())));
     key_ = fmt::format("bench/watched/{:x}", random.next());
   }
   void prepare(std::function<void()> ready) override {
     etcdserverpb::WatchRequest create;
     create.mutable_create_request()->set_key(key_);
     request_ = create.SerializeAsString();
-    world_.for_each(
-        world_.options().watchers,
+    context_.for_each(
+        context_.options().watchers,
         [this](size_t index, std::function<void()> done) {
-          auto call = world_.channel(index).open(
+          auto call = context_.channel(index).open(
               kWatchPath, {.on_message =
                                [this, created = false, done = std::move(done)](ByteView message) mutable {
                                  if (!std::exchange(created, true)) return done();
                                  if (has_events(message)) delivered();
                                },
-                           .on_finished = [this](const net::GrpcStatus& status) { world_.meter().failed(status); }});
+                           .on_finished = [this](const net::GrpcStatus& status) { context_.meter().failed(status); }});
           call->send(request_);
           calls_.push_back(std::move(call));
         },
@@ -242,18 +243,18 @@ class WatchLoad final : public BenchLoad {
     request.set_key(key_);
     request.set_value(fmt::format("{}", ++puts_));
     missing_ = calls_.size();
-    from_ = world_.now();
-    world_.call(0, kPutPath, request.SerializeAsString(), [this](bool ok, ByteView) {
+    from_ = context_.now();
+    context_.call(0, kPutPath, request.SerializeAsString(), [this](bool ok, ByteView) {
       if (!ok) put();
     });
   }
   void delivered() {
     if (--missing_ > 0) return;
-    world_.meter().done(world_.now() - from_);
+    context_.meter().done(context_.now() - from_);
     put();
   }
 
-  BenchWorld& world_;
+  BenchContext& context_;
   std::string key_;
   std::string request_;
   std::vector<std::unique_ptr<net::ClientCall>> calls_;
@@ -266,17 +267,17 @@ class WatchLoad final : public BenchLoad {
 // gap. A dead or leaderless server therefore cannot hide that another one is serving.
 class FailoverLoad final : public BenchLoad {
  public:
-  explicit FailoverLoad(BenchWorld& world) : world_(world) {}
+  explicit FailoverLoad(BenchContext& context) : context_(context) {}
   void begin() override {
-    last_ = world_.now();
+    last_ = context_.now();
     next();
   }
 
  private:
-  static constexpr Duration kPatience = 20ms;
-  static constexpr Duration kAttemptMax = 5s;
+  static constexpr Duration kHedgeDelay = 20ms;
+  static constexpr Duration kAttemptTimeout = 5s;
   // Gaps of at least this length are printed individually.
-  static constexpr Duration kToldFrom = 50ms;
+  static constexpr Duration kReportedGapMin = 50ms;
 
   void next() {
     ++write_;
@@ -287,30 +288,30 @@ class FailoverLoad final : public BenchLoad {
     put.set_key("bench/failover");
     put.set_value(fmt::format("{}", write_));
     const size_t endpoint = endpoint_;
-    world_.channel(endpoint).call(kPutPath, put.SerializeAsString(), kAttemptMax,
-                                  [this, endpoint, write = write_](const net::GrpcStatus& status, ByteView) {
-                                    if (!status.ok() || write != write_) return;
-                                    endpoint_ = endpoint;
-                                    written();
-                                  });
-    timer_ = world_.loop().call_at(world_.loop().now() + kPatience, [this] {
-      endpoint_ = (endpoint_ + 1) % world_.options().endpoints.size();
+    context_.channel(endpoint).call(kPutPath, put.SerializeAsString(), kAttemptTimeout,
+                                    [this, endpoint, write = write_](const net::GrpcStatus& status, ByteView) {
+                                      if (!status.ok() || write != write_) return;
+                                      endpoint_ = endpoint;
+                                      written();
+                                    });
+    timer_ = context_.loop().call_at(context_.loop().now() + kHedgeDelay, [this] {
+      endpoint_ = (endpoint_ + 1) % context_.options().endpoints.size();
       attempt();
     });
   }
   void written() {
-    world_.loop().cancel(timer_);
-    const Instant now = world_.now();
+    context_.loop().cancel(timer_);
+    const Instant now = context_.now();
     const Duration gap = now - std::exchange(last_, now);
-    world_.meter().done(gap);
-    if (gap >= kToldFrom) {
+    context_.meter().done(gap);
+    if (gap >= kReportedGapMin) {
       fmt::print("gap {:.1f} ms\n", std::chrono::duration<double, std::milli>(gap).count());
       std::fflush(stdout);
     }
     next();
   }
 
-  BenchWorld& world_;
+  BenchContext& context_;
   uint64_t write_ = 0;
   size_t endpoint_ = 0;
   Instant last_;
@@ -319,17 +320,17 @@ class FailoverLoad final : public BenchLoad {
 
 }  // namespace
 
-std::unique_ptr<BenchLoad> make_kv_load(BenchWorld& world) {
-  return std::make_unique<KvLoad>(world);
+std::unique_ptr<BenchLoad> make_kv_load(BenchContext& context) {
+  return std::make_unique<KvLoad>(context);
 }
-std::unique_ptr<BenchLoad> make_lock_load(BenchWorld& world) {
-  return std::make_unique<LockLoad>(world);
+std::unique_ptr<BenchLoad> make_lock_load(BenchContext& context) {
+  return std::make_unique<LockLoad>(context);
 }
-std::unique_ptr<BenchLoad> make_watch_load(BenchWorld& world) {
-  return std::make_unique<WatchLoad>(world);
+std::unique_ptr<BenchLoad> make_watch_load(BenchContext& context) {
+  return std::make_unique<WatchLoad>(context);
 }
-std::unique_ptr<BenchLoad> make_failover_load(BenchWorld& world) {
-  return std::make_unique<FailoverLoad>(world);
+std::unique_ptr<BenchLoad> make_failover_load(BenchContext& context) {
+  return std::make_unique<FailoverLoad>(context);
 }
 
 }  // namespace conclave::cli

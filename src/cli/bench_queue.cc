@@ -21,7 +21,7 @@ using namespace std::chrono_literals;
 constexpr std::string_view kSessionPath = "/conclave.v1.Sessions/Session";
 constexpr std::string_view kTxnPath = "/etcdserverpb.KV/Txn";
 constexpr std::string_view kPutPath = "/etcdserverpb.KV/Put";
-constexpr size_t kPutAtOnce = 100;
+constexpr size_t kPutBatchSize = 100;
 // A worker takes as many tasks as a session may have operations in flight.
 constexpr uint32_t kCapacity = 64;
 
@@ -29,11 +29,11 @@ constexpr uint32_t kCapacity = 64;
 // sessions outlast the run without renewal, and then expire.
 class QueueLoad final : public BenchLoad {
  public:
-  explicit QueueLoad(BenchWorld& world) : world_(world) {
-    Random random(static_cast<uint64_t>(to_nanoseconds(world.now())));
+  explicit QueueLoad(BenchContext& context) : context_(context) {
+    Random random(static_cast<uint64_t>(to_nanoseconds(context.now())));
     queue_ = fmt::format("bench/queue{:x}", random.next());
-    streams_.resize(std::min(world.options().connections, world.options().clients));
-    for (size_t i = 0; i < world.options().clients; ++i) {
+    streams_.resize(std::min(context.options().connections, context.options().clients));
+    for (size_t i = 0; i < context.options().clients; ++i) {
       const auto session = static_cast<int64_t>(random.next() >> 1 | 1);
       workers_.push_back({.session = session, .opened = {}, .began = {}});
       by_session_.emplace(session, i);
@@ -42,17 +42,17 @@ class QueueLoad final : public BenchLoad {
 
   void prepare(std::function<void()> ready) override {
     for (size_t i = 0; i < streams_.size(); ++i) {
-      streams_[i] = world_.channel(i).open(
+      streams_[i] = context_.channel(i).open(
           kSessionPath, {.on_message = [this](ByteView message) { on_message(message); },
-                         .on_finished = [this](const net::GrpcStatus& status) { world_.meter().failed(status); }});
+                         .on_finished = [this](const net::GrpcStatus& status) { context_.meter().failed(status); }});
     }
-    const size_t waiting = world_.options().waiting + kCapacity * workers_.size();
-    world_.for_each((waiting + kPutAtOnce - 1) / kPutAtOnce,
-                    [this](size_t index, std::function<void()> done) { put_some(index, std::move(done)); },
-                    [this, ready = std::move(ready)]() mutable {
-                      ready_ = std::move(ready);
-                      open_sessions([this] { consume(); });
-                    });
+    const size_t waiting = context_.options().waiting + kCapacity * workers_.size();
+    context_.for_each((waiting + kPutBatchSize - 1) / kPutBatchSize,
+                      [this](size_t index, std::function<void()> done) { put_some(index, std::move(done)); },
+                      [this, ready = std::move(ready)]() mutable {
+                        ready_ = std::move(ready);
+                        open_sessions([this] { consume(); });
+                      });
   }
   void begin() override {}
 
@@ -67,22 +67,22 @@ class QueueLoad final : public BenchLoad {
   [[nodiscard]] std::string next_task() { return fmt::format("{}/{:010}", queue_, ++tasks_); }
   void put_some(size_t client, std::function<void()> done) {
     etcdserverpb::TxnRequest request;
-    for (size_t i = 0; i < kPutAtOnce; ++i) {
+    for (size_t i = 0; i < kPutBatchSize; ++i) {
       etcdserverpb::PutRequest& put = *request.add_success()->mutable_request_put();
       put.set_key(next_task());
-      put.set_value(std::string(world_.options().value_bytes, 'v'));
+      put.set_value(std::string(context_.options().value_bytes, 'v'));
     }
-    world_.call(client, kTxnPath, request.SerializeAsString(), [done = std::move(done)](bool, ByteView) { done(); });
+    context_.call(client, kTxnPath, request.SerializeAsString(), [done = std::move(done)](bool, ByteView) { done(); });
   }
   void open_sessions(std::function<void()> ready) {
-    world_.for_each(
+    context_.for_each(
         workers_.size(),
         [this](size_t index, std::function<void()> done) {
           workers_[index].opened = std::move(done);
           v1::SessionRequest request;
           request.set_session(workers_[index].session);
           request.mutable_open()->set_secret(std::string(16, 's'));
-          request.mutable_open()->set_ttl_ms(to_milliseconds(2min + world_.options().length));
+          request.mutable_open()->set_ttl_ms(to_milliseconds(2min + context_.options().length));
           request.mutable_open()->set_description("conclave bench queue");
           send(index, request);
         },
@@ -116,7 +116,7 @@ class QueueLoad final : public BenchLoad {
     if (found == by_session_.end()) return;
     Worker& worker = workers_[found->second];
     if (response.has_error() || response.has_ended()) {
-      world_.meter().failed({.code = response.error().code(), .message = "a session: " + response.error().message()});
+      context_.meter().failed({.code = response.error().code(), .message = "a session: " + response.error().message()});
     } else if (response.has_opened() && worker.opened) {
       std::exchange(worker.opened, nullptr)();
     } else if (response.has_items()) {
@@ -124,7 +124,7 @@ class QueueLoad final : public BenchLoad {
       if (response.items().yours_size() > 0 && ready_) std::exchange(ready_, nullptr)();
     } else if (response.has_task_ended()) {
       const auto began = worker.began.extract(response.sequence());
-      if (!began.empty()) world_.meter().done(world_.now() - began.mapped());
+      if (!began.empty()) context_.meter().done(context_.now() - began.mapped());
       put(found->second);
     }
   }
@@ -133,19 +133,19 @@ class QueueLoad final : public BenchLoad {
     request.mutable_done()->set_queue(queue_);
     request.mutable_done()->set_task(task.item());
     request.mutable_done()->set_token(task.token());
-    workers_[index].began[request.sequence()] = world_.now();
+    workers_[index].began[request.sequence()] = context_.now();
     send(index, request);
   }
   void put(size_t client) {
     etcdserverpb::PutRequest request;
     request.set_key(next_task());
-    request.set_value(std::string(world_.options().value_bytes, 'v'));
-    world_.call(client, kPutPath, request.SerializeAsString(), [this, client](bool ok, ByteView) {
+    request.set_value(std::string(context_.options().value_bytes, 'v'));
+    context_.call(client, kPutPath, request.SerializeAsString(), [this, client](bool ok, ByteView) {
       if (!ok) put(client);
     });
   }
 
-  BenchWorld& world_;
+  BenchContext& context_;
   std::string queue_;
   uint64_t tasks_ = 0;
   std::function<void()> ready_;
@@ -156,8 +156,8 @@ class QueueLoad final : public BenchLoad {
 
 }  // namespace
 
-std::unique_ptr<BenchLoad> make_queue_load(BenchWorld& world) {
-  return std::make_unique<QueueLoad>(world);
+std::unique_ptr<BenchLoad> make_queue_load(BenchContext& context) {
+  return std::make_unique<QueueLoad>(context);
 }
 
 }  // namespace conclave::cli

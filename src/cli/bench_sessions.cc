@@ -25,12 +25,13 @@ constexpr Duration kPauseAfterRefusal = 10ms;
 // is the time since the previous grant. The sessions outlast the run without renewal, and then expire.
 class SessionLockLoad final : public BenchLoad {
  public:
-  explicit SessionLockLoad(BenchWorld& world) : world_(world), contended_(world.options().workload == "contended") {
-    Random random(static_cast<uint64_t>(to_nanoseconds(world.now())));
+  explicit SessionLockLoad(BenchContext& context)
+      : context_(context), contended_(context.options().workload == "contended") {
+    Random random(static_cast<uint64_t>(to_nanoseconds(context.now())));
     const uint64_t run = random.next();
-    const size_t streams = std::min(world.options().connections, world.options().clients);
+    const size_t streams = std::min(context.options().connections, context.options().clients);
     streams_.resize(streams);
-    for (size_t i = 0; i < world.options().clients; ++i) {
+    for (size_t i = 0; i < context.options().clients; ++i) {
       Client client;
       client.session = static_cast<int64_t>(random.next() >> 1 | 1);
       client.stream = i % streams;
@@ -42,11 +43,11 @@ class SessionLockLoad final : public BenchLoad {
 
   void prepare(std::function<void()> ready) override {
     for (size_t i = 0; i < streams_.size(); ++i) {
-      streams_[i] = world_.channel(i).open(
+      streams_[i] = context_.channel(i).open(
           kSessionPath, {.on_message = [this](ByteView message) { on_message(message); },
-                         .on_finished = [this](const net::GrpcStatus& status) { world_.meter().failed(status); }});
+                         .on_finished = [this](const net::GrpcStatus& status) { context_.meter().failed(status); }});
     }
-    world_.for_each(
+    context_.for_each(
         clients_.size(),
         [this](size_t index, std::function<void()> done) {
           Client& client = clients_[index];
@@ -56,7 +57,7 @@ class SessionLockLoad final : public BenchLoad {
           v1::OpenSession& open = *request.mutable_open();
           open.set_session(client.session);
           open.set_secret(std::string(16, 's'));
-          open.set_ttl_ms(to_milliseconds(2min + world_.options().length));
+          open.set_ttl_ms(to_milliseconds(2min + context_.options().length));
           open.set_description("conclave bench locks");
           send(client);
         },
@@ -64,7 +65,7 @@ class SessionLockLoad final : public BenchLoad {
   }
 
   void begin() override {
-    last_grant_ = world_.now();
+    last_grant_ = context_.now();
     for (Client& client : clients_) acquire(client);
   }
 
@@ -87,7 +88,7 @@ class SessionLockLoad final : public BenchLoad {
     client.request.set_sequence(++client.sequence);
   }
   void acquire(Client& client) {
-    client.from = world_.now();
+    client.from = context_.now();
     client.token = 0;
     operate(client);
     client.request.mutable_acquire()->add_names(client.name);
@@ -98,8 +99,8 @@ class SessionLockLoad final : public BenchLoad {
     if (client.token != 0) return;
     client.token = token;
     if (contended_) {
-      const Instant now = world_.now();
-      world_.meter().done(now - std::exchange(last_grant_, now));
+      const Instant now = context_.now();
+      context_.meter().done(now - std::exchange(last_grant_, now));
     }
     operate(client);
     client.request.mutable_release()->set_name(client.name);
@@ -123,22 +124,22 @@ class SessionLockLoad final : public BenchLoad {
     } else if (response.has_granted()) {
       granted(client, response.granted().token());
     } else if (response.has_ended()) {
-      world_.meter().failed({.code = 14, .message = "a session was ended or handed over"});
+      context_.meter().failed({.code = 14, .message = "a session was ended or handed over"});
     } else if (response.has_released() && response.sequence() == client.sequence) {
-      if (!contended_) world_.meter().done(world_.now() - client.from);
+      if (!contended_) context_.meter().done(context_.now() - client.from);
       acquire(client);
     }
   }
   // Retries a request that was definitely not applied. After any other error, this client stops.
   void on_error(Client& client, const v1::SessionResponse& response) {
-    world_.meter().failed({.code = response.error().code(), .message = response.error().message()});
+    context_.meter().failed({.code = response.error().code(), .message = response.error().message()});
     const std::string& reason = response.error().reason();
     if (response.sequence() != client.request.sequence()) return;
     if (reason != client::reason::kNoQuorum && reason != client::reason::kOverloaded) return;
-    world_.loop().call_at(world_.now() + kPauseAfterRefusal, [this, &client] { send(client); });
+    context_.loop().call_at(context_.now() + kPauseAfterRefusal, [this, &client] { send(client); });
   }
 
-  BenchWorld& world_;
+  BenchContext& context_;
   const bool contended_;
   std::vector<std::unique_ptr<net::ClientCall>> streams_;
   std::vector<Client> clients_;
@@ -148,8 +149,8 @@ class SessionLockLoad final : public BenchLoad {
 
 }  // namespace
 
-std::unique_ptr<BenchLoad> make_session_lock_load(BenchWorld& world) {
-  return std::make_unique<SessionLockLoad>(world);
+std::unique_ptr<BenchLoad> make_session_lock_load(BenchContext& context) {
+  return std::make_unique<SessionLockLoad>(context);
 }
 
 }  // namespace conclave::cli

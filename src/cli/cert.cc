@@ -62,12 +62,12 @@ Status write_file(const std::string& path, const std::string& text, mode_t mode)
 }
 
 // Writes `base`.key and then `base`.pem, so that a certificate never exists without its key.
-int write_pair(const std::string& base, const net::KeyedCertificate& made, bool force) {
+int write_pair(const std::string& base, const net::CertificateAndKey& made, bool force) {
   const std::string certificate = base + ".pem";
   const std::string key = base + ".key";
   for (const std::string& path : {certificate, key}) {
     if (!force && exists(path))
-      return report({kFalse, fmt::format("{} is there already", path), "--force replaces it"});
+      return report({kNegativeResult, fmt::format("{} is there already", path), "--force replaces it"});
   }
   if (const Status wrote = write_file(key, made.key, 0600); !wrote)
     return report({kLocalIo, wrote.error().message, ""});
@@ -95,7 +95,7 @@ int init(const Arguments& arguments) {
 Result<std::vector<std::string>> hosts_of(const std::vector<std::string>& given) {
   std::vector<std::string> hosts;
   for (const std::string& list : given) {
-    for (const std::string_view item : net::items_of(list)) {
+    for (const std::string_view item : net::split_list(list)) {
       const bool is_wildcard = item.starts_with("*.");
       ASSIGN_OR_RETURN(const std::string host, net::parse_host(is_wildcard ? item.substr(2) : item));
       hosts.push_back(is_wildcard ? "*." + host : host);
@@ -150,19 +150,21 @@ void add_cert(CLI::App& app, int& exit_code) {
 
   const auto leaf = std::make_shared<Arguments>();
   leaf->days = 365;
-  CLI::App* give =
+  CLI::App* replay_flags =
       cert->add_subcommand("issue", "issue a certificate: server-NAME.pem, peer-NAME.pem or client-NAME.pem");
-  give->add_option("NAME", leaf->name, "of a server or peer: the member's name in --join; of a client: the user's")
+  replay_flags
+      ->add_option("NAME", leaf->name, "of a server or peer: the member's name in --join; of a client: the user's")
       ->required();
-  CLI::Option* const peer = give->add_flag_callback(
+  CLI::Option* const peer = replay_flags->add_flag_callback(
       "--peer", [leaf] { leaf->use = net::CertificateUse::kPeer; },
       "between servers, for --peer-cert: names the member");
-  CLI::Option* const client = give->add_flag_callback(
+  CLI::Option* const client = replay_flags->add_flag_callback(
       "--client", [leaf] { leaf->use = net::CertificateUse::kClient; }, "for a client, for --cert");
   peer->excludes(client);
-  give->add_option("--host", leaf->hosts, "DNS names or addresses under which clients reach the server: HOST,HOST");
-  add_files(*give, *leaf);
-  give->callback([leaf, &exit_code] { exit_code = issue(*leaf); });
+  replay_flags->add_option("--host", leaf->hosts,
+                           "DNS names or addresses under which clients reach the server: HOST,HOST");
+  add_files(*replay_flags, *leaf);
+  replay_flags->callback([leaf, &exit_code] { exit_code = issue(*leaf); });
 }
 
 }  // namespace conclave::cli

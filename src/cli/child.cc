@@ -15,8 +15,8 @@
 #include <string_view>
 #include <system_error>
 
-#include "cli/family.h"
-#include "cli/wakeups.h"
+#include "cli/descendants.h"
+#include "cli/event_waiter.h"
 
 namespace conclave::cli {
 namespace {
@@ -27,23 +27,23 @@ constexpr int kFirstFile = STDERR_FILENO + 1;
 
 // Blocks SIGTTOU while it exists. Otherwise the kernel would stop a background process that changes the terminal's
 // foreground group.
-class TerminalChange {
+class ScopedSigttouBlock {
  public:
-  TerminalChange() {
+  ScopedSigttouBlock() {
     sigset_t set;
     sigemptyset(&set);
     sigaddset(&set, SIGTTOU);
     pthread_sigmask(SIG_BLOCK, &set, &before_);
   }
-  ~TerminalChange() { pthread_sigmask(SIG_SETMASK, &before_, nullptr); }
-  TerminalChange(const TerminalChange&) = delete;
-  TerminalChange& operator=(const TerminalChange&) = delete;
+  ~ScopedSigttouBlock() { pthread_sigmask(SIG_SETMASK, &before_, nullptr); }
+  ScopedSigttouBlock(const ScopedSigttouBlock&) = delete;
+  ScopedSigttouBlock& operator=(const ScopedSigttouBlock&) = delete;
 
  private:
   sigset_t before_{};
 };
 
-struct Becoming {
+struct ExecPlan {
   char* const* arguments;
   char** environment;
   pid_t parent;
@@ -53,12 +53,12 @@ struct Becoming {
 };
 
 // This runs between fork and exec in a multi-threaded process, so it must not take any lock.
-[[noreturn]] void become(const Becoming& what) {
+[[noreturn]] void exec_child(const ExecPlan& what) {
   setpgid(0, 0);
   prctl(PR_SET_PDEATHSIG, SIGKILL);
   if (getppid() != what.parent) _exit(kNotExecutable);  // The parent died before prctl() took effect.
   if (what.terminal >= 0) {
-    const TerminalChange change;
+    const ScopedSigttouBlock change;
     tcsetpgrp(what.terminal, getpid());
   }
   if (!what.has_all_files) {
@@ -118,13 +118,13 @@ Result<Child> Child::start(const ChildOptions& options) {
   environment.push_back(nullptr);
 
   adopt_orphans();
-  const pid_t home_group = options.home_group == 0 ? getpgrp() : options.home_group;
+  const pid_t parent_group = options.parent_group == 0 ? getpgrp() : options.parent_group;
   // Use /dev/tty, because a command can prompt for a password there even if standard input is redirected.
   static const int terminal = open("/dev/tty", O_RDWR | O_CLOEXEC | O_NOCTTY);
-  const bool has_terminal = options.gets_terminal && terminal >= 0 && tcgetpgrp(terminal) == home_group;
+  const bool has_terminal = options.gets_terminal && terminal >= 0 && tcgetpgrp(terminal) == parent_group;
   const std::vector<int> no_files;
   const std::vector<int>& files = options.files ? *options.files : no_files;
-  const Becoming what{.arguments = arguments.data(),
+  const ExecPlan what{.arguments = arguments.data(),
                       .environment = environment.data(),
                       .parent = getpid(),
                       .terminal = has_terminal ? terminal : -1,
@@ -132,13 +132,13 @@ Result<Child> Child::start(const ChildOptions& options) {
                       .has_all_files = !options.files};
   const pid_t pid = fork();
   if (pid < 0) return fail(ErrorCode::kIo, "no process can be started: {}", std::generic_category().message(errno));
-  if (pid == 0) become(what);
+  if (pid == 0) exec_child(what);
   setpgid(pid, pid);  // Parent and child both set the group, to avoid a race.
-  return Child(pid, terminal, home_group, has_terminal);
+  return Child(pid, terminal, parent_group, has_terminal);
 }
 
 void Child::signal(int number) const {
-  const std::vector<pid_t> family = family_of_this_process();
+  const std::vector<pid_t> family = list_descendants();
   const auto send = [&](int signal) {
     kill(-pid_, signal);
     for (const pid_t pid : family) {
@@ -146,7 +146,7 @@ void Child::signal(int number) const {
     }
   };
   send(number);
-  if (is_ending_signal(number)) send(SIGCONT);
+  if (is_termination_signal(number)) send(SIGCONT);
 }
 
 std::optional<int> Child::ended(std::map<pid_t, int>* others) {
@@ -169,7 +169,7 @@ std::optional<int> Child::ended(std::map<pid_t, int>* others) {
   return code;
 }
 
-bool Child::family_lives() const {
+bool Child::has_descendants() const {
   // This process adopts orphans, so it has a child as long as any descendant lives. Asking the kernel avoids the race
   // of scanning /proc.
   siginfo_t ignored{};
@@ -179,8 +179,8 @@ bool Child::family_lives() const {
 bool Child::offer_terminal() {
   if (terminal_ < 0) return false;
   const pid_t owner = tcgetpgrp(terminal_);
-  if (owner != home_group_ && owner != pid_) return false;
-  const TerminalChange change;
+  if (owner != parent_group_ && owner != pid_) return false;
+  const ScopedSigttouBlock change;
   tcsetpgrp(terminal_, pid_);
   has_terminal_ = true;
   kill(-pid_, SIGCONT);
@@ -189,8 +189,8 @@ bool Child::offer_terminal() {
 
 void Child::take_terminal_back() const {
   if (!has_terminal_) return;
-  const TerminalChange change;
-  tcsetpgrp(terminal_, home_group_);
+  const ScopedSigttouBlock change;
+  tcsetpgrp(terminal_, parent_group_);
 }
 
 }  // namespace conclave::cli

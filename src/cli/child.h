@@ -18,7 +18,7 @@ struct ChildOptions {
   std::vector<std::string> command;      // the argument vector for execvp()
   std::vector<std::string> environment;  // NAME=VALUE entries, added to the inherited environment
   // The process group that owns the terminal when the command does not. Zero means this process's group.
-  pid_t home_group = 0;
+  pid_t parent_group = 0;
   bool gets_terminal = true;  // applies only if that group is in the foreground
   // The descriptors that the command inherits besides the standard ones. If unset, it inherits all.
   std::optional<std::vector<int>> files{};
@@ -40,18 +40,18 @@ class Child {
   // stores their codes in `others`.
   [[nodiscard]] std::optional<int> ended(std::map<pid_t, int>* others = nullptr);
   // Returns whether any descendant remains, including those that are not reaped yet.
-  [[nodiscard]] bool family_lives() const;
-  // Moves the command to the foreground and continues it, if `home_group` has the terminal.
+  [[nodiscard]] bool has_descendants() const;
+  // Moves the command to the foreground and continues it, if `parent_group` has the terminal.
   bool offer_terminal();
-  // Returns the terminal to `home_group`.
+  // Returns the terminal to `parent_group`.
   void take_terminal_back() const;
 
  private:
-  Child(pid_t pid, int terminal, pid_t home_group, bool has_terminal)
-      : pid_(pid), terminal_(terminal), home_group_(home_group), has_terminal_(has_terminal) {}
+  Child(pid_t pid, int terminal, pid_t parent_group, bool has_terminal)
+      : pid_(pid), terminal_(terminal), parent_group_(parent_group), has_terminal_(has_terminal) {}
   pid_t pid_;
   int terminal_;  // never closed; -1 if there is no terminal
-  pid_t home_group_;
+  pid_t parent_group_;
   bool has_terminal_;
 };
 

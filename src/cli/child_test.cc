@@ -14,7 +14,7 @@
 #include <fmt/format.h>
 
 #include "cli/child.h"
-#include "cli/family.h"
+#include "cli/descendants.h"
 #include "cli/guardian.h"
 #include "env/posix/clock.h"
 
@@ -41,7 +41,7 @@ Child start(std::vector<std::string> command, std::vector<std::string> environme
 TEST(Children, EndWithTheirOwnCode) {
   Child child = start({"sh", "-c", "exit 7"});
   EXPECT_EQ(wait_for(child), 7);
-  EXPECT_FALSE(child.family_lives());
+  EXPECT_FALSE(child.has_descendants());
 }
 
 TEST(Children, EndWithTheirSignal) {
@@ -72,7 +72,7 @@ TEST(Children, HaveAGroupThatSignalsReach) {
 }
 
 // Starts a command, and waits until it ignores SIGTERM.
-Child start_stubborn(const std::string& command = "") {
+Child start_ignoring_sigterm(const std::string& command = "") {
   int ready[2];
   EXPECT_EQ(pipe(ready), 0);
   Child child =
@@ -86,7 +86,7 @@ Child start_stubborn(const std::string& command = "") {
 }
 
 TEST(Children, ThatIgnoreTermEndByKill) {
-  Child child = start_stubborn();
+  Child child = start_ignoring_sigterm();
   child.signal(SIGTERM);
   child.signal(SIGKILL);
   EXPECT_EQ(wait_for(child), 128 + SIGKILL);
@@ -96,22 +96,22 @@ TEST(Children, ThatIgnoreTermEndByKill) {
 TEST(Children, AreFoundInWhateverGroupAndEnvironmentTheyAre) {
   Child child = start({"sh", "-c", "setsid sleep 1000 & env -i setsid -f /bin/sleep 1000; sleep 0.2"});
   EXPECT_EQ(wait_for(child), 0);
-  EXPECT_EQ(family_of_this_process().size(), 2U);
-  EXPECT_TRUE(child.family_lives());
+  EXPECT_EQ(list_descendants().size(), 2U);
+  EXPECT_TRUE(child.has_descendants());
   child.signal(SIGKILL);
   env::PosixClock clock;
-  for (const Instant end = clock.now() + 20s; child.family_lives() && clock.now() < end;) {
+  for (const Instant end = clock.now() + 20s; child.has_descendants() && clock.now() < end;) {
     (void)child.ended();
     std::this_thread::sleep_for(2ms);
   }
-  EXPECT_FALSE(child.family_lives());
+  EXPECT_FALSE(child.has_descendants());
 }
 
 // A process that exits during the scan of /proc is skipped without an error.
 TEST(Children, AreCountedWhileOthersComeAndGo) {
   Child child = start({"sh", "-c", "while :; do /bin/true & /bin/true & wait; done"});
   env::PosixClock clock;
-  for (const Instant end = clock.now() + 1s; clock.now() < end;) EXPECT_GE(family_of_this_process().size(), 1U);
+  for (const Instant end = clock.now() + 1s; clock.now() < end;) EXPECT_GE(list_descendants().size(), 1U);
   child.signal(SIGKILL);
   EXPECT_EQ(wait_for(child), 128 + SIGKILL);
 }
@@ -171,11 +171,11 @@ TEST(Guardians, EndTheCommandWhenItIsTime) {
   const pid_t guarded = start_guarded([](const Guardian& guardian) {
     env::PosixClock clock;
     Child polite = start({"sleep", "100"});
-    guardian.order({.has_command = true, .terminate_at = clock.now() + 50ms, .kill_at = clock.now() + 60s});
+    guardian.set_schedule({.has_command = true, .terminate_at = clock.now() + 50ms, .kill_at = clock.now() + 60s});
     if (wait_for(polite) != 128 + SIGTERM) return 1;
-    Child stubborn = start_stubborn();
+    Child stubborn = start_ignoring_sigterm();
     const Instant kill_at = clock.now() + 300ms;
-    guardian.order({.has_command = true, .terminate_at = clock.now(), .kill_at = kill_at});
+    guardian.set_schedule({.has_command = true, .terminate_at = clock.now(), .kill_at = kill_at});
     if (wait_for(stubborn) != 128 + SIGKILL) return 2;
     return clock.now() >= kill_at ? 0 : 3;
   });
@@ -186,10 +186,10 @@ TEST(Guardians, EndAsTheWrapperDoesAndPassSignalsOn) {
   int ready[2];
   ASSERT_EQ(pipe(ready), 0);
   const pid_t guarded = start_guarded([&](const Guardian&) {
-    const Wakeups wakeups;
+    const EventWaiter waiter;
     env::PosixClock clock;
     (void)!write(ready[1], "", 1);
-    return wakeups.wait(clock.now() + 20s).signal == SIGUSR1 ? 7 : 1;
+    return waiter.wait(clock.now() + 20s).signal == SIGUSR1 ? 7 : 1;
   });
   char byte = 0;
   EXPECT_EQ(read(ready[0], &byte, 1), 1);
@@ -210,11 +210,11 @@ TEST(Guardians, EitherEndsTheCommandWhenTheOtherIsKilled) {
       close(told[0]);
       // The command's processes inherit the pipe, so it closes when the last of them dies.
       Child child = start({"sh", "-c", "env -i setsid -f /bin/sleep 1000; trap '' TERM; while :; do sleep 0.01; done"});
-      guardian.order({.has_command = true});
-      while (family_of_this_process().size() < 2) std::this_thread::sleep_for(2ms);
+      guardian.set_schedule({.has_command = true});
+      while (list_descendants().size() < 2) std::this_thread::sleep_for(2ms);
       kill(is_guardian_killed ? guardian.pid() : getpid(), SIGKILL);
-      while (guardian.is_there()) std::this_thread::sleep_for(2ms);
-      for (child.signal(SIGKILL); child.family_lives(); (void)child.ended()) child.signal(SIGKILL);
+      while (guardian.is_alive()) std::this_thread::sleep_for(2ms);
+      for (child.signal(SIGKILL); child.has_descendants(); (void)child.ended()) child.signal(SIGKILL);
       return 0;
     });
     close(told[1]);

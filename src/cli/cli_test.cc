@@ -25,11 +25,11 @@ TEST(Durations, AreRead) {
     const auto parsed = parse_duration(text);
     ASSERT_TRUE(parsed.has_value()) << text;
     EXPECT_EQ(*parsed, duration) << text;
-    EXPECT_EQ(parse_duration(flag_text(duration)).value(), duration) << text;
+    EXPECT_EQ(parse_duration(format_duration_flag(duration)).value(), duration) << text;
   }
-  EXPECT_EQ(flag_text(60min), "1h");
-  EXPECT_EQ(flag_text(90s), "90s");
-  EXPECT_EQ(flag_text(0s), "0s");
+  EXPECT_EQ(format_duration_flag(60min), "1h");
+  EXPECT_EQ(format_duration_flag(90s), "90s");
+  EXPECT_EQ(format_duration_flag(0s), "0s");
 }
 
 TEST(Durations, AreRefused) {
@@ -110,7 +110,7 @@ TEST(Tables, ColumnsAreAsWideAsTheirWidestCell) {
 }
 
 TEST(Texts, OfOthersCommandNoTerminal) {
-  EXPECT_EQ(visible("a\x1b[31m\nb \xc3\xa9"), "a\\x1b[31m\\x0ab \xc3\xa9");
+  EXPECT_EQ(escape_controls("a\x1b[31m\nb \xc3\xa9"), "a\\x1b[31m\\x0ab \xc3\xa9");
 }
 
 TEST(Prefixes, EndAfterTheirLastKey) {
@@ -141,12 +141,12 @@ class DeadPort {
   uint16_t port_ = 0;
 };
 
-TEST(Calls, ToNobodyAreKnownNotToHaveHappened) {
+TEST(UnaryCaller, ToNobodyAreKnownNotToHaveHappened) {
   const DeadPort one;
   const DeadPort two;
   Endpoints endpoints({{"127.0.0.1", one.port()}, {"127.0.0.1", two.port()}});
-  for (const Repeat repeat : {Repeat::kHarmless, Repeat::kChange}) {
-    const Answer answer = endpoints.call("/etcdserverpb.KV/Put", "", repeat, 5s);
+  for (const RetryPolicy retry_policy : {RetryPolicy::kIdempotent, RetryPolicy::kNonIdempotent}) {
+    const Answer answer = endpoints.call("/etcdserverpb.KV/Put", "", retry_policy, 5s);
     EXPECT_FALSE(answer.status.ok());
     EXPECT_FALSE(answer.may_have_happened);
     EXPECT_EQ(endpoints.failure_of(answer).code, kUnavailable);

@@ -28,21 +28,21 @@ namespace {
 constexpr std::string_view kPasswordSources =
     "a password is read from the terminal, --password-file or CONCLAVE_PASSWORD, because `ps` shows command lines";
 
-std::string typed_or(const std::string& typed, const char* variable) {
+std::string flag_or_variable(const std::string& typed, const char* variable) {
   if (!typed.empty()) return typed;
   const char* const value = std::getenv(variable);  // NOLINT(concurrency-mt-unsafe): nobody sets any
   return value == nullptr ? "" : value;
 }
 
-Result<std::string> password_of(const std::string& user, const Common& common) {
+Result<std::string> password_of(const std::string& user, const ConnectionFlags& common) {
   if (!common.password_file.empty()) return read_password_file(common.password_file);
   if (!take_password_variable().empty()) return take_password_variable();
-  if (has_terminal()) return prompt_for_password(fmt::format("Password of {}: ", visible(user)));
+  if (has_terminal()) return prompt_for_password(fmt::format("Password of {}: ", escape_controls(user)));
   return fail(ErrorCode::kIo, "user '{}' needs a password: give --password-file or set CONCLAVE_PASSWORD", user);
 }
 
-Result<std::shared_ptr<const net::Credentials>> load_credentials(const Common& common) {
-  std::string user = typed_or(common.user, "CONCLAVE_USER");
+Result<std::shared_ptr<const net::Credentials>> load_credentials(const ConnectionFlags& common) {
+  std::string user = flag_or_variable(common.user, "CONCLAVE_USER");
   if (user.contains(':')) return fail(ErrorCode::kIo, "CONCLAVE_USER takes only a name: {}", kPasswordSources);
   if (user.empty() && !common.password_file.empty())
     return fail(ErrorCode::kIo, "--password-file is for logging in, and needs --user or CONCLAVE_USER");
@@ -55,7 +55,7 @@ Result<std::shared_ptr<const net::Credentials>> load_credentials(const Common& c
 
 // CLI11's environment support is not used here. It would apply to every subcommand, and since they share their targets,
 // a variable would override the flag.
-void add_common(CLI::App& verb, Common& common) {
+void add_connection_flags(CLI::App& verb, ConnectionFlags& common) {
   verb.add_option_function<std::string>(
           "--endpoints",
           [&common](const std::string& value) {
@@ -90,18 +90,18 @@ void add_common(CLI::App& verb, Common& common) {
       ->group("");
 }
 
-net::TlsFiles tls_files(const Common& common) {
-  return {.certificate = typed_or(common.tls.certificate, "CONCLAVE_CERT"),
-          .key = typed_or(common.tls.key, "CONCLAVE_KEY"),
-          .ca = typed_or(common.tls.ca, "CONCLAVE_CACERT")};
+net::TlsFiles tls_files(const ConnectionFlags& common) {
+  return {.certificate = flag_or_variable(common.tls.certificate, "CONCLAVE_CERT"),
+          .key = flag_or_variable(common.tls.key, "CONCLAVE_KEY"),
+          .ca = flag_or_variable(common.tls.ca, "CONCLAVE_CACERT")};
 }
 
-std::string endpoint_list(const Common& common) {
-  const std::string list = typed_or(common.endpoints, "CONCLAVE_ENDPOINTS");
+std::string endpoint_list(const ConnectionFlags& common) {
+  const std::string list = flag_or_variable(common.endpoints, "CONCLAVE_ENDPOINTS");
   return list.empty() ? "127.0.0.1:2379" : list;
 }
 
-Result<std::vector<Endpoint>> load_endpoints(const Common& common) {
+Result<std::vector<Endpoint>> load_endpoints(const ConnectionFlags& common) {
   const std::string list = endpoint_list(common);
   auto endpoints = load_endpoints(list, tls_files(common));
   if (!endpoints && common.endpoints.empty() && !parse_endpoints(list)) {

@@ -17,7 +17,7 @@ class Option;
 namespace conclave::cli {
 
 // The connection flags as typed. A flag that was not given is empty.
-struct Common {
+struct ConnectionFlags {
   std::string endpoints{};
   Duration timeout = std::chrono::seconds(5);
   net::TlsFiles tls{};
@@ -27,11 +27,11 @@ struct Common {
   mutable std::shared_ptr<const net::Credentials> credentials{};
 };
 
-void add_common(CLI::App& verb, Common& common);
+void add_connection_flags(CLI::App& verb, ConnectionFlags& common);
 // Flags override CONCLAVE_ENDPOINTS, _CACERT, _CERT, _KEY, _USER and _PASSWORD. An empty variable counts as unset.
-[[nodiscard]] std::string endpoint_list(const Common& common);
-[[nodiscard]] net::TlsFiles tls_files(const Common& common);
-[[nodiscard]] Result<std::vector<Endpoint>> load_endpoints(const Common& common);
+[[nodiscard]] std::string endpoint_list(const ConnectionFlags& common);
+[[nodiscard]] net::TlsFiles tls_files(const ConnectionFlags& common);
+[[nodiscard]] Result<std::vector<Endpoint>> load_endpoints(const ConnectionFlags& common);
 // Adds -o and --output, which choose between a table and JSON.
 void add_output(CLI::App& verb, bool& json);
 // Adds a flag that takes a duration. The current value of `target` is its default.

@@ -10,8 +10,8 @@
 #include <toml++/toml.h>
 #include <CLI/CLI.hpp>
 
+#include "cli/closest_match.h"
 #include "cli/files.h"
-#include "cli/nearest.h"
 
 namespace conclave::cli {
 namespace {
@@ -53,7 +53,7 @@ void set(CLI::Option& option, const std::string& value, const std::string& where
   }
 }
 
-std::string shown(const CLI::Option& option) {
+std::string display_value(const CLI::Option& option) {
   if (option.count() > 0) return fmt::format("{}", fmt::join(option.results(), ","));
   if (option.get_expected_max() == 0) return "false";
   return option.get_default_str();
@@ -64,7 +64,7 @@ void refuse_unknown(const ConfigFile& file, const std::vector<CLI::Option*>& opt
   for (const CLI::Option* option : options) known.push_back(name_in_file(*option));
   for (const auto& [key, value] : file) {
     if (std::ranges::find(known, key) != known.end()) continue;
-    const std::string meant = nearest(key, known);
+    const std::string meant = closest_match(key, known);
     throw CLI::ValidationError(
         fmt::format("{}:{}", path, value.line),
         fmt::format("there is no '{}'{}", key, meant.empty() ? "" : "; is '" + meant + "' meant?"));
@@ -114,7 +114,7 @@ void add_config(CLI::App& verb) {
       "the environment,\nthat over the file of --config, that over the default.");
 }
 
-std::optional<std::string> own_environment(const std::string& name) {
+std::optional<std::string> process_environment(const std::string& name) {
   const char* const value = std::getenv(name.c_str());  // NOLINT(concurrency-mt-unsafe): before any thread is made
   return value == nullptr || *value == '\0' ? std::nullopt : std::optional<std::string>(value);
 }
@@ -132,7 +132,7 @@ std::vector<std::string> misspelt_variables(CLI::App& verb) {
     const std::string name(variable.substr(0, variable.find('=')));
     if (!name.starts_with(kPrefix) || std::ranges::find(known, name) != known.end()) continue;
     if (is_service_link(std::string_view(name).substr(kPrefix.size()))) continue;
-    std::string meant = nearest(name, known);
+    std::string meant = closest_match(name, known);
     for (const std::string& each : known) {
       if (name.starts_with(each + "_")) meant = each;
     }
@@ -141,27 +141,27 @@ std::vector<std::string> misspelt_variables(CLI::App& verb) {
   return lines;
 }
 
-std::vector<Given> given(const CLI::App& verb) {
-  std::vector<Given> all;
+std::vector<GivenFlag> given_flags(const CLI::App& verb) {
+  std::vector<GivenFlag> all;
   for (const CLI::Option* option : verb.get_options()) {
     if (option->count() > 0) all.push_back({.flag = "--" + option->get_lnames().front(), .values = option->results()});
   }
   return all;
 }
 
-void give(CLI::App& verb, const std::vector<Given>& all) {
-  for (const Given& given : all) {
-    CLI::Option* const option = verb.get_option(given.flag);
-    for (const std::string& value : given.values) option->add_result(value);
+void replay_flags(CLI::App& verb, const std::vector<GivenFlag>& all) {
+  for (const GivenFlag& given_flags : all) {
+    CLI::Option* const option = verb.get_option(given_flags.flag);
+    for (const std::string& value : given_flags.values) option->add_result(value);
     option->run_callback();
   }
 }
 
-std::vector<Setting> settle(CLI::App& verb, const Environment& environment) {
+std::vector<Setting> resolve_settings(CLI::App& verb, const Environment& environment) {
   const std::vector<CLI::Option*> options = configurable(verb);
   std::string path;
-  if (const CLI::Option* given = verb.get_option("--" + std::string(kConfig)); given->count() > 0) {
-    path = given->results().front();
+  if (const CLI::Option* given_flags = verb.get_option("--" + std::string(kConfig)); given_flags->count() > 0) {
+    path = given_flags->results().front();
   } else {
     path = environment("CONCLAVE_CONFIG").value_or("");
   }
@@ -192,7 +192,7 @@ std::vector<Setting> settle(CLI::App& verb, const Environment& environment) {
     } else {
       setting.where = "default";
     }
-    setting.value = shown(*option);
+    setting.value = display_value(*option);
     settings.push_back(std::move(setting));
   }
   return settings;

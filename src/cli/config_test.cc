@@ -18,7 +18,7 @@ class ConfigTest : public ::testing::Test {
     verb_.add_flag("--insecure-plaintext", plain_, "");
     add_config(verb_);
     verb_.callback([this] {
-      settings_ = settle(verb_, [this](const std::string& name) -> std::optional<std::string> {
+      settings_ = resolve_settings(verb_, [this](const std::string& name) -> std::optional<std::string> {
         const auto found = environment_.find(name);
         return found == environment_.end() ? std::nullopt : std::optional(found->second);
       });
@@ -94,10 +94,10 @@ TEST_F(ConfigTest, WhatCannotBeIsSaidWithItsPlace) {
 
 // A reload on SIGHUP keeps the original flags and rereads the file.
 TEST_F(ConfigTest, TheCommandLineIsSaidAgainToAVerbMadeAnew) {
-  std::vector<Given> said;
+  std::vector<GivenFlag> said;
   verb_.callback([&] {
-    said = given(verb_);
-    (void)settle(verb_, [](const std::string&) { return std::nullopt; });
+    said = given_flags(verb_);
+    (void)resolve_settings(verb_, [](const std::string&) { return std::nullopt; });
   });
   ASSERT_EQ(parse("client_listen = 'f:1'\nsnapshot_log_mib = 7\n", "--client-listen c:1 --insecure-plaintext"), "");
   const auto again = [&] {
@@ -109,8 +109,8 @@ TEST_F(ConfigTest, TheCommandLineIsSaidAgainToAVerbMadeAnew) {
     verb.add_option("--snapshot-log-mib", mib, "")->check(CLI::Range(1, 1000));
     verb.add_flag("--insecure-plaintext", plain, "");
     add_config(verb);
-    give(verb, said);
-    (void)settle(verb, [](const std::string&) { return std::nullopt; });
+    replay_flags(verb, said);
+    (void)resolve_settings(verb, [](const std::string&) { return std::nullopt; });
     return fmt::format("{} {} {}", listen, mib, plain);
   };
   EXPECT_EQ(again(), "c:1 7 true");

@@ -15,7 +15,7 @@ struct Unit {
 };
 // "ms" must come before "m", because the first matching prefix wins.
 constexpr Unit kUnits[] = {{"ms", 1ms}, {"us", 1us}, {"ns", 1ns}, {"s", 1s}, {"m", 1min}, {"h", 1h}, {"d", 24h}};
-constexpr Duration kLongest = 24h * 366;
+constexpr Duration kDurationMax = 24h * 366;
 
 }  // namespace
 
@@ -37,17 +37,17 @@ Result<Duration> parse_duration(std::string_view text) {
       if (unit == nullptr && rest.starts_with(candidate.name)) unit = &candidate;
     }
     if (unit == nullptr) return wrong();
-    if (number > static_cast<uint64_t>(kLongest / unit->length)) {
+    if (number > static_cast<uint64_t>(kDurationMax / unit->length)) {
       return fail(ErrorCode::kInvalidArgument, "'{}' is more than a year", text);
     }
     total += static_cast<int64_t>(number) * unit->length;
     rest.remove_prefix(unit->name.size());
   }
-  if (total > kLongest) return fail(ErrorCode::kInvalidArgument, "'{}' is more than a year", text);
+  if (total > kDurationMax) return fail(ErrorCode::kInvalidArgument, "'{}' is more than a year", text);
   return total;
 }
 
-std::string flag_text(Duration duration) {
+std::string format_duration_flag(Duration duration) {
   // Use the largest unit that divides the duration evenly.
   const Unit* best = nullptr;
   for (const Unit& unit : kUnits) {

@@ -14,6 +14,6 @@ namespace conclave::cli {
 [[nodiscard]] Result<Duration> parse_duration(std::string_view text);
 [[nodiscard]] std::string describe(Duration duration);
 // Formats a duration so that parse_duration() accepts it.
-[[nodiscard]] std::string flag_text(Duration duration);
+[[nodiscard]] std::string format_duration_flag(Duration duration);
 
 }  // namespace conclave::cli

@@ -34,9 +34,9 @@ enum GrpcCode : uint32_t {
 
 constexpr std::string_view kClusterStatusPath = "/conclave.v1.Cluster/Status";
 // The timeout for each of several servers. It exceeds the time that a server waits for its leader's view.
-constexpr Duration kViewPatience = 1500ms;
+constexpr Duration kViewTimeout = 1500ms;
 // The timeout for fetching the cluster's status to explain an error.
-constexpr Duration kCausePatience = 1s;
+constexpr Duration kDiagnosisTimeout = 1s;
 constexpr Duration kElectionPause = 200ms;
 
 Failure outcome_unknown(const std::string& why) {
@@ -46,7 +46,7 @@ Failure outcome_unknown(const std::string& why) {
 
 }  // namespace
 
-std::string cause_in(const std::optional<v1::StatusResponse>& view) {
+std::string describe_critical_finding(const std::optional<v1::StatusResponse>& view) {
   if (!view || view->has_quorum()) return "";
   for (const v1::Finding& finding : view->findings()) {
     if (finding.severity() != "critical") continue;
@@ -79,27 +79,28 @@ Endpoints::~Endpoints() {
 }
 
 void Endpoints::on_loop(std::move_only_function<void()> work) {
-  (void)io_->ask<bool>([&work](client::Io&, client::Promise<bool> done) {
+  (void)io_->post_and_wait<bool>([&work](client::Io&, client::Promise<bool> done) {
     work();
-    done.give(true);
+    done.set_value(true);
   });
 }
 
 Answer Endpoints::call_at(size_t endpoint, std::string_view path, std::string_view request, Duration timeout) {
-  auto answer = io_->ask<Answer>([=](client::Io& io, client::Promise<Answer> promise) {
+  auto answer = io_->post_and_wait<Answer>([=](client::Io& io, client::Promise<Answer> promise) {
     io.calls().channel(endpoint).call(
         path, request, timeout,
         [endpoint, promise = std::move(promise)](const net::GrpcStatus& status, ByteView response) mutable {
-          promise.give(Answer{.status = status, .message = std::string(response), .endpoint = endpoint});
+          promise.set_value(Answer{.status = status, .message = std::string(response), .endpoint = endpoint});
         });
   });
   return std::move(*answer);  // This always has a value, because the client outlives its calls.
 }
 
-Answer Endpoints::call(std::string_view path, std::string_view request, Repeat repeat, Duration timeout) {
-  auto answer = io_->ask<Answer>([=](client::Io& io, client::Promise<Answer> promise) {
-    io.calls().ask_now(path, std::string(request), repeat, timeout,
-                       [promise = std::move(promise)](Answer got) mutable { promise.give(std::move(got)); });
+Answer Endpoints::call(std::string_view path, std::string_view request, RetryPolicy retry_policy, Duration timeout) {
+  auto answer = io_->post_and_wait<Answer>([=](client::Io& io, client::Promise<Answer> promise) {
+    io.calls().call_fail_fast(
+        path, std::string(request), retry_policy, timeout,
+        [promise = std::move(promise)](Answer got) mutable { promise.set_value(std::move(got)); });
   });
   return std::move(*answer);
 }
@@ -114,11 +115,11 @@ std::optional<v1::StatusResponse> Endpoints::view(Duration timeout) {
   // Retry while an election may be in progress, but not if a majority is down.
   while (true) {
     for (size_t i = 0; i < size(); ++i) {
-      const Duration left = std::min<Duration>(end - clock_.now(), size() == 1 ? timeout : kViewPatience);
+      const Duration left = std::min<Duration>(end - clock_.now(), size() == 1 ? timeout : kViewTimeout);
       if (left <= Duration::zero()) return best ? best : before;
       const Answer answer = call_at((first + i) % size(), kClusterStatusPath, {}, left);
       if (client::is_access_refusal(answer.status)) {
-        view_refusal_ = as_told(answer);
+        view_refusal_ = failure_from_status(answer);
         return best;
       }
       v1::StatusResponse view;
@@ -137,13 +138,13 @@ std::optional<v1::StatusResponse> Endpoints::view(Duration timeout) {
 
 Failure Endpoints::failure_of(const Answer& answer) {
   const bool is_silence = answer.status.code == kUnavailableNow || answer.status.code == kDeadlineExceeded;
-  const std::string cause = is_silence ? cause_in(view(kCausePatience)) : "";
-  if (cause.empty()) return as_told(answer);
+  const std::string cause = is_silence ? describe_critical_finding(view(kDiagnosisTimeout)) : "";
+  if (cause.empty()) return failure_from_status(answer);
   if (answer.may_have_happened) return outcome_unknown(cause);
   return {kUnavailable, cause, ""};
 }
 
-Failure Endpoints::as_told(const Answer& answer) const {
+Failure Endpoints::failure_from_status(const Answer& answer) const {
   const std::string text = fmt::format("{}: {}", endpoints_[answer.endpoint].text(), answer.status.message);
   if (answer.may_have_happened) return outcome_unknown(text);
   if (client::is_access_refusal(answer.status)) return access_failure(client::reason_of(answer.status), text);
@@ -157,7 +158,7 @@ Failure Endpoints::as_told(const Answer& answer) const {
     return {kUnavailable, text, "A server is there. --cacert names the CA to believe, --cert and --key who asks."};
   }
   if (answer.status.message.ends_with("unhealthy cluster")) {
-    return {kFalse, text,
+    return {kNegativeResult, text,
             "Too few members would be left that are there. `conclave status` says who is to be started first."};
   }
   switch (answer.status.code) {
@@ -168,7 +169,7 @@ Failure Endpoints::as_told(const Answer& answer) const {
     case kFailedPrecondition:
     case kAborted:
     case kOutOfRange:
-      return {kFalse, text, ""};
+      return {kNegativeResult, text, ""};
     case kPermissionDenied:
     case kUnauthenticated:
       return {kPermission, text, ""};
@@ -179,7 +180,7 @@ Failure Endpoints::as_told(const Answer& answer) const {
     case kCancelled:
     case kDeadlineExceeded:
     case kUnavailableNow:
-      if (answer.status.message.starts_with(client::kOthersMissing)) return {kUnavailable, text, ""};
+      if (answer.status.message.starts_with(client::kPeersMissingPrefix)) return {kUnavailable, text, ""};
       return {kUnavailable, text,
               size() == 1 ? "Is a server running there? --endpoints or CONCLAVE_ENDPOINTS name the servers to ask."
                           : "No server could do it; nothing was changed."};

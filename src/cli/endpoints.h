@@ -27,11 +27,11 @@ using net::Endpoint;
 using net::load_endpoints;
 using net::parse_endpoints;
 
-using Repeat = client::Calls::Repeat;
-using Answer = client::Calls::Answer;
+using RetryPolicy = client::UnaryCaller::RetryPolicy;
+using Answer = client::UnaryCaller::Answer;
 
 // Describes a critical problem of the whole cluster in one line, or returns an empty string.
-[[nodiscard]] std::string cause_in(const std::optional<v1::StatusResponse>& view);
+[[nodiscard]] std::string describe_critical_finding(const std::optional<v1::StatusResponse>& view);
 
 // Exit code 77, with a hint that fits the reason, which is UNAUTHENTICATED or PERMISSION_DENIED.
 [[nodiscard]] Failure access_failure(std::string_view reason, std::string message);
@@ -45,15 +45,16 @@ class Endpoints {
   ~Endpoints();
 
   // Blocks for at most `timeout`, including all retries.
-  [[nodiscard]] Answer call(std::string_view path, std::string_view request, Repeat repeat, Duration timeout);
+  [[nodiscard]] Answer call(std::string_view path, std::string_view request, RetryPolicy retry_policy,
+                            Duration timeout);
   // Makes a single attempt at one endpoint.
   [[nodiscard]] Answer call_at(size_t endpoint, std::string_view path, std::string_view request, Duration timeout);
 
   // Like call(), but serializes the request, parses the response, and converts an error to a Failure.
   template <class Response>
   std::expected<Response, Failure> ask(std::string_view path, const google::protobuf::MessageLite& request,
-                                       Repeat repeat, Duration timeout) {
-    const Answer answer = call(path, request.SerializeAsString(), repeat, timeout);
+                                       RetryPolicy retry_policy, Duration timeout) {
+    const Answer answer = call(path, request.SerializeAsString(), retry_policy, timeout);
     if (!answer.status.ok()) return std::unexpected(failure_of(answer));
     Response response;
     if (!response.ParseFromString(answer.message)) return std::unexpected(unreadable_answer(answer.endpoint));
@@ -65,7 +66,7 @@ class Endpoints {
   // Converts an error to a Failure, fetching the cluster's status if that may explain it.
   [[nodiscard]] Failure failure_of(const Answer& answer);
   // Converts an error to a Failure without contacting the cluster again.
-  [[nodiscard]] Failure as_told(const Answer& answer) const;
+  [[nodiscard]] Failure failure_from_status(const Answer& answer) const;
   // Returns the leader's view of the cluster, or some server's view if there is no leader. Returns nullopt if no server
   // responds or supports the call.
   [[nodiscard]] std::optional<v1::StatusResponse> view(Duration timeout);
@@ -78,7 +79,7 @@ class Endpoints {
   void on_loop(std::move_only_function<void()> work);
   // Use these only on the loop's thread.
   [[nodiscard]] net::Loop& loop() { return io_->loop(); }
-  [[nodiscard]] client::Calls& calls() { return io_->calls(); }
+  [[nodiscard]] client::UnaryCaller& calls() { return io_->calls(); }
 
  private:
   const std::vector<Endpoint> endpoints_;

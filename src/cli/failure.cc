@@ -4,7 +4,7 @@
 
 namespace conclave::cli {
 
-std::string visible(std::string_view text) {
+std::string escape_controls(std::string_view text) {
   std::string shown;
   for (const char letter : text) {
     const auto byte = static_cast<unsigned char>(letter);
@@ -18,7 +18,7 @@ std::string visible(std::string_view text) {
 }
 
 int report(const Failure& failure) {
-  fmt::print(stderr, "conclave: {}\n", visible(failure.message));
+  fmt::print(stderr, "conclave: {}\n", escape_controls(failure.message));
   if (!failure.hint.empty()) fmt::print(stderr, "  {}\n", failure.hint);
   return failure.code;
 }
@@ -27,8 +27,8 @@ Failure usage_failure(const Error& error) {
   return {kUsage, error.message, ""};
 }
 
-void narrate(std::string_view text) {
-  fmt::print(stderr, "conclave: {}\n", visible(text));
+void print_progress(std::string_view text) {
+  fmt::print(stderr, "conclave: {}\n", escape_controls(text));
 }
 
 }  // namespace conclave::cli

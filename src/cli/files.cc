@@ -16,10 +16,10 @@ constexpr size_t kFileBytesMax = size_t{64} << 20;
 Result<std::string> read_file(const std::string& path) {
   const std::unique_ptr<std::FILE, int (*)(std::FILE*)> file(std::fopen(path.c_str(), "rbe"), std::fclose);
   if (!file) return fail(ErrorCode::kIo, "{}: {}", path, std::generic_category().message(errno));
-  return read_rest(*file, path);
+  return read_to_end(*file, path);
 }
 
-Result<std::string> read_rest(std::FILE& file, const std::string& name) {
+Result<std::string> read_to_end(std::FILE& file, const std::string& name) {
   std::string text;
   std::array<char, size_t{64} << 10> piece{};
   while (const size_t got = std::fread(piece.data(), 1, piece.size(), &file)) {

@@ -11,6 +11,6 @@ namespace conclave::cli {
 // Fails with kIo if the file is missing, is a directory or is too large.
 [[nodiscard]] Result<std::string> read_file(const std::string& path);
 // Reads an open file to its end. `name` is used in error messages.
-[[nodiscard]] Result<std::string> read_rest(std::FILE& file, const std::string& name);
+[[nodiscard]] Result<std::string> read_to_end(std::FILE& file, const std::string& name);
 
 }  // namespace conclave::cli

@@ -20,10 +20,10 @@
 #include "base/bytes.h"
 #include "cli/child.h"
 #include "cli/common.h"
+#include "cli/event_waiter.h"
 #include "cli/json.h"
 #include "cli/table.h"
 #include "cli/verbs.h"
-#include "cli/wakeups.h"
 #include "cli/with_client.h"
 #include "conclave/client.h"
 #include "server/client_urls.h"
@@ -35,7 +35,7 @@ using namespace std::chrono_literals;
 using client::ErrorKind;
 
 struct Arguments {
-  Common common;
+  ConnectionFlags common;
   std::string group;
   std::string member;
   std::string value;
@@ -52,8 +52,8 @@ constexpr Duration kTtlMin = 2s;
 constexpr Duration kTtlMax = 24h;
 constexpr Duration kCheckMin = 100ms;
 // Each attempt to open a session is this short, so that signals are handled promptly.
-constexpr Duration kOpenTry = 1s;
-constexpr Duration kAskAgain = 500ms;
+constexpr Duration kOpenAttemptTimeout = 1s;
+constexpr Duration kRetryDelay = 500ms;
 
 template <class Use>
 int with_group(const Arguments& arguments, Duration request_timeout, Use use) {
@@ -64,33 +64,33 @@ int with_group(const Arguments& arguments, Duration request_timeout, Use use) {
 // ---- join ----
 
 // Runs `sh -c CHECK` periodically. A check times out when the next one is due.
-class Check {
+class HealthCheck {
  public:
-  Check(std::string command, Duration every) : command_(std::move(command)), every_(every) {}
-  Check(const Check&) = delete;
-  Check& operator=(const Check&) = delete;
-  ~Check() { kill_it(); }
+  HealthCheck(std::string command, Duration every) : command_(std::move(command)), interval_(every) {}
+  HealthCheck(const HealthCheck&) = delete;
+  HealthCheck& operator=(const HealthCheck&) = delete;
+  ~HealthCheck() { kill_check(); }
 
-  [[nodiscard]] bool is_well() const { return is_well_; }
+  [[nodiscard]] bool is_healthy() const { return is_healthy_; }
   [[nodiscard]] Instant next() const { return command_.empty() ? kNever : at_; }
   // `ended` has the exit codes of reaped processes. Returns true if the health state has changed.
   [[nodiscard]] bool step(const std::map<pid_t, int>& ended) {
     if (command_.empty()) return false;
-    const bool before = is_well_;
+    const bool before = is_healthy_;
     if (const auto found = ended.find(pid_); pid_ != 0 && found != ended.end()) {
-      is_well_ = found->second == 0;
+      is_healthy_ = found->second == 0;
       code_ = found->second;
       pid_ = 0;
     } else if (pid_ != 0 && boot_now() >= at_) {
-      kill_it();
-      is_well_ = false;
+      kill_check();
+      is_healthy_ = false;
       code_ = 128 + SIGKILL;
     }
     if (pid_ == 0 && boot_now() >= at_) {
       start();
-      at_ = boot_now() + every_;
+      at_ = boot_now() + interval_;
     }
-    return before != is_well_;
+    return before != is_healthy_;
   }
   [[nodiscard]] int code() const { return code_; }
 
@@ -114,25 +114,25 @@ class Check {
     posix_spawn_file_actions_destroy(&files);
     posix_spawnattr_destroy(&attributes);
   }
-  void kill_it() {
+  void kill_check() {
     if (pid_ != 0) kill(-pid_, SIGKILL);
     pid_ = 0;
   }
 
   std::string command_;
-  const Duration every_;
+  const Duration interval_;
   Instant at_{};
   pid_t pid_ = 0;
-  bool is_well_ = command_.empty();
+  bool is_healthy_ = command_.empty();
   int code_ = 0;
 };
 
-class Joined {
+class JoinCommand {
  public:
-  Joined(const Arguments& arguments, client::Client& client, const Wakeups& wakeups)
-      : arguments_(arguments), client_(client), wakeups_(wakeups), check_(arguments.check, arguments.check_every) {}
-  Joined(const Joined&) = delete;
-  Joined& operator=(const Joined&) = delete;
+  JoinCommand(const Arguments& arguments, client::Client& client, const EventWaiter& waiter)
+      : arguments_(arguments), client_(client), waiter_(waiter), check_(arguments.check, arguments.check_every) {}
+  JoinCommand(const JoinCommand&) = delete;
+  JoinCommand& operator=(const JoinCommand&) = delete;
 
   int run() {
     if (!arguments_.command.empty()) {
@@ -146,11 +146,12 @@ class Joined {
     while (!code) {
       code = step();
       if (code) break;
-      const Instant again = membership_ || !check_.is_well() || is_out_ ? kNever : boot_now() + kAskAgain;
-      const Wakeup wakeup = wakeups_.wait(std::min(check_.next(), again), !child_);
-      if (is_ending_signal(wakeup.signal) || wakeup.input_ended) {
+      const Instant again =
+          membership_ || !check_.is_healthy() || has_left_permanently_ ? kNever : boot_now() + kRetryDelay;
+      const Wakeup wakeup = waiter_.wait(std::min(check_.next(), again), !child_);
+      if (is_termination_signal(wakeup.signal) || wakeup.input_ended) {
         // Leave the group before stopping the command, so that no new clients are sent to it.
-        is_out_ = true;
+        has_left_permanently_ = true;
         leave();
         if (!child_) return kOk;
       }
@@ -164,7 +165,7 @@ class Joined {
 
  private:
   // Passes the result of a join from the client's thread to the main thread.
-  struct Asked {
+  struct PendingResult {
     std::mutex mutex;
     std::optional<std::expected<client::Membership, client::Error>> answer;  // guarded by the mutex
   };
@@ -179,23 +180,24 @@ class Joined {
         ended[pid] = WIFEXITED(status) ? WEXITSTATUS(status) : 1;
     }
     if (check_.step(ended)) {
-      narrate(check_.is_well() ? fmt::format("the check succeeds: '{}' joins", arguments_.member)
-                               : fmt::format("the check fails with {}: '{}' leaves", check_.code(), arguments_.member));
+      print_progress(check_.is_healthy()
+                         ? fmt::format("the check succeeds: '{}' joins", arguments_.member)
+                         : fmt::format("the check fails with {}: '{}' leaves", check_.code(), arguments_.member));
     }
-    if (membership_ && membership_->stop_token().stop_requested()) lose();
-    if (!check_.is_well()) leave();
-    if (membership_ || is_out_ || !check_.is_well()) return {};
+    if (membership_ && membership_->stop_token().stop_requested()) on_membership_lost();
+    if (!check_.is_healthy()) leave();
+    if (membership_ || has_left_permanently_ || !check_.is_healthy()) return {};
     return join();
   }
 
-  void lose() {
+  void on_membership_lost() {
     const auto why = membership_->wait_member(0ms);
     const std::string reason = why ? "" : why.error().reason;
-    narrate(fmt::format("'{}' is no member any more{}{}", arguments_.member, why ? "" : ": ",
-                        why ? "" : why.error().message));
+    print_progress(fmt::format("'{}' is no member any more{}{}", arguments_.member, why ? "" : ": ",
+                               why ? "" : why.error().message));
     if (reason == client::reason::kDeleted) {
-      narrate("somebody took it out: it stays out until it is started again");
-      is_out_ = true;
+      print_progress("somebody took it out: it stays out until it is started again");
+      has_left_permanently_ = true;
     }
     membership_.reset();
     if (reason != client::reason::kReplaced && reason != client::reason::kDeleted) session_.reset();
@@ -206,32 +208,33 @@ class Joined {
   std::optional<int> join() {
     if (!session_ && !open_session()) {
       if (refusal_) return give_up(*refusal_);
-      if (child_ || waits_for_alarm_ || boot_now() < reach_until_) return {};
+      if (child_ || waits_for_alarm_ || boot_now() < connect_deadline_) return {};
       return report({kUnavailable, failure_, ""});
     }
-    if (!asked_) {
-      asked_ = std::make_shared<Asked>();
-      session_->join(arguments_.group, arguments_.member, arguments_.value,
-                     {.if_free = if_free_, .cancel = cancel_.get_token()},
-                     [&wakeups = wakeups_, asked = asked_](std::expected<client::Membership, client::Error> answer) {
-                       {
-                         const std::lock_guard lock(asked->mutex);
-                         asked->answer.emplace(std::move(answer));
-                       }
-                       wakeups.notify();
-                     });
+    if (!pending_join_) {
+      pending_join_ = std::make_shared<PendingResult>();
+      session_->join(
+          arguments_.group, arguments_.member, arguments_.value, {.if_free = if_free_, .cancel = cancel_.get_token()},
+          [&waiter = waiter_, asked = pending_join_](std::expected<client::Membership, client::Error> answer) {
+            {
+              const std::lock_guard lock(asked->mutex);
+              asked->answer.emplace(std::move(answer));
+            }
+            waiter.notify();
+          });
     }
-    std::unique_lock lock(asked_->mutex);
-    if (!asked_->answer) return {};
-    auto answer = std::move(*asked_->answer);
+    std::unique_lock lock(pending_join_->mutex);
+    if (!pending_join_->answer) return {};
+    auto answer = std::move(*pending_join_->answer);
     lock.unlock();
-    asked_.reset();
+    pending_join_.reset();
     if (answer) {
       was_member_ = true;
       waits_for_alarm_ = false;
       membership_.emplace(std::move(*answer));
-      on_end_.emplace(membership_->stop_token(), [this] { wakeups_.notify(); });
-      if (!child_) fmt::print("{} is a member of {}\n", visible(arguments_.member), visible(arguments_.group));
+      on_end_.emplace(membership_->stop_token(), [this] { waiter_.notify(); });
+      if (!child_)
+        fmt::print("{} is a member of {}\n", escape_controls(arguments_.member), escape_controls(arguments_.group));
       std::fflush(stdout);
       return {};
     }
@@ -243,16 +246,17 @@ class Joined {
 
   // A command that is already running continues outside the group.
   std::optional<int> give_up(const client::Error& error) {
-    if (!child_) return report_of(error);
-    narrate(fmt::format("'{}' cannot join: {}", arguments_.member, error.message));
-    is_out_ = true;
+    if (!child_) return report_error(error);
+    print_progress(fmt::format("'{}' cannot join: {}", arguments_.member, error.message));
+    has_left_permanently_ = true;
     return {};
   }
 
   // A member that is already running keeps retrying during a CORRUPT alarm. Returns whether that applies to `error`.
   bool wait_out_alarm(const client::Error& error) {
     if (error.reason != client::reason::kCorrupt || (!child_ && !was_member_)) return false;
-    if (!std::exchange(waits_for_alarm_, true)) narrate(fmt::format("waiting for the cluster: {}", error.message));
+    if (!std::exchange(waits_for_alarm_, true))
+      print_progress(fmt::format("waiting for the cluster: {}", error.message));
     return true;
   }
 
@@ -264,7 +268,7 @@ class Joined {
                                         .description = whole.size() <= kDescriptionBytesMax ? whole : machine});
     if (opened) {
       session_.emplace(std::move(*opened));
-      is_told_ = false;
+      reported_waiting_ = false;
       return true;
     }
     if (wait_out_alarm(opened.error())) return false;
@@ -273,15 +277,15 @@ class Joined {
       return false;
     }
     failure_ = opened.error().message;
-    if (!std::exchange(is_told_, true)) narrate(fmt::format("waiting for the cluster: {}", failure_));
+    if (!std::exchange(reported_waiting_, true)) print_progress(fmt::format("waiting for the cluster: {}", failure_));
     return false;
   }
 
   void leave() {
     on_end_.reset();
-    if (asked_) {
+    if (pending_join_) {
       cancel_.request_stop();
-      asked_.reset();
+      pending_join_.reset();
       cancel_ = {};
     }
     if (membership_) (void)membership_->leave();
@@ -292,20 +296,20 @@ class Joined {
 
   const Arguments& arguments_;
   client::Client& client_;
-  const Wakeups& wakeups_;
-  const Instant reach_until_ = boot_now() + arguments_.common.timeout;
-  Check check_;
+  const EventWaiter& waiter_;
+  const Instant connect_deadline_ = boot_now() + arguments_.common.timeout;
+  HealthCheck check_;
   std::optional<Child> child_;
   std::optional<client::Session> session_;
-  std::shared_ptr<Asked> asked_;
+  std::shared_ptr<PendingResult> pending_join_;
   bool was_member_ = false;
   bool waits_for_alarm_ = false;
   std::stop_source cancel_;
   std::optional<client::Membership> membership_;
   std::optional<std::stop_callback<std::function<void()>>> on_end_;
   bool if_free_ = false;
-  bool is_out_ = false;
-  bool is_told_ = false;
+  bool has_left_permanently_ = false;
+  bool reported_waiting_ = false;
   std::string failure_;
   std::optional<client::Error> refusal_;
 };
@@ -313,9 +317,9 @@ class Joined {
 int run_join(const Arguments& arguments) {
   if (arguments.ttl < kTtlMin || arguments.ttl > kTtlMax) return report({kUsage, "--ttl is 2s to 24h", ""});
   if (arguments.check_every < kCheckMin) return report({kUsage, "--check-every is at least 100ms", ""});
-  const Wakeups wakeups;
-  return with_group(arguments, std::min(arguments.common.timeout, kOpenTry),
-                    [&](client::Client& client) { return Joined(arguments, client, wakeups).run(); });
+  const EventWaiter waiter;
+  return with_group(arguments, std::min(arguments.common.timeout, kOpenAttemptTimeout),
+                    [&](client::Client& client) { return JoinCommand(arguments, client, waiter).run(); });
 }
 
 // ---- leave, view, watch, wait ----
@@ -324,14 +328,14 @@ int run_join(const Arguments& arguments) {
 int run_leave(const Arguments& arguments) {
   return with_group(arguments, arguments.common.timeout, [&](client::Client& client) {
     const auto view = client.view_group(arguments.group);
-    if (!view) return report_of(view.error());
+    if (!view) return report_error(view.error());
     const auto member = std::ranges::find(view->members, arguments.member, &client::Member::name);
     if (member == view->members.end()) {
-      return report({kFalse, fmt::format("'{}' is no member of '{}'", arguments.member, arguments.group), ""});
+      return report({kNegativeResult, fmt::format("'{}' is no member of '{}'", arguments.member, arguments.group), ""});
     }
     const std::string key = arguments.group + "/" + arguments.member;
     const auto left = client.kv().commit({.when = {{.key = key, .create_revision = member->since}}, .erasures = {key}});
-    return left ? static_cast<int>(kOk) : report_of(left.error());
+    return left ? static_cast<int>(kOk) : report_error(left.error());
   });
 }
 
@@ -369,7 +373,7 @@ void print_view(const client::GroupView& view, bool json) {
 int run_view(const Arguments& arguments) {
   return with_group(arguments, arguments.common.timeout, [&](client::Client& client) {
     const auto view = client.view_group(arguments.group);
-    if (!view) return report_of(view.error());
+    if (!view) return report_error(view.error());
     print_view(*view, arguments.json);
     return static_cast<int>(kOk);
   });
@@ -386,7 +390,8 @@ void print_change(const client::GroupChange& change, bool json) {
     fmt::print("{}\n", fields.object());
   } else {
     const auto line = [](char what, const client::Member& member) {
-      fmt::print("{} {}{}{}\n", what, visible(member.name), member.value.empty() ? "" : " ", visible(member.value));
+      fmt::print("{} {}{}{}\n", what, escape_controls(member.name), member.value.empty() ? "" : " ",
+                 escape_controls(member.value));
     };
     for (const client::Member& member : change.left) line('-', member);
     for (const client::Member& member : change.joined) line('+', member);
@@ -396,35 +401,35 @@ void print_change(const client::GroupChange& change, bool json) {
 }
 
 int run_watch(const Arguments& arguments) {
-  const Wakeups wakeups;
+  const EventWaiter waiter;
   return with_group(arguments, arguments.common.timeout, [&](client::Client& client) {
     std::mutex mutex;
     std::optional<client::Error> error;
     // Fail immediately if the cluster is unreachable. The watch alone would retry forever.
-    if (const auto first = client.view_group(arguments.group); !first) return report_of(first.error());
+    if (const auto first = client.view_group(arguments.group); !first) return report_error(first.error());
     const client::GroupWatch watch = client.watch_group(arguments.group,
                                                         [&](const client::GroupChange& change) {
                                                           print_change(change, arguments.json);
                                                           // The reader of the output is gone.
-                                                          if (std::ferror(stdout) != 0) wakeups.notify();
+                                                          if (std::ferror(stdout) != 0) waiter.notify();
                                                         },
                                                         {.on_error = [&](const client::Error& why) {
                                                           const std::lock_guard lock(mutex);
                                                           error = why;
-                                                          wakeups.notify();
+                                                          waiter.notify();
                                                         }});
     while (true) {
-      const Wakeup wakeup = wakeups.wait(kNever);
-      if (is_ending_signal(wakeup.signal) || std::ferror(stdout) != 0) return static_cast<int>(kOk);
+      const Wakeup wakeup = waiter.wait(kNever);
+      if (is_termination_signal(wakeup.signal) || std::ferror(stdout) != 0) return static_cast<int>(kOk);
       const std::lock_guard lock(mutex);
-      if (error) return report_of(*error);
+      if (error) return report_error(*error);
     }
   });
 }
 
 int run_wait(const Arguments& arguments) {
   return with_group(arguments, arguments.common.timeout, [&](client::Client& client) {
-    if (const auto first = client.view_group(arguments.group); !first) return report_of(first.error());
+    if (const auto first = client.view_group(arguments.group); !first) return report_error(first.error());
     client::WaitOptions options;
     if (arguments.wait >= Duration::zero()) options.timeout = std::max(milliseconds_of(arguments.wait), 1ms);
     const auto view = client.wait_members(arguments.group, arguments.members, options);
@@ -432,7 +437,7 @@ int run_wait(const Arguments& arguments) {
       print_view(*view, arguments.json);
       return static_cast<int>(kOk);
     }
-    if (view.error().reason != client::reason::kTimedOut) return report_of(view.error());
+    if (view.error().reason != client::reason::kTimedOut) return report_error(view.error());
     const auto there = client.view_group(arguments.group);
     return report({kNotAcquired,
                    fmt::format("'{}' has {} members, not {}", arguments.group,
@@ -443,17 +448,17 @@ int run_wait(const Arguments& arguments) {
 
 }  // namespace
 
-void add_group(CLI::App& app, int& exit_code, std::vector<std::string> behind_dashes) {
+void add_group(CLI::App& app, int& exit_code, std::vector<std::string> after_dashes) {
   CLI::App* group = app.add_subcommand("group", "who is there: members that join, and who looks for them");
   group->require_subcommand(1);
   const auto arguments = std::make_shared<Arguments>();
   const auto add = [&](const char* name, const char* text, int (*run)(const Arguments&)) {
     CLI::App* verb = group->add_subcommand(name, text);
-    add_common(*verb, arguments->common);
+    add_connection_flags(*verb, arguments->common);
     verb->add_option("GROUP", arguments->group, "the keys directly below it that hang on a lease are its members")
         ->required();
     verb->callback([arguments, run, &exit_code] {
-      arguments->group = without_slashes(arguments->group);
+      arguments->group = strip_trailing_slashes(arguments->group);
       exit_code = run(*arguments);
     });
     return verb;
@@ -467,8 +472,8 @@ void add_group(CLI::App& app, int& exit_code, std::vector<std::string> behind_da
   add_duration(*join, "--check-every", arguments->check_every, "how often, and how long it may take (default 2s)");
   join->add_option("CMD", arguments->command,
                    "after --: the command; without one, until a signal or the end of standard input");
-  join->callback([arguments, command = std::move(behind_dashes), &exit_code] {
-    arguments->group = without_slashes(arguments->group);
+  join->callback([arguments, command = std::move(after_dashes), &exit_code] {
+    arguments->group = strip_trailing_slashes(arguments->group);
     arguments->command.insert(arguments->command.end(), command.begin(), command.end());
     exit_code = run_join(*arguments);
   });

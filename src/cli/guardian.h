@@ -10,13 +10,13 @@
 
 #include "base/error.h"
 #include "base/time.h"
-#include "cli/wakeups.h"
+#include "cli/event_waiter.h"
 
 namespace conclave::cli {
 
 // Tells the guardian when to send SIGTERM and SIGKILL to the command's processes. If the wrapper exits while
 // `has_command` is set, the guardian kills them at once.
-struct GuardianOrder {
+struct KillSchedule {
   bool has_command = false;
   Instant terminate_at = kNever;
   Instant kill_at = kNever;
@@ -31,20 +31,20 @@ class Guardian {
   ~Guardian();
 
   // Replaces the previous deadlines.
-  void order(const GuardianOrder& order) const;
+  void set_schedule(const KillSchedule& order) const;
   [[nodiscard]] pid_t pid() const { return pid_; }
   // The process group to which the terminal belongs.
   [[nodiscard]] pid_t group() const { return group_; }
   // Returns false once the guardian has died. The wrapper receives SIGCHLD when that happens.
-  [[nodiscard]] bool is_there() const;
+  [[nodiscard]] bool is_alive() const;
 
  private:
-  Guardian(pid_t pid, pid_t group, int pipe, std::unique_ptr<Wakeups> its_wakeups)
-      : pid_(pid), group_(group), pipe_(pipe), its_wakeups_(std::move(its_wakeups)) {}
+  Guardian(pid_t pid, pid_t group, int pipe, std::unique_ptr<EventWaiter> guardian_waiter)
+      : pid_(pid), group_(group), pipe_(pipe), guardian_waiter_(std::move(guardian_waiter)) {}
   pid_t pid_;
   pid_t group_;
   int pipe_;
-  std::unique_ptr<Wakeups> its_wakeups_;
+  std::unique_ptr<EventWaiter> guardian_waiter_;
 };
 
 }  // namespace conclave::cli

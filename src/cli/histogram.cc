@@ -13,7 +13,7 @@ size_t Histogram::bucket_of(uint64_t value) {
   return (size_t{shift + 1} << kBits) + static_cast<size_t>((value >> shift) - kSmall);
 }
 
-uint64_t Histogram::top_of(size_t bucket) {
+uint64_t Histogram::upper_bound_of(size_t bucket) {
   constexpr uint64_t kSmall = uint64_t{1} << kBits;
   if (bucket < kSmall) return bucket;
   const size_t shift = (bucket >> kBits) - 1;
@@ -42,7 +42,7 @@ Duration Histogram::at(double share) const {
   uint64_t seen = 0;
   for (size_t i = 0; i < kBuckets; ++i) {
     seen += buckets_[i];
-    if (seen >= std::max<uint64_t>(wanted, 1)) return Duration(static_cast<int64_t>(std::min(top_of(i), max_)));
+    if (seen >= std::max<uint64_t>(wanted, 1)) return Duration(static_cast<int64_t>(std::min(upper_bound_of(i), max_)));
   }
   return max();
 }

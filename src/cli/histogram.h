@@ -24,7 +24,7 @@ class Histogram {
   static constexpr unsigned kBits = 7;  // 128 buckets for each power of two
   static constexpr size_t kBuckets = (64 - kBits + 1) << kBits;
   [[nodiscard]] static size_t bucket_of(uint64_t value);
-  [[nodiscard]] static uint64_t top_of(size_t bucket);
+  [[nodiscard]] static uint64_t upper_bound_of(size_t bucket);
 
   std::array<uint64_t, kBuckets> buckets_{};
   uint64_t count_ = 0;

@@ -17,21 +17,22 @@ namespace conclave::cli {
 namespace {
 
 struct Arguments {
-  Common common{.timeout = std::chrono::seconds(30)};
+  ConnectionFlags common{.timeout = std::chrono::seconds(30)};
   bool json = false;
 };
 
 // Init waits this long for the servers, because scripts often run it right after starting them.
-constexpr Duration kStartPatience = std::chrono::seconds(10);
+constexpr Duration kServerStartTimeout = std::chrono::seconds(10);
 
 void wait_for_servers(Endpoints& endpoints) {
-  const Instant until = endpoints.clock().now() + kStartPatience;
+  const Instant until = endpoints.clock().now() + kServerStartTimeout;
   bool is_told = false;
   while (endpoints.clock().now() < until) {
-    const Answer answer = endpoints.call("/conclave.v1.Cluster/Status", {}, Repeat::kHarmless, kStartPatience);
+    const Answer answer =
+        endpoints.call("/conclave.v1.Cluster/Status", {}, RetryPolicy::kIdempotent, kServerStartTimeout);
     if (answer.status.message != to_string(net::TcpEnd::kRefused)) return;
     if (!std::exchange(is_told, true)) {
-      narrate(fmt::format("waits for a server at {}", endpoints.at(answer.endpoint).text()));
+      print_progress(fmt::format("waits for a server at {}", endpoints.at(answer.endpoint).text()));
     }
     std::this_thread::sleep_for(std::chrono::milliseconds(100));
   }
@@ -43,9 +44,10 @@ int run(const Arguments& arguments) {
   Endpoints endpoints(std::move(*parsed));
   wait_for_servers(endpoints);
   // Init is idempotent, so it can be retried.
-  const Answer answer = endpoints.call("/conclave.v1.Cluster/Init", {}, Repeat::kHarmless, arguments.common.timeout);
+  const Answer answer =
+      endpoints.call("/conclave.v1.Cluster/Init", {}, RetryPolicy::kIdempotent, arguments.common.timeout);
   // The server's own message is the best explanation.
-  if (!answer.status.ok()) return report(endpoints.as_told(answer));
+  if (!answer.status.ok()) return report(endpoints.failure_from_status(answer));
   v1::InitResponse begun;
   if (!begun.ParseFromString(answer.message)) return report(endpoints.unreadable_answer(answer.endpoint));
   if (arguments.json) {
@@ -61,7 +63,7 @@ int run(const Arguments& arguments) {
 void add_init(CLI::App& app, int& exit_code) {
   CLI::App* verb = app.add_subcommand("init", "begin a new cluster of running, empty servers; once");
   const auto arguments = std::make_shared<Arguments>();
-  add_common(*verb, arguments->common);
+  add_connection_flags(*verb, arguments->common);
   add_output(*verb, arguments->json);
   verb->callback([arguments, &exit_code] { exit_code = run(*arguments); });
 }

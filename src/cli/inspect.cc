@@ -22,8 +22,8 @@ struct Arguments {
 
 int failed(const Error& error) {
   fmt::print(stderr, "conclave: {} ({})\n", error.message, to_string(error.code));
-  if (error.code == ErrorCode::kNotFound || error.code == ErrorCode::kMalformed) return kFalse;
-  return error.code == ErrorCode::kUnreadable ? kFalse : kLocalIo;
+  if (error.code == ErrorCode::kNotFound || error.code == ErrorCode::kMalformed) return kNegativeResult;
+  return error.code == ErrorCode::kUnreadable ? kNegativeResult : kLocalIo;
 }
 
 std::string describe(const wal::Hole& hole) {
@@ -153,7 +153,7 @@ int inspect_wal(const Arguments& arguments) {
   } else {
     print_table(*log);
   }
-  return log->damaged() ? kFalse : kOk;
+  return log->damaged() ? kNegativeResult : kOk;
 }
 
 struct InspectedSnapshot {
@@ -242,7 +242,7 @@ int inspect_snapshot(const Arguments& arguments) {
   }
   print_snapshots(snapshots, arguments.json);
   for (const InspectedSnapshot& snapshot : snapshots) {
-    if (!snapshot.damage.empty()) return kFalse;
+    if (!snapshot.damage.empty()) return kNegativeResult;
   }
   return kOk;
 }

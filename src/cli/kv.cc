@@ -13,12 +13,12 @@
 #include <CLI/CLI.hpp>
 
 #include "cli/common.h"
+#include "cli/event_waiter.h"
 #include "cli/files.h"
 #include "cli/json.h"
 #include "cli/prefix.h"
 #include "cli/table.h"
 #include "cli/verbs.h"
-#include "cli/wakeups.h"
 #include "cli/watch_feed.h"
 #include "etcd/rpc.pb.h"
 
@@ -26,7 +26,7 @@ namespace conclave::cli {
 namespace {
 
 struct Arguments {
-  Common common;
+  ConnectionFlags common;
   std::string key;
   std::string value;
   std::string lease;
@@ -82,7 +82,7 @@ int put(const Arguments& arguments) {
   request.set_key(arguments.key);
   request.set_value(arguments.value);
   if (arguments.value == "-") {
-    auto value = read_rest(*stdin, "standard input");
+    auto value = read_to_end(*stdin, "standard input");
     if (!value) return report({kLocalIo, value.error().message, ""});
     request.set_value(std::move(*value));
   }
@@ -93,8 +93,8 @@ int put(const Arguments& arguments) {
     if (error != std::errc() || at != end) return report({kUsage, "--lease is not a number in hexadecimal", ""});
     request.set_lease(static_cast<int64_t>(lease));
   }
-  const auto answer = endpoints->ask<etcdserverpb::PutResponse>("/etcdserverpb.KV/Put", request, Repeat::kChange,
-                                                                arguments.common.timeout);
+  const auto answer = endpoints->ask<etcdserverpb::PutResponse>("/etcdserverpb.KV/Put", request,
+                                                                RetryPolicy::kNonIdempotent, arguments.common.timeout);
   if (!answer) return report(answer.error());
   const int64_t revision = answer->header().revision();
   if (arguments.json()) {
@@ -137,16 +137,16 @@ int get(const Arguments& arguments) {
   request.set_limit(arguments.limit);
   request.set_serializable(arguments.serializable);
   request.set_keys_only(arguments.keys_only);
-  const auto answer = endpoints->ask<etcdserverpb::RangeResponse>("/etcdserverpb.KV/Range", request, Repeat::kHarmless,
-                                                                  arguments.common.timeout);
+  const auto answer = endpoints->ask<etcdserverpb::RangeResponse>("/etcdserverpb.KV/Range", request,
+                                                                  RetryPolicy::kIdempotent, arguments.common.timeout);
   if (!answer) return report(answer.error());
   if (answer->kvs_size() == 0 && !arguments.json()) {
-    narrate(arguments.prefix ? fmt::format("no key begins with '{}'", arguments.key)
-                             : fmt::format("there is no key '{}'", arguments.key));
-    return kFalse;
+    print_progress(arguments.prefix ? fmt::format("no key begins with '{}'", arguments.key)
+                                    : fmt::format("there is no key '{}'", arguments.key));
+    return kNegativeResult;
   }
   print_range(arguments, *answer);
-  return answer->kvs_size() == 0 ? kFalse : kOk;
+  return answer->kvs_size() == 0 ? kNegativeResult : kOk;
 }
 
 int del(const Arguments& arguments) {
@@ -154,8 +154,8 @@ int del(const Arguments& arguments) {
   if (const auto opened = open(arguments, endpoints); !opened) return report(usage_failure(opened.error()));
   etcdserverpb::DeleteRangeRequest request;
   set_range(arguments, request);
-  const auto answer = endpoints->ask<etcdserverpb::DeleteRangeResponse>("/etcdserverpb.KV/DeleteRange", request,
-                                                                        Repeat::kChange, arguments.common.timeout);
+  const auto answer = endpoints->ask<etcdserverpb::DeleteRangeResponse>(
+      "/etcdserverpb.KV/DeleteRange", request, RetryPolicy::kNonIdempotent, arguments.common.timeout);
   if (!answer) return report(answer.error());
   if (arguments.json()) {
     print(fmt::format("{{\"revision\":{},\"deleted\":{}}}\n", json_number(answer->header().revision()),
@@ -163,7 +163,7 @@ int del(const Arguments& arguments) {
   } else {
     print(fmt::format("{}{}\n", arguments.output == "value" ? "" : "deleted ", answer->deleted()));
   }
-  return answer->deleted() == 0 ? kFalse : kOk;
+  return answer->deleted() == 0 ? kNegativeResult : kOk;
 }
 
 void print_events(const Arguments& arguments, const etcdserverpb::WatchResponse& response, uint64_t& seen) {
@@ -184,7 +184,7 @@ void print_events(const Arguments& arguments, const etcdserverpb::WatchResponse&
 }
 
 int watch(const Arguments& arguments) {
-  const Wakeups wakeups;
+  const EventWaiter waiter;
   std::unique_ptr<Endpoints> endpoints;
   if (const auto opened = open(arguments, endpoints); !opened) return report(usage_failure(opened.error()));
   etcdserverpb::WatchCreateRequest request;
@@ -201,17 +201,17 @@ int watch(const Arguments& arguments) {
                                      // A closed pipe is not an error.
                                      if (over && errno == EPIPE) std::clearerr(stdout);
                                      if (over || (arguments.count != 0 && seen >= arguments.count)) ended = true;
-                                     wakeups.notify();
+                                     waiter.notify();
                                    },
                                .on_failed =
                                    [&](const Failure& failure) {
                                      code = report(failure);
                                      ended = true;
-                                     wakeups.notify();
+                                     waiter.notify();
                                    }};
   endpoints->on_loop([&] { feed = std::make_unique<WatchFeed>(*endpoints, std::move(request), events); });
   int signal = 0;
-  while (!ended && !is_ending_signal(signal)) signal = wakeups.wait(kNever).signal;
+  while (!ended && !is_termination_signal(signal)) signal = waiter.wait(kNever).signal;
   endpoints->on_loop([&] { feed.reset(); });
   // A script that waits for a number of events must not mistake an interruption for success.
   if (!ended && arguments.count != 0) return 128 + signal;
@@ -226,7 +226,7 @@ void add_kv(CLI::App& app, int& exit_code) {
   const auto arguments = std::make_shared<Arguments>();
   const auto verb = [&](const char* name, const char* text, const std::vector<std::string>& outputs) {
     CLI::App* added = kv->add_subcommand(name, text);
-    add_common(*added, arguments->common);
+    add_connection_flags(*added, arguments->common);
     added->add_option("-o,--output", arguments->output, "the form of the output")->check(CLI::IsMember(outputs));
     return added;
   };

@@ -20,9 +20,9 @@
 #include "cli/child.h"
 #include "cli/common.h"
 #include "cli/durations.h"
+#include "cli/event_waiter.h"
 #include "cli/guardian.h"
 #include "cli/verbs.h"
-#include "cli/wakeups.h"
 #include "cli/with_client.h"
 #include "conclave/client.h"
 #include "env/posix/clock.h"
@@ -35,7 +35,7 @@ using namespace std::chrono_literals;
 using client::ErrorKind;
 
 struct Arguments {
-  Common common;
+  ConnectionFlags common;
   std::string name;
   Duration ttl = 15s;
   Duration wait{-1};   // negative means no limit
@@ -50,11 +50,11 @@ struct Arguments {
 };
 
 // A message is printed if acquiring the lock takes longer than this.
-constexpr Duration kTellAfter = 200ms;
+constexpr Duration kWaitMessageDelay = 200ms;
 // The delay before retrying when the cluster is unavailable.
-constexpr Duration kAskAgain = 200ms;
+constexpr Duration kRetryDelay = 200ms;
 // Each attempt to open a session is this short, so that signals are handled promptly.
-constexpr Duration kOpenTry = 1s;
+constexpr Duration kOpenAttemptTimeout = 1s;
 // Processes that the command left behind get this long between SIGTERM and SIGKILL.
 constexpr Duration kLeftoversGrace = 1s;
 constexpr Duration kTtlMin = 2s;
@@ -64,7 +64,7 @@ constexpr size_t kNoteBytesMax = 256;
 constexpr uint32_t kAtOnceMax = 1000;
 
 // How long before the session's deadline the command is signalled.
-struct Times {
+struct SignalLeadTimes {
   Duration grace;   // for SIGTERM
   Duration margin;  // for SIGKILL; covers clock drift during one TTL, and scheduling delay
 };
@@ -81,24 +81,25 @@ std::string describe_holder(const std::vector<std::string>& command, pid_t pid) 
   return is_utf8(text) ? text : fmt::format("pid {}", pid);
 }
 
-class Lock {
+class LockCommand {
  public:
-  Lock(const Arguments& arguments, const Times& times, std::vector<int> files, std::vector<Endpoint> endpoints,
-       client::Client client, const Wakeups& wakeups, const Guardian* guardian)
+  LockCommand(const Arguments& arguments, const SignalLeadTimes& times, std::vector<int> files,
+              std::vector<Endpoint> endpoints, client::Client client, const EventWaiter& waiter,
+              const Guardian* guardian)
       : arguments_(arguments),
         files_(std::move(files)),
         endpoints_(std::move(endpoints)),
         times_(times),
-        wakeups_(wakeups),
+        waiter_(waiter),
         guardian_(guardian),
-        limit_(arguments.try_once                  ? now()
-               : arguments.wait < Duration::zero() ? kNever
-                                                   : now() + arguments.wait),
-        reach_until_(now() + (arguments.wait < Duration::zero() ? arguments.common.timeout
-                                                                : std::max(arguments.wait, kOpenTry))),
+        acquire_deadline_(arguments.try_once                  ? now()
+                          : arguments.wait < Duration::zero() ? kNever
+                                                              : now() + arguments.wait),
+        connect_deadline_(now() + (arguments.wait < Duration::zero() ? arguments.common.timeout
+                                                                     : std::max(arguments.wait, kOpenAttemptTimeout))),
         client_(std::move(client)) {}
-  Lock(const Lock&) = delete;
-  Lock& operator=(const Lock&) = delete;
+  LockCommand(const LockCommand&) = delete;
+  LockCommand& operator=(const LockCommand&) = delete;
 
   int run() {
     auto acquired = acquire();
@@ -108,8 +109,8 @@ class Lock {
     }
     client::Hold hold = std::move(*acquired);
     // Wake the main thread when the lock is lost.
-    const std::stop_callback lost(hold.stop_token(), [this] { wakeups_.notify(); });
-    const int code = arguments_.command.empty() ? keep(hold) : run_command(hold);
+    const std::stop_callback lost(hold.stop_token(), [this] { waiter_.notify(); });
+    const int code = arguments_.command.empty() ? hold_until_stopped(hold) : run_command(hold);
     // The command was killed along with the guardian, and may have requests in flight elsewhere. Exit without
     // releasing, because the lock delay applies only if the session expires.
     if (is_abandoned() && arguments_.lock_delay > Duration::zero()) std::_Exit(code);
@@ -119,7 +120,7 @@ class Lock {
 
  private:
   // Passes the result of the acquire from the client's thread to the main thread.
-  struct Asked {
+  struct PendingResult {
     std::mutex mutex;
     std::optional<std::expected<client::Hold, client::Error>> answer;  // guarded by the mutex
     [[nodiscard]] bool is_answered() {
@@ -136,41 +137,41 @@ class Lock {
     return Instant(hold.deadline().time_since_epoch());
   }
   // Returns a silent failure with the signal's exit code if the wait should be aborted.
-  [[nodiscard]] std::optional<Failure> ended_by(const Wakeup& wakeup) {
+  [[nodiscard]] std::optional<Failure> interruption(const Wakeup& wakeup) {
     if (is_abandoned()) return Failure{static_cast<ExitCode>(128 + SIGKILL), "", ""};
-    if (!is_ending_signal(wakeup.signal)) return {};
+    if (!is_termination_signal(wakeup.signal)) return {};
     return Failure{static_cast<ExitCode>(128 + wakeup.signal), "", ""};
   }
 
   // Returns whether the guardian was killed, which to the user means that this command was killed.
-  [[nodiscard]] bool is_abandoned() const { return guardian_ != nullptr && !guardian_->is_there(); }
+  [[nodiscard]] bool is_abandoned() const { return guardian_ != nullptr && !guardian_->is_alive(); }
 
   // Describes the current holder as ": HOST pid PID: COMMAND (NOTE)", omitting unknown parts.
   [[nodiscard]] std::string holder();
   std::expected<void, Failure> open_session();
   std::expected<client::Hold, client::Error> ask(std::optional<Failure>& ended);
   std::expected<client::Hold, Failure> acquire();
-  std::expected<void, Failure> freshen(const client::Hold& hold);
-  int keep(const client::Hold& hold);
+  std::expected<void, Failure> wait_for_renewal(const client::Hold& hold);
+  int hold_until_stopped(const client::Hold& hold);
   int run_command(const client::Hold& hold);
-  void end_leftovers(Child& child, const client::Hold& hold);
+  void kill_leftover_processes(Child& child, const client::Hold& hold);
   void release(client::Hold& hold);
 
   const Arguments& arguments_;
   const std::vector<int> files_;  // the descriptors that the command inherits
   const std::vector<Endpoint> endpoints_;
-  const Times times_;
-  const Wakeups& wakeups_;
+  const SignalLeadTimes times_;
+  const EventWaiter& waiter_;
   const Guardian* guardian_;
-  const Instant limit_;        // the deadline for acquiring the lock
-  const Instant reach_until_;  // the deadline for the first response from a server
-  bool is_told_ = false;
-  bool is_there_ = false;  // a server of the cluster has answered
+  const Instant acquire_deadline_;  // the deadline for acquiring the lock
+  const Instant connect_deadline_;  // the deadline for the first response from a server
+  bool reported_waiting_ = false;
+  bool reached_cluster_ = false;  // a server of the cluster has answered
   client::Client client_;
   std::optional<client::Session> session_;
 };
 
-std::string Lock::holder() {
+std::string LockCommand::holder() {
   const auto lock = client_.describe_lock(arguments_.name);
   if (!lock || !lock->owner) return "";
   const client::LockClaim& owner = *lock->owner;
@@ -180,37 +181,37 @@ std::string Lock::holder() {
 
 // Retries until the deadline, because servers may be restarting or lack a quorum. It gives up sooner if no server has
 // ever responded, since the endpoints may be wrong.
-std::expected<void, Failure> Lock::open_session() {
+std::expected<void, Failure> LockCommand::open_session() {
   while (true) {
     auto opened = client_.open_session(
         {.ttl = milliseconds_of(arguments_.ttl),
          .description = describe_holder(arguments_.command, guardian_ == nullptr ? ::getpid() : guardian_->pid()),
          .on_release_wanted = [](const std::string& name, int64_t, const std::string& note) {
-           narrate(fmt::format("somebody asks for '{}'{}{}", name, note.empty() ? "" : ": ", note));
+           print_progress(fmt::format("somebody asks for '{}'{}{}", name, note.empty() ? "" : ": ", note));
          }});
     if (opened) {
       session_.emplace(std::move(*opened));
-      is_there_ = true;
+      reached_cluster_ = true;
       return {};
     }
     if (client::is_access_refusal(opened.error().reason)) {
       return std::unexpected(access_failure(opened.error().reason, opened.error().message));
     }
     if (opened.error().kind == ErrorKind::kRejected)
-      return std::unexpected(Failure{kFalse, opened.error().message, ""});
-    if (now() >= (is_there_ ? limit_ : reach_until_)) {
-      const auto view = Endpoints(endpoints_).view(kOpenTry);
-      const std::string cause = cause_in(view);
+      return std::unexpected(Failure{kNegativeResult, opened.error().message, ""});
+    if (now() >= (reached_cluster_ ? acquire_deadline_ : connect_deadline_)) {
+      const auto view = Endpoints(endpoints_).view(kOpenAttemptTimeout);
+      const std::string cause = describe_critical_finding(view);
       Failure failure{kUnavailable, cause.empty() ? opened.error().message : cause, ""};
-      if (is_there_ || !view || now() >= limit_) return std::unexpected(std::move(failure));
-      is_there_ = true;
-      narrate(fmt::format("waiting for the cluster: {}", failure.message));
+      if (reached_cluster_ || !view || now() >= acquire_deadline_) return std::unexpected(std::move(failure));
+      reached_cluster_ = true;
+      print_progress(fmt::format("waiting for the cluster: {}", failure.message));
     }
-    if (auto ended = ended_by(wakeups_.wait(now() + kAskAgain))) return std::unexpected(std::move(*ended));
+    if (auto ended = interruption(waiter_.wait(now() + kRetryDelay))) return std::unexpected(std::move(*ended));
   }
 }
 
-std::expected<client::Hold, client::Error> Lock::ask(std::optional<Failure>& ended) {
+std::expected<client::Hold, client::Error> LockCommand::ask(std::optional<Failure>& ended) {
   client::LockOptions options{.lock_delay = milliseconds_of(arguments_.lock_delay),
                               .note = arguments_.note,
                               .at_once = arguments_.is_shared ? client::kShared : arguments_.at_once};
@@ -218,34 +219,36 @@ std::expected<client::Hold, client::Error> Lock::ask(std::optional<Failure>& end
   if (arguments_.try_once) return session_->try_lock(arguments_.name, try_options);
   std::stop_source cancel;
   options.cancel = cancel.get_token();
-  if (limit_ != kNever) options.timeout = std::max(milliseconds_of(limit_ - now()), 1ms);
-  const auto asked = std::make_shared<Asked>();
-  session_->lock(arguments_.name, std::move(options), [this, asked](std::expected<client::Hold, client::Error> answer) {
-    {
-      const std::lock_guard lock(asked->mutex);
-      asked->answer.emplace(std::move(answer));
-    }
-    wakeups_.notify();
-  });
-  const Instant tell_at = now() + kTellAfter;
-  while (!asked->is_answered()) {
-    if (!ended) ended = ended_by(wakeups_.wait(is_told_ ? kNever : tell_at));
+  if (acquire_deadline_ != kNever) options.timeout = std::max(milliseconds_of(acquire_deadline_ - now()), 1ms);
+  const auto pending = std::make_shared<PendingResult>();
+  session_->lock(arguments_.name, std::move(options),
+                 [this, pending](std::expected<client::Hold, client::Error> answer) {
+                   {
+                     const std::lock_guard lock(pending->mutex);
+                     pending->answer.emplace(std::move(answer));
+                   }
+                   waiter_.notify();
+                 });
+  const Instant tell_at = now() + kWaitMessageDelay;
+  while (!pending->is_answered()) {
+    if (!ended) ended = interruption(waiter_.wait(reported_waiting_ ? kNever : tell_at));
     if (ended) {
       cancel.request_stop();
-      (void)wakeups_.wait(now() + kAskAgain);
-    } else if (!is_told_ && now() >= tell_at && !asked->is_answered()) {
-      is_told_ = true;
-      narrate(fmt::format("waiting for '{}'", arguments_.name));
+      (void)waiter_.wait(now() + kRetryDelay);
+    } else if (!reported_waiting_ && now() >= tell_at && !pending->is_answered()) {
+      reported_waiting_ = true;
+      print_progress(fmt::format("waiting for '{}'", arguments_.name));
     }
   }
-  std::expected<client::Hold, client::Error> answer = std::move(*asked->answer);
+  std::expected<client::Hold, client::Error> answer = std::move(*pending->answer);
   // A short wait can expire before a server has seen the request. Try once more, to learn whether the lock is really
   // held.
-  const bool is_over = !ended && !answer && answer.error().reason == client::reason::kTimedOut && now() >= limit_;
+  const bool is_over =
+      !ended && !answer && answer.error().reason == client::reason::kTimedOut && now() >= acquire_deadline_;
   return is_over ? session_->try_lock(arguments_.name, try_options) : std::move(answer);
 }
 
-std::expected<client::Hold, Failure> Lock::acquire() {
+std::expected<client::Hold, Failure> LockCommand::acquire() {
   while (true) {
     if (!session_) {
       if (auto opened = open_session(); !opened) return std::unexpected(std::move(opened).error());
@@ -254,55 +257,56 @@ std::expected<client::Hold, Failure> Lock::acquire() {
     auto answer = ask(ended);
     if (ended) return std::unexpected(std::move(*ended));
     if (answer) {
-      if (auto fresh = freshen(*answer); !fresh) return std::unexpected(std::move(fresh).error());
+      if (auto fresh = wait_for_renewal(*answer); !fresh) return std::unexpected(std::move(fresh).error());
       return std::move(*answer);
     }
     const client::Error& error = answer.error();
-    if (error.reason == client::reason::kWouldBlock || (error.reason == client::reason::kTimedOut && now() >= limit_)) {
+    if (error.reason == client::reason::kWouldBlock ||
+        (error.reason == client::reason::kTimedOut && now() >= acquire_deadline_)) {
       return std::unexpected(Failure{static_cast<ExitCode>(arguments_.not_acquired_code),
                                      fmt::format("'{}' is held by somebody else{}", arguments_.name, holder()), ""});
     }
     if (client::is_access_refusal(error.reason)) return std::unexpected(access_failure(error.reason, error.message));
     if (error.kind == ErrorKind::kRejected) {
       return std::unexpected(
-          Failure{error.reason == client::reason::kInvalidName ? kUsage : kFalse, error.message, ""});
+          Failure{error.reason == client::reason::kInvalidName ? kUsage : kNegativeResult, error.message, ""});
     }
-    if (now() >= limit_) return std::unexpected(Failure{kUnavailable, error.message, ""});
+    if (now() >= acquire_deadline_) return std::unexpected(Failure{kUnavailable, error.message, ""});
     // The session expired during an outage. Open a new one and queue again.
     if (error.kind == ErrorKind::kLost) session_.reset();
-    if (auto signalled = ended_by(wakeups_.wait(now() + kAskAgain))) return std::unexpected(std::move(*signalled));
+    if (auto signalled = interruption(waiter_.wait(now() + kRetryDelay))) return std::unexpected(std::move(*signalled));
   }
 }
 
 // Waits until at least half of the TTL remains, so that the command does not start just before the deadline.
-std::expected<void, Failure> Lock::freshen(const client::Hold& hold) {
+std::expected<void, Failure> LockCommand::wait_for_renewal(const client::Hold& hold) {
   while (deadline_of(hold) - now() < arguments_.ttl / 2) {
     if (hold.stop_token().stop_requested()) {
       return std::unexpected(Failure{kUnavailable, "the session ended before the lock could be used", ""});
     }
-    if (auto ended = ended_by(wakeups_.wait(now() + kAskAgain))) return std::unexpected(std::move(*ended));
+    if (auto ended = interruption(waiter_.wait(now() + kRetryDelay))) return std::unexpected(std::move(*ended));
   }
   return {};
 }
 
-int Lock::keep(const client::Hold& hold) {
+int LockCommand::hold_until_stopped(const client::Hold& hold) {
   fmt::print("{}\n", hold.token());
   std::fflush(stdout);
   while (!hold.stop_token().stop_requested() && now() < deadline_of(hold) - times_.margin) {
-    const Wakeup wakeup = wakeups_.wait(deadline_of(hold) - times_.margin, true);
-    if (is_ending_signal(wakeup.signal) || wakeup.input_ended) return kOk;
+    const Wakeup wakeup = waiter_.wait(deadline_of(hold) - times_.margin, true);
+    if (is_termination_signal(wakeup.signal) || wakeup.input_ended) return kOk;
   }
   return report({kLost, fmt::format("'{}' is lost", arguments_.name), ""});
 }
 
-int Lock::run_command(const client::Hold& hold) {
+int LockCommand::run_command(const client::Hold& hold) {
   const auto started = Child::start(
       {.command = arguments_.command,
        .environment = {fmt::format("CONCLAVE_TOKEN={}", hold.token()),
                        fmt::format("CONCLAVE_RESOURCE={}", arguments_.name),
                        fmt::format("CONCLAVE_SESSION={:x}", static_cast<uint64_t>(session_->id())),
                        fmt::format("CONCLAVE_DEADLINE_MS={}", to_nanoseconds(deadline_of(hold)) / 1'000'000)},
-       .home_group = guardian_ == nullptr ? 0 : guardian_->group(),
+       .parent_group = guardian_ == nullptr ? 0 : guardian_->group(),
        .files = files_});
   if (!started) return report({kLocalIo, started.error().message, ""});
   Child child = *started;
@@ -310,7 +314,7 @@ int Lock::run_command(const client::Hold& hold) {
   bool terminated = false;
   bool killed = false;
   Instant kill_at = kNever;
-  GuardianOrder order;
+  KillSchedule order;
   std::optional<int> code;
   while (!(code = child.ended())) {
     const Instant end = deadline_of(hold);
@@ -324,10 +328,10 @@ int Lock::run_command(const client::Hold& hold) {
     order = {.has_command = true,
              .terminate_at = terminated ? kNever : terminate_at + times_.margin / 4,
              .kill_at = kill_at + times_.margin / 4};
-    if (guardian_ != nullptr) guardian_->order(order);
+    if (guardian_ != nullptr) guardian_->set_schedule(order);
     if (!terminated && now() >= terminate_at) {
-      narrate(fmt::format("'{}' {}: the command is asked to end", arguments_.name,
-                          lost ? "is lost" : "could not be renewed in time"));
+      print_progress(fmt::format("'{}' {}: the command is asked to end", arguments_.name,
+                                 lost ? "is lost" : "could not be renewed in time"));
       lost = terminated = true;
       child.signal(SIGTERM);
     }
@@ -335,42 +339,43 @@ int Lock::run_command(const client::Hold& hold) {
       killed = true;
       child.signal(SIGKILL);
     }
-    const Wakeup wakeup = wakeups_.wait(killed ? kNever : terminated ? kill_at : terminate_at);
+    const Wakeup wakeup = waiter_.wait(killed ? kNever : terminated ? kill_at : terminate_at);
     if (wakeup.signal == SIGCONT) child.offer_terminal();
     if (wakeup.signal != 0 && wakeup.signal != SIGCHLD) child.signal(wakeup.signal);
   }
   // If this process was paused past the deadline, the guardian has signalled the command, even if the session was
   // renewed.
   if (now() >= order.terminate_at) lost = true;
-  end_leftovers(child, hold);
+  kill_leftover_processes(child, hold);
   child.take_terminal_back();
   if (lost) return report({kLost, fmt::format("'{}' was lost", arguments_.name), ""});
   return *code;
 }
 
 // Ends the processes that the command left behind. The lock must not be released while they run.
-void Lock::end_leftovers(Child& child, const client::Hold& hold) {
-  if (child.family_lives()) {
+void LockCommand::kill_leftover_processes(Child& child, const client::Hold& hold) {
+  if (child.has_descendants()) {
     child.signal(SIGTERM);
     const Instant end = std::min(now() + kLeftoversGrace, deadline_of(hold) - times_.margin);
-    while (child.family_lives() && now() < end) {
-      (void)wakeups_.wait(std::min(end, now() + 10ms));
+    while (child.has_descendants() && now() < end) {
+      (void)waiter_.wait(std::min(end, now() + 10ms));
       (void)child.ended();
     }
-    while (child.family_lives() && now() < end + kLeftoversGrace) {
+    while (child.has_descendants() && now() < end + kLeftoversGrace) {
       child.signal(SIGKILL);
-      (void)wakeups_.wait(now() + 10ms);
+      (void)waiter_.wait(now() + 10ms);
       (void)child.ended();
     }
   }
-  if (guardian_ != nullptr) guardian_->order({});
+  if (guardian_ != nullptr) guardian_->set_schedule({});
 }
 
-void Lock::release(client::Hold& hold) {
+void LockCommand::release(client::Hold& hold) {
   const Instant end = deadline_of(hold);
   if (hold.release() == client::HeldEnd::kUnknown) {
     if (const Duration left = end - now(); left > Duration::zero()) {
-      narrate(fmt::format("'{}' could not be released; it ends by itself in {}", arguments_.name, describe(left)));
+      print_progress(
+          fmt::format("'{}' could not be released; it ends by itself in {}", arguments_.name, describe(left)));
     }
     return;
   }
@@ -378,7 +383,7 @@ void Lock::release(client::Hold& hold) {
 }
 
 int run(const Arguments& arguments) {
-  Times times{};
+  SignalLeadTimes times{};
   times.margin = std::max<Duration>(arguments.ttl / 50, 100ms);
   times.grace = arguments.grace < Duration::zero()
                     ? std::max<Duration>(std::min<Duration>(5s, arguments.ttl / 4), 2 * times.margin)
@@ -406,22 +411,23 @@ int run(const Arguments& arguments) {
     if (!started) return report({kLocalIo, started.error().message, ""});
     guardian.emplace(std::move(*started));
   }
-  const Wakeups wakeups;
+  const EventWaiter waiter;
   // The client starts a thread, so it must be opened after the guardian's fork.
-  auto client = client::Client::open(client_options(arguments.common, std::min(arguments.common.timeout, kOpenTry)));
+  auto client =
+      client::Client::open(client_options(arguments.common, std::min(arguments.common.timeout, kOpenAttemptTimeout)));
   if (!client) return report({kUsage, client.error().message, ""});
-  return Lock(arguments, times, std::move(files), std::move(*endpoints), std::move(*client), wakeups,
-              guardian ? &*guardian : nullptr)
+  return LockCommand(arguments, times, std::move(files), std::move(*endpoints), std::move(*client), waiter,
+                     guardian ? &*guardian : nullptr)
       .run();
 }
 
 }  // namespace
 
-void add_lock(CLI::App& app, int& exit_code, std::vector<std::string> behind_dashes,
+void add_lock(CLI::App& app, int& exit_code, std::vector<std::string> after_dashes,
               std::vector<std::string> before_dashes) {
   CLI::App* verb = app.add_subcommand("lock", "run a command, or wait, while holding a lock");
   const auto arguments = std::make_shared<Arguments>();
-  add_common(*verb, arguments->common);
+  add_connection_flags(*verb, arguments->common);
   verb->add_option("NAME", arguments->name, "the lock; etcd's own clients exclude each other with the same name")
       ->required();
   add_duration(*verb, "--ttl", arguments->ttl, "how long the lock outlives a holder that is gone (default 15s)");
@@ -444,10 +450,10 @@ void add_lock(CLI::App& app, int& exit_code, std::vector<std::string> behind_das
                    "after --: the command, with CONCLAVE_TOKEN, CONCLAVE_RESOURCE, CONCLAVE_SESSION and "
                    "CONCLAVE_DEADLINE_MS (CLOCK_BOOTTIME) in its environment; without one, the token is printed and "
                    "the lock held until a signal or the end of standard input, where that is a pipe or terminal");
-  verb->callback([arguments, command = std::move(behind_dashes), words = std::move(before_dashes), &exit_code] {
+  verb->callback([arguments, command = std::move(after_dashes), words = std::move(before_dashes), &exit_code] {
     // This is only a warning, because existing scripts may rely on the behaviour.
     if (!arguments->command.empty() && std::ranges::search(words, arguments->command).empty()) {
-      narrate("a flag within the command was taken for one of `conclave lock`: write -- before the command");
+      print_progress("a flag within the command was taken for one of `conclave lock`: write -- before the command");
     }
     arguments->command.insert(arguments->command.end(), command.begin(), command.end());
     exit_code = run(*arguments);

@@ -16,8 +16,8 @@
 #include <fmt/format.h>
 #include <CLI/CLI.hpp>
 
+#include "cli/closest_match.h"
 #include "cli/failure.h"
-#include "cli/nearest.h"
 #include "cli/password.h"
 #include "cli/verbs.h"
 #include "server/build.h"
@@ -35,7 +35,7 @@ void open_standard_streams() {
   }
 }
 
-std::vector<std::string> verbs_of(const CLI::App& app) {
+std::vector<std::string> subcommand_names(const CLI::App& app) {
   std::vector<std::string> verbs;
   for (const CLI::App* verb : app.get_subcommands([](const CLI::App*) { return true; }))
     verbs.push_back(verb->get_name());
@@ -44,44 +44,44 @@ std::vector<std::string> verbs_of(const CLI::App& app) {
 
 // Suggests a subcommand of `app`, or of one of its subcommands, for a mistyped word. Returns an empty string if none
 // fits.
-std::string meant_by(const CLI::App& app, const std::string& written) {
+std::string guess_subcommand(const CLI::App& app, const std::string& written) {
   // Maps the names that other tools use to ours.
   static const std::multimap<std::string, std::string> kOtherWords = {
       {"list", "ls"}, {"remove", "rm"}, {"remove", "del"}, {"delete", "del"}, {"delete", "rm"}, {"status", "verify"}};
-  const std::vector<std::string> verbs = verbs_of(app);
+  const std::vector<std::string> verbs = subcommand_names(app);
   const auto [first, last] = kOtherWords.equal_range(written);
   for (auto other = first; other != last; ++other) {
     if (std::ranges::find(verbs, other->second) != verbs.end()) return other->second;
   }
   for (const std::string& verb : verbs) {
-    const std::vector<std::string> below = verbs_of(*app.get_subcommand(verb));
+    const std::vector<std::string> below = subcommand_names(*app.get_subcommand(verb));
     if (std::ranges::find(below, written) != below.end()) return verb + " " + written;
   }
-  return conclave::cli::nearest(written, verbs);
+  return conclave::cli::closest_match(written, verbs);
 }
 
 // Prints a suggestion for the first word that should be a subcommand but is not.
-void suggest_verb(const CLI::App& top, std::span<char*> words) {
+void suggest_subcommand(const CLI::App& top, std::span<char*> words) {
   const CLI::App* app = &top;
   std::string before;
   for (const std::string written : words) {
-    const std::vector<std::string> verbs = verbs_of(*app);
+    const std::vector<std::string> verbs = subcommand_names(*app);
     if (verbs.empty() || written.starts_with('-')) return;
     if (std::ranges::find(verbs, written) != verbs.end()) {
       app = app->get_subcommand(written);
       before += written + " ";
       continue;
     }
-    const std::string meant = meant_by(*app, written);
-    conclave::cli::narrate(meant.empty()
-                               ? fmt::format("there is no '{}{}', but {}", before, written, fmt::join(verbs, ", "))
-                               : fmt::format("there is no '{}{}': is '{}{}' meant?", before, written, before, meant));
+    const std::string meant = guess_subcommand(*app, written);
+    conclave::cli::print_progress(
+        meant.empty() ? fmt::format("there is no '{}{}', but {}", before, written, fmt::join(verbs, ", "))
+                      : fmt::format("there is no '{}{}': is '{}{}' meant?", before, written, before, meant));
     return;
   }
 }
 
 // The connection flags belong to each subcommand, but etcdctl users often type them before it.
-void move_flags_behind_verb(std::span<char*> words) {
+void move_flags_after_subcommand(std::span<char*> words) {
   constexpr std::string_view kFlags[] = {"--endpoints", "--timeout", "--cacert",   "--cert",
                                          "--key",       "--user",    "--password", "--password-file"};
   size_t verb = 0;
@@ -97,7 +97,7 @@ void move_flags_behind_verb(std::span<char*> words) {
 }
 
 // Flushes standard output and checks for errors, because a full disk may show only now.
-int end_output(int exit_code) {
+int flush_output(int exit_code) {
   const int error = std::fflush(stdout) == 0 ? 0 : errno;
   if (error == 0 && std::ferror(stdout) == 0) return exit_code;
   const std::string reason = error == 0 ? "" : ": " + std::generic_category().message(error);
@@ -110,10 +110,10 @@ int end_output(int exit_code) {
 int main(int argc, char** argv) {
   open_standard_streams();
   conclave::cli::take_password_variable();
-  if (argc > 1) move_flags_behind_verb(std::span(argv + 1, static_cast<size_t>(argc - 1)));
+  if (argc > 1) move_flags_after_subcommand(std::span(argv + 1, static_cast<size_t>(argc - 1)));
   CLI::App app("Conclave: locks, leader election, sessions and etcd's key-value API over a replicated log.",
                "conclave");
-  app.set_version_flag("--version", "conclave " + conclave::server::build_text());
+  app.set_version_flag("--version", "conclave " + conclave::server::build_description());
   app.require_subcommand(1);
   int exit_code = conclave::cli::kOk;
   conclave::cli::add_start(app, exit_code);
@@ -148,12 +148,13 @@ int main(int argc, char** argv) {
   } catch (const CLI::ParseError& error) {
     const int code = app.exit(error);
     if (code != 0 && argc > 1 && std::string_view(argv[1]) == "lock" && !has_dashes) {
-      conclave::cli::narrate("a command with flags of its own stands behind --: conclave lock NAME -- COMMAND ...");
+      conclave::cli::print_progress(
+          "a command with flags of its own stands behind --: conclave lock NAME -- COMMAND ...");
     }
-    if (code != 0 && argc > 1) suggest_verb(app, std::span(argv + 1, static_cast<size_t>(argc - 1)));
-    return code == 0 ? end_output(conclave::cli::kOk) : conclave::cli::kUsage;
+    if (code != 0 && argc > 1) suggest_subcommand(app, std::span(argv + 1, static_cast<size_t>(argc - 1)));
+    return code == 0 ? flush_output(conclave::cli::kOk) : conclave::cli::kUsage;
   } catch (const std::system_error& error) {
     return conclave::cli::report({conclave::cli::kLocalIo, error.what(), ""});
   }
-  return end_output(exit_code);
+  return flush_output(exit_code);
 }

@@ -25,7 +25,7 @@ using etcdserverpb::MemberListResponse;
 
 struct Arguments {
   // A membership change may wait for a previous change and for a leader, so this exceeds the server's own timeout.
-  Common common{.timeout = std::chrono::seconds(15)};
+  ConnectionFlags common{.timeout = std::chrono::seconds(15)};
   std::string member;  // a name or an id
   std::string added;   // NAME=HOST:PORT of the new or moved member
   bool learner = false;
@@ -33,7 +33,7 @@ struct Arguments {
 };
 
 // The timeout for a linearizable member list, before falling back to one that may be stale.
-constexpr Duration kNewestPatience = std::chrono::seconds(3);
+constexpr Duration kLinearizableListTimeout = std::chrono::seconds(3);
 
 std::string json_of(const Member& member) {
   JsonList fields;
@@ -59,7 +59,8 @@ std::string json_members(const Members& members) {
 std::expected<MemberListResponse, Failure> list(Endpoints& endpoints, Duration timeout) {
   etcdserverpb::MemberListRequest request;
   request.set_linearizable(true);
-  return endpoints.ask<MemberListResponse>("/etcdserverpb.Cluster/MemberList", request, Repeat::kHarmless, timeout);
+  return endpoints.ask<MemberListResponse>("/etcdserverpb.Cluster/MemberList", request, RetryPolicy::kIdempotent,
+                                           timeout);
 }
 
 // Finds a member by its name or its hexadecimal id.
@@ -74,8 +75,8 @@ std::expected<Member, Failure> find(const MemberListResponse& members, const std
   for (const Member& member : members.members()) {
     if (is_id && member.id() == id) return member;
   }
-  return std::unexpected(
-      Failure{kFalse, fmt::format("no member has the name or the id '{}'", text), "conclave member ls shows them."});
+  return std::unexpected(Failure{kNegativeResult, fmt::format("no member has the name or the id '{}'", text),
+                                 "conclave member ls shows them."});
 }
 
 std::string name_of(const Member& member) {
@@ -83,14 +84,14 @@ std::string name_of(const Member& member) {
 }
 
 int list_members(Endpoints& endpoints, const Arguments& arguments) {
-  auto members = list(endpoints, kNewestPatience);
+  auto members = list(endpoints, kLinearizableListTimeout);
   if (!members) {
     // Without a quorum, fall back to a server's local list, which may be stale.
     const auto known =
         endpoints.ask<MemberListResponse>("/etcdserverpb.Cluster/MemberList", etcdserverpb::MemberListRequest(),
-                                          Repeat::kHarmless, arguments.common.timeout);
+                                          RetryPolicy::kIdempotent, arguments.common.timeout);
     if (!known) return report(members.error());
-    narrate(fmt::format("as one server has it, and maybe not the newest: {}", members.error().message));
+    print_progress(fmt::format("as one server has it, and maybe not the newest: {}", members.error().message));
     members = *known;
   }
   if (arguments.json) {
@@ -109,7 +110,7 @@ int list_members(Endpoints& endpoints, const Arguments& arguments) {
 }
 
 // Returns the command line that starts the new server.
-std::string start_line(const MemberListResponse& members, const server::JoinEntry& added, uint64_t cluster) {
+std::string start_command_line(const MemberListResponse& members, const server::JoinEntry& added, uint64_t cluster) {
   std::string join;
   bool secure = false;
   for (const Member& member : members.members()) {
@@ -144,19 +145,20 @@ int add(Endpoints& endpoints, const Arguments& arguments, bool replaces) {
     request.set_old_id(old->id());
     request.set_name(added.name);
     request.set_address(address);
-    answer =
-        endpoints.ask<v1::AddMemberResponse>("/conclave.v1.Cluster/ReplaceMember", request, Repeat::kChange, timeout);
+    answer = endpoints.ask<v1::AddMemberResponse>("/conclave.v1.Cluster/ReplaceMember", request,
+                                                  RetryPolicy::kNonIdempotent, timeout);
   } else {
     v1::AddMemberRequest request;
     request.set_name(added.name);
     request.set_address(address);
     request.set_learner(arguments.learner);
-    answer = endpoints.ask<v1::AddMemberResponse>("/conclave.v1.Cluster/AddMember", request, Repeat::kChange, timeout);
+    answer = endpoints.ask<v1::AddMemberResponse>("/conclave.v1.Cluster/AddMember", request,
+                                                  RetryPolicy::kNonIdempotent, timeout);
   }
   if (!answer) return report(answer.error());
   const auto members = list(endpoints, timeout);
   if (!members) return report(members.error());
-  const std::string line = start_line(*members, added, answer->cluster_id());
+  const std::string line = start_command_line(*members, added, answer->cluster_id());
   if (arguments.json) {
     JsonList fields;
     fields.field("cluster", json_text(fmt::format("{:x}", answer->cluster_id())));
@@ -166,10 +168,11 @@ int add(Endpoints& endpoints, const Arguments& arguments, bool replaces) {
     fmt::print("{}\n", fields.object());
     return kOk;
   }
-  narrate(replaces ? fmt::format("{} is out, {} is a member ({:x}) and votes once it has caught up; start it:", gone,
-                                 added.name, answer->id())
-                   : fmt::format("{} is a member ({:x}){}; start it:", added.name, answer->id(),
-                                 arguments.learner ? " that does not vote" : " and votes once it has caught up"));
+  print_progress(replaces
+                     ? fmt::format("{} is out, {} is a member ({:x}) and votes once it has caught up; start it:", gone,
+                                   added.name, answer->id())
+                     : fmt::format("{} is a member ({:x}){}; start it:", added.name, answer->id(),
+                                   arguments.learner ? " that does not vote" : " and votes once it has caught up"));
   fmt::print("{}\n", line);
   return kOk;
 }
@@ -182,7 +185,7 @@ int change(Endpoints& endpoints, const Arguments& arguments, const char* path, c
   if (!member) return report(member.error());
   Request request;
   request.set_id(member->id());
-  const auto answer = endpoints.ask<Response>(path, request, Repeat::kChange, arguments.common.timeout);
+  const auto answer = endpoints.ask<Response>(path, request, RetryPolicy::kNonIdempotent, arguments.common.timeout);
   if (!answer) return report(answer.error());
   if (arguments.json) {
     fmt::print("{{\"id\":{},\"members\":{}}}\n", json_text(fmt::format("{:x}", member->id())),
@@ -207,8 +210,8 @@ int update(Endpoints& endpoints, const Arguments& arguments) {
   etcdserverpb::MemberUpdateRequest request;
   request.set_id(member->id());
   request.add_peerurls((secure ? "https://" : "http://") + wanted.address().text());
-  const auto answer = endpoints.ask<etcdserverpb::MemberUpdateResponse>("/etcdserverpb.Cluster/MemberUpdate", request,
-                                                                        Repeat::kChange, arguments.common.timeout);
+  const auto answer = endpoints.ask<etcdserverpb::MemberUpdateResponse>(
+      "/etcdserverpb.Cluster/MemberUpdate", request, RetryPolicy::kNonIdempotent, arguments.common.timeout);
   if (!answer) return report(answer.error());
   if (arguments.json) {
     fmt::print("{{\"id\":{},\"members\":{}}}\n", json_text(fmt::format("{:x}", member->id())),
@@ -243,7 +246,8 @@ Leader find_leader(Endpoints& endpoints, Duration timeout) {
 }
 
 // Tries to transfer the leadership to each target in turn, until one succeeds.
-int move_to(Endpoints& endpoints, size_t endpoint, const std::vector<Member>& targets, const Arguments& arguments) {
+int transfer_to_any(Endpoints& endpoints, size_t endpoint, const std::vector<Member>& targets,
+                    const Arguments& arguments) {
   Answer answer;
   for (const Member& target : targets) {
     etcdserverpb::MoveLeaderRequest request;
@@ -278,8 +282,8 @@ int transfer(Endpoints& endpoints, const Arguments& arguments) {
       if (member.id() != leader.id && !member.islearner()) targets.push_back(member);
     }
   }
-  if (targets.empty()) return report({kFalse, "there is no other voter", ""});
-  if (leader.endpoint) return move_to(endpoints, *leader.endpoint, targets, arguments);
+  if (targets.empty()) return report({kNegativeResult, "there is no other voter", ""});
+  if (leader.endpoint) return transfer_to_any(endpoints, *leader.endpoint, targets, arguments);
   // The leader is not among the endpoints, so use its advertised client URL.
   for (const Member& member : members->members()) {
     if (member.id() != leader.id || member.clienturls().empty()) continue;
@@ -287,17 +291,17 @@ int transfer(Endpoints& endpoints, const Arguments& arguments) {
     if (!found) return report(usage_failure(found.error()));
     found->front().credentials = arguments.common.credentials;
     Endpoints at_leader(std::move(*found));
-    return move_to(at_leader, 0, targets, arguments);
+    return transfer_to_any(at_leader, 0, targets, arguments);
   }
   return report({kUnavailable, "the leader is none of the servers to ask, and its address is not known", ""});
 }
 
 using Run = int (*)(Endpoints&, const Arguments&);
 
-CLI::App* add_verb(CLI::App& parent, const char* name, const char* text, const std::shared_ptr<Arguments>& arguments,
-                   int& exit_code, Run run) {
+CLI::App* add_member_subcommand(CLI::App& parent, const char* name, const char* text,
+                                const std::shared_ptr<Arguments>& arguments, int& exit_code, Run run) {
   CLI::App* verb = parent.add_subcommand(name, text);
-  add_common(*verb, arguments->common);
+  add_connection_flags(*verb, arguments->common);
   add_output(*verb, arguments->json);
   verb->callback([arguments, &exit_code, run] {
     auto parsed = load_endpoints(arguments->common);
@@ -317,27 +321,30 @@ void add_member(CLI::App& app, int& exit_code) {
   CLI::App* member = app.add_subcommand("member", "who is in the cluster: look, add, update, remove, replace, promote");
   member->require_subcommand(1);
   const auto arguments = std::make_shared<Arguments>();
-  add_verb(*member, "ls", "the members, as the newest state has them", arguments, exit_code, list_members);
-  CLI::App* verb = add_verb(*member, "add", "a new server joins; prints the line that starts it", arguments, exit_code,
+  add_member_subcommand(*member, "ls", "the members, as the newest state has them", arguments, exit_code, list_members);
+  CLI::App* verb =
+      add_member_subcommand(*member, "add", "a new server joins; prints the line that starts it", arguments, exit_code,
                             [](Endpoints& endpoints, const Arguments& given) { return add(endpoints, given, false); });
   verb->add_option("SERVER", arguments->added, "NAME=HOST:PORT, where the other servers reach it")->required();
   verb->add_flag("--learner", arguments->learner, "it gets the log and does not vote until it is promoted");
-  verb = add_verb(*member, "update", "a server has moved: where the others reach it now", arguments, exit_code, update);
+  verb = add_member_subcommand(*member, "update", "a server has moved: where the others reach it now", arguments,
+                               exit_code, update);
   verb->add_option("SERVER", arguments->added, "NAME=HOST:PORT; NAME may be its id")->required();
-  verb = add_verb(*member, "rm", "a server leaves, and ends", arguments, exit_code,
-                  [](Endpoints& endpoints, const Arguments& given) {
-                    return change<etcdserverpb::MemberRemoveRequest, etcdserverpb::MemberRemoveResponse>(
-                        endpoints, given, "/etcdserverpb.Cluster/MemberRemove", "is out");
-                  });
+  verb = add_member_subcommand(*member, "rm", "a server leaves, and ends", arguments, exit_code,
+                               [](Endpoints& endpoints, const Arguments& given) {
+                                 return change<etcdserverpb::MemberRemoveRequest, etcdserverpb::MemberRemoveResponse>(
+                                     endpoints, given, "/etcdserverpb.Cluster/MemberRemove", "is out");
+                               });
   verb->add_option("MEMBER", arguments->member, "its name, or its id")->required();
-  verb = add_verb(*member, "promote", "a learner becomes a voter", arguments, exit_code,
-                  [](Endpoints& endpoints, const Arguments& given) {
-                    return change<etcdserverpb::MemberPromoteRequest, etcdserverpb::MemberPromoteResponse>(
-                        endpoints, given, "/etcdserverpb.Cluster/MemberPromote", "is a voter");
-                  });
+  verb = add_member_subcommand(*member, "promote", "a learner becomes a voter", arguments, exit_code,
+                               [](Endpoints& endpoints, const Arguments& given) {
+                                 return change<etcdserverpb::MemberPromoteRequest, etcdserverpb::MemberPromoteResponse>(
+                                     endpoints, given, "/etcdserverpb.Cluster/MemberPromote", "is a voter");
+                               });
   verb->add_option("MEMBER", arguments->member, "its name, or its id")->required();
-  verb = add_verb(*member, "replace", "one leaves and a new one joins, in one change", arguments, exit_code,
-                  [](Endpoints& endpoints, const Arguments& given) { return add(endpoints, given, true); });
+  verb =
+      add_member_subcommand(*member, "replace", "one leaves and a new one joins, in one change", arguments, exit_code,
+                            [](Endpoints& endpoints, const Arguments& given) { return add(endpoints, given, true); });
   verb->add_option("OLD", arguments->member, "name or id of the one that leaves")->required();
   verb->add_option("SERVER", arguments->added, "NAME=HOST:PORT of the new one")->required();
 }
@@ -346,8 +353,8 @@ void add_leader(CLI::App& app, int& exit_code) {
   CLI::App* leader = app.add_subcommand("leader", "who leads the cluster");
   leader->require_subcommand(1);
   const auto arguments = std::make_shared<Arguments>();
-  CLI::App* verb =
-      add_verb(*leader, "transfer", "another voter leads, by name or whichever can", arguments, exit_code, transfer);
+  CLI::App* verb = add_member_subcommand(*leader, "transfer", "another voter leads, by name or whichever can",
+                                         arguments, exit_code, transfer);
   verb->add_option("MEMBER", arguments->member, "its name, or its id");
 }
 

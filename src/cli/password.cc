@@ -29,7 +29,7 @@ const std::string& take_password_variable() {
 Result<std::string> read_password_file(const std::string& path) {
   constexpr std::string_view kByteOrderMark = "\xef\xbb\xbf";
   const std::string name = path == "-" ? "the standard input" : path;
-  ASSIGN_OR_RETURN(std::string text, path == "-" ? read_rest(*stdin, name) : read_file(path));
+  ASSIGN_OR_RETURN(std::string text, path == "-" ? read_to_end(*stdin, name) : read_file(path));
   if (text.starts_with(kByteOrderMark)) text.erase(0, kByteOrderMark.size());
   while (text.ends_with('\n') || text.ends_with('\r')) text.pop_back();
   if (text.empty()) return fail(ErrorCode::kIo, "{} contains no password", name);

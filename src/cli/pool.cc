@@ -14,14 +14,14 @@
 #include <CLI/CLI.hpp>
 
 #include "base/bytes.h"
-#include "cli/children.h"
+#include "cli/child_supervisor.h"
 #include "cli/common.h"
 #include "cli/durations.h"
+#include "cli/event_waiter.h"
 #include "cli/guardian.h"
 #include "cli/json.h"
 #include "cli/table.h"
 #include "cli/verbs.h"
-#include "cli/wakeups.h"
 #include "cli/with_client.h"
 #include "conclave/reasons.h"
 
@@ -31,7 +31,7 @@ namespace {
 using namespace std::chrono_literals;
 
 struct Arguments {
-  Common common;
+  ConnectionFlags common;
   std::string pool;
   std::string item;
   std::string worker;
@@ -49,11 +49,11 @@ struct Arguments {
 
 constexpr Duration kTtlMin = 2s;
 constexpr Duration kTtlMax = 24h;
-constexpr Duration kLookAgain = 20ms;
+constexpr Duration kDrainPollInterval = 20ms;
 
-int report_of_pool(const client::Error& error) {
+int report_pool_error(const client::Error& error) {
   const bool is_none = error.reason == client::reason::kNoPool;
-  return report_of(error, is_none ? "`conclave pool create` makes one, `conclave pool status` lists them" : "");
+  return report_error(error, is_none ? "`conclave pool create` makes one, `conclave pool status` lists them" : "");
 }
 
 template <class Use>
@@ -66,12 +66,12 @@ int with_pool(const Arguments& arguments, Use use) {
 
 // ---- serve ----
 
-class Server {
+class ServeCommand {
  public:
-  Server(const Arguments& arguments, const Wakeups& wakeups, const Guardian& guardian)
-      : arguments_(arguments), wakeups_(wakeups), guardian_(guardian), children_(guardian, arguments.ttl) {}
-  Server(const Server&) = delete;
-  Server& operator=(const Server&) = delete;
+  ServeCommand(const Arguments& arguments, const EventWaiter& waiter, const Guardian& guardian)
+      : arguments_(arguments), waiter_(waiter), guardian_(guardian), children_(guardian, arguments.ttl) {}
+  ServeCommand(const ServeCommand&) = delete;
+  ServeCommand& operator=(const ServeCommand&) = delete;
 
   int run(client::Client& client) {
     auto worker = client.serve(arguments_.pool, {.name = arguments_.worker,
@@ -86,30 +86,30 @@ class Server {
                                                        return false;
                                                      },
                                                  .lost = [this](const client::WorkItem& item) { add('!', item); },
-                                                 .told = [](const std::string& text) { narrate(text); },
+                                                 .told = [](const std::string& text) { print_progress(text); },
                                                  .on_error =
                                                      [this](const client::Error&) {
                                                        is_refused_ = true;
-                                                       wakeups_.notify();
+                                                       waiter_.notify();
                                                      }});
-    if (!worker) return report_of_pool(worker.error());
+    if (!worker) return report_pool_error(worker.error());
     while (true) {
-      take_news(*worker);
+      handle_item_events(*worker);
       reap(*worker);
-      const Instant next = children_.keep_time(boot_now(), Instant(worker->deadline().time_since_epoch()));
+      const Instant next = children_.enforce_deadlines(boot_now(), Instant(worker->deadline().time_since_epoch()));
       if (is_leaving_ && children_.count() == 0 && worker->items() == 0) break;
       if (is_refused_ && children_.count() == 0) break;
-      if (!guardian_.is_there()) break;
+      if (!guardian_.is_alive()) break;
       // Poll while draining, because no event signals that the last returned item was confirmed.
-      const Wakeup wakeup = wakeups_.wait(is_leaving_ ? std::min(next, boot_now() + kLookAgain) : next);
-      if (is_ending_signal(wakeup.signal)) leave(*worker);
+      const Wakeup wakeup = waiter_.wait(is_leaving_ ? std::min(next, boot_now() + kDrainPollInterval) : next);
+      if (is_termination_signal(wakeup.signal)) leave(*worker);
     }
-    guardian_.order({});
+    guardian_.set_schedule({});
     return is_refused_ ? kPermission : kOk;
   }
 
  private:
-  struct News {
+  struct ItemEvent {
     char what = 0;
     client::WorkItem item;
   };
@@ -118,23 +118,23 @@ class Server {
   void add(char what, const client::WorkItem& item) {
     {
       const std::lock_guard lock(mutex_);
-      news_.push_back({.what = what, .item = item});
+      item_events_.push_back({.what = what, .item = item});
     }
-    wakeups_.notify();
+    waiter_.notify();
   }
 
-  void take_news(client::Worker& worker) {
-    std::deque<News> news;
+  void handle_item_events(client::Worker& worker) {
+    std::deque<ItemEvent> news;
     {
       const std::lock_guard lock(mutex_);
-      news.swap(news_);
+      news.swap(item_events_);
     }
     for (const auto& [what, item] : news) {
       if (what != '+') waiting_.erase(item.name);
       if (what == '+') {
         start(worker, item);
-      } else if (children_.runs(item.name)) {
-        children_.ask_to_end(item.name);
+      } else if (children_.is_running(item.name)) {
+        children_.terminate(item.name);
       } else if (what == '?') {
         worker.give_back(item.name);
       }
@@ -142,7 +142,7 @@ class Server {
   }
 
   void start(client::Worker& worker, const client::WorkItem& item) {
-    if (children_.runs(item.name)) {
+    if (children_.is_running(item.name)) {
       // The item's previous process is still running, so start the new one after it exits.
       waiting_[item.name] = item;
       return;
@@ -155,14 +155,15 @@ class Server {
     }
     const auto child = children_.start(item.name, arguments_.command, std::move(environment));
     if (child) return;
-    narrate(fmt::format("'{}' cannot be started: {}", item.name, child.error().message));
+    print_progress(fmt::format("'{}' cannot be started: {}", item.name, child.error().message));
     worker.give_back(item.name);
   }
 
   // Gives back the items whose processes have exited.
   void reap(client::Worker& worker) {
-    for (const Children::Ended& ended : children_.take_ended()) {
-      if (!ended.was_asked) narrate(fmt::format("'{}' has ended by itself with {}", ended.name, ended.code));
+    for (const ChildSupervisor::ExitedChild& ended : children_.reap_exited()) {
+      if (!ended.was_terminated)
+        print_progress(fmt::format("'{}' has ended by itself with {}", ended.name, ended.code));
       const auto next = waiting_.extract(ended.name);
       if (!next.empty()) {
         start(worker, next.mapped());
@@ -176,21 +177,21 @@ class Server {
   void leave(client::Worker& worker) {
     if (!std::exchange(is_leaving_, true)) {
       worker.set_capacity(0);
-      narrate(fmt::format("handing over {} items", worker.items()));
+      print_progress(fmt::format("handing over {} items", worker.items()));
       return;
     }
     children_.kill_all();
   }
 
   const Arguments& arguments_;
-  const Wakeups& wakeups_;
+  const EventWaiter& waiter_;
   const Guardian& guardian_;
-  Children children_;                                // by item
+  ChildSupervisor children_;                         // by item
   std::map<std::string, client::WorkItem> waiting_;  // items that were assigned again before their old process exited
   bool is_leaving_ = false;
   std::atomic<bool> is_refused_ = false;
   std::mutex mutex_;
-  std::deque<News> news_;  // guarded by the mutex
+  std::deque<ItemEvent> item_events_;  // guarded by the mutex
 };
 
 int run_serve(const Arguments& arguments) {
@@ -199,9 +200,9 @@ int run_serve(const Arguments& arguments) {
   // The guardian kills the item processes if this process hangs or dies.
   auto guardian = Guardian::start();
   if (!guardian) return report({kLocalIo, guardian.error().message, ""});
-  const Wakeups wakeups;
+  const EventWaiter waiter;
   return with_pool(arguments,
-                   [&](client::Client& client) { return Server(arguments, wakeups, *guardian).run(client); });
+                   [&](client::Client& client) { return ServeCommand(arguments, waiter, *guardian).run(client); });
 }
 
 // ---- create, delete, move, drain ----
@@ -212,8 +213,8 @@ int run_create(const Arguments& arguments) {
   options.rejoin = milliseconds_of(arguments.rejoin);
   return with_pool(arguments, [&](client::Client& client) {
     const auto created = client.create_pool(arguments.pool, options);
-    if (!created) return report_of_pool(created.error());
-    fmt::print("pool '{}' {}\n", visible(arguments.pool), *created ? "is made" : "was there");
+    if (!created) return report_pool_error(created.error());
+    fmt::print("pool '{}' {}\n", escape_controls(arguments.pool), *created ? "is made" : "was there");
     return static_cast<int>(kOk);
   });
 }
@@ -221,11 +222,11 @@ int run_create(const Arguments& arguments) {
 int run_delete(const Arguments& arguments) {
   return with_pool(arguments, [&](client::Client& client) {
     const auto before = client.describe_pool(arguments.pool);
-    if (!before) return report_of_pool(before.error());
-    if (const auto done = client.delete_pool(arguments.pool); !done) return report_of_pool(done.error());
+    if (!before) return report_pool_error(before.error());
+    if (const auto done = client.delete_pool(arguments.pool); !done) return report_pool_error(done.error());
     int64_t owned = 0;
     for (const client::PoolWorker& worker : before->workers) owned += worker.items;
-    fmt::print("pool '{}' is deleted{}; its items stay, as keys\n", visible(arguments.pool),
+    fmt::print("pool '{}' is deleted{}; its items stay, as keys\n", escape_controls(arguments.pool),
                owned == 0 ? "" : fmt::format(" once its workers have given back {} items", owned));
     return static_cast<int>(kOk);
   });
@@ -234,11 +235,12 @@ int run_delete(const Arguments& arguments) {
 int run_move(const Arguments& arguments) {
   return with_pool(arguments, [&](client::Client& client) {
     const auto from = client.move_item(arguments.pool, arguments.item, arguments.worker);
-    if (!from) return report_of_pool(from.error());
+    if (!from) return report_pool_error(from.error());
     if (*from == arguments.worker) {
-      fmt::print("{} has '{}'\n", visible(*from), visible(arguments.item));
+      fmt::print("{} has '{}'\n", escape_controls(*from), escape_controls(arguments.item));
     } else {
-      fmt::print("{} is asked for '{}', for {}\n", visible(*from), visible(arguments.item), visible(arguments.worker));
+      fmt::print("{} is asked for '{}', for {}\n", escape_controls(*from), escape_controls(arguments.item),
+                 escape_controls(arguments.worker));
     }
     return static_cast<int>(kOk);
   });
@@ -247,11 +249,12 @@ int run_move(const Arguments& arguments) {
 int run_drain(const Arguments& arguments) {
   return with_pool(arguments, [&](client::Client& client) {
     const auto items = client.drain_worker(arguments.pool, arguments.worker, arguments.undo);
-    if (!items) return report_of_pool(items.error());
+    if (!items) return report_pool_error(items.error());
     if (arguments.undo) {
-      fmt::print("{} takes items again\n", visible(arguments.worker));
+      fmt::print("{} takes items again\n", escape_controls(arguments.worker));
     } else {
-      fmt::print("{} is given nothing more, and asked for the {} items it has\n", visible(arguments.worker), *items);
+      fmt::print("{} is given nothing more, and asked for the {} items it has\n", escape_controls(arguments.worker),
+                 *items);
     }
     return static_cast<int>(kOk);
   });
@@ -314,7 +317,7 @@ std::string json_of(const client::PoolItemStanding& item) {
   return fields.object();
 }
 
-int64_t unserved_in(const client::PoolDescription& pool) {
+int64_t count_unserved(const client::PoolDescription& pool) {
   int64_t items = 0;
   for (const auto& [reason, count] : pool.unserved) items += count;
   return items;
@@ -322,7 +325,7 @@ int64_t unserved_in(const client::PoolDescription& pool) {
 
 int list(const Arguments& arguments, client::Client& client) {
   const auto pools = client.list_pools();
-  if (!pools) return report_of_pool(pools.error());
+  if (!pools) return report_pool_error(pools.error());
   if (arguments.json) {
     JsonList out;
     for (const client::PoolDescription& pool : *pools) out.add(json_of(pool));
@@ -331,7 +334,7 @@ int list(const Arguments& arguments, client::Client& client) {
   }
   Table table({"POOL", ">ITEMS", ">WITHOUT A WORKER", ">ASKED BACK", ""});
   for (const client::PoolDescription& pool : *pools) {
-    table.add({pool.name, fmt::format("{}", pool.items), fmt::format("{}", unserved_in(pool)),
+    table.add({pool.name, fmt::format("{}", pool.items), fmt::format("{}", count_unserved(pool)),
                fmt::format("{}", pool.asked_back), pool.ends ? "is being deleted" : ""});
   }
   fmt::print("{}", table.text());
@@ -355,9 +358,9 @@ int run_status(const Arguments& arguments) {
   return with_pool(arguments, [&](client::Client& client) {
     if (arguments.pool.empty()) return list(arguments, client);
     const auto pool = client.describe_pool(arguments.pool);
-    if (!pool) return report_of_pool(pool.error());
+    if (!pool) return report_pool_error(pool.error());
     const auto items = client.pool_items(arguments.pool, true);
-    if (!items) return report_of_pool(items.error());
+    if (!items) return report_pool_error(items.error());
     const bool is_served =
         std::ranges::none_of(*items, [](const client::PoolItemStanding& item) { return item.worker.empty(); });
     if (arguments.json) {
@@ -367,9 +370,9 @@ int run_status(const Arguments& arguments) {
       fields.field("pool", json_of(*pool));
       fields.field("unsettled", unsettled.array());
       fmt::print("{}\n", fields.object());
-      return static_cast<int>(is_served ? kOk : kFalse);
+      return static_cast<int>(is_served ? kOk : kNegativeResult);
     }
-    fmt::print("{} items, {} without a worker, {} asked back{}\n", pool->items, unserved_in(*pool), pool->asked_back,
+    fmt::print("{} items, {} without a worker, {} asked back{}\n", pool->items, count_unserved(*pool), pool->asked_back,
                pool->ends ? "; the pool is being deleted" : "");
     print_workers(*pool);
     if (items->empty()) return static_cast<int>(kOk);
@@ -382,24 +385,24 @@ int run_status(const Arguments& arguments) {
       table.add({item.name, item.worker.empty() ? "-" : item.worker, why});
     }
     fmt::print("\n{}", table.text());
-    return static_cast<int>(is_served ? kOk : kFalse);
+    return static_cast<int>(is_served ? kOk : kNegativeResult);
   });
 }
 
 }  // namespace
 
-void add_pool(CLI::App& app, int& exit_code, std::vector<std::string> behind_dashes) {
+void add_pool(CLI::App& app, int& exit_code, std::vector<std::string> after_dashes) {
   CLI::App* pool = app.add_subcommand("pool", "work that is spread over workers, each item with one at a time");
   pool->require_subcommand(1);
   const auto arguments = std::make_shared<Arguments>();
   const auto add = [&](const char* name, const char* text, int (*run)(const Arguments&), bool needs_pool = true) {
     CLI::App* verb = pool->add_subcommand(name, text);
-    add_common(*verb, arguments->common);
+    add_connection_flags(*verb, arguments->common);
     CLI::Option* option =
         verb->add_option("POOL", arguments->pool, "its items are the keys directly below it that hang on no lease");
     if (needs_pool) option->required();
     verb->callback([arguments, run, &exit_code] {
-      arguments->pool = without_slashes(arguments->pool);
+      arguments->pool = strip_trailing_slashes(arguments->pool);
       exit_code = run(*arguments);
     });
     return verb;
@@ -422,8 +425,8 @@ void add_pool(CLI::App& app, int& exit_code, std::vector<std::string> behind_das
   serve->add_option("CMD", arguments->command,
                     "after --: the command, with CONCLAVE_ITEM, CONCLAVE_TOKEN and CONCLAVE_VALUE in its environment; "
                     "SIGTERM asks it to end when another worker is to have the item");
-  serve->callback([arguments, command = std::move(behind_dashes), &exit_code] {
-    arguments->pool = without_slashes(arguments->pool);
+  serve->callback([arguments, command = std::move(after_dashes), &exit_code] {
+    arguments->pool = strip_trailing_slashes(arguments->pool);
     arguments->command.insert(arguments->command.end(), command.begin(), command.end());
     exit_code = run_serve(*arguments);
   });

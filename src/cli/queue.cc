@@ -14,15 +14,15 @@
 #include <CLI/CLI.hpp>
 
 #include "base/bytes.h"
-#include "cli/children.h"
+#include "cli/child_supervisor.h"
 #include "cli/common.h"
 #include "cli/durations.h"
+#include "cli/event_waiter.h"
 #include "cli/files.h"
 #include "cli/guardian.h"
 #include "cli/json.h"
 #include "cli/table.h"
 #include "cli/verbs.h"
-#include "cli/wakeups.h"
 #include "cli/with_client.h"
 #include "conclave/reasons.h"
 #include "conclave/v1/queue.pb.h"
@@ -35,7 +35,7 @@ namespace {
 using namespace std::chrono_literals;
 
 struct Arguments {
-  Common common;
+  ConnectionFlags common;
   std::string queue;                // for subcommands that take one queue
   std::vector<std::string> queues;  // for `work` and `take`
   std::string task;
@@ -57,12 +57,13 @@ struct Arguments {
 constexpr Duration kTtlMin = 2s;
 constexpr Duration kTtlMax = 24h;
 constexpr Duration kHoldMax = 24h * 30;
-constexpr Duration kLookAgain = 20ms;
-constexpr uint32_t kDeadShown = 20;
+constexpr Duration kDrainPollInterval = 20ms;
+constexpr uint32_t kDeadTasksShownMax = 20;
 
-int report_of_queue(const client::Error& error) {
+int report_queue_error(const client::Error& error) {
   const bool is_none = error.reason == client::reason::kNoQueue;
-  return report_of(error, is_none ? "its tasks are keys below its name; `conclave queue work` begins to do them" : "");
+  return report_error(error,
+                      is_none ? "its tasks are keys below its name; `conclave queue work` begins to do them" : "");
 }
 
 template <class Use>
@@ -80,7 +81,7 @@ int with_queues(const Arguments& arguments, Use use) {
 int run_put(const Arguments& arguments) {
   std::string value = arguments.value;
   if (!arguments.has_value) {
-    auto read = read_rest(*stdin, "standard input");
+    auto read = read_to_end(*stdin, "standard input");
     if (!read) return report({kLocalIo, read.error().message, ""});
     value = std::move(*read);
   }
@@ -91,48 +92,48 @@ int run_put(const Arguments& arguments) {
   }
   return with_queues(arguments, [&](client::Client& client) {
     const auto put = client.put_task(arguments.queue, task, value, milliseconds_of(arguments.delay));
-    if (!put) return report_of_queue(put.error());
-    fmt::print("{}\n", visible(task));
+    if (!put) return report_queue_error(put.error());
+    fmt::print("{}\n", escape_controls(task));
     return static_cast<int>(kOk);
   });
 }
 
 // ---- work ----
 
-class Work {
+class WorkCommand {
  public:
-  Work(const Arguments& arguments, const Wakeups& wakeups, const Guardian& guardian)
+  WorkCommand(const Arguments& arguments, const EventWaiter& waiter, const Guardian& guardian)
       : arguments_(arguments),
-        wakeups_(wakeups),
+        waiter_(waiter),
         guardian_(guardian),
         children_(guardian, arguments.ttl, arguments.run_max) {}
-  Work(const Work&) = delete;
-  Work& operator=(const Work&) = delete;
+  WorkCommand(const WorkCommand&) = delete;
+  WorkCommand& operator=(const WorkCommand&) = delete;
 
   int run(client::Client& client) {
     auto consumer = client.consume(arguments_.queues, {.name = arguments_.worker,
                                                        .capacity = arguments_.capacity,
                                                        .ttl = milliseconds_of(arguments_.ttl),
-                                                       .changed = [this] { wakeups_.notify(); },
-                                                       .told = [](const std::string& text) { narrate(text); },
+                                                       .changed = [this] { waiter_.notify(); },
+                                                       .told = [](const std::string& text) { print_progress(text); },
                                                        .on_error =
                                                            [this](const client::Error&) {
                                                              is_refused_ = true;
-                                                             wakeups_.notify();
+                                                             waiter_.notify();
                                                            }});
-    if (!consumer) return report_of_queue(consumer.error());
+    if (!consumer) return report_queue_error(consumer.error());
     while (true) {
       while (const auto task = consumer->take(0ms)) start(*consumer, *task);
       reap(*consumer);
-      end_lost(*consumer);
-      const Instant next = children_.keep_time(boot_now(), Instant(consumer->deadline().time_since_epoch()));
+      terminate_lost_tasks(*consumer);
+      const Instant next = children_.enforce_deadlines(boot_now(), Instant(consumer->deadline().time_since_epoch()));
       if (is_leaving_ && children_.count() == 0) break;
       if (is_refused_ && children_.count() == 0) break;
-      if (!guardian_.is_there()) break;
-      const Wakeup wakeup = wakeups_.wait(is_leaving_ ? std::min(next, boot_now() + kLookAgain) : next);
-      if (is_ending_signal(wakeup.signal)) leave(*consumer);
+      if (!guardian_.is_alive()) break;
+      const Wakeup wakeup = waiter_.wait(is_leaving_ ? std::min(next, boot_now() + kDrainPollInterval) : next);
+      if (is_termination_signal(wakeup.signal)) leave(*consumer);
     }
-    guardian_.order({});
+    guardian_.set_schedule({});
     return is_refused_ ? kPermission : kOk;
   }
 
@@ -143,7 +144,7 @@ class Work {
 
   void start(client::Consumer& consumer, const client::Task& task) {
     const std::string name = name_of(task);
-    if (children_.runs(name)) {
+    if (children_.is_running(name)) {
       // A process from an earlier, lost assignment of this task is still running, so give the task back.
       (void)consumer.give_back(task);
       return;
@@ -160,39 +161,39 @@ class Work {
       return;
     }
     // A command that cannot be started does not count as a failed attempt of the task.
-    narrate(fmt::format("'{}' cannot be started: {}", name, child.error().message));
+    print_progress(fmt::format("'{}' cannot be started: {}", name, child.error().message));
     (void)consumer.give_back(task);
     leave(consumer);
   }
 
   void reap(client::Consumer& consumer) {
-    for (const Children::Ended& ended : children_.take_ended()) {
+    for (const ChildSupervisor::ExitedChild& ended : children_.reap_exited()) {
       const client::Task task = tasks_.extract(ended.name).mapped();
-      std::expected<void, client::Error> told;
+      std::expected<void, client::Error> result;
       // Check the time limit first, because many programs exit with 0 on SIGTERM without having finished.
       if (ended.ran_too_long) {
-        narrate(fmt::format("'{}' has failed: it ran longer than --run-max", ended.name));
-        told = consumer.failed(task, "it ran longer than --run-max");
-      } else if (ended.was_asked && ended.code != 0) {
-        told = consumer.give_back(task);
+        print_progress(fmt::format("'{}' has failed: it ran longer than --run-max", ended.name));
+        result = consumer.failed(task, "it ran longer than --run-max");
+      } else if (ended.was_terminated && ended.code != 0) {
+        result = consumer.give_back(task);
       } else if (ended.code == 0) {
-        told = consumer.done(task);
+        result = consumer.done(task);
       } else {
-        narrate(fmt::format("'{}' has failed with {}", ended.name, ended.code));
-        told = consumer.failed(task, fmt::format("exit code {}", ended.code));
+        print_progress(fmt::format("'{}' has failed with {}", ended.name, ended.code));
+        result = consumer.failed(task, fmt::format("exit code {}", ended.code));
       }
       // NOT_OWNER is expected if the command completed the task in a transaction of its own.
-      if (!told && told.error().reason != client::reason::kNotOwner) {
-        narrate(fmt::format("'{}': {}", ended.name, told.error().message));
+      if (!result && result.error().reason != client::reason::kNotOwner) {
+        print_progress(fmt::format("'{}': {}", ended.name, result.error().message));
       }
     }
   }
 
   // Ends the processes of lost tasks, which another worker may have by now.
-  void end_lost(const client::Consumer& consumer) {
+  void terminate_lost_tasks(const client::Consumer& consumer) {
     for (const auto& [name, task] : tasks_) {
       if (!consumer.owns(task) && boot_now() >= Instant(consumer.deadline().time_since_epoch()))
-        children_.ask_to_end(name);
+        children_.terminate(name);
     }
   }
 
@@ -203,13 +204,13 @@ class Work {
       return;
     }
     (void)consumer.stop(0ms);
-    if (children_.count() > 0) narrate(fmt::format("ending after {} tasks", children_.count()));
+    if (children_.count() > 0) print_progress(fmt::format("ending after {} tasks", children_.count()));
   }
 
   const Arguments& arguments_;
-  const Wakeups& wakeups_;
+  const EventWaiter& waiter_;
   const Guardian& guardian_;
-  Children children_;  // by queue and task
+  ChildSupervisor children_;  // by queue and task
   std::map<std::string, client::Task> tasks_;
   bool is_leaving_ = false;
   std::atomic<bool> is_refused_ = false;
@@ -221,16 +222,16 @@ int run_work(const Arguments& arguments) {
   // The guardian kills the task processes if this process hangs or dies.
   auto guardian = Guardian::start();
   if (!guardian) return report({kLocalIo, guardian.error().message, ""});
-  const Wakeups wakeups;
+  const EventWaiter waiter;
   return with_queues(arguments,
-                     [&](client::Client& client) { return Work(arguments, wakeups, *guardian).run(client); });
+                     [&](client::Client& client) { return WorkCommand(arguments, waiter, *guardian).run(client); });
 }
 
 // ---- take, done and failed, for scripts ----
 
 // The contents of the ticket that `queue take` prints. It identifies a task and the session that holds it, so that
 // another process can complete the task.
-struct Ticket {
+struct TaskReceipt {
   int64_t session = 0;
   std::string secret;  // hex digits, which are sent without decoding
   int64_t token = 0;
@@ -238,12 +239,12 @@ struct Ticket {
   std::string task;
 };
 
-std::string encode(const Ticket& ticket) {
-  return fmt::format("{:x}.{}.{}.{}/{}", ticket.session, ticket.secret, ticket.token, ticket.queue, ticket.task);
+std::string encode(const TaskReceipt& receipt) {
+  return fmt::format("{:x}.{}.{}.{}/{}", receipt.session, receipt.secret, receipt.token, receipt.queue, receipt.task);
 }
 
-std::optional<Ticket> decode(std::string_view text) {
-  Ticket out;
+std::optional<TaskReceipt> decode(std::string_view text) {
+  TaskReceipt out;
   std::vector<std::string_view> parts;
   for (int i = 0; i < 3; ++i) {
     const size_t dot = text.find('.');
@@ -262,10 +263,10 @@ std::optional<Ticket> decode(std::string_view text) {
   return out;
 }
 
-v1::SessionIdentity identity_of(const Ticket& ticket, uint64_t sequence) {
+v1::SessionIdentity identity_of(const TaskReceipt& receipt, uint64_t sequence) {
   v1::SessionIdentity identity;
-  identity.set_session(ticket.session);
-  identity.set_secret(ticket.secret);
+  identity.set_session(receipt.session);
+  identity.set_secret(receipt.secret);
   identity.set_incarnation(1);
   identity.set_sequence(sequence);
   return identity;
@@ -277,90 +278,93 @@ int run_take(const Arguments& arguments) {
   if (!found) return report(usage_failure(found.error()));
   Endpoints endpoints(std::move(*found));
   env::PosixRandom random;
-  Ticket ticket{.session = static_cast<int64_t>(random.next() >> 1 | 1),
-                .secret = fmt::format("{:016x}{:016x}", random.next(), random.next())};
+  TaskReceipt receipt{.session = static_cast<int64_t>(random.next() >> 1 | 1),
+                      .secret = fmt::format("{:016x}{:016x}", random.next(), random.next())};
   v1::OpenSession open;
-  open.set_session(ticket.session);
-  open.set_secret(ticket.secret);
+  open.set_session(receipt.session);
+  open.set_secret(receipt.secret);
   open.set_ttl_ms(milliseconds_of(arguments.hold).count());
   open.set_description(fmt::format("conclave queue take, pid {}", ::getpid()));
-  const auto opened =
-      endpoints.ask<v1::SessionResponse>("/conclave.v1.Sessions/Open", open, Repeat::kChange, arguments.common.timeout);
+  const auto opened = endpoints.ask<v1::SessionResponse>("/conclave.v1.Sessions/Open", open,
+                                                         RetryPolicy::kNonIdempotent, arguments.common.timeout);
   if (!opened) return report(opened.error());
   v1::TakeRequest request;
-  *request.mutable_identity() = identity_of(ticket, 1);
+  *request.mutable_identity() = identity_of(receipt, 1);
   request.mutable_take()->mutable_queues()->Assign(arguments.queues.begin(), arguments.queues.end());
   request.mutable_take()->set_worker(arguments.worker);
   const Duration wait = arguments.wait < Duration() ? arguments.hold / 2 : arguments.wait;
   request.mutable_take()->set_up_to_ms(static_cast<uint64_t>(std::max<int64_t>(milliseconds_of(wait).count(), 1)));
-  const auto taken = endpoints.ask<v1::TasksTaken>("/conclave.v1.Queues/Take", request, Repeat::kChange,
+  const auto taken = endpoints.ask<v1::TasksTaken>("/conclave.v1.Queues/Take", request, RetryPolicy::kNonIdempotent,
                                                    wait + arguments.common.timeout);
   if (!taken || taken->tasks().empty()) {
-    (void)endpoints.ask<v1::SessionResponse>("/conclave.v1.Sessions/Close", identity_of(ticket, 0), Repeat::kHarmless,
-                                             arguments.common.timeout);
-    return taken ? report({kFalse, "there was no task", ""}) : report(taken.error());
+    (void)endpoints.ask<v1::SessionResponse>("/conclave.v1.Sessions/Close", identity_of(receipt, 0),
+                                             RetryPolicy::kIdempotent, arguments.common.timeout);
+    return taken ? report({kNegativeResult, "there was no task", ""}) : report(taken.error());
   }
   // Renew the session, so that --for counts from now and not from the start of the wait.
   v1::KeepSession keep;
-  *keep.mutable_identity() = identity_of(ticket, 0);
-  const auto kept = endpoints.ask<v1::SessionResponse>("/conclave.v1.Sessions/KeepAlive", keep, Repeat::kHarmless,
-                                                       arguments.common.timeout);
+  *keep.mutable_identity() = identity_of(receipt, 0);
+  const auto kept = endpoints.ask<v1::SessionResponse>("/conclave.v1.Sessions/KeepAlive", keep,
+                                                       RetryPolicy::kIdempotent, arguments.common.timeout);
   if (!kept) return report(kept.error());
   const v1::OwnedItem& task = taken->tasks(0).task();
-  ticket.token = task.token();
-  ticket.queue = taken->tasks(0).queue();
-  ticket.task = task.item();
+  receipt.token = task.token();
+  receipt.queue = taken->tasks(0).queue();
+  receipt.task = task.item();
   if (arguments.json) {
     JsonList fields;
-    fields.bytes_field("queue", ticket.queue);
-    fields.bytes_field("task", ticket.task);
-    fields.field("token", json_number(ticket.token));
+    fields.bytes_field("queue", receipt.queue);
+    fields.bytes_field("task", receipt.task);
+    fields.field("token", json_number(receipt.token));
     fields.field("attempt", json_number(task.attempts() + 1));
     fields.bytes_field("value", task.value());
-    fields.field("ticket", json_text(encode(ticket)));
+    fields.field("ticket", json_text(encode(receipt)));
     fmt::print("{}\n", fields.object());
   } else {
-    fmt::print("{}\n{}\n", encode(ticket), task.value());
+    fmt::print("{}\n{}\n", encode(receipt), task.value());
   }
   return kOk;
 }
 
 // `sequence` is fixed, so that repeating the command applies it only once.
 template <class Request, class Fill>
-int end_ticket(const Arguments& arguments, std::string_view path, uint64_t sequence, Fill fill) {
-  const std::optional<Ticket> ticket = decode(arguments.task);
-  if (!ticket) return report({kUsage, "that is no ticket: `conclave queue take` prints one", ""});
+int finish_taken_task(const Arguments& arguments, std::string_view path, uint64_t sequence, Fill fill) {
+  const std::optional<TaskReceipt> receipt = decode(arguments.task);
+  if (!receipt) return report({kUsage, "that is no ticket: `conclave queue take` prints one", ""});
   auto found = load_endpoints(arguments.common);
   if (!found) return report(usage_failure(found.error()));
   Endpoints endpoints(std::move(*found));
   Request request;
-  *request.mutable_identity() = identity_of(*ticket, sequence);
+  *request.mutable_identity() = identity_of(*receipt, sequence);
   auto& ends = fill(request);
-  ends.set_queue(ticket->queue);
-  ends.set_task(ticket->task);
-  ends.set_token(ticket->token);
-  const Answer ended = endpoints.call(path, request.SerializeAsString(), Repeat::kHarmless, arguments.common.timeout);
+  ends.set_queue(receipt->queue);
+  ends.set_task(receipt->task);
+  ends.set_token(receipt->token);
+  const Answer ended =
+      endpoints.call(path, request.SerializeAsString(), RetryPolicy::kIdempotent, arguments.common.timeout);
   const std::string_view why = ended.status.message;
   if (why.starts_with(client::reason::kSessionExpired) || why.starts_with(client::reason::kNotOwner)) {
-    return report({kFalse, "the ticket is over: the task has ended, or others got it after the time of --for", ""});
+    return report(
+        {kNegativeResult, "the ticket is over: the task has ended, or others got it after the time of --for", ""});
   }
   if (!ended.status.ok()) return report(endpoints.failure_of(ended));
-  (void)endpoints.ask<v1::SessionResponse>("/conclave.v1.Sessions/Close", identity_of(*ticket, 0), Repeat::kHarmless,
-                                           arguments.common.timeout);
+  (void)endpoints.ask<v1::SessionResponse>("/conclave.v1.Sessions/Close", identity_of(*receipt, 0),
+                                           RetryPolicy::kIdempotent, arguments.common.timeout);
   return kOk;
 }
 
 int run_done(const Arguments& arguments) {
-  return end_ticket<v1::DoneRequest>(arguments, "/conclave.v1.Queues/Done", 2,
-                                     [](v1::DoneRequest& request) -> v1::Done& { return *request.mutable_done(); });
+  return finish_taken_task<v1::DoneRequest>(
+      arguments, "/conclave.v1.Queues/Done", 2,
+      [](v1::DoneRequest& request) -> v1::Done& { return *request.mutable_done(); });
 }
 
 int run_failed(const Arguments& arguments) {
-  return end_ticket<v1::FailedRequest>(arguments, "/conclave.v1.Queues/Failed", 3,
-                                       [&](v1::FailedRequest& request) -> v1::Failed& {
-                                         request.mutable_failed()->set_error(arguments.error);
-                                         return *request.mutable_failed();
-                                       });
+  return finish_taken_task<v1::FailedRequest>(arguments, "/conclave.v1.Queues/Failed", 3,
+                                              [&](v1::FailedRequest& request) -> v1::Failed& {
+                                                request.mutable_failed()->set_error(arguments.error);
+                                                return *request.mutable_failed();
+                                              });
 }
 
 // ---- status, retry, delete ----
@@ -393,7 +397,7 @@ std::string json_of(const client::QueueDescription& queue) {
 
 int list(const Arguments& arguments, client::Client& client) {
   const auto queues = client.list_queues();
-  if (!queues) return report_of_queue(queues.error());
+  if (!queues) return report_queue_error(queues.error());
   if (arguments.json) {
     JsonList out;
     for (const client::QueueDescription& queue : *queues) out.add(json_of(queue));
@@ -415,10 +419,10 @@ int run_status(const Arguments& arguments) {
   return with_queues(arguments, [&](client::Client& client) {
     if (arguments.queue.empty()) return list(arguments, client);
     const auto queue = client.describe_queue(arguments.queue);
-    if (!queue) return report_of_queue(queue.error());
-    const auto dead = client.queue_tasks(arguments.queue + ".dead", kDeadShown);
-    if (!dead) return report_of_queue(dead.error());
-    const bool is_well = queue->dead == 0 && (queue->waiting == 0 || queue->workers > 0);
+    if (!queue) return report_queue_error(queue.error());
+    const auto dead = client.queue_tasks(arguments.queue + ".dead", kDeadTasksShownMax);
+    if (!dead) return report_queue_error(dead.error());
+    const bool is_healthy = queue->dead == 0 && (queue->waiting == 0 || queue->workers > 0);
     if (arguments.json) {
       JsonList tasks;
       for (const client::TaskDescription& task : *dead) tasks.add(json_of(task));
@@ -426,21 +430,21 @@ int run_status(const Arguments& arguments) {
       fields.field("queue", json_of(*queue));
       fields.field("dead", tasks.array());
       fmt::print("{}\n", fields.object());
-      return static_cast<int>(is_well ? kOk : kFalse);
+      return static_cast<int>(is_healthy ? kOk : kNegativeResult);
     }
     fmt::print("{} wait, {} run, {} are to be tried later, {} are dead; {} workers\n", queue->waiting, queue->running,
                queue->later, queue->dead, queue->workers);
     if (queue->waiting > 0) fmt::print("the oldest waits for {}\n", describe(queue->oldest));
     if (queue->longest) {
-      fmt::print("{} has had '{}' for {}\n", visible(queue->longest->worker), visible(queue->longest->name),
-                 describe(queue->longest->runs_for));
+      fmt::print("{} has had '{}' for {}\n", escape_controls(queue->longest->worker),
+                 escape_controls(queue->longest->name), describe(queue->longest->runs_for));
     }
-    if (dead->empty()) return static_cast<int>(is_well ? kOk : kFalse);
+    if (dead->empty()) return static_cast<int>(is_healthy ? kOk : kNegativeResult);
     Table table({"DEAD", "WHY"});
     for (const client::TaskDescription& task : *dead) table.add({task.name, task.error});
     fmt::print("\n{}", table.text());
     if (queue->dead > static_cast<int64_t>(dead->size())) fmt::print("and more\n");
-    return static_cast<int>(kFalse);
+    return static_cast<int>(kNegativeResult);
   });
 }
 
@@ -448,7 +452,7 @@ int run_retry(const Arguments& arguments) {
   if (arguments.task.empty() != arguments.all) return report({kUsage, "name a task, or say --all", ""});
   return with_queues(arguments, [&](client::Client& client) {
     const auto retried = client.retry_tasks(arguments.queue, arguments.task);
-    if (!retried) return report_of_queue(retried.error());
+    if (!retried) return report_queue_error(retried.error());
     fmt::print("{} tasks are due again\n", *retried);
     return static_cast<int>(kOk);
   });
@@ -456,24 +460,24 @@ int run_retry(const Arguments& arguments) {
 
 int run_delete(const Arguments& arguments) {
   return with_queues(arguments, [&](client::Client& client) {
-    if (const auto done = client.delete_queue(arguments.queue); !done) return report_of_queue(done.error());
-    fmt::print("queue '{}' is forgotten; its tasks stay, as keys\n", visible(arguments.queue));
+    if (const auto done = client.delete_queue(arguments.queue); !done) return report_queue_error(done.error());
+    fmt::print("queue '{}' is forgotten; its tasks stay, as keys\n", escape_controls(arguments.queue));
     return static_cast<int>(kOk);
   });
 }
 
 }  // namespace
 
-void add_queue(CLI::App& app, int& exit_code, std::vector<std::string> behind_dashes) {
+void add_queue(CLI::App& app, int& exit_code, std::vector<std::string> after_dashes) {
   CLI::App* queue = app.add_subcommand("queue", "tasks that are each done once");
   queue->require_subcommand(1);
   const auto arguments = std::make_shared<Arguments>();
   const auto add = [&](const char* name, const char* text, int (*run)(const Arguments&)) {
     CLI::App* verb = queue->add_subcommand(name, text);
-    add_common(*verb, arguments->common);
+    add_connection_flags(*verb, arguments->common);
     verb->callback([arguments, run, &exit_code] {
-      arguments->queue = without_slashes(arguments->queue);
-      for (std::string& each : arguments->queues) each = without_slashes(each);
+      arguments->queue = strip_trailing_slashes(arguments->queue);
+      for (std::string& each : arguments->queues) each = strip_trailing_slashes(each);
       exit_code = run(*arguments);
     });
     return verb;
@@ -506,8 +510,8 @@ void add_queue(CLI::App& app, int& exit_code, std::vector<std::string> behind_da
   work->add_option("CMD", arguments->command,
                    "after --: the command, with CONCLAVE_TASK, CONCLAVE_VALUE, CONCLAVE_TOKEN and CONCLAVE_ATTEMPT in "
                    "its environment; exit code 0: done, otherwise it is tried again later");
-  work->callback([arguments, command = std::move(behind_dashes), &exit_code] {
-    for (std::string& each : arguments->queues) each = without_slashes(each);
+  work->callback([arguments, command = std::move(after_dashes), &exit_code] {
+    for (std::string& each : arguments->queues) each = strip_trailing_slashes(each);
     arguments->command.insert(arguments->command.end(), command.begin(), command.end());
     exit_code = run_work(*arguments);
   });
@@ -518,10 +522,10 @@ void add_queue(CLI::App& app, int& exit_code, std::vector<std::string> behind_da
   add_duration(*take, "--wait", arguments->wait, "for a task, at most (default: half of --for)");
   take->add_option("--name", arguments->worker, "who has it, for people");
   add_output(*take, arguments->json);
-  const char* const ticket = "as `conclave queue take` has printed it";
-  add("done", "end a task that was taken", &run_done)->add_option("TICKET", arguments->task, ticket)->required();
+  const char* const receipt = "as `conclave queue take` has printed it";
+  add("done", "end a task that was taken", &run_done)->add_option("TICKET", arguments->task, receipt)->required();
   CLI::App* failed = add("failed", "say that a task that was taken has failed", &run_failed);
-  failed->add_option("TICKET", arguments->task, ticket)->required();
+  failed->add_option("TICKET", arguments->task, receipt)->required();
   failed->add_option("--error", arguments->error, "why, for people");
 
   CLI::App* status = add("status", "how many tasks wait, run and are dead; without QUEUE: of all queues", &run_status);

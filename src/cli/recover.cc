@@ -27,13 +27,13 @@ int fail_with(const Error& error) {
   if (error.code == ErrorCode::kInvalidArgument) code = kUsage;
   if (error.code == ErrorCode::kNotFound || error.code == ErrorCode::kMalformed ||
       error.code == ErrorCode::kUnreadable) {
-    code = kFalse;
+    code = kNegativeResult;
   }
   return report(Failure{.code = code, .message = error.message});
 }
 
 // Describes how trustworthy the directory's data is.
-std::string worth_of(const server::Survivor& survivor) {
+std::string certainty_text(const server::Survivor& survivor) {
   return survivor.has_diverged() ? "diverged" : std::string(to_string(survivor.certainty));
 }
 
@@ -43,20 +43,21 @@ std::string verdict(const server::RecoverPlan& plan) {
     return fmt::format(
         "{} of {} voters are here, a quorum: nothing that was acknowledged is missing in {}. If these servers can run, "
         "start them instead: they need no recovery",
-        plan.here, plan.members, best.directory);
+        plan.surviving_voters, plan.members, best.directory);
   }
   return fmt::format(
       "{} of {} voters are here, no quorum: what the others acknowledged without these, after entry {}, is lost. The "
       "most advanced is {}",
-      plan.here, plan.members, best.readable, best.directory);
+      plan.surviving_voters, plan.members, best.last_readable, best.directory);
 }
 
 void print_table(const server::RecoverPlan& plan) {
   Table table({"DIRECTORY", "NAME", "CLUSTER", "CERTAINTY", ">TERM", ">LAST", ">OF TERM", ">READABLE", ">COMMITTED"});
   for (const server::Survivor& each : plan.survivors) {
-    table.add({each.directory, each.identity.name, fmt::format("{:x}", each.identity.cluster.value()), worth_of(each),
-               fmt::format("{}", each.term), fmt::format("{}", each.last.index), fmt::format("{}", each.last.term),
-               fmt::format("{}", each.readable), fmt::format("{}", each.commit)});
+    table.add({each.directory, each.identity.name, fmt::format("{:x}", each.identity.cluster.value()),
+               certainty_text(each), fmt::format("{}", each.term), fmt::format("{}", each.last.index),
+               fmt::format("{}", each.last.term), fmt::format("{}", each.last_readable),
+               fmt::format("{}", each.commit)});
   }
   fmt::print("{}\n{}\n", table.text(), verdict(plan));
   fmt::print(
@@ -72,18 +73,18 @@ void print_json(const server::RecoverPlan& plan) {
     fields.field("directory", json_text(each.directory));
     fields.field("name", json_text(each.identity.name));
     fields.field("cluster", json_text(fmt::format("{:x}", each.identity.cluster.value())));
-    fields.field("certainty", json_text(worth_of(each)));
+    fields.field("certainty", json_text(certainty_text(each)));
     fields.field("term", json_number(each.term));
     fields.field("last", json_number(each.last.index));
     fields.field("last_term", json_number(each.last.term));
-    fields.field("readable", json_number(each.readable));
+    fields.field("readable", json_number(each.last_readable));
     fields.field("committed", json_number(each.commit));
     survivors.add(fields.object());
   }
   JsonList fields;
   fields.field("survivors", survivors.array());
   fields.field("voters", fmt::format("{}", plan.members));
-  fields.field("here", fmt::format("{}", plan.here));
+  fields.field("here", fmt::format("{}", plan.surviving_voters));
   fields.field("complete", plan.complete ? "true" : "false");
   fmt::print("{}\n", fields.object());
 }
@@ -91,7 +92,7 @@ void print_json(const server::RecoverPlan& plan) {
 int run_plan(const PlanArguments& arguments) {
   std::vector<server::Survivor> survivors;
   for (const std::string& directory : arguments.directories) {
-    auto survivor = server::look_at(directory);
+    auto survivor = server::inspect_survivor(directory);
     if (!survivor) return fail_with(survivor.error());
     survivors.push_back(std::move(*survivor));
   }
@@ -113,7 +114,7 @@ int run_apply(const server::RecoverOptions& options) {
       "{}, what was before is compacted\n",
       options.data, options.name, outcome->cluster.value(), outcome->index, outcome->revision_before,
       outcome->revision);
-  narrate("make the other servers' directories from the same one, then start them all with the same --join");
+  print_progress("make the other servers' directories from the same one, then start them all with the same --join");
   return kOk;
 }
 

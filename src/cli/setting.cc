@@ -16,7 +16,7 @@ namespace conclave::cli {
 namespace {
 
 struct Arguments {
-  Common common;
+  ConnectionFlags common;
   std::string value;  // the new value
   uint64_t bytes = 0;
   bool json = false;
@@ -66,14 +66,15 @@ int ask(const Arguments& arguments, const char* path, const Request& request) {
   if (!parsed) return report(usage_failure(parsed.error()));
   Endpoints endpoints(std::move(*parsed));
   // Changing a setting is idempotent, so it can be retried.
-  const auto answer = endpoints.ask<v1::SettingsResponse>(path, request, Repeat::kHarmless, arguments.common.timeout);
+  const auto answer =
+      endpoints.ask<v1::SettingsResponse>(path, request, RetryPolicy::kIdempotent, arguments.common.timeout);
   if (!answer) return report(answer.error());
   print(*answer, arguments.json);
   return kOk;
 }
 
 void add_shared(CLI::App& verb, const std::shared_ptr<Arguments>& arguments) {
-  add_common(verb, arguments->common);
+  add_connection_flags(verb, arguments->common);
   add_output(verb, arguments->json);
 }
 
@@ -81,9 +82,9 @@ void add_shared(CLI::App& verb, const std::shared_ptr<Arguments>& arguments) {
 
 void add_setting(CLI::App& app, int& exit_code) {
   const auto arguments = std::make_shared<Arguments>();
-  CLI::App* look = app.add_subcommand("settings", "how the cluster is set");
-  add_shared(*look, arguments);
-  look->callback([arguments, &exit_code] {
+  CLI::App* scan_descendants = app.add_subcommand("settings", "how the cluster is set");
+  add_shared(*scan_descendants, arguments);
+  scan_descendants->callback([arguments, &exit_code] {
     exit_code = ask(*arguments, "/conclave.v1.Cluster/GetSettings", v1::GetSettingsRequest());
   });
   CLI::App* setting = app.add_subcommand("setting", "set something for the whole cluster");

@@ -28,20 +28,20 @@ namespace conclave::cli {
 namespace {
 
 // A download is aborted if the server sends nothing for this long.
-constexpr Duration kSilenceMax = std::chrono::seconds(30);
+constexpr Duration kStallTimeout = std::chrono::seconds(30);
 constexpr std::string_view kStatusPath = "/etcdserverpb.Maintenance/Status";
 // The timeout for asking a server whether it has a leader.
-constexpr Duration kStatusPatience = std::chrono::seconds(1);
+constexpr Duration kStatusTimeout = std::chrono::seconds(1);
 
 struct Arguments {
-  Common common;
+  ConnectionFlags common;
   std::string file;
   bool json = false;
 };
 
 int fail_with(const Error& error) {
   if (error.code == ErrorCode::kInvalidArgument) return report(usage_failure(error));
-  return report({error.code == ErrorCode::kMalformed || error.code == ErrorCode::kVersion ? kFalse : kLocalIo,
+  return report({error.code == ErrorCode::kMalformed || error.code == ErrorCode::kVersion ? kNegativeResult : kLocalIo,
                  error.message, ""});
 }
 
@@ -71,7 +71,7 @@ class Download {
     std::unique_lock lock(mutex_);
     while (!ended_) {
       const uint64_t before = bytes_;
-      changed_.wait_for(lock, kSilenceMax, [&] { return ended_ || bytes_ != before; });
+      changed_.wait_for(lock, kStallTimeout, [&] { return ended_ || bytes_ != before; });
       if (!ended_ && bytes_ == before) return std::nullopt;
     }
     return ended_;
@@ -100,7 +100,7 @@ std::error_code sync(const std::string& path) {
 
 // Resolves symbolic links, so that the rename does not replace the link. Devices and pipes are refused for the same
 // reason.
-Result<std::string> place_of(const std::string& path) {
+Result<std::string> resolve_target_path(const std::string& path) {
   std::error_code error;
   const std::filesystem::file_status found = std::filesystem::status(path, error);
   if (!std::filesystem::exists(found)) return path;
@@ -121,21 +121,21 @@ int save(const Arguments& arguments) {
   if (arguments.file == "-") {
     return report({kUsage, "name a file: a snapshot counts only once all of it was read again and found good", ""});
   }
-  const auto place = place_of(arguments.file);
+  const auto place = resolve_target_path(arguments.file);
   if (!place) return report({kLocalIo, place.error().message, ""});
   auto parsed = load_endpoints(arguments.common);
   if (!parsed) return report(usage_failure(parsed.error()));
   Endpoints endpoints(std::move(*parsed));
-  Answer reached = endpoints.call(kStatusPath, {}, Repeat::kHarmless, arguments.common.timeout);
+  Answer reached = endpoints.call(kStatusPath, {}, RetryPolicy::kIdempotent, arguments.common.timeout);
   if (!reached.status.ok()) return report(endpoints.failure_of(reached));
   for (size_t i = 0; i < endpoints.size() && !knows_leader(reached); ++i) {
-    if (Answer other = endpoints.call_at(i, kStatusPath, {}, kStatusPatience); knows_leader(other)) {
+    if (Answer other = endpoints.call_at(i, kStatusPath, {}, kStatusTimeout); knows_leader(other)) {
       reached = std::move(other);
     }
   }
   if (!knows_leader(reached)) {
-    narrate(fmt::format("{} knows no leader: what is saved may not be the newest state",
-                        endpoints.at(reached.endpoint).text()));
+    print_progress(fmt::format("{} knows no leader: what is saved may not be the newest state",
+                               endpoints.at(reached.endpoint).text()));
   }
   // The file holds every key and value: only its owner may read it.
   ::umask(S_IRWXG | S_IRWXO);
@@ -164,7 +164,8 @@ int save(const Arguments& arguments) {
   if (!ended->ok())
     return give_up(endpoints.failure_of({.status = *ended, .message = {}, .endpoint = reached.endpoint}));
   if (!download.is_written()) return give_up({kLocalIo, fmt::format("{}: {}", part, ended->message), ""});
-  if (const Status whole = server::check_saved(part); !whole) return give_up({kLocalIo, whole.error().message, ""});
+  if (const Status whole = server::check_snapshot_hash(part); !whole)
+    return give_up({kLocalIo, whole.error().message, ""});
   std::error_code error = sync(part);
   const uint64_t bytes = error ? 0 : std::filesystem::file_size(part, error);
   if (!error) std::filesystem::rename(part, *place, error);
@@ -174,7 +175,7 @@ int save(const Arguments& arguments) {
 }
 
 int verify(const Arguments& arguments) {
-  const auto saved = server::verify_saved(arguments.file);
+  const auto saved = server::verify_snapshot_file(arguments.file);
   if (!saved) return fail_with(saved.error());
   if (arguments.json) {
     JsonList fields;
@@ -197,9 +198,10 @@ int make_directory(const server::RestoreOptions& options) {
       "{}: server '{}' of the new cluster {:x}; revisions went up to {} and go on after {}, what was before is "
       "compacted\n",
       options.data, options.name, begun->cluster.value(), begun->revision_before, begun->revision);
-  narrate(options.join.empty()
-              ? fmt::format("start it: conclave start --name {} --data {}", options.name, options.data)
-              : "make the other servers' directories from the same file, then start them all with the same --join");
+  print_progress(
+      options.join.empty()
+          ? fmt::format("start it: conclave start --name {} --data {}", options.name, options.data)
+          : "make the other servers' directories from the same file, then start them all with the same --join");
   return kOk;
 }
 
@@ -210,7 +212,7 @@ void add_snapshot(CLI::App& app, int& exit_code) {
   snapshot->require_subcommand(1);
   const auto arguments = std::make_shared<Arguments>();
   CLI::App* verb = snapshot->add_subcommand("save", "the state of a running cluster into a file");
-  add_common(*verb, arguments->common);
+  add_connection_flags(*verb, arguments->common);
   verb->add_option("FILE", arguments->file, "where to")->required();
   verb->callback([arguments, &exit_code] { exit_code = save(*arguments); });
 

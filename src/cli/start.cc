@@ -40,13 +40,13 @@ int code_of(const Error& error) {
 }
 
 // The host name of a new machine or container may take this long to appear in DNS.
-constexpr int kNamePatienceSeconds = 30;
+constexpr int kResolveTimeoutSeconds = 30;
 
-Result<std::unique_ptr<server::Server>> start_once_named(const server::ServerOptions& options,
-                                                         const sigset_t& signals) {
+Result<std::unique_ptr<server::Server>> start_when_host_resolves(const server::ServerOptions& options,
+                                                                 const sigset_t& signals) {
   for (int second = 0;; ++second) {
     auto server = server::Server::start(options);
-    if (server || server.error().code != ErrorCode::kNotFound || second == kNamePatienceSeconds) return server;
+    if (server || server.error().code != ErrorCode::kNotFound || second == kResolveTimeoutSeconds) return server;
     if (second == 0) {
       server::log_warning("own_name_unknown", "a name at which this server is to listen is not known yet: tries again",
                           {{"error", server.error().message}});
@@ -92,8 +92,8 @@ void add_options(CLI::App& verb, StartOptions& options);
 // Reloads the configuration from the original command line and the current environment and file.
 class Configuration {
  public:
-  Configuration(std::vector<Given> given, std::vector<Setting> settings)
-      : given_(std::move(given)), settings_(std::move(settings)) {}
+  Configuration(std::vector<GivenFlag> given_flags, std::vector<Setting> settings)
+      : given_flags_(std::move(given_flags)), settings_(std::move(settings)) {}
 
   // If any part of the file is invalid, nothing changes.
   void reload(server::Server& server) const {
@@ -102,8 +102,8 @@ class Configuration {
     add_options(again, options);
     std::vector<Setting> settings;
     try {
-      give(again, given_);
-      settings = settle(again, own_environment);
+      replay_flags(again, given_flags_);
+      settings = resolve_settings(again, process_environment);
     } catch (const CLI::ParseError& error) {
       return refuse(error.what());
     }
@@ -112,7 +112,7 @@ class Configuration {
     // Compare with the settings at startup, not at the last reload, because those are still in effect.
     for (size_t i = 0; i < settings.size(); ++i) {
       const bool is_taken = settings[i].name == "log_level";
-      if (!is_taken && settings[i].value != settings_[i].value) reload.for_next_start.push_back(settings[i].name);
+      if (!is_taken && settings[i].value != settings_[i].value) reload.needs_restart.push_back(settings[i].name);
     }
     server.reload(reload);
   }
@@ -122,12 +122,12 @@ class Configuration {
     server::log_error("reload_refused", "reload refused, what was loaded stays", {{"error", why}});
   }
 
-  std::vector<Given> given_;
+  std::vector<GivenFlag> given_flags_;
   std::vector<Setting> settings_;  // the settings at startup
 };
 
 // Handles SIGTERM, SIGINT and SIGHUP on a detached thread, which can do more than a signal handler may.
-void take_signals(server::Server& server, const Configuration& configuration, const sigset_t& signals) {
+void start_signal_thread(server::Server& server, const Configuration& configuration, const sigset_t& signals) {
   std::thread([&server, configuration, signals]() noexcept {
     while (true) {
       int signal = 0;
@@ -154,10 +154,10 @@ int run(const StartOptions& options, const Configuration& configuration) {
   pthread_sigmask(SIG_BLOCK, &signals, nullptr);
   std::signal(SIGPIPE, SIG_IGN);
 
-  server::set_log(options.log_format == "json" ? server::LogFormat::kJson : server::LogFormat::kText,
-                  level_of(options));
+  server::configure_log(options.log_format == "json" ? server::LogFormat::kJson : server::LogFormat::kText,
+                        level_of(options));
 
-  auto server = start_once_named(*wanted, signals);
+  auto server = start_when_host_resolves(*wanted, signals);
   if (!server) return report(server.error());
   const server::ReadyInfo info = (*server)->info();
   if (info.alone) {
@@ -167,7 +167,7 @@ int run(const StartOptions& options, const Configuration& configuration) {
              info.cluster.value());
   std::fflush(stdout);
   std::clearerr(stdout);  // The server keeps running even if stdout is broken.
-  take_signals(**server, configuration, signals);
+  start_signal_thread(**server, configuration, signals);
   (*server)->run();
   // Leak the server, because the signal thread still refers to it.
   [[maybe_unused]] const server::Server* kept = server->release();
@@ -184,7 +184,7 @@ void add_options(CLI::App& verb, StartOptions& options) {
     return option;
   };
   const auto duration = [&verb](const std::string& flag, Duration& value, const char* meaning) {
-    add_duration(verb, flag, value, meaning)->default_str(flag_text(value));
+    add_duration(verb, flag, value, meaning)->default_str(format_duration_flag(value));
   };
   text("--name", server.name, "this server's name in --join");
   text("--join", server.join,
@@ -278,21 +278,21 @@ void add_start(CLI::App& app, int& exit_code) {
   CLI::App* start = app.add_subcommand("start", "a server of a cluster; without --join, a cluster of its own");
   add_options(*start, *options);
   start->callback([start, options, &exit_code] {
-    std::vector<Given> said = given(*start);
-    const Configuration configuration(std::move(said), settle(*start, own_environment));
-    for (const std::string& line : misspelt_variables(*start)) narrate(line);
+    std::vector<GivenFlag> said = given_flags(*start);
+    const Configuration configuration(std::move(said), resolve_settings(*start, process_environment));
+    for (const std::string& line : misspelt_variables(*start)) print_progress(line);
     exit_code = run(*options, configuration);
   });
 
   CLI::App* config = app.add_subcommand("config", "how a server would be set");
   config->require_subcommand(1);
-  const auto shown = std::make_shared<ShowOptions>();
+  const auto display_value = std::make_shared<ShowOptions>();
   CLI::App* show = config->add_subcommand("show", "what `conclave start` with the same flags would take");
-  add_options(*show, shown->start);
-  show->add_flag("--effective", shown->effective, "values left at their default too");
-  add_output(*show, shown->json);
-  show->callback([show, shown, &exit_code] {
-    print(settle(*show, own_environment), *shown);
+  add_options(*show, display_value->start);
+  show->add_flag("--effective", display_value->effective, "values left at their default too");
+  add_output(*show, display_value->json);
+  show->callback([show, display_value, &exit_code] {
+    print(resolve_settings(*show, process_environment), *display_value);
     exit_code = kOk;
   });
 }

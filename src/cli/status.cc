@@ -22,7 +22,7 @@ namespace conclave::cli {
 namespace {
 
 struct Arguments {
-  Common common{.timeout = std::chrono::seconds(2)};
+  ConnectionFlags common{.timeout = std::chrono::seconds(2)};
   bool json = false;
 };
 
@@ -51,7 +51,7 @@ struct Overview {
   }
 };
 
-Overview look(Endpoints& endpoints, Duration timeout) {
+Overview scan_descendants(Endpoints& endpoints, Duration timeout) {
   Overview overview;
   overview.servers.resize(endpoints.size());
   // Query the servers in parallel, so that a dead one does not delay the others.
@@ -114,7 +114,7 @@ std::string quorum_line(const Overview& overview) {
   return fmt::format("quorum: {}; tolerates {} more failure{}{}", count, spare, spare == 1 ? "" : "s", leader);
 }
 
-std::string since_heard(const v1::ServerStatus& server) {
+std::string last_contact_text(const v1::ServerStatus& server) {
   if (!server.has_heard_ms()) return server.is_down() ? "never" : "-";
   const uint32_t seconds = server.heard_ms() / 1000;
   if (seconds < 2 && !server.is_down()) return "now";
@@ -122,7 +122,7 @@ std::string since_heard(const v1::ServerStatus& server) {
 }
 
 // Describes when the server's first certificate expires.
-std::string certificate_end(const v1::ServerStatus& server, int64_t now) {
+std::string certificate_expiry_text(const v1::ServerStatus& server, int64_t now) {
   std::optional<int64_t> first;
   for (const v1::Certificate& each : server.condition().certificates()) {
     first = std::min(first.value_or(each.ends()), each.ends());
@@ -144,8 +144,9 @@ void print_view(const v1::StatusResponse& view, int64_t now) {
                server.is_down()        ? "down"
                : server.role().empty() ? "waits"
                                        : server.role(),
-               since_heard(server), server.has_entries_behind() ? fmt::format("{}", server.entries_behind()) : "-",
-               disk, condition.build().empty() ? "-" : condition.build(), certificate_end(server, now),
+               last_contact_text(server),
+               server.has_entries_behind() ? fmt::format("{}", server.entries_behind()) : "-", disk,
+               condition.build().empty() ? "-" : condition.build(), certificate_expiry_text(server, now),
                clients.empty() ? "-" : fmt::format("{}", fmt::join(clients, ","))});
   }
   fmt::print("{}", table.text());
@@ -224,7 +225,7 @@ int run(const Arguments& arguments) {
     print_view(*view, endpoints.clock().wall_milliseconds() / 1000);
     return view->has_quorum() ? kOk : kUnavailable;
   }
-  const Overview overview = look(endpoints, arguments.common.timeout);
+  const Overview overview = scan_descendants(endpoints, arguments.common.timeout);
   if (arguments.json) {
     print_json(overview, view);
   } else {
@@ -239,7 +240,7 @@ void add_status(CLI::App& app, int& exit_code) {
   CLI::App* verb =
       app.add_subcommand("status", "how the cluster stands, and what to do about it; exit code 69: no quorum");
   const auto arguments = std::make_shared<Arguments>();
-  add_common(*verb, arguments->common);
+  add_connection_flags(*verb, arguments->common);
   add_output(*verb, arguments->json);
   verb->callback([arguments, &exit_code] { exit_code = run(*arguments); });
 }

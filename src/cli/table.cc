@@ -11,20 +11,20 @@ namespace conclave::cli {
 
 Table::Table(std::vector<std::string> columns) {
   for (std::string& name : columns) {
-    right_.push_back(name.starts_with('>'));
-    if (right_.back()) name.erase(0, 1);
+    right_aligned_.push_back(name.starts_with('>'));
+    if (right_aligned_.back()) name.erase(0, 1);
   }
   rows_.push_back(std::move(columns));
 }
 
 void Table::add(std::vector<std::string> cells) {
-  cells.resize(right_.size());
-  for (std::string& cell : cells) cell = visible(cell);
+  cells.resize(right_aligned_.size());
+  for (std::string& cell : cells) cell = escape_controls(cell);
   rows_.push_back(std::move(cells));
 }
 
 std::string Table::text() const {
-  std::vector<size_t> widths(right_.size(), 0);
+  std::vector<size_t> widths(right_aligned_.size(), 0);
   for (const auto& row : rows_) {
     for (size_t i = 0; i < row.size(); ++i) widths[i] = std::max(widths[i], row[i].size());
   }
@@ -33,7 +33,7 @@ std::string Table::text() const {
     std::string line;
     for (size_t i = 0; i < row.size(); ++i) {
       if (i > 0) line += "  ";
-      line += right_[i] ? fmt::format("{:>{}}", row[i], widths[i]) : fmt::format("{:<{}}", row[i], widths[i]);
+      line += right_aligned_[i] ? fmt::format("{:>{}}", row[i], widths[i]) : fmt::format("{:<{}}", row[i], widths[i]);
     }
     line.erase(line.find_last_not_of(' ') + 1);
     out += line + '\n';

@@ -15,7 +15,7 @@ class Table {
   [[nodiscard]] std::string text() const;
 
  private:
-  std::vector<bool> right_;
+  std::vector<bool> right_aligned_;
   std::vector<std::vector<std::string>> rows_;  // the first row is the header
 };
 

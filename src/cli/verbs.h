@@ -14,7 +14,7 @@ namespace conclave::cli {
 // The exit codes that scripts can rely on.
 enum ExitCode : int {
   kOk = 0,
-  kFalse = 1,  // not found, or damaged
+  kNegativeResult = 1,  // not found, or damaged
   kUsage = 64,
   kUnavailable = 69,  // No server could serve the request, and it was not applied.
   kInternal = 70,
@@ -33,16 +33,16 @@ void add_recover(CLI::App& app, int& exit_code);
 void add_snapshot(CLI::App& app, int& exit_code);
 // `conclave kv put|get|del|ls|watch` reads and writes keys.
 void add_kv(CLI::App& app, int& exit_code);
-// `conclave lock NAME [-- CMD ...]` holds a lock while a command runs. `behind_dashes` has the unparsed words after
+// `conclave lock NAME [-- CMD ...]` holds a lock while a command runs. `after_dashes` has the unparsed words after
 // "--", and `before_dashes` has the others.
-void add_lock(CLI::App& app, int& exit_code, std::vector<std::string> behind_dashes,
+void add_lock(CLI::App& app, int& exit_code, std::vector<std::string> after_dashes,
               std::vector<std::string> before_dashes);
 // `conclave group join|leave|view|watch|wait` manages group membership.
-void add_group(CLI::App& app, int& exit_code, std::vector<std::string> behind_dashes);
+void add_group(CLI::App& app, int& exit_code, std::vector<std::string> after_dashes);
 // `conclave pool create|serve|status|move|drain|delete` distributes items over workers.
-void add_pool(CLI::App& app, int& exit_code, std::vector<std::string> behind_dashes);
+void add_pool(CLI::App& app, int& exit_code, std::vector<std::string> after_dashes);
 // `conclave queue put|work|take|done|failed|status|retry|delete` manages task queues.
-void add_queue(CLI::App& app, int& exit_code, std::vector<std::string> behind_dashes);
+void add_queue(CLI::App& app, int& exit_code, std::vector<std::string> after_dashes);
 // `conclave status` shows each server and whether the cluster has a quorum.
 void add_status(CLI::App& app, int& exit_code);
 // `conclave start` runs a server, and `conclave config show` prints its configuration.

@@ -9,15 +9,15 @@ Instant boot_now() {
   return clock.now();
 }
 
-int report_of(const client::Error& error, const std::string& hint) {
+int report_error(const client::Error& error, const std::string& hint) {
   if (client::is_access_refusal(error.reason)) return report(access_failure(error.reason, error.message));
   ExitCode code = kUnavailable;
-  if (error.kind == client::ErrorKind::kRejected) code = error.reason.starts_with("INVALID") ? kUsage : kFalse;
+  if (error.kind == client::ErrorKind::kRejected) code = error.reason.starts_with("INVALID") ? kUsage : kNegativeResult;
   if (error.kind == client::ErrorKind::kOutcomeUnknown) code = kOutcomeUnknown;
   return report({code, error.message, hint});
 }
 
-client::ClientOptions client_options(const Common& common, Duration request_timeout) {
+client::ClientOptions client_options(const ConnectionFlags& common, Duration request_timeout) {
   const net::TlsFiles tls = tls_files(common);
   return {.endpoints = endpoint_list(common),
           .ca = tls.ca,
@@ -28,7 +28,7 @@ client::ClientOptions client_options(const Common& common, Duration request_time
           .password = common.credentials ? common.credentials->password : ""};
 }
 
-std::string without_slashes(std::string_view typed) {
+std::string strip_trailing_slashes(std::string_view typed) {
   while (typed.size() > 1 && typed.ends_with('/')) typed.remove_suffix(1);
   return std::string(typed);
 }

@@ -18,16 +18,16 @@ namespace conclave::cli {
 // Reads the clock that keeps running during system suspend.
 [[nodiscard]] Instant boot_now();
 // Prints an error of the client library and returns the matching exit code.
-int report_of(const client::Error& error, const std::string& hint = {});
+int report_error(const client::Error& error, const std::string& hint = {});
 // Removes the slashes that users often type because groups, pools and queues look like directories.
-[[nodiscard]] std::string without_slashes(std::string_view typed);
+[[nodiscard]] std::string strip_trailing_slashes(std::string_view typed);
 
 // Call load_endpoints() first, which reads the password.
-[[nodiscard]] client::ClientOptions client_options(const Common& common, Duration request_timeout);
+[[nodiscard]] client::ClientOptions client_options(const ConnectionFlags& common, Duration request_timeout);
 
 // Opens a client, calls `use` with it, and returns the exit code.
 template <class Use>
-int with_client(const Common& common, Duration request_timeout, Use use) {
+int with_client(const ConnectionFlags& common, Duration request_timeout, Use use) {
   const auto endpoints = load_endpoints(common);
   if (!endpoints) return report(usage_failure(endpoints.error()));
   auto client = client::Client::open(client_options(common, request_timeout));

@@ -7,7 +7,7 @@ target_include_directories(conclave_session_core PRIVATE ${CMAKE_CURRENT_SOURCE_
 # The C++ client library. What is installed is one archive of it and of all of ours that it is made of (tests/client
 # builds programs against that); its headers are those of include/.
 conclave_library(conclave_client
-  SOURCES administration.cc calls.cc client.cc consumer.cc election.cc group.cc group_watch.cc held.cc held_state.cc io.cc kv.cc link.cc live_sessions.cc names.cc election_observers.cc held_claims.cc pool.cc queue.cc session.cc waiting.cc worker.cc working_session.cc
+  SOURCES administration.cc unary_caller.cc client.cc consumer.cc election.cc group.cc group_watch.cc held.cc held_state.cc io.cc kv.cc session_stream.cc session_manager.cc names.cc election_observers.cc held_claims.cc pool.cc queue.cc session.cc pending_claim.cc worker.cc working_session.cc
   DEPENDS conclave_base conclave_env conclave_net conclave_proto conclave_session_core Threads::Threads)
 target_include_directories(conclave_client PUBLIC ${CMAKE_CURRENT_SOURCE_DIR}/include)
 

@@ -15,7 +15,7 @@ using namespace std::chrono_literals;
 using std::chrono::milliseconds;
 
 // By default a forced release waits this long for the holder's TTL. Most TTLs are shorter.
-constexpr milliseconds kOwnerPatience = 60s;
+constexpr milliseconds kDefaultHolderGracePeriod = 60s;
 
 LockClaim claim_of(const v1::LockClaim& claim) {
   return {.key = claim.key(),
@@ -76,7 +76,7 @@ SessionDescription session_of(const v1::SessionDescription& session) {
 // Returns the cursor for the next page, if there is one. A page that does not advance the cursor is an error, because
 // the caller would loop forever.
 template <class After>
-std::expected<std::optional<After>, Error> next_of(bool more, const After& after, const After* last) {
+std::expected<std::optional<After>, Error> next_page_cursor(bool more, const After& after, const After* last) {
   if (!more) return std::nullopt;
   if (last == nullptr || *last <= after) {
     return std::unexpected(
@@ -101,19 +101,19 @@ Request request_of(const ListOptions& options) {
 std::expected<LockDescription, Error> Client::describe_lock(const std::string& name) {
   v1::DescribeLock request;
   request.set_name(name);
-  const auto lock =
-      ask_unary<v1::LockDescription>(*io_, "/conclave.v1.Locks/Describe", request, Calls::Repeat::kHarmless);
+  const auto lock = call_unary<v1::LockDescription>(*io_, "/conclave.v1.Locks/Describe", request,
+                                                    UnaryCaller::RetryPolicy::kIdempotent);
   if (!lock) return std::unexpected(lock.error());
   return lock_of(*lock);
 }
 
 std::expected<LockPage, Error> Client::list_locks(const ListOptions& options) {
-  const auto list = ask_unary<v1::LockList>(*io_, "/conclave.v1.Locks/List", request_of<v1::ListLocks>(options),
-                                            Calls::Repeat::kHarmless);
+  const auto list = call_unary<v1::LockList>(*io_, "/conclave.v1.Locks/List", request_of<v1::ListLocks>(options),
+                                             UnaryCaller::RetryPolicy::kIdempotent);
   if (!list) return std::unexpected(list.error());
   LockPage page;
   for (const v1::LockDescription& lock : list->locks()) page.locks.push_back(lock_of(lock));
-  auto next = next_of(list->more(), options.after, page.locks.empty() ? nullptr : &page.locks.back().name);
+  auto next = next_page_cursor(list->more(), options.after, page.locks.empty() ? nullptr : &page.locks.back().name);
   if (!next) return std::unexpected(std::move(next).error());
   page.next = std::move(*next);
   return page;
@@ -130,10 +130,11 @@ std::expected<bool, Error> Client::force_release(const std::string& name, int64_
   request.set_token(token);
   request.set_reason(options.reason);
   request.set_now(options.now);
-  const Duration timeout = options.timeout > 0ms ? Duration(bounded(options.timeout))
-                                                 : io_->request_timeout() + (options.now ? 0ms : kOwnerPatience);
-  const auto released =
-      ask_unary<v1::Released>(*io_, "/conclave.v1.Locks/ForceRelease", request, Calls::Repeat::kChange, timeout);
+  const Duration timeout = options.timeout > 0ms
+                               ? Duration(clamp_timeout(options.timeout))
+                               : io_->request_timeout() + (options.now ? 0ms : kDefaultHolderGracePeriod);
+  const auto released = call_unary<v1::Released>(*io_, "/conclave.v1.Locks/ForceRelease", request,
+                                                 UnaryCaller::RetryPolicy::kNonIdempotent, timeout);
   if (!released) return std::unexpected(released.error());
   return released->held();
 }
@@ -143,8 +144,8 @@ std::expected<int64_t, Error> Client::request_release(const std::string& name, c
   request.set_name(name);
   request.set_note(note);
   request.set_token(token);
-  const auto requested =
-      ask_unary<v1::ReleaseWasRequested>(*io_, "/conclave.v1.Locks/RequestRelease", request, Calls::Repeat::kChange);
+  const auto requested = call_unary<v1::ReleaseWasRequested>(*io_, "/conclave.v1.Locks/RequestRelease", request,
+                                                             UnaryCaller::RetryPolicy::kNonIdempotent);
   if (!requested) return std::unexpected(requested.error());
   return requested->token();
 }
@@ -154,19 +155,21 @@ std::expected<int64_t, Error> Client::request_release(const std::string& name, c
 std::expected<ElectionDescription, Error> Client::describe_election(const std::string& name) {
   v1::DescribeElection request;
   request.set_name(name);
-  const auto election =
-      ask_unary<v1::ElectionDescription>(*io_, "/conclave.v1.Elections/Describe", request, Calls::Repeat::kHarmless);
+  const auto election = call_unary<v1::ElectionDescription>(*io_, "/conclave.v1.Elections/Describe", request,
+                                                            UnaryCaller::RetryPolicy::kIdempotent);
   if (!election) return std::unexpected(election.error());
   return election_of(*election);
 }
 
 std::expected<ElectionPage, Error> Client::list_elections(const ListOptions& options) {
-  const auto list = ask_unary<v1::ElectionList>(*io_, "/conclave.v1.Elections/List",
-                                                request_of<v1::ListElections>(options), Calls::Repeat::kHarmless);
+  const auto list =
+      call_unary<v1::ElectionList>(*io_, "/conclave.v1.Elections/List", request_of<v1::ListElections>(options),
+                                   UnaryCaller::RetryPolicy::kIdempotent);
   if (!list) return std::unexpected(list.error());
   ElectionPage page;
   for (const v1::ElectionDescription& election : list->elections()) page.elections.push_back(election_of(election));
-  auto next = next_of(list->more(), options.after, page.elections.empty() ? nullptr : &page.elections.back().name);
+  auto next =
+      next_page_cursor(list->more(), options.after, page.elections.empty() ? nullptr : &page.elections.back().name);
   if (!next) return std::unexpected(std::move(next).error());
   page.next = std::move(*next);
   return page;
@@ -177,8 +180,8 @@ std::expected<ElectionPage, Error> Client::list_elections(const ListOptions& opt
 std::expected<SessionDescription, Error> Client::describe_session(int64_t session) {
   v1::DescribeSession request;
   request.set_session(session);
-  const auto described =
-      ask_unary<v1::SessionDescription>(*io_, "/conclave.v1.Sessions/Describe", request, Calls::Repeat::kHarmless);
+  const auto described = call_unary<v1::SessionDescription>(*io_, "/conclave.v1.Sessions/Describe", request,
+                                                            UnaryCaller::RetryPolicy::kIdempotent);
   if (!described) return std::unexpected(described.error());
   SessionDescription out = session_of(*described);
   out.remaining = milliseconds(described->remaining_ms());
@@ -189,11 +192,13 @@ std::expected<SessionPage, Error> Client::list_sessions(const SessionListOptions
   v1::ListSessions request;
   request.set_after(options.after);
   request.set_count(options.count);
-  const auto list = ask_unary<v1::SessionList>(*io_, "/conclave.v1.Sessions/List", request, Calls::Repeat::kHarmless);
+  const auto list =
+      call_unary<v1::SessionList>(*io_, "/conclave.v1.Sessions/List", request, UnaryCaller::RetryPolicy::kIdempotent);
   if (!list) return std::unexpected(list.error());
   SessionPage page;
   for (const v1::SessionDescription& session : list->sessions()) page.sessions.push_back(session_of(session));
-  auto next = next_of(list->more(), options.after, page.sessions.empty() ? nullptr : &page.sessions.back().session);
+  auto next =
+      next_page_cursor(list->more(), options.after, page.sessions.empty() ? nullptr : &page.sessions.back().session);
   if (!next) return std::unexpected(std::move(next).error());
   page.next = *next;
   return page;
@@ -202,7 +207,8 @@ std::expected<SessionPage, Error> Client::list_sessions(const SessionListOptions
 std::expected<void, Error> Client::kill_session(int64_t session) {
   v1::KillSession request;
   request.set_session(session);
-  const auto killed = ask_unary<v1::SessionKilled>(*io_, "/conclave.v1.Sessions/Kill", request, Calls::Repeat::kChange);
+  const auto killed = call_unary<v1::SessionKilled>(*io_, "/conclave.v1.Sessions/Kill", request,
+                                                    UnaryCaller::RetryPolicy::kNonIdempotent);
   if (!killed) return std::unexpected(killed.error());
   return {};
 }

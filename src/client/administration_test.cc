@@ -3,7 +3,7 @@
 #include <gtest/gtest.h>
 
 #include "client/testing/fake_cluster.h"
-#include "client/testing/told.h"
+#include "client/testing/recorder.h"
 #include "conclave/client.h"
 #include "conclave/v1/election.pb.h"
 #include "conclave/v1/lock.pb.h"
@@ -94,7 +94,7 @@ TEST_F(AdministrationTest, APageThatComesNoFurtherIsNone) {
 }
 
 TEST_F(AdministrationTest, NobodyWaitsOnTheClientsThread) {
-  Told<std::string> told;
+  Recorder<std::string> told;
   auto session = client.open_session();
   ASSERT_TRUE(session);
   session->lock("a", {}, [&](std::expected<Hold, Error>) { told.add(client.describe_lock("a").error().reason); });

@@ -27,8 +27,8 @@ constexpr size_t kSecretBytes = 32;
 constexpr std::chrono::milliseconds kTtlMin = 1s;
 constexpr std::chrono::milliseconds kTtlMax = 24h * 30;
 // The backoff of elect() after a failed campaign.
-constexpr std::chrono::milliseconds kElectPauseFirst = 100ms;
-constexpr std::chrono::milliseconds kElectPauseMax = 5s;
+constexpr std::chrono::milliseconds kElectBackoffMin = 100ms;
+constexpr std::chrono::milliseconds kElectBackoffMax = 5s;
 
 std::string random_secret(env::Random& random) {
   std::string secret(kSecretBytes, '\0');
@@ -69,7 +69,7 @@ std::expected<Client, Error> Client::open(const ClientOptions& options) {
     const auto credentials = std::make_shared<const net::Credentials>(net::Credentials{options.user, options.password});
     for (net::Endpoint& endpoint : *endpoints) endpoint.credentials = credentials;
   }
-  return Client(Io::start(*endpoints, bounded(options.request_timeout)));
+  return Client(Io::start(*endpoints, clamp_timeout(options.request_timeout)));
 }
 
 Client::Client(std::shared_ptr<Io> io) : io_(std::move(io)) {}
@@ -94,14 +94,15 @@ std::expected<Session, Error> Client::open_session(const std::shared_ptr<Io>& io
                           .secret = random_secret(random),
                           .ttl = options.ttl,
                           .description = options.description,
-                          .jeopardy_max = bounded(options.jeopardy_max)};
+                          .jeopardy_max = clamp_timeout(options.jeopardy_max)};
   const auto handle =
       std::make_shared<SessionHandle>(SessionHandle{.io = io, .id = core.id, .view = std::make_shared<SessionView>()});
-  auto opened = io->ask<void>([core = std::move(core), options = std::move(options), view = handle->view](
-                                  Io& on, Promise<void> promise) mutable {
-    on.sessions().open(
-        std::move(core), options, std::move(view), on.request_timeout(),
-        [promise = std::move(promise)](std::expected<void, Error> became) mutable { promise.give(std::move(became)); });
+  auto opened = io->post_and_wait<void>([core = std::move(core), options = std::move(options), view = handle->view](
+                                            Io& on, Promise<void> promise) mutable {
+    on.sessions().open(std::move(core), options, std::move(view), on.request_timeout(),
+                       [promise = std::move(promise)](std::expected<void, Error> became) mutable {
+                         promise.set_value(std::move(became));
+                       });
   });
   if (!opened) return std::unexpected(std::move(opened).error());
   return Session(handle);
@@ -117,7 +118,7 @@ std::expected<void, Error> Client::elect(const std::string& name, const std::str
     return std::unexpected(Error{ErrorKind::kCancelled, reason::kCancelled, "the election was left by its caller"});
   };
   std::optional<Session> session;
-  std::chrono::milliseconds length = kElectPauseFirst;
+  std::chrono::milliseconds length = kElectBackoffMin;
   while (!options.stop.stop_requested()) {
     std::optional<Error> failure;
     if (!session) {
@@ -131,7 +132,7 @@ std::expected<void, Error> Client::elect(const std::string& name, const std::str
     if (session) {
       auto term = session->campaign(name, value, {.priority = options.priority, .cancel = options.stop});
       if (term) {
-        length = kElectPauseFirst;
+        length = kElectBackoffMin;
         const Next next = body(*term);
         (void)term->resign();
         if (next == Next::kEnd) return {};
@@ -146,7 +147,7 @@ std::expected<void, Error> Client::elect(const std::string& name, const std::str
     if (failure->kind == ErrorKind::kCancelled) break;
     if (options.on_error) options.on_error(*failure);
     if (!pause(options.stop, length)) break;
-    length = std::min(2 * length, kElectPauseMax);
+    length = std::min(2 * length, kElectBackoffMax);
   }
   return stopped();
 }
@@ -154,7 +155,8 @@ std::expected<void, Error> Client::elect(const std::string& name, const std::str
 std::expected<Leader, Error> Client::leader(const std::string& name) {
   v1::GetLeader request;
   request.set_name(name);
-  auto leadership = ask_unary<v1::Leadership>(*io_, "/conclave.v1.Elections/Leader", request, Calls::Repeat::kHarmless);
+  auto leadership =
+      call_unary<v1::Leadership>(*io_, "/conclave.v1.Elections/Leader", request, UnaryCaller::RetryPolicy::kIdempotent);
   if (!leadership) return std::unexpected(std::move(leadership).error());
   return Leader{.name = name,
                 .token = leadership->token(),
@@ -168,7 +170,7 @@ std::expected<bool, Error> Client::owns(const std::string& name, int64_t token) 
   request.set_name(name);
   request.set_token(token);
   const auto validity =
-      ask_unary<v1::LockValidity>(*io_, "/conclave.v1.Locks/Validate", request, Calls::Repeat::kHarmless);
+      call_unary<v1::LockValidity>(*io_, "/conclave.v1.Locks/Validate", request, UnaryCaller::RetryPolicy::kIdempotent);
   if (!validity) return std::unexpected(validity.error());
   return validity->valid();
 }

@@ -7,7 +7,7 @@
 #include <thread>
 
 #include "client/testing/fake_cluster.h"
-#include "client/testing/told.h"
+#include "client/testing/recorder.h"
 #include "etcd/rpc.pb.h"
 
 namespace conclave::client {
@@ -27,14 +27,14 @@ class ClientTest : public testing::Test {
     return std::move(*session);
   }
   // Starts recording the types of the requests that the cluster receives.
-  Told<v1::SessionRequest::WhatCase>& asked() {
+  Recorder<v1::SessionRequest::WhatCase>& asked() {
     cluster.on_request([this](const v1::SessionRequest& request) { requests.add(request.what_case()); });
     return requests;
   }
 
-  Told<State> states;
-  Told<std::string> wanted;
-  Told<v1::SessionRequest::WhatCase> requests;
+  Recorder<State> states;
+  Recorder<std::string> wanted;
+  Recorder<v1::SessionRequest::WhatCase> requests;
   FakeCluster cluster{2};
   Client client = std::move(*Client::open({.endpoints = cluster.endpoints()}));
 };
@@ -60,7 +60,7 @@ TEST_F(ClientTest, KeepAlivesOfManySessionsGoTogether) {
   sessions.reserve(50);
   for (int i = 0; i < 50; ++i) sessions.push_back(open({.ttl = 3s}));
   const auto before = cluster.counts();
-  Told<int> messages;
+  Recorder<int> messages;
   cluster.on_request([&](const v1::SessionRequest& request) {
     if (request.has_keep_alive()) messages.add(request.keep_alive().sessions_size());
   });
@@ -76,7 +76,7 @@ TEST_F(ClientTest, KeepAlivesOfManySessionsGoTogether) {
 
 TEST_F(ClientTest, ASilentServerIsLeftBeforeTheSessionIsInJeopardy) {
   const Session session = open({.ttl = 6s});
-  cluster.silence_used();
+  cluster.silence_connected_servers();
   auto& asked = this->asked();
   EXPECT_TRUE(asked.wait_for(v1::SessionRequest::kAttach)) << "at the other server";
   EXPECT_TRUE(asked.wait([](const auto& all) { return std::ranges::count(all, v1::SessionRequest::kKeepAlive) >= 3; }));
@@ -89,7 +89,7 @@ TEST_F(ClientTest, AServerThatRenewsNothingIsLeft) {
   cluster.set_renewing(false);
   EXPECT_TRUE(asked().wait_for(v1::SessionRequest::kAttach));
   cluster.set_renewing(true);
-  EXPECT_TRUE(session.wait_safe(kLimit));
+  EXPECT_TRUE(session.wait_safe(kWaitTimeout));
 }
 
 TEST_F(ClientTest, WithoutAnswersASessionIsInJeopardyAndThenExpired) {
@@ -113,11 +113,11 @@ TEST_F(ClientTest, WithoutAnswersASessionIsInJeopardyAndThenExpired) {
 
 TEST_F(ClientTest, ItStandsFromWhenTheKeepAliveWasSent) {
   const Session session = open({.ttl = 3s});
-  Told<BootClock::time_point> heard;
+  Recorder<BootClock::time_point> heard;
   cluster.on_request([&](const v1::SessionRequest& request) {
     if (request.has_keep_alive()) heard.add(BootClock::now());
   });
-  cluster.hold_keep_alives_back();
+  cluster.delay_keep_alive_responses();
   EXPECT_TRUE(heard.wait([](const auto& all) { return !all.empty(); }));
   const auto before = session.deadline();
   cluster.answer_keep_alives();
@@ -129,7 +129,7 @@ TEST_F(ClientTest, ItStandsFromWhenTheKeepAliveWasSent) {
 TEST_F(ClientTest, WhoAsksIsAnsweredByTheClockAlone) {
   Session session = open({.ttl = 1s});
   auto hold = session.lock("a");
-  Told<int> blocked;
+  Recorder<int> blocked;
   std::promise<void> go_on;
   session.lock("b", {}, [&](std::expected<Hold, Error>) {
     blocked.add(1);
@@ -142,7 +142,7 @@ TEST_F(ClientTest, WhoAsksIsAnsweredByTheClockAlone) {
   EXPECT_FALSE(hold->is_held());
   EXPECT_EQ(session.state(), State::kJeopardy);
   go_on.set_value();
-  EXPECT_TRUE(hold->wait_held(kLimit)) << "no server has ended it";
+  EXPECT_TRUE(hold->wait_held(kWaitTimeout)) << "no server has ended it";
 }
 
 TEST_F(ClientTest, JeopardyMayEndWell) {
@@ -150,10 +150,10 @@ TEST_F(ClientTest, JeopardyMayEndWell) {
   auto stopped = session.lock("stopped", {.stop_in_jeopardy = true});
   auto kept = session.lock("kept");
   cluster.set_silent(true);
-  EXPECT_TRUE(fires(stopped->stop_token()));
+  EXPECT_TRUE(wait_for_stop(stopped->stop_token()));
   EXPECT_FALSE(kept->is_held());
   cluster.set_silent(false);
-  EXPECT_TRUE(kept->wait_held(kLimit));
+  EXPECT_TRUE(kept->wait_held(kWaitTimeout));
   EXPECT_TRUE(kept->is_held());
   EXPECT_FALSE(kept->stop_token().stop_requested());
   EXPECT_EQ(kept->release(), HeldEnd::kReleased);
@@ -172,7 +172,7 @@ TEST_F(ClientTest, WhatAResumedSessionLostIsNeverHeldAgain) {
     return hold->stop_token().stop_requested();
   }));
   EXPECT_FALSE(held);
-  EXPECT_TRUE(session.wait_safe(kLimit));
+  EXPECT_TRUE(session.wait_safe(kWaitTimeout));
   EXPECT_EQ(hold->release(), HeldEnd::kAlreadyLost);
 }
 
@@ -263,11 +263,11 @@ TEST_F(ClientTest, SeveralAreHeldTogetherAndLostTogether) {
   EXPECT_EQ(hold->names(), (std::vector<std::string>{"a", "b"}));
   EXPECT_EQ(hold->guards().size(), 2U);
   cluster.lose("b", v1::Lost::FORCED);
-  EXPECT_TRUE(fires(hold->stop_token()));
+  EXPECT_TRUE(wait_for_stop(hold->stop_token()));
   EXPECT_FALSE(hold->is_held());
   EXPECT_EQ(hold->wait_held(1ms).error().reason, "FORCED");
   EXPECT_EQ(hold->release(), HeldEnd::kAlreadyLost);
-  EXPECT_EQ(cluster.in_line("a"), 0U) << "what was left of it is released";
+  EXPECT_EQ(cluster.claim_count("a"), 0U) << "what was left of it is released";
 }
 
 TEST_F(ClientTest, ATryAndATimeoutLeaveNothing) {
@@ -282,7 +282,7 @@ TEST_F(ClientTest, ATryAndATimeoutLeaveNothing) {
   ASSERT_FALSE(waited);
   EXPECT_EQ(waited.error().kind, ErrorKind::kNotApplied);
   EXPECT_EQ(waited.error().reason, "TIMED_OUT");
-  EXPECT_EQ(cluster.in_line("a"), 1U);
+  EXPECT_EQ(cluster.claim_count("a"), 1U);
 }
 
 TEST_F(ClientTest, AWaitIsCancelled) {
@@ -299,7 +299,7 @@ TEST_F(ClientTest, AWaitIsCancelled) {
   canceller.join();
   ASSERT_FALSE(waited);
   EXPECT_EQ(waited.error().kind, ErrorKind::kCancelled);
-  EXPECT_EQ(cluster.in_line("a"), 1U);
+  EXPECT_EQ(cluster.claim_count("a"), 1U);
   EXPECT_EQ(other.lock("a", {.cancel = stop.get_token()}).error().kind, ErrorKind::kCancelled);
 }
 
@@ -330,10 +330,10 @@ TEST_F(ClientTest, ReentrancyIsCountedOnlyWhereAsked) {
   EXPECT_EQ(inner->release(), HeldEnd::kReleased);
   EXPECT_FALSE(inner->is_held());
   EXPECT_TRUE(outer->is_held());
-  EXPECT_EQ(cluster.in_line("a"), 1U);
+  EXPECT_EQ(cluster.claim_count("a"), 1U);
   EXPECT_EQ(session.lock("a", {.timeout = 20ms}).error().reason, "TIMED_OUT") << "not asked for";
   EXPECT_EQ(outer->release(), HeldEnd::kReleased);
-  EXPECT_EQ(cluster.in_line("a"), 0U);
+  EXPECT_EQ(cluster.claim_count("a"), 0U);
 }
 
 TEST_F(ClientTest, TheEndOfAScopeStopsWaitsAndReleases) {
@@ -342,13 +342,13 @@ TEST_F(ClientTest, TheEndOfAScopeStopsWaitsAndReleases) {
   {
     auto hold = session.lock("a", {.on_end = [&](HeldEnd end) { told.emplace_back(to_string(end)); }});
     hold->run([&](const std::stop_token& stop) {
-      EXPECT_TRUE(fires(stop));
-      EXPECT_EQ(cluster.in_line("a"), 1U) << "released before the body has ended";
+      EXPECT_TRUE(wait_for_stop(stop));
+      EXPECT_EQ(cluster.claim_count("a"), 1U) << "released before the body has ended";
       told.emplace_back("body");
     });
   }
   EXPECT_EQ(told, (std::vector<std::string>{"body", "released"}));
-  EXPECT_EQ(cluster.in_line("a"), 0U);
+  EXPECT_EQ(cluster.claim_count("a"), 0U);
 }
 
 TEST_F(ClientTest, ABodyUnderALockSaysHowItEnded) {
@@ -357,12 +357,12 @@ TEST_F(ClientTest, ABodyUnderALockSaysHowItEnded) {
   EXPECT_EQ(well, HeldEnd::kReleased);
   const auto lost = session.with_lock("a", {}, [this](Hold& hold) {
     cluster.lose("a", v1::Lost::DELETED);
-    EXPECT_TRUE(fires(hold.stop_token()));
+    EXPECT_TRUE(wait_for_stop(hold.stop_token()));
   });
   EXPECT_EQ(lost, HeldEnd::kAlreadyLost);
   const auto throwing = [](Hold&) { throw std::runtime_error("from the body"); };
   EXPECT_THROW(EXPECT_FALSE(session.with_lock("a", {}, throwing)), std::runtime_error);
-  EXPECT_EQ(cluster.in_line("a"), 0U);
+  EXPECT_EQ(cluster.claim_count("a"), 0U);
 }
 
 TEST_F(ClientTest, AReleaseWithoutAnAnswerIsUnknown) {
@@ -388,14 +388,14 @@ TEST_F(ClientTest, WhatIsClosedWithTheSessionWasReleased) {
 TEST_F(ClientTest, TheHolderHearsThatSomebodyWantsTheLock) {
   Session session = open();
   const auto hold = session.lock("a");
-  cluster.want_release("a", "please");
+  cluster.send_release_request("a", "please");
   EXPECT_TRUE(wanted.wait_for("a: please"));
   EXPECT_TRUE(hold->is_held());
 }
 
 TEST_F(ClientTest, CallbacksMayAskForMoreAndNotWait) {
   Session session = open();
-  Told<std::string> told;
+  Recorder<std::string> told;
   session.lock("a", {}, [&](std::expected<Hold, Error> first) {
     told.add(first ? "a" : first.error().message);
     told.add(session.lock("b").error().reason);
@@ -453,12 +453,12 @@ TEST_F(ClientTest, AGuardedTransactionSucceedsOnlyWhileHeld) {
 TEST_F(ClientTest, AnAnswerAfterTheEndIsNoSuccess) {
   Session session = open();
   auto hold = session.lock("a");
-  Told<int> held_back;
-  cluster.hold_transactions_back([&] { held_back.add(1); });
+  Recorder<int> held_back;
+  cluster.delay_transaction_responses([&] { held_back.add(1); });
   std::thread ender([&] {
     EXPECT_TRUE(held_back.wait_for(1));
     cluster.expire(session.id());
-    EXPECT_TRUE(fires(hold->stop_token()));
+    EXPECT_TRUE(wait_for_stop(hold->stop_token()));
     cluster.answer_transactions();
   });
   const auto written = client.kv().commit(*hold, {.puts = {{.key = "k", .value = "v"}}});
@@ -473,7 +473,7 @@ TEST_F(ClientTest, AnAnswerAfterTheEndIsNoSuccess) {
 TEST_F(ClientTest, AChangeIsNeverRepeatedOnAGuess) {
   Session session = open();
   auto impatient = Client::open({.endpoints = cluster.endpoints(), .request_timeout = 200ms});
-  cluster.hold_transactions_back();
+  cluster.delay_transaction_responses();
   const auto written = impatient->kv().commit({.puts = {{.key = "k", .value = "v"}}});
   ASSERT_FALSE(written);
   EXPECT_EQ(written.error().kind, ErrorKind::kOutcomeUnknown);
@@ -488,7 +488,7 @@ TEST_F(ClientTest, AChangeIsNeverRepeatedOnAGuess) {
 
 TEST_F(ClientTest, ATermIsProclaimedObservedAndResigned) {
   Session session = open();
-  Told<std::string> leaders;
+  Recorder<std::string> leaders;
   const Observation observation =
       session.observe("e", [&](const Leader& leader) { leaders.add(leader.token == 0 ? "nobody" : leader.value); });
   EXPECT_TRUE(leaders.wait_for("nobody"));
@@ -497,7 +497,7 @@ TEST_F(ClientTest, ATermIsProclaimedObservedAndResigned) {
   EXPECT_TRUE(term->is_held());
   EXPECT_TRUE(term->proclaim("second"));
   EXPECT_TRUE(leaders.wait_for("second"));
-  Told<std::string> later;
+  Recorder<std::string> later;
   const Observation too = session.observe("e", [&](const Leader& leader) { later.add(leader.value); });
   EXPECT_TRUE(later.wait_for("second")) << "the present one, to who comes later";
   EXPECT_EQ(term->resign(), HeldEnd::kReleased);
@@ -508,7 +508,7 @@ TEST_F(ClientTest, ATermThatIsTransferredIsNotHeldFromTheAskingOn) {
   Session session = open();
   Session other = open();
   auto term = session.campaign("e", "first");
-  Told<bool> held;
+  Recorder<bool> held;
   cluster.on_request([&](const v1::SessionRequest& request) {
     if (request.has_transfer()) held.add(term->is_held());
     requests.add(request.what_case());
@@ -517,7 +517,7 @@ TEST_F(ClientTest, ATermThatIsTransferredIsNotHeldFromTheAskingOn) {
   ASSERT_FALSE(refused);
   EXPECT_EQ(refused.error().reason, "NO_CANDIDATE");
   EXPECT_TRUE(term->is_held()) << "it goes on";
-  Told<int64_t> elected;
+  Recorder<int64_t> elected;
   std::optional<Term> next;
   other.campaign("e", "second", {}, [&](std::expected<Term, Error> granted) {
     EXPECT_TRUE(granted);
@@ -543,12 +543,12 @@ TEST_F(ClientTest, ACampaignTimesOut) {
   ASSERT_FALSE(late);
   EXPECT_EQ(late.error().kind, ErrorKind::kNotApplied);
   EXPECT_EQ(late.error().reason, "TIMED_OUT");
-  EXPECT_EQ(cluster.in_line("e"), 1U);
+  EXPECT_EQ(cluster.claim_count("e"), 1U);
 }
 
 TEST_F(ClientTest, ACallbackMayEndItsSession) {
   auto owner = std::make_unique<std::optional<Session>>(open());
-  Told<int> told;
+  Recorder<int> told;
   (*owner)->campaign("e", "me", {}, [&](std::expected<Term, Error> term) {
     EXPECT_TRUE(term);
     owner->reset();
@@ -571,7 +571,7 @@ TEST_F(ClientTest, TheLoopOfAnElectionOutlivesItsSession) {
     if (terms == 2) {
       EXPECT_EQ(now, session) << "a session that stands is used again";
       cluster.expire(now);
-      EXPECT_TRUE(fires(term.stop_token()));
+      EXPECT_TRUE(wait_for_stop(term.stop_token()));
       return Next::kCampaignAgain;
     }
     EXPECT_NE(now, session);
@@ -594,7 +594,7 @@ TEST_F(ClientTest, TheLoopOfAnElectionIsStopped) {
   const auto ended = client.elect("e", "me", {.stop = stop.get_token()}, [](Term&) { return Next::kEnd; });
   stopper.join();
   EXPECT_EQ(ended.error().kind, ErrorKind::kCancelled);
-  EXPECT_EQ(cluster.in_line("e"), 1U);
+  EXPECT_EQ(cluster.claim_count("e"), 1U);
 }
 
 }  // namespace

@@ -29,7 +29,8 @@ class Consumer::State final : public WorkingSession {
   [[nodiscard]] const std::string& name() const { return options_.name; }
   [[nodiscard]] std::optional<Task> next(std::chrono::milliseconds timeout) {
     std::unique_lock lock(mutex_);
-    (void)changed_.wait_for(lock, bounded(timeout), [this] { return !ready_.empty() || is_stopped_ || has_ended(); });
+    (void)changed_.wait_for(lock, clamp_timeout(timeout),
+                            [this] { return !ready_.empty() || is_stopped_ || has_ended(); });
     if (ready_.empty()) return std::nullopt;
     Task task = std::move(ready_.front());
     ready_.pop_front();
@@ -37,23 +38,23 @@ class Consumer::State final : public WorkingSession {
   }
   [[nodiscard]] bool owns(const Task& task) const {
     const std::lock_guard lock(mutex_);
-    const auto book = books_.find(task.queue);
-    return book != books_.end() && book->second.token_of(task.name) == task.token && is_safe();
+    const auto book = items_by_queue_.find(task.queue);
+    return book != items_by_queue_.end() && book->second.token_of(task.name) == task.token && is_safe();
   }
   [[nodiscard]] size_t tasks() const {
     const std::lock_guard lock(mutex_);
-    return tasks_with_lock();
+    return task_count_locked();
   }
   std::expected<void, Error> end_task(const Task& task, v1::SessionRequest request) {
     Promise<void> promise;
-    auto answer = promise.answer();
-    do_next([this, task, request = std::move(request), promise = std::move(promise)]() mutable {
+    auto answer = promise.get_future();
+    post_to_worker([this, task, request = std::move(request), promise = std::move(promise)]() mutable {
       end_task(task, std::move(request), std::move(promise));
     });
     return answer.wait();
   }
   [[nodiscard]] bool stop(std::chrono::milliseconds timeout) {
-    do_next([this] {
+    post_to_worker([this] {
       std::deque<Task> untaken;
       {
         const std::lock_guard lock(mutex_);
@@ -62,13 +63,13 @@ class Consumer::State final : public WorkingSession {
         changed_.notify_all();
       }
       options_.capacity = 0;
-      ask();
-      for (const Task& task : untaken) end_task(task, give_back_of(task), {});
+      register_worker();
+      for (const Task& task : untaken) end_task(task, make_give_back_request(task), {});
     });
     std::unique_lock lock(mutex_);
-    return changed_.wait_for(lock, bounded(timeout), [this] { return is_stopped_ && tasks_with_lock() == 0; });
+    return changed_.wait_for(lock, clamp_timeout(timeout), [this] { return is_stopped_ && task_count_locked() == 0; });
   }
-  [[nodiscard]] static v1::SessionRequest give_back_of(const Task& task) {
+  [[nodiscard]] static v1::SessionRequest make_give_back_request(const Task& task) {
     v1::SessionRequest request;
     request.mutable_give_back()->set_pool(task.queue);
     request.mutable_give_back()->set_item(task.name);
@@ -91,39 +92,39 @@ class Consumer::State final : public WorkingSession {
   };
 
   // ---- WorkingSession, on its thread ----
-  void ask() override {
-    do_not_ask_again();
+  void register_worker() override {
+    cancel_registration_retry();
     v1::SessionRequest request;
     v1::Consume& consume = *request.mutable_consume();
     consume.mutable_queues()->Assign(queues_.begin(), queues_.end());
     consume.set_capacity(options_.capacity);
     consume.set_worker(options_.name);
-    operate([request = std::move(request)](SessionCore& core,
-                                           Instant now) mutable { return core.ask_queue(now, std::move(request)); },
-            [this](const OperationEnded& ended) { on_consuming(ended); });
+    submit([request = std::move(request)](SessionCore& core,
+                                          Instant now) mutable { return core.ask_queue(now, std::move(request)); },
+           [this](const OperationEnded& ended) { on_consume_result(ended); });
   }
 
-  void on_consuming(const OperationEnded& ended) {
+  void on_consume_result(const OperationEnded& ended) {
     if (ended.outcome == Outcome::kDone) {
       if (options_.capacity > 0)
-        tell(fmt::format("taking tasks from '{}' as {}", fmt::join(queues_, "', '"), options_.name));
+        report_status(fmt::format("taking tasks from '{}' as {}", fmt::join(queues_, "', '"), options_.name));
       return start();
     }
     if (ended.outcome != Outcome::kRejected) return;  // The end of the session arrives as a separate event.
     if (is_starting() || (is_access_refusal(ended.reason) && options_.capacity > 0))
-      return fail_to_start(error_of(ended));
-    tell(fmt::format("taking nothing: {}", ended.message));
-    ask_again_later();
+      return stop_with_error(error_of(ended));
+    report_status(fmt::format("taking nothing: {}", ended.message));
+    retry_registration_later();
   }
 
-  void take(const SessionEvent& event) override {
+  void handle_event(const SessionEvent& event) override {
     {
       const std::lock_guard lock(mutex_);
       if (const auto* const told = std::get_if<ItemsTold>(&event)) {
-        follow(told->items.pool(), books_[told->items.pool()].take(told->items));
+        apply_changes(told->items.pool(), items_by_queue_[told->items.pool()].take(told->items));
       } else if (const auto* const state = std::get_if<StateChanged>(&event)) {
         if (state->state != SessionState::kExpired && state->state != SessionState::kClosed) return;
-        for (auto& [queue, book] : books_) follow(queue, book.lose_all());
+        for (auto& [queue, book] : items_by_queue_) apply_changes(queue, book.lose_all());
       } else {
         return;
       }
@@ -132,7 +133,7 @@ class Consumer::State final : public WorkingSession {
     if (options_.changed) options_.changed();
   }
 
-  void follow(const std::string& queue, const std::vector<ItemBook::Change>& changes) {
+  void apply_changes(const std::string& queue, const std::vector<ItemBook::Change>& changes) {
     for (const auto& [kind, item] : changes) {
       const Task task{.queue = queue, .name = item.name, .token = item.token};
       if (kind == ItemBook::Change::Kind::kAssigned) {
@@ -142,7 +143,8 @@ class Consumer::State final : public WorkingSession {
                           .value = item.value,
                           .is_large = item.is_large,
                           .attempts = item.attempts});
-        if (options_.run_max.count() > 0) limits_.push_back({task, BootClock::now() + bounded(options_.run_max)});
+        if (options_.run_max.count() > 0)
+          run_deadlines_.push_back({task, BootClock::now() + clamp_timeout(options_.run_max)});
       } else {
         remove_ready(task);
         remove_limit(task);
@@ -159,68 +161,69 @@ class Consumer::State final : public WorkingSession {
     return std::erase_if(ready_, [&](const Task& each) { return is_same(each, task); }) > 0;
   }
   void remove_limit(const Task& task) {
-    const auto found = std::ranges::find_if(limits_, [&](const TimeLimit& each) { return is_same(each.task, task); });
-    if (found != limits_.end()) limits_.erase(found);
+    const auto found =
+        std::ranges::find_if(run_deadlines_, [&](const TimeLimit& each) { return is_same(each.task, task); });
+    if (found != run_deadlines_.end()) run_deadlines_.erase(found);
   }
 
   BootClock::time_point run_timers() override {
-    while (!limits_.empty() && limits_.front().at <= BootClock::now()) {
-      const Task task = limits_.front().task;
+    while (!run_deadlines_.empty() && run_deadlines_.front().at <= BootClock::now()) {
+      const Task task = run_deadlines_.front().task;
       std::unique_lock lock(mutex_);
       const bool was_taken = !remove_ready(task);
       lock.unlock();
-      end_task(task, was_taken ? failure_of(task, "it ran longer than run_max") : give_back_of(task), {});
+      end_task(task, was_taken ? failure_of(task, "it ran longer than run_max") : make_give_back_request(task), {});
       if (options_.changed) options_.changed();
     }
-    return limits_.empty() ? BootClock::time_point::max() : limits_.front().at;
+    return run_deadlines_.empty() ? BootClock::time_point::max() : run_deadlines_.front().at;
   }
 
   void end_task(const Task& task, v1::SessionRequest request, std::optional<Promise<void>> promise) {
     remove_limit(task);
-    bool is_its = false;
+    bool is_owned = false;
     {
       const std::lock_guard lock(mutex_);
-      ItemBook& book = books_[task.queue];
-      is_its = book.token_of(task.name) == task.token;
+      ItemBook& book = items_by_queue_[task.queue];
+      is_owned = book.token_of(task.name) == task.token;
       book.begin_return(task.name, task.token);
       changed_.notify_all();
     }
-    if (!is_its) {
+    if (!is_owned) {
       if (promise) {
-        promise->give(std::unexpected(Error{ErrorKind::kRejected, reason::kNotOwner,
-                                            fmt::format("'{}' is not this worker's any more", task.name)}));
+        promise->set_value(std::unexpected(Error{ErrorKind::kRejected, reason::kNotOwner,
+                                                 fmt::format("'{}' is not this worker's any more", task.name)}));
       }
       return;
     }
-    operate([request = std::move(request)](SessionCore& core,
-                                           Instant now) mutable { return core.ask_queue(now, std::move(request)); },
-            [this, task, promise = std::move(promise)](const OperationEnded& ended) mutable {
-              {
-                const std::lock_guard lock(mutex_);
-                books_[task.queue].end_return(task.name, task.token);
-                changed_.notify_all();
-              }
-              if (!promise) return;
-              if (ended.outcome == Outcome::kDone) {
-                promise->give({});
-              } else {
-                promise->give(std::unexpected(error_of(ended)));
-              }
-            });
+    submit([request = std::move(request)](SessionCore& core,
+                                          Instant now) mutable { return core.ask_queue(now, std::move(request)); },
+           [this, task, promise = std::move(promise)](const OperationEnded& ended) mutable {
+             {
+               const std::lock_guard lock(mutex_);
+               items_by_queue_[task.queue].end_return(task.name, task.token);
+               changed_.notify_all();
+             }
+             if (!promise) return;
+             if (ended.outcome == Outcome::kDone) {
+               promise->set_value({});
+             } else {
+               promise->set_value(std::unexpected(error_of(ended)));
+             }
+           });
   }
 
-  [[nodiscard]] size_t tasks_with_lock() const {
+  [[nodiscard]] size_t task_count_locked() const {
     size_t count = 0;
-    for (const auto& [queue, book] : books_) count += book.owned().size() + (book.is_returning() ? 1 : 0);
+    for (const auto& [queue, book] : items_by_queue_) count += book.owned().size() + (book.is_returning() ? 1 : 0);
     return count;
   }
 
   const std::vector<std::string> queues_;
   ConsumerOptions options_;
-  std::deque<TimeLimit> limits_;           // the earliest first
-  std::map<std::string, ItemBook> books_;  // guarded by mutex_; written only by the worker's thread
-  std::deque<Task> ready_;                 // guarded by the mutex
-  bool is_stopped_ = false;                // guarded by the mutex
+  std::deque<TimeLimit> run_deadlines_;             // the earliest first
+  std::map<std::string, ItemBook> items_by_queue_;  // guarded by mutex_; written only by the worker's thread
+  std::deque<Task> ready_;                          // guarded by the mutex
+  bool is_stopped_ = false;                         // guarded by the mutex
 };
 
 Consumer::Consumer(std::shared_ptr<State> state) : state_(std::move(state)) {}
@@ -255,11 +258,12 @@ std::expected<void, Error> Consumer::done(const Task& task) {
 std::expected<void, Error> Consumer::failed(const Task& task, const std::string& error,
                                             std::optional<std::chrono::milliseconds> retry_after) {
   v1::SessionRequest request = State::failure_of(task, error);
-  if (retry_after) request.mutable_failed()->set_retry_after_ms(static_cast<uint64_t>(bounded(*retry_after).count()));
+  if (retry_after)
+    request.mutable_failed()->set_retry_after_ms(static_cast<uint64_t>(clamp_timeout(*retry_after).count()));
   return state_->end_task(task, std::move(request));
 }
 std::expected<void, Error> Consumer::give_back(const Task& task) {
-  return state_->end_task(task, State::give_back_of(task));
+  return state_->end_task(task, State::make_give_back_request(task));
 }
 bool Consumer::stop(std::chrono::milliseconds timeout) {
   return state_->stop(timeout);

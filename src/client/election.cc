@@ -19,35 +19,35 @@ std::expected<void, Error> result_of(const OperationEnded& ended) {
 
 std::expected<void, Error> Term::proclaim(std::string value) {
   const std::shared_ptr<HeldState> held = state_;
-  return held->io().ask<void>([held, value = std::move(value)](Io& io, Promise<void> promise) mutable {
+  return held->io().post_and_wait<void>([held, value = std::move(value)](Io& io, Promise<void> promise) mutable {
     const HeldClaim& claim = held->claims().front();
     io.sessions().submit(
         held->session(),
         [&](SessionCore& core, Instant now) { return core.proclaim(now, claim.name, claim.token, std::move(value)); },
-        [promise = std::move(promise)](OperationEnded&& ended) mutable { promise.give(result_of(ended)); });
+        [promise = std::move(promise)](OperationEnded&& ended) mutable { promise.set_value(result_of(ended)); });
   });
 }
 
 std::expected<void, Error> Term::transfer(int64_t to) {
   const std::shared_ptr<HeldState> held = state_;
-  held->set_offered(true);
-  auto transferred = held->io().ask<void>([held, to](Io& io, Promise<void> promise) {
+  held->set_transfer_pending(true);
+  auto transferred = held->io().post_and_wait<void>([held, to](Io& io, Promise<void> promise) {
     const HeldClaim& claim = held->claims().front();
     io.sessions().submit(
         held->session(),
         [&](SessionCore& core, Instant now) { return core.transfer(now, claim.name, claim.token, to); },
         [held, promise = std::move(promise)](OperationEnded&& ended) mutable {
           if (ended.outcome == Outcome::kDone) {
-            held->lose(HeldState::Over::kResigned, reason::kTransferred, "it was transferred");
+            held->lose(HeldState::EndCause::kResigned, reason::kTransferred, "it was transferred");
           }
-          promise.give(result_of(ended));
+          promise.set_value(result_of(ended));
         });
   });
   // The term continues if the transfer was definitely not applied. An unknown outcome means that the session has ended.
   const auto is_refusal = [](const Error& error) {
     return error.kind == ErrorKind::kRejected || error.kind == ErrorKind::kNotApplied;
   };
-  if (!transferred && is_refusal(transferred.error())) held->set_offered(false);
+  if (!transferred && is_refusal(transferred.error())) held->set_transfer_pending(false);
   return transferred;
 }
 

@@ -2,15 +2,15 @@
 
 namespace conclave::client {
 
-void Observation::State::tell(const Leader& leader) {
+void Observation::State::notify(const Leader& leader) {
   const std::lock_guard lock(mutex_);
   if (!live_) return;
-  if (options_.candidates || leader.waiting == 0) return seen_(leader);
+  if (options_.candidates || leader.waiting == 0) return on_leader_(leader);
   // The candidates were requested by another observer, so strip them.
   Leader without = leader;
   without.candidates.clear();
   without.waiting = 0;
-  seen_(without);
+  on_leader_(without);
 }
 
 void Observation::State::refuse(const Error& error) {
@@ -35,7 +35,7 @@ bool ElectionObservers::add(const std::shared_ptr<Observation::State>& observer)
   election.observers.push_back(observer);
   if (observer->wants_candidates()) election.wants_candidates = true;
   // Subscribing again does not report a leader that is already known.
-  if (election.last_leader) observer->tell(*election.last_leader);
+  if (election.last_leader) observer->notify(*election.last_leader);
   return must_subscribe;
 }
 
@@ -79,7 +79,7 @@ void ElectionObservers::on_leader(const LeaderSeen& seen) {
   found->second.last_leader->skipped = false;  // A new observer has missed nothing.
   for (const auto& each : found->second.observers) {
     const auto observer = each.lock();
-    if (observer && (seen.is_new || observer->wants_candidates())) observer->tell(leader);
+    if (observer && (seen.is_new || observer->wants_candidates())) observer->notify(leader);
   }
 }
 

@@ -25,14 +25,14 @@ class Observation::State {
       : io_(std::move(io)),
         session_(session),
         name_(std::move(name)),
-        seen_(std::move(seen)),
+        on_leader_(std::move(seen)),
         options_(std::move(options)) {}
   [[nodiscard]] const std::string& name() const { return name_; }
   [[nodiscard]] int64_t session() const { return session_; }
   [[nodiscard]] Io& io() const { return *io_; }
   [[nodiscard]] bool wants_candidates() const { return options_.candidates; }
   // Runs the callback on the client's thread. end() blocks until it returns.
-  void tell(const Leader& leader);
+  void notify(const Leader& leader);
   void refuse(const Error& error);
   void end();
   [[nodiscard]] bool is_live();
@@ -41,7 +41,7 @@ class Observation::State {
   const std::shared_ptr<Io> io_;
   const int64_t session_;
   const std::string name_;
-  const std::function<void(const Leader&)> seen_;
+  const std::function<void(const Leader&)> on_leader_;
   const ObserveOptions options_;
   std::recursive_mutex mutex_;
   bool live_ = true;  // guarded by the mutex

@@ -12,7 +12,7 @@
 namespace conclave::client {
 namespace {
 
-constexpr uint32_t kPage = 10'000;
+constexpr uint32_t kPageSize = 10'000;
 constexpr std::string_view kDone = "done";
 
 }  // namespace
@@ -39,17 +39,18 @@ std::expected<void, Error> Membership::wait_member(std::chrono::milliseconds at_
 }
 
 std::expected<void, Error> Membership::update(std::string value) {
-  return state_->io().ask<void>([held = state_, value = std::move(value)](Io& io, Promise<void> promise) mutable {
-    io.sessions().submit(
-        held->session(),
-        [&](SessionCore& core, Instant now) {
-          return core.update_member(now, held->claims().front().name, std::move(value));
-        },
-        [promise = std::move(promise)](OperationEnded&& ended) mutable {
-          if (ended.outcome == Outcome::kDone) return promise.give({});
-          promise.give(std::unexpected(error_of(ended)));
-        });
-  });
+  return state_->io().post_and_wait<void>(
+      [held = state_, value = std::move(value)](Io& io, Promise<void> promise) mutable {
+        io.sessions().submit(
+            held->session(),
+            [&](SessionCore& core, Instant now) {
+              return core.update_member(now, held->claims().front().name, std::move(value));
+            },
+            [promise = std::move(promise)](OperationEnded&& ended) mutable {
+              if (ended.outcome == Outcome::kDone) return promise.set_value({});
+              promise.set_value(std::unexpected(error_of(ended)));
+            });
+      });
 }
 
 HeldEnd Membership::leave() {
@@ -62,9 +63,10 @@ std::expected<GroupView, Error> Client::view_group(const std::string& group) {
   GroupView view;
   v1::ViewGroup request;
   request.set_group(group);
-  request.set_count(kPage);
+  request.set_count(kPageSize);
   while (true) {
-    const auto page = ask_unary<v1::GroupView>(*io_, "/conclave.v1.Groups/View", request, Calls::Repeat::kHarmless);
+    const auto page =
+        call_unary<v1::GroupView>(*io_, "/conclave.v1.Groups/View", request, UnaryCaller::RetryPolicy::kIdempotent);
     if (!page) return std::unexpected(page.error());
     view.number = page->number();
     for (const v1::GroupMember& member : page->members()) view.members.push_back(member_of(member));
@@ -83,8 +85,8 @@ GroupWatch Client::watch_group(std::string group, std::function<void(const Group
 
 std::expected<GroupView, Error> Client::wait_members(const std::string& group, size_t members,
                                                      const WaitOptions& options) {
-  const auto goal = [members](const Gathering::Seen& seen) {
-    return members == 0 ? seen.there.empty() : seen.there.size() >= members;
+  const auto goal = [members](const Gathering::MemberHistory& seen) {
+    return members == 0 ? seen.present.empty() : seen.present.size() >= members;
   };
   return Gathering(io_, group, goal).wait_for_goal(options);
 }
@@ -106,13 +108,13 @@ Barrier::~Barrier() = default;
 
 std::expected<Barrier, Error> Barrier::enter(Session& session, const std::string& group, const std::string& member,
                                              size_t members, const WaitOptions& options) {
-  const auto all_are_in = [member, members, own = session.id()](const Gathering::Seen& seen) {
-    const auto self = seen.there.find(member);
-    return seen.there.size() >= members && self != seen.there.end() && self->second.session == own;
+  const auto all_are_in = [member, members, own = session.id()](const Gathering::MemberHistory& seen) {
+    const auto self = seen.present.find(member);
+    return seen.present.size() >= members && self != seen.present.end() && self->second.session == own;
   };
   // Start the watch before joining, because the others may pass the barrier and leave immediately after the join.
   auto gathering = std::make_unique<Gathering>(session.handle_->io, group, all_are_in);
-  const auto watching = gathering->wait(options, [](const Gathering::Seen&) { return true; });
+  const auto watching = gathering->wait(options, [](const Gathering::MemberHistory&) { return true; });
   if (!watching) return std::unexpected(watching.error());
   auto joined = session.join(group, member, "", {.timeout = options.timeout, .cancel = options.cancel});
   if (!joined) return std::unexpected(std::move(joined).error());
@@ -135,17 +137,17 @@ std::expected<Barrier, Error> Barrier::enter(Session& session, const std::string
 std::expected<std::vector<std::string>, Error> Barrier::finish(const WaitOptions& options) {
   if (auto said = membership_.update(std::string(kDone)); !said) return std::unexpected(std::move(said).error());
   std::vector<std::string> lost;
-  const auto all_done = gathering_->wait(options, [&](const Gathering::Seen& seen) {
+  const auto all_done = gathering_->wait(options, [&](const Gathering::MemberHistory& seen) {
     lost.clear();
     for (const std::string& name : members_) {
-      const auto there = seen.there.find(name);
-      if (there != seen.there.end()) {
-        if (there->second.value != kDone) return false;
+      const auto present = seen.present.find(name);
+      if (present != seen.present.end()) {
+        if (present->second.value != kDone) return false;
         continue;
       }
       // A member leaves only after all are done, so one that left without the value "done" was lost.
-      const auto gone = seen.gone.find(name);
-      if (gone == seen.gone.end() || gone->second.value != kDone) lost.push_back(name);
+      const auto departed = seen.departed.find(name);
+      if (departed == seen.departed.end() || departed->second.value != kDone) lost.push_back(name);
     }
     return true;
   });

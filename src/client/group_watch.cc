@@ -8,7 +8,7 @@ namespace {
 
 constexpr std::string_view kPath = "/conclave.v1.Groups/Watch";
 // This delay spares servers during an election, and is too short for users to notice.
-constexpr Duration kOpenAgain = std::chrono::milliseconds(50);
+constexpr Duration kReopenDelay = std::chrono::milliseconds(50);
 // gRPC status codes.
 constexpr uint32_t kInvalidArgument = 3;
 constexpr uint32_t kUnimplemented = 12;
@@ -37,48 +37,49 @@ void GroupWatch::State::end() {
     live_ = false;
   }
   io_->post([self = shared_from_this()](Io& io) {
-    self->shut();
+    self->shut_down();
     io.group_watches().erase(self);
   });
 }
 
-void GroupWatch::State::shut() {
+void GroupWatch::State::shut_down() {
   io_->loop().cancel(timer_);
   call_.reset();
 }
 
-void GroupWatch::State::tell(const GroupChange& change) {
+void GroupWatch::State::notify(const GroupChange& change) {
   const std::lock_guard lock(mutex_);
-  if (live_) told_(change);
+  if (live_) on_change_(change);
 }
 
 void GroupWatch::State::log_in() {
   call_.reset();
-  io_->calls().log_in(endpoint_, io_->request_timeout(), [self = shared_from_this()](const Calls::Answer& answer) {
-    if (!self->io_->group_watches().contains(self)) return;
-    if (is_wrong_password(answer.status)) return self->fail(answer.status);
-    if (!answer.status.ok()) return self->open_later();
-    self->endpoint_ = answer.endpoint;
-    self->open();
-  });
+  io_->calls().log_in(endpoint_, io_->request_timeout(),
+                      [self = shared_from_this()](const UnaryCaller::Answer& answer) {
+                        if (!self->io_->group_watches().contains(self)) return;
+                        if (is_wrong_password(answer.status)) return self->fail(answer.status);
+                        if (!answer.status.ok()) return self->open_later();
+                        self->endpoint_ = answer.endpoint;
+                        self->open();
+                      });
 }
 
 void GroupWatch::State::open() {
   if (io_->calls().needs_login()) return log_in();
   token_ = io_->calls().token();
-  whole_.reset();
+  partial_view_.reset();
   call_ = io_->calls().channel(endpoint_).open(
       kPath, {.on_message = [this](ByteView message) { on_message(message); },
               .on_finished = [this](const net::GrpcStatus& status) { on_finished(status); }});
   v1::WatchGroup request;
   request.set_group(group_);
-  request.set_number(number_);
+  request.set_number(view_number_);
   call_->send(request.SerializeAsString());
 }
 
 void GroupWatch::State::open_later() {
   if (timer_ != 0) return;
-  timer_ = io_->loop().call_at(io_->loop().now() + kOpenAgain, [this] {
+  timer_ = io_->loop().call_at(io_->loop().now() + kReopenDelay, [this] {
     timer_ = 0;
     endpoint_ = (endpoint_ + 1) % io_->calls().endpoints();
     open();
@@ -104,25 +105,25 @@ void GroupWatch::State::on_message(ByteView message) {
   v1::GroupChange change;
   if (timer_ != 0 || !change.ParseFromArray(message.data(), static_cast<int>(message.size()))) return open_later();
   was_refused_ = false;
-  if (change.whole()) whole_.emplace(GroupChange{.whole = true});
+  if (change.whole()) partial_view_.emplace(GroupChange{.whole = true});
   GroupChange told;
-  GroupChange& into = whole_ ? *whole_ : told;
+  GroupChange& into = partial_view_ ? *partial_view_ : told;
   into.number = change.number();
   for (const v1::GroupMember& member : change.joined()) into.joined.push_back(member_of(member));
   for (const v1::GroupMember& member : change.changed()) into.changed.push_back(member_of(member));
   for (const v1::GroupMember& member : change.left()) into.left.push_back(member_of(member));
   if (change.more()) return;
-  number_ = change.number();
-  if (whole_) told = *std::exchange(whole_, std::nullopt);
-  tell(told);
+  view_number_ = change.number();
+  if (partial_view_) told = *std::exchange(partial_view_, std::nullopt);
+  notify(told);
 }
 
 // ---- Waiting for members ----
 
-void Gathering::State::take(const GroupChange& change) {
+void Gathering::State::apply(const GroupChange& change) {
   const std::lock_guard lock(mutex);
   if (change.whole) {
-    for (auto& [name, member] : std::exchange(seen.there, {})) seen.gone[name] = std::move(member);
+    for (auto& [name, member] : std::exchange(seen.present, {})) seen.departed[name] = std::move(member);
   }
   // One change can span many revisions. They are replayed in order, and within each the departures come first.
   std::map<int64_t, std::vector<std::pair<const Member*, bool>>> revisions;
@@ -134,29 +135,29 @@ void Gathering::State::take(const GroupChange& change) {
   for (const auto& [revision, members] : revisions) {
     for (const auto& [member, has_left] : members) {
       if (!has_left) {
-        seen.there[member->name] = *member;
-        seen.gone.erase(member->name);
-      } else if (auto last = seen.there.extract(member->name)) {
-        seen.gone[member->name] = std::move(last.mapped());
+        seen.present[member->name] = *member;
+        seen.departed.erase(member->name);
+      } else if (auto last = seen.present.extract(member->name)) {
+        seen.departed[member->name] = std::move(last.mapped());
       }
     }
-    reach(revision);
+    advance_to(revision);
   }
-  reach(change.number);
+  advance_to(change.number);
   changed.notify_all();
 }
 
-void Gathering::State::reach(int64_t number) {
+void Gathering::State::advance_to(int64_t number) {
   seen.number = number;
-  if (seen.at_goal || !goal(seen)) return;
-  seen.at_goal = GroupView{.number = number};
-  for (const auto& [name, member] : seen.there) seen.at_goal->members.push_back(member);
+  if (seen.view_at_goal || !goal(seen)) return;
+  seen.view_at_goal = GroupView{.number = number};
+  for (const auto& [name, member] : seen.present) seen.view_at_goal->members.push_back(member);
 }
 
 Gathering::Gathering(std::shared_ptr<Io> io, std::string group, Goal goal)
     : io_(std::move(io)), state_(std::make_shared<State>(std::move(goal))), watch_([&] {
         auto watch = std::make_shared<GroupWatch::State>(
-            io_, std::move(group), [state = state_](const GroupChange& change) { state->take(change); },
+            io_, std::move(group), [state = state_](const GroupChange& change) { state->apply(change); },
             WatchGroupOptions{.on_error = [state = state_](const Error& error) {
               const std::lock_guard lock(state->mutex);
               state->error = error;
@@ -167,14 +168,14 @@ Gathering::Gathering(std::shared_ptr<Io> io, std::string group, Goal goal)
       }()) {}
 
 std::expected<GroupView, Error> Gathering::wait_for_goal(const WaitOptions& options) {
-  const auto reached = wait(options, [](const Seen& seen) { return seen.at_goal.has_value(); });
+  const auto reached = wait(options, [](const MemberHistory& seen) { return seen.view_at_goal.has_value(); });
   if (!reached) return std::unexpected(reached.error());
   const std::lock_guard lock(state_->mutex);
-  return *state_->seen.at_goal;
+  return *state_->seen.view_at_goal;
 }
 
 std::expected<void, Error> Gathering::wait(const WaitOptions& options,
-                                           const std::function<bool(const Seen& seen)>& is_enough) {
+                                           const std::function<bool(const MemberHistory& seen)>& is_enough) {
   if (io_->is_own_thread()) return std::unexpected(Io::on_client_thread());
   std::unique_lock lock(state_->mutex);
   bool is_there = false;
@@ -183,7 +184,7 @@ std::expected<void, Error> Gathering::wait(const WaitOptions& options,
     return is_there || state_->error.has_value();
   };
   if (options.timeout > std::chrono::milliseconds::zero()) {
-    (void)state_->changed.wait_for(lock, options.cancel, bounded(options.timeout), is_over);
+    (void)state_->changed.wait_for(lock, options.cancel, clamp_timeout(options.timeout), is_over);
   } else {
     (void)state_->changed.wait(lock, options.cancel, is_over);
   }

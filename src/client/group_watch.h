@@ -20,13 +20,13 @@ namespace conclave::client {
 
 class GroupWatch::State : public std::enable_shared_from_this<State> {
  public:
-  using Told = std::function<void(const GroupChange& change)>;
-  State(std::shared_ptr<Io> io, std::string group, Told told, WatchGroupOptions options)
+  using ChangeCallback = std::function<void(const GroupChange& change)>;
+  State(std::shared_ptr<Io> io, std::string group, ChangeCallback told, WatchGroupOptions options)
       : io_(std::move(io)),
         group_(std::move(group)),
-        told_(std::move(told)),
+        on_change_(std::move(told)),
         options_(std::move(options)),
-        number_(options_.number) {}
+        view_number_(options_.number) {}
 
   // These are safe to call from any thread. end() waits for a running callback.
   void begin();
@@ -34,7 +34,7 @@ class GroupWatch::State : public std::enable_shared_from_this<State> {
 
   // ---- Only on the client's thread ----
   void open();
-  void shut();
+  void shut_down();
 
  private:
   void open_later();
@@ -42,18 +42,18 @@ class GroupWatch::State : public std::enable_shared_from_this<State> {
   void fail(const net::GrpcStatus& status);
   void on_message(ByteView message);
   void on_finished(const net::GrpcStatus& status);
-  void tell(const GroupChange& change);
+  void notify(const GroupChange& change);
 
   const std::shared_ptr<Io> io_;
   const std::string group_;
-  const Told told_;
+  const ChangeCallback on_change_;
   const WatchGroupOptions options_;
   std::recursive_mutex mutex_;
   bool live_ = true;  // guarded by the mutex
 
   size_t endpoint_ = 0;
-  int64_t number_ = 0;
-  std::optional<GroupChange> whole_;  // a full member list whose remaining parts are still to come
+  int64_t view_number_ = 0;
+  std::optional<GroupChange> partial_view_;  // a full member list whose remaining parts are still to come
   std::unique_ptr<net::ClientCall> call_;
   std::string token_;         // the authentication token of the current stream
   bool was_refused_ = false;  // Access was refused since the last message.
@@ -63,20 +63,20 @@ class GroupWatch::State : public std::enable_shared_from_this<State> {
 // Tracks the present and former members of a group, so that a caller can wait for a condition on them.
 class Gathering {
  public:
-  struct Seen {
+  struct MemberHistory {
     int64_t number = 0;  // the view number; zero before the first update
-    std::map<std::string, Member> there;
-    std::map<std::string, Member> gone;  // former members, with their last values
-    std::optional<GroupView> at_goal;    // the first view that met the goal
+    std::map<std::string, Member> present;
+    std::map<std::string, Member> departed;  // former members, with their last values
+    std::optional<GroupView> view_at_goal;   // the first view that met the goal
   };
   // The goal is tested at every revision, so it is noticed even if it holds only for a moment.
-  using Goal = std::function<bool(const Seen& seen)>;
+  using Goal = std::function<bool(const MemberHistory& seen)>;
   Gathering(std::shared_ptr<Io> io, std::string group, Goal goal);
 
   [[nodiscard]] std::expected<GroupView, Error> wait_for_goal(const WaitOptions& options);
   // Waits for a condition that stays true once it is met.
   [[nodiscard]] std::expected<void, Error> wait(const WaitOptions& options,
-                                                const std::function<bool(const Seen& seen)>& is_enough);
+                                                const std::function<bool(const MemberHistory& seen)>& is_enough);
 
  private:
   struct State {
@@ -84,10 +84,10 @@ class Gathering {
     const Goal goal;
     std::mutex mutex;
     std::condition_variable_any changed;
-    Seen seen;                   // guarded by the mutex
+    MemberHistory seen;          // guarded by the mutex
     std::optional<Error> error;  // guarded by the mutex
-    void take(const GroupChange& change);
-    void reach(int64_t number);
+    void apply(const GroupChange& change);
+    void advance_to(int64_t number);
   };
   const std::shared_ptr<Io> io_;
   const std::shared_ptr<State> state_;

@@ -29,12 +29,12 @@ void HeldClaims::on_lost(const ClaimLost& lost) {
   if (const std::optional<v1::Membership> member = membership_in(lost.name)) {
     const std::string what = fmt::format("{} of {}", member->member(), member->group());
     return lost.by == 0
-               ? held->lose(HeldState::Over::kLost, reason::kDeleted, fmt::format("the key of {} is gone", what))
-               : held->lose(HeldState::Over::kLost, reason::kReplaced,
+               ? held->lose(HeldState::EndCause::kLost, reason::kDeleted, fmt::format("the key of {} is gone", what))
+               : held->lose(HeldState::EndCause::kLost, reason::kReplaced,
                             fmt::format("session {:x} is {} now", static_cast<uint64_t>(lost.by), what));
   }
   const bool forced = lost.reason == v1::Lost::FORCED;
-  held->lose(HeldState::Over::kLost, forced ? reason::kForced : reason::kDeleted,
+  held->lose(HeldState::EndCause::kLost, forced ? reason::kForced : reason::kDeleted,
              fmt::format("the claim on {} was {}{}{}", lost.name, forced ? "ended by decision" : "deleted",
                          lost.note.empty() ? "" : ": ", lost.note));
 }
@@ -45,7 +45,7 @@ void HeldClaims::on_jeopardy() {
   }
 }
 
-void HeldClaims::end_all(HeldState::Over how, const std::string& reason, const std::string& message) {
+void HeldClaims::end_all(HeldState::EndCause how, const std::string& reason, const std::string& message) {
   const auto all = std::exchange(by_name_, {});
   for (const auto& [name, each] : all) {
     if (const auto held = each.lock()) held->lose(how, reason, message);

@@ -20,7 +20,7 @@ class HeldClaims {
 
   void on_lost(const ClaimLost& lost);
   void on_jeopardy();
-  void end_all(HeldState::Over how, const std::string& reason, const std::string& message);
+  void end_all(HeldState::EndCause how, const std::string& reason, const std::string& message);
 
  private:
   std::map<std::string, std::weak_ptr<HeldState>> by_name_;

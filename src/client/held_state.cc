@@ -30,14 +30,14 @@ bool HeldState::is_held() const {
   // The order of these reads matters (see session_view.h), and the clock must be read last.
   const State state = view_->state.load(std::memory_order_acquire);
   const BootClock::time_point until = view_->deadline();
-  return state == State::kSafe && !over_.load(std::memory_order_acquire) && !offered_.load(std::memory_order_acquire) &&
-         BootClock::now() < until;
+  return state == State::kSafe && !has_ended_.load(std::memory_order_acquire) &&
+         !transfer_pending_.load(std::memory_order_acquire) && BootClock::now() < until;
 }
 
 std::expected<void, Error> HeldState::wait_held(std::chrono::milliseconds at_most) const {
   if (!io_->is_own_thread()) {
     std::unique_lock lock(view_->mutex);
-    view_->changed.wait_for(lock, bounded(at_most), [this] { return is_over() || is_held(); });
+    view_->changed.wait_for(lock, clamp_timeout(at_most), [this] { return is_over() || is_held(); });
   }
   if (is_over()) return std::unexpected(loss());
   if (is_held()) return {};
@@ -67,20 +67,20 @@ void HeldState::run(std::move_only_function<void(std::stop_token)> body) {
   });
 }
 
-bool HeldState::count_one_more() {
+bool HeldState::add_holder() {
   const std::lock_guard lock(mutex_);
   if (lost_ || ending_) return false;
-  ++count_;
+  ++holders_;
   return true;
 }
 
-HeldEnd HeldState::end_of_lost() const {
-  switch (how_) {
-    case Over::kLost:
+HeldEnd HeldState::outcome_after_loss() const {
+  switch (end_cause_) {
+    case EndCause::kLost:
       return HeldEnd::kAlreadyLost;
-    case Over::kClosed:
+    case EndCause::kClosed:
       return view_->close_confirmed ? HeldEnd::kReleased : HeldEnd::kUnknown;
-    case Over::kResigned:
+    case EndCause::kResigned:
       return HeldEnd::kReleased;
   }
   return HeldEnd::kUnknown;
@@ -90,9 +90,9 @@ HeldEnd HeldState::end() {
   const bool may_wait = !io_->is_own_thread();
   {
     std::unique_lock lock(mutex_);
-    if (count_ > 1) {
-      --count_;
-      return lost_ ? end_of_lost() : HeldEnd::kReleased;
+    if (holders_ > 1) {
+      --holders_;
+      return lost_ ? outcome_after_loss() : HeldEnd::kReleased;
     }
     if (ending_) {
       if (may_wait) ended_.wait(lock, [this] { return result_.has_value(); });
@@ -100,15 +100,15 @@ HeldEnd HeldState::end() {
     }
     ending_ = true;
   }
-  over_.store(true, std::memory_order_release);
+  has_ended_.store(true, std::memory_order_release);
   stop_.request_stop();
 
   HeldEnd result = HeldEnd::kUnknown;
   if (may_wait) {
     if (body_.joinable() && body_.get_id() != std::this_thread::get_id()) body_.join();
     Promise<HeldEnd> promise;
-    auto answer = promise.answer();
-    release([promise = std::move(promise)](HeldEnd became) mutable { promise.give(became); });
+    auto answer = promise.get_future();
+    release([promise = std::move(promise)](HeldEnd became) mutable { promise.set_value(became); });
     result = answer.wait().value_or(HeldEnd::kUnknown);
   } else {
     bool body_releases = false;
@@ -120,28 +120,28 @@ HeldEnd HeldState::end() {
   }
 
   const std::lock_guard lock(mutex_);
-  result_ = lost_ ? end_of_lost() : result;
+  result_ = lost_ ? outcome_after_loss() : result;
   ended_.notify_all();
   return *result_;
 }
 
-void HeldState::release(Given given) {
+void HeldState::release(ReleaseCallback given) {
   io_->post([self = shared_from_this(), given = std::move(given)](Io&) mutable {
-    self->release_at_the_client(std::move(given));
+    self->release_on_client_thread(std::move(given));
   });
 }
 
-void HeldState::release_at_the_client(Given given) {
+void HeldState::release_on_client_thread(ReleaseCallback given) {
   // Each name is released separately, and this combines the outcomes.
-  struct Releasing {
+  struct PendingRelease {
     size_t left = 0;
     HeldEnd end = HeldEnd::kReleased;
-    Given given;
+    ReleaseCallback given;
     net::TimerId timer = 0;
   };
-  const auto releasing = std::make_shared<Releasing>();
+  const auto releasing = std::make_shared<PendingRelease>();
   releasing->given = std::move(given);
-  LiveSessions& sessions = io_->sessions();
+  SessionManager& sessions = io_->sessions();
   std::vector<HeldClaim> held;
   for (const HeldClaim& claim : claims_) {
     if (sessions.holds(session_, claim)) held.push_back(claim);
@@ -150,7 +150,7 @@ void HeldState::release_at_the_client(Given given) {
   if (held.empty()) return std::exchange(releasing->given, nullptr)(releasing->end);
   releasing->left = held.size();
   net::Loop& loop = io_->loop();
-  releasing->timer = loop.call_at(loop.now() + bounded(options_.release_timeout), [releasing] {
+  releasing->timer = loop.call_at(loop.now() + clamp_timeout(options_.release_timeout), [releasing] {
     if (releasing->given) std::exchange(releasing->given, nullptr)(HeldEnd::kUnknown);
   });
   for (const HeldClaim& claim : held) {
@@ -168,16 +168,16 @@ void HeldState::release_at_the_client(Given given) {
   }
 }
 
-void HeldState::lose(Over how, std::string reason, std::string message) {
+void HeldState::lose(EndCause how, std::string reason, std::string message) {
   {
     const std::lock_guard lock(mutex_);
     // If a release is in progress, its outcome takes precedence.
     if (lost_ || ending_) return;
     lost_ = true;
-    how_ = how;
+    end_cause_ = how;
     loss_ = {ErrorKind::kLost, std::move(reason), std::move(message)};
   }
-  over_.store(true, std::memory_order_release);
+  has_ended_.store(true, std::memory_order_release);
   {
     const std::lock_guard lock(view_->mutex);
     view_->changed.notify_all();

@@ -43,7 +43,7 @@ class HeldState : public std::enable_shared_from_this<HeldState> {
   [[nodiscard]] std::stop_token stop_token() const { return stop_.get_token(); }
 
   [[nodiscard]] bool is_held() const;
-  [[nodiscard]] bool is_over() const { return over_.load(std::memory_order_acquire); }
+  [[nodiscard]] bool is_over() const { return has_ended_.load(std::memory_order_acquire); }
   [[nodiscard]] std::expected<void, Error> wait_held(std::chrono::milliseconds at_most) const;
   // Returns the error that explains why the claims are no longer held.
   [[nodiscard]] Error loss() const;
@@ -53,25 +53,25 @@ class HeldState : public std::enable_shared_from_this<HeldState> {
   // released only by its last holder. Repeated calls return the same result.
   [[nodiscard]] HeldEnd end();
   // A term does not count as held while a transfer is pending. It does again if the transfer is refused.
-  void set_offered(bool offered) { offered_.store(offered, std::memory_order_release); }
+  void set_transfer_pending(bool offered) { transfer_pending_.store(offered, std::memory_order_release); }
   // Adds a reentrant holder. Returns false if the lock is lost or being released.
-  [[nodiscard]] bool count_one_more();
+  [[nodiscard]] bool add_holder();
 
   // ---- Only on the client's thread ----
-  enum class Over : uint8_t {
+  enum class EndCause : uint8_t {
     kLost,
     kClosed,    // the application closed the session
     kResigned,  // the term was transferred
   };
   // Marks the claims as no longer held.
-  void lose(Over how, std::string reason, std::string message);
+  void lose(EndCause how, std::string reason, std::string message);
   void on_jeopardy();
 
  private:
-  using Given = std::move_only_function<void(HeldEnd)>;
-  [[nodiscard]] HeldEnd end_of_lost() const;
-  void release(Given given);
-  void release_at_the_client(Given given);
+  using ReleaseCallback = std::move_only_function<void(HeldEnd)>;
+  [[nodiscard]] HeldEnd outcome_after_loss() const;
+  void release(ReleaseCallback given);
+  void release_on_client_thread(ReleaseCallback given);
 
   const std::shared_ptr<Io> io_;
   const int64_t session_;
@@ -80,17 +80,17 @@ class HeldState : public std::enable_shared_from_this<HeldState> {
   const Options options_;
   std::stop_source stop_;
 
-  std::atomic<bool> over_{false};
-  std::atomic<bool> offered_{false};
+  std::atomic<bool> has_ended_{false};
+  std::atomic<bool> transfer_pending_{false};
 
   mutable std::mutex mutex_;
-  size_t count_ = 1;               // the number of reentrant holders; guarded by mutex_
-  bool lost_ = false;              // ended by lose() rather than end(); guarded by mutex_
-  Over how_ = Over::kLost;         // guarded by the mutex
-  Error loss_;                     // guarded by the mutex
-  bool ending_ = false;            // guarded by the mutex
-  std::optional<HeldEnd> result_;  // guarded by the mutex
-  std::condition_variable ended_;  // signalled when result_ is set
+  size_t holders_ = 1;                    // the number of reentrant holders; guarded by mutex_
+  bool lost_ = false;                     // ended by lose() rather than end(); guarded by mutex_
+  EndCause end_cause_ = EndCause::kLost;  // guarded by the mutex
+  Error loss_;                            // guarded by the mutex
+  bool ending_ = false;                   // guarded by the mutex
+  std::optional<HeldEnd> result_;         // guarded by the mutex
+  std::condition_variable ended_;         // signalled when result_ is set
   // The thread of run(), guarded by mutex_. The client's thread must not block, so it leaves the release to a body that
   // is still running.
   std::thread body_;

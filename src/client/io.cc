@@ -58,9 +58,9 @@ void Io::close() {
     const std::lock_guard lock(mutex_);
     if (std::exchange(closed_, true)) return;
     loop_.post([this] {
-      for (const auto& watch : std::exchange(group_watches_, {})) watch->shut();
-      sessions_.shut();
-      calls_.shut();
+      for (const auto& watch : std::exchange(group_watches_, {})) watch->shut_down();
+      sessions_.shut_down();
+      calls_.shut_down();
       loop_.stop();
     });
   }

@@ -8,9 +8,9 @@
 #include <thread>
 #include <vector>
 
-#include "client/calls.h"
-#include "client/live_sessions.h"
 #include "client/promise.h"
+#include "client/session_manager.h"
+#include "client/unary_caller.h"
 #include "conclave/group.h"
 #include "env/posix/clock.h"
 #include "net/alarm.h"
@@ -35,10 +35,10 @@ class Io : public std::enable_shared_from_this<Io> {
   // Posts `work` and blocks until it fulfils the promise. On the client's thread this would deadlock, so it returns an
   // error there.
   template <class T, class Work>
-  [[nodiscard]] std::expected<T, Error> ask(Work work) {
+  [[nodiscard]] std::expected<T, Error> post_and_wait(Work work) {
     if (is_own_thread()) return std::unexpected(on_client_thread());
     Promise<T> promise;
-    auto answer = promise.answer();
+    auto answer = promise.get_future();
     post([work = std::move(work), promise = std::move(promise)](Io& io) mutable { work(io, std::move(promise)); });
     return answer.wait();
   }
@@ -49,8 +49,8 @@ class Io : public std::enable_shared_from_this<Io> {
 
   // ---- Only on the client's thread ----
   [[nodiscard]] net::Loop& loop() { return loop_; }
-  [[nodiscard]] LiveSessions& sessions() { return sessions_; }
-  [[nodiscard]] Calls& calls() { return calls_; }
+  [[nodiscard]] SessionManager& sessions() { return sessions_; }
+  [[nodiscard]] UnaryCaller& calls() { return calls_; }
   // Returns the active watches, which are stopped when the client closes.
   [[nodiscard]] std::set<std::shared_ptr<GroupWatch::State>>& group_watches() { return group_watches_; }
 
@@ -61,8 +61,8 @@ class Io : public std::enable_shared_from_this<Io> {
   const Duration request_timeout_;
   env::PosixClock clock_;
   net::Loop loop_{clock_};
-  Calls calls_;
-  LiveSessions sessions_;
+  UnaryCaller calls_;
+  SessionManager sessions_;
   std::set<std::shared_ptr<GroupWatch::State>> group_watches_;
   net::Alarm alarm_;
   std::mutex mutex_;

@@ -16,7 +16,7 @@ std::vector<ItemBook::Change> ItemBook::take(const v1::Items& items) {
   for (const v1::OwnedItem& item : items.wanted()) {
     const auto found = owned_.find(item.item());
     if (found == owned_.end() || found->second.token != item.token()) continue;
-    if (wanted_.insert(item.item()).second) out.push_back({.kind = Change::Kind::kWanted, .item = found->second});
+    if (recalled_.insert(item.item()).second) out.push_back({.kind = Change::Kind::kWanted, .item = found->second});
   }
   if (!items.whole() || items.more()) return out;
   std::vector<std::string> gone;
@@ -28,15 +28,16 @@ std::vector<ItemBook::Change> ItemBook::take(const v1::Items& items) {
   return out;
 }
 
-void ItemBook::add(const v1::OwnedItem& told, std::vector<Change>& out) {
-  if (returned_.contains({told.item(), told.token()}) || token_of(told.item()) == told.token()) return;
-  lose(told.item(), out);
-  const PoolItem item{.name = told.item(),
-                      .token = told.token(),
-                      .value = told.value(),
-                      .is_large = told.large(),
-                      .attempts = told.attempts()};
-  owned_[told.item()] = item;
+void ItemBook::add(const v1::OwnedItem& assignment, std::vector<Change>& out) {
+  if (returned_.contains({assignment.item(), assignment.token()}) || token_of(assignment.item()) == assignment.token())
+    return;
+  lose(assignment.item(), out);
+  const PoolItem item{.name = assignment.item(),
+                      .token = assignment.token(),
+                      .value = assignment.value(),
+                      .is_large = assignment.large(),
+                      .attempts = assignment.attempts()};
+  owned_[assignment.item()] = item;
   out.push_back({.kind = Change::Kind::kAssigned, .item = item});
 }
 
@@ -45,7 +46,7 @@ void ItemBook::lose(const std::string& item, std::vector<Change>& out) {
   if (found == owned_.end()) return;
   out.push_back({.kind = Change::Kind::kLost, .item = std::move(found->second)});
   owned_.erase(found);
-  wanted_.erase(item);
+  recalled_.erase(item);
 }
 
 std::vector<ItemBook::Change> ItemBook::lose_all() {
@@ -64,7 +65,7 @@ int64_t ItemBook::token_of(const std::string& item) const {
 void ItemBook::begin_return(const std::string& item, int64_t token) {
   if (token_of(item) != token) return;
   owned_.erase(item);
-  wanted_.erase(item);
+  recalled_.erase(item);
   returned_.insert({item, token});
 }
 

@@ -38,18 +38,18 @@ class ItemBook {
   // Returns the item's token, or zero if it is not owned.
   [[nodiscard]] int64_t token_of(const std::string& item) const;
   [[nodiscard]] const std::map<std::string, PoolItem>& owned() const { return owned_; }
-  [[nodiscard]] bool is_wanted(const std::string& item) const { return wanted_.contains(item); }
+  [[nodiscard]] bool is_wanted(const std::string& item) const { return recalled_.contains(item); }
   // Marks the item as given back. Until end_return(), stale assignments with this token are ignored.
   void begin_return(const std::string& item, int64_t token);
   [[nodiscard]] bool is_returning() const { return !returned_.empty(); }
   void end_return(const std::string& item, int64_t token) { returned_.erase({item, token}); }
 
  private:
-  void add(const v1::OwnedItem& told, std::vector<Change>& out);
+  void add(const v1::OwnedItem& assignment, std::vector<Change>& out);
   void lose(const std::string& item, std::vector<Change>& out);
 
   std::map<std::string, PoolItem> owned_;
-  std::set<std::string> wanted_;  // the owned items that are being recalled
+  std::set<std::string> recalled_;  // the owned items that are being recalled
   std::set<std::pair<std::string, int64_t>> returned_;
   std::set<std::string> listed_;  // the items seen so far in a full list that has several parts
 };

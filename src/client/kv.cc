@@ -48,23 +48,25 @@ etcdserverpb::TxnRequest request_of(const Transaction& transaction) {
 }
 
 // The result of a transaction, and which of its guards held.
-struct Answered {
+struct TransactionResult {
   Committed committed;
-  std::vector<bool> when_true;
+  std::vector<bool> guard_results;
 };
 
-std::expected<Answered, Error> answer_of(Io& io, const Transaction& transaction) {
+std::expected<TransactionResult, Error> parse_result(Io& io, const Transaction& transaction) {
   const bool changes = !transaction.puts.empty() || !transaction.erasures.empty();
-  const auto response = ask_unary<etcdserverpb::TxnResponse>(
-      io, kTxnPath, request_of(transaction), changes ? Calls::Repeat::kChange : Calls::Repeat::kHarmless);
+  const auto response = call_unary<etcdserverpb::TxnResponse>(
+      io, kTxnPath, request_of(transaction),
+      changes ? UnaryCaller::RetryPolicy::kNonIdempotent : UnaryCaller::RetryPolicy::kIdempotent);
   if (!response) return std::unexpected(response.error());
-  Answered answered{.committed = {.succeeded = response->succeeded(), .revision = response->header().revision()}};
+  TransactionResult answered{
+      .committed = {.succeeded = response->succeeded(), .revision = response->header().revision()}};
   if (!response->succeeded()) {
     for (size_t i = 0; i < transaction.when.size(); ++i) {
       const auto at = static_cast<int>(i);
       const auto found =
           at < response->responses_size() ? first_of(response->responses(at).response_range()) : std::nullopt;
-      answered.when_true.push_back((found ? found->create_revision : 0) == transaction.when[i].create_revision);
+      answered.guard_results.push_back((found ? found->create_revision : 0) == transaction.when[i].create_revision);
     }
     return answered;
   }
@@ -82,7 +84,8 @@ std::expected<int64_t, Error> Kv::put(std::string key, std::string value) {
   etcdserverpb::PutRequest request;
   request.set_key(std::move(key));
   request.set_value(std::move(value));
-  const auto response = ask_unary<etcdserverpb::PutResponse>(*io_, kPutPath, request, Calls::Repeat::kChange);
+  const auto response =
+      call_unary<etcdserverpb::PutResponse>(*io_, kPutPath, request, UnaryCaller::RetryPolicy::kNonIdempotent);
   if (!response) return std::unexpected(response.error());
   return response->header().revision();
 }
@@ -90,7 +93,8 @@ std::expected<int64_t, Error> Kv::put(std::string key, std::string value) {
 std::expected<std::optional<KeyValue>, Error> Kv::get(std::string key) {
   etcdserverpb::RangeRequest request;
   request.set_key(std::move(key));
-  const auto response = ask_unary<etcdserverpb::RangeResponse>(*io_, kRangePath, request, Calls::Repeat::kHarmless);
+  const auto response =
+      call_unary<etcdserverpb::RangeResponse>(*io_, kRangePath, request, UnaryCaller::RetryPolicy::kIdempotent);
   if (!response) return std::unexpected(response.error());
   return first_of(*response);
 }
@@ -98,14 +102,14 @@ std::expected<std::optional<KeyValue>, Error> Kv::get(std::string key) {
 std::expected<bool, Error> Kv::erase(std::string key) {
   etcdserverpb::DeleteRangeRequest request;
   request.set_key(std::move(key));
-  const auto response =
-      ask_unary<etcdserverpb::DeleteRangeResponse>(*io_, kDeletePath, request, Calls::Repeat::kChange);
+  const auto response = call_unary<etcdserverpb::DeleteRangeResponse>(*io_, kDeletePath, request,
+                                                                      UnaryCaller::RetryPolicy::kNonIdempotent);
   if (!response) return std::unexpected(response.error());
   return response->deleted() > 0;
 }
 
 std::expected<Committed, Error> Kv::commit(const Transaction& transaction) {
-  auto answered = answer_of(*io_, transaction);
+  auto answered = parse_result(*io_, transaction);
   if (!answered) return std::unexpected(std::move(answered).error());
   return std::move(answered->committed);
 }
@@ -115,10 +119,10 @@ std::expected<Committed, Error> Kv::commit(const Held& held, Transaction transac
   if (auto before = held.wait_held(patience); !before) return std::unexpected(std::move(before).error());
   const std::vector<Guard> guards = held.guards();
   transaction.when.insert(transaction.when.begin(), guards.begin(), guards.end());
-  auto answered = answer_of(*io_, transaction);
+  auto answered = parse_result(*io_, transaction);
   if (!answered) return std::unexpected(std::move(answered).error());
   for (size_t i = 0; i < guards.size() && !answered->committed.succeeded; ++i) {
-    if (!answered->when_true[i]) {
+    if (!answered->guard_results[i]) {
       return std::unexpected(
           Error{ErrorKind::kLost, reason::kDeleted, "the claim does not stand any more; nothing was changed"});
     }

@@ -18,7 +18,7 @@ namespace conclave::client {
 namespace {
 
 // The number of shards created per transaction.
-constexpr uint32_t kShardsAtOnce = 100;
+constexpr uint32_t kShardsPerTransaction = 100;
 constexpr uint32_t kShardsMax = 100'000;
 
 PoolDescription description_of(const v1::PoolDescription& pool) {
@@ -54,12 +54,12 @@ std::string owner_key(const std::string& pool, const std::string& item) {
 
 class Router::State {
  public:
-  void take_owners(const GroupChange& change) {
+  void apply_owner_changes(const GroupChange& change) {
     take(change, owners_, [](const Member& member) {
       return Owner{.worker = member.value.substr(0, member.value.find(' ')), .address = {}, .token = member.since};
     });
   }
-  void take_workers(const GroupChange& change) {
+  void apply_worker_changes(const GroupChange& change) {
     take(change, addresses_, [](const Member& member) { return member.value; });
   }
   void fail(const Error& error) {
@@ -74,7 +74,7 @@ class Router::State {
   [[nodiscard]] std::optional<Owner> wait(const std::string& item, std::chrono::milliseconds timeout, int64_t after) {
     std::unique_lock lock(mutex_);
     std::optional<Owner> owner;
-    (void)changed_.wait_for(lock, bounded(timeout), [&] {
+    (void)changed_.wait_for(lock, clamp_timeout(timeout), [&] {
       if (error_) return true;
       const auto found = owners_.find(item);
       if (found == owners_.end() || found->second.token <= after) return false;
@@ -127,10 +127,11 @@ Router Client::route(const std::string& pool) {
   const auto state = std::make_shared<Router::State>();
   const WatchGroupOptions options{.on_error = [state](const Error& error) { state->fail(error); }};
   GroupWatch owners = watch_group(
-      fmt::format("/.conclave/owned/{}", pool), [state](const GroupChange& change) { state->take_owners(change); },
-      options);
+      fmt::format("/.conclave/owned/{}", pool),
+      [state](const GroupChange& change) { state->apply_owner_changes(change); }, options);
   GroupWatch workers = watch_group(
-      fmt::format("{}.workers", pool), [state](const GroupChange& change) { state->take_workers(change); }, options);
+      fmt::format("{}.workers", pool), [state](const GroupChange& change) { state->apply_worker_changes(change); },
+      options);
   return {state, std::move(owners), std::move(workers)};
 }
 
@@ -148,11 +149,12 @@ std::expected<bool, Error> Client::create_pool(const std::string& pool, const Po
   };
   request.mutable_settings()->set_delay_ms(in_bounds(options.delay));
   request.mutable_settings()->set_rejoin_ms(in_bounds(options.rejoin));
-  const auto created = ask_unary<v1::PoolCreated>(*io_, "/conclave.v1.Pools/Create", request, Calls::Repeat::kHarmless);
+  const auto created =
+      call_unary<v1::PoolCreated>(*io_, "/conclave.v1.Pools/Create", request, UnaryCaller::RetryPolicy::kIdempotent);
   if (!created) return std::unexpected(created.error());
   const size_t digits = fmt::formatted_size("{}", std::max(options.shards, 1U) - 1);
   for (uint32_t first = 0; first < options.shards;) {
-    const uint32_t last = std::min(first + kShardsAtOnce, options.shards);
+    const uint32_t last = std::min(first + kShardsPerTransaction, options.shards);
     Transaction look;
     for (uint32_t shard = first; shard < last; ++shard) {
       look.reads.push_back(fmt::format("{}/{:0{}}", pool, shard, digits));
@@ -178,7 +180,8 @@ std::expected<bool, Error> Client::create_pool(const std::string& pool, const Po
 std::expected<void, Error> Client::delete_pool(const std::string& pool) {
   v1::DeletePool request;
   request.set_name(pool);
-  const auto done = ask_unary<v1::PoolDeleted>(*io_, "/conclave.v1.Pools/Delete", request, Calls::Repeat::kHarmless);
+  const auto done =
+      call_unary<v1::PoolDeleted>(*io_, "/conclave.v1.Pools/Delete", request, UnaryCaller::RetryPolicy::kIdempotent);
   if (!done) return std::unexpected(done.error());
   return {};
 }
@@ -186,8 +189,8 @@ std::expected<void, Error> Client::delete_pool(const std::string& pool) {
 std::expected<PoolDescription, Error> Client::describe_pool(const std::string& pool) {
   v1::DescribePool request;
   request.set_name(pool);
-  const auto told =
-      ask_unary<v1::PoolDescription>(*io_, "/conclave.v1.Pools/Describe", request, Calls::Repeat::kHarmless);
+  const auto told = call_unary<v1::PoolDescription>(*io_, "/conclave.v1.Pools/Describe", request,
+                                                    UnaryCaller::RetryPolicy::kIdempotent);
   if (!told) return std::unexpected(told.error());
   return description_of(*told);
 }
@@ -196,7 +199,8 @@ std::expected<std::vector<PoolDescription>, Error> Client::list_pools() {
   std::vector<PoolDescription> out;
   v1::ListPools request;
   while (true) {
-    const auto page = ask_unary<v1::PoolList>(*io_, "/conclave.v1.Pools/List", request, Calls::Repeat::kHarmless);
+    const auto page =
+        call_unary<v1::PoolList>(*io_, "/conclave.v1.Pools/List", request, UnaryCaller::RetryPolicy::kIdempotent);
     if (!page) return std::unexpected(page.error());
     for (const v1::PoolDescription& pool : page->pools()) out.push_back(description_of(pool));
     if (!page->more() || page->pools().empty()) return out;
@@ -210,7 +214,8 @@ std::expected<std::vector<PoolItemStanding>, Error> Client::pool_items(const std
   request.set_pool(pool);
   request.set_unsettled(unsettled);
   while (true) {
-    const auto page = ask_unary<v1::ItemList>(*io_, "/conclave.v1.Pools/Items", request, Calls::Repeat::kHarmless);
+    const auto page =
+        call_unary<v1::ItemList>(*io_, "/conclave.v1.Pools/Items", request, UnaryCaller::RetryPolicy::kIdempotent);
     if (!page) return std::unexpected(page.error());
     for (const v1::PoolItem& item : page->items()) {
       out.push_back({.name = item.item(),
@@ -232,7 +237,8 @@ std::expected<std::string, Error> Client::move_item(const std::string& pool, con
   request.set_pool(pool);
   request.set_item(item);
   request.set_to(to);
-  const auto moved = ask_unary<v1::ItemMoved>(*io_, "/conclave.v1.Pools/Move", request, Calls::Repeat::kChange);
+  const auto moved =
+      call_unary<v1::ItemMoved>(*io_, "/conclave.v1.Pools/Move", request, UnaryCaller::RetryPolicy::kNonIdempotent);
   if (!moved) return std::unexpected(moved.error());
   return moved->from();
 }
@@ -243,7 +249,7 @@ std::expected<int64_t, Error> Client::drain_worker(const std::string& pool, cons
   request.set_worker(worker);
   request.set_undo(undo);
   const auto drained =
-      ask_unary<v1::WorkerDrained>(*io_, "/conclave.v1.Pools/Drain", request, Calls::Repeat::kHarmless);
+      call_unary<v1::WorkerDrained>(*io_, "/conclave.v1.Pools/Drain", request, UnaryCaller::RetryPolicy::kIdempotent);
   if (!drained) return std::unexpected(drained.error());
   return drained->items();
 }

@@ -19,46 +19,46 @@ namespace conclave::client {
 template <class T>
 class Promise {
   using Value = std::expected<T, Error>;
-  struct Shared {
+  struct SharedState {
     std::mutex mutex;
-    std::condition_variable given;
+    std::condition_variable ready;
     std::optional<Value> value;
   };
 
  public:
-  Promise() : shared_(std::make_shared<Shared>()) {}
+  Promise() : shared_(std::make_shared<SharedState>()) {}
   Promise(Promise&& other) noexcept = default;
   Promise& operator=(Promise&& other) noexcept = delete;
   Promise(const Promise&) = delete;
   Promise& operator=(const Promise&) = delete;
   ~Promise() {
-    if (shared_) give(std::unexpected(client_closed()));
+    if (shared_) set_value(std::unexpected(client_closed()));
   }
 
   // The receiving end. Obtain it before moving the promise to another thread.
-  class Answer {
+  class Future {
    public:
     [[nodiscard]] Value wait() {
       std::unique_lock lock(shared_->mutex);
-      shared_->given.wait(lock, [this] { return shared_->value.has_value(); });
+      shared_->ready.wait(lock, [this] { return shared_->value.has_value(); });
       return std::move(*shared_->value);
     }
 
    private:
     friend class Promise;
-    explicit Answer(std::shared_ptr<Shared> shared) : shared_(std::move(shared)) {}
-    std::shared_ptr<Shared> shared_;
+    explicit Future(std::shared_ptr<SharedState> shared) : shared_(std::move(shared)) {}
+    std::shared_ptr<SharedState> shared_;
   };
-  [[nodiscard]] Answer answer() const { return Answer(shared_); }
-  void give(Value value) {
-    const std::shared_ptr<Shared> shared = std::move(shared_);
+  [[nodiscard]] Future get_future() const { return Future(shared_); }
+  void set_value(Value value) {
+    const std::shared_ptr<SharedState> shared = std::move(shared_);
     const std::lock_guard lock(shared->mutex);
     shared->value.emplace(std::move(value));
-    shared->given.notify_one();
+    shared->ready.notify_one();
   }
 
  private:
-  std::shared_ptr<Shared> shared_;
+  std::shared_ptr<SharedState> shared_;
 };
 
 }  // namespace conclave::client

@@ -3,9 +3,9 @@
 
 #include <fmt/format.h>
 
-#include "client/live_sessions.h"
 #include "client/names.h"
 #include "client/session_handle.h"
+#include "client/session_manager.h"
 #include "client/unary.h"
 #include "conclave/client.h"
 #include "conclave/v1/queue.pb.h"
@@ -51,16 +51,16 @@ std::expected<void, Error> Client::put_task(const std::string& queue, const std:
   enqueue.set_queue(queue);
   enqueue.set_task(task);
   enqueue.set_payload(value);
-  enqueue.set_delay_ms(static_cast<uint64_t>(bounded(delay).count()));
-  return io_->ask<void>(
+  enqueue.set_delay_ms(static_cast<uint64_t>(clamp_timeout(delay).count()));
+  return io_->post_and_wait<void>(
       [id = session->handle_->id, request = std::move(request)](Io& io, Promise<void> promise) mutable {
         io.sessions().submit(
             id, [&](SessionCore& core, Instant now) { return core.ask_queue(now, std::move(request)); },
             [promise = std::move(promise)](OperationEnded&& ended) mutable {
               if (ended.outcome == Outcome::kDone) {
-                promise.give({});
+                promise.set_value({});
               } else {
-                promise.give(std::unexpected(error_of(ended)));
+                promise.set_value(std::unexpected(error_of(ended)));
               }
             });
       });
@@ -69,8 +69,8 @@ std::expected<void, Error> Client::put_task(const std::string& queue, const std:
 std::expected<QueueDescription, Error> Client::describe_queue(const std::string& queue) {
   v1::DescribeQueue request;
   request.set_name(queue);
-  const auto told =
-      ask_unary<v1::QueueDescription>(*io_, "/conclave.v1.Queues/Describe", request, Calls::Repeat::kHarmless);
+  const auto told = call_unary<v1::QueueDescription>(*io_, "/conclave.v1.Queues/Describe", request,
+                                                     UnaryCaller::RetryPolicy::kIdempotent);
   if (!told) return std::unexpected(told.error());
   return description_of(*told);
 }
@@ -79,7 +79,8 @@ std::expected<std::vector<QueueDescription>, Error> Client::list_queues() {
   std::vector<QueueDescription> out;
   v1::ListQueues request;
   while (true) {
-    const auto page = ask_unary<v1::QueueList>(*io_, "/conclave.v1.Queues/List", request, Calls::Repeat::kHarmless);
+    const auto page =
+        call_unary<v1::QueueList>(*io_, "/conclave.v1.Queues/List", request, UnaryCaller::RetryPolicy::kIdempotent);
     if (!page) return std::unexpected(page.error());
     for (const v1::QueueDescription& queue : page->queues()) out.push_back(description_of(queue));
     if (!page->more() || page->queues().empty()) return out;
@@ -93,7 +94,8 @@ std::expected<std::vector<TaskDescription>, Error> Client::queue_tasks(const std
   request.set_queue(queue);
   while (true) {
     request.set_count(std::min<uint32_t>(count - static_cast<uint32_t>(out.size()), 1000));
-    const auto page = ask_unary<v1::TaskList>(*io_, "/conclave.v1.Queues/Tasks", request, Calls::Repeat::kHarmless);
+    const auto page =
+        call_unary<v1::TaskList>(*io_, "/conclave.v1.Queues/Tasks", request, UnaryCaller::RetryPolicy::kIdempotent);
     if (!page) return std::unexpected(page.error());
     for (const v1::TaskDescription& task : page->tasks()) out.push_back(description_of(task));
     if (!page->more() || page->tasks().empty() || out.size() >= count) return out;
@@ -105,7 +107,8 @@ std::expected<int64_t, Error> Client::retry_tasks(const std::string& queue, cons
   v1::RetryTasks request;
   request.set_queue(queue);
   request.set_task(task);
-  const auto done = ask_unary<v1::TasksRetried>(*io_, "/conclave.v1.Queues/Retry", request, Calls::Repeat::kChange);
+  const auto done = call_unary<v1::TasksRetried>(*io_, "/conclave.v1.Queues/Retry", request,
+                                                 UnaryCaller::RetryPolicy::kNonIdempotent);
   if (!done) return std::unexpected(done.error());
   return done->tasks();
 }
@@ -113,7 +116,8 @@ std::expected<int64_t, Error> Client::retry_tasks(const std::string& queue, cons
 std::expected<void, Error> Client::delete_queue(const std::string& queue) {
   v1::DeleteQueue request;
   request.set_name(queue);
-  const auto done = ask_unary<v1::QueueDeleted>(*io_, "/conclave.v1.Queues/Delete", request, Calls::Repeat::kChange);
+  const auto done = call_unary<v1::QueueDeleted>(*io_, "/conclave.v1.Queues/Delete", request,
+                                                 UnaryCaller::RetryPolicy::kNonIdempotent);
   if (!done) return std::unexpected(done.error());
   return {};
 }

@@ -11,15 +11,15 @@ namespace {
 
 // Ensures that a callback is called exactly once. If it is destroyed first, it reports that the client was closed.
 template <class Value>
-class Once {
+class OnceCallback {
  public:
   using Done = std::move_only_function<void(std::expected<Value, Error>)>;
-  explicit Once(Done done) : done_(std::move(done)) {}
-  Once(Once&& other) noexcept : done_(std::exchange(other.done_, nullptr)) {}
-  Once& operator=(Once&& other) noexcept = delete;
-  Once(const Once&) = delete;
-  Once& operator=(const Once&) = delete;
-  ~Once() {
+  explicit OnceCallback(Done done) : done_(std::move(done)) {}
+  OnceCallback(OnceCallback&& other) noexcept : done_(std::exchange(other.done_, nullptr)) {}
+  OnceCallback& operator=(OnceCallback&& other) noexcept = delete;
+  OnceCallback(const OnceCallback&) = delete;
+  OnceCallback& operator=(const OnceCallback&) = delete;
+  ~OnceCallback() {
     if (done_) done_(std::unexpected(client_closed()));
   }
   void operator()(std::expected<Value, Error> value) {
@@ -30,27 +30,28 @@ class Once {
   Done done_;
 };
 
-Error no_name() {
+Error missing_name_error() {
   return {ErrorKind::kRejected, reason::kInvalidName, "a lock has a name"};
 }
 
-Error not_confirmed() {
+Error unconfirmed_close_error() {
   return {ErrorKind::kOutcomeUnknown, reason::kUnknownOutcome,
           "no server has said that the session is closed; it ends by itself"};
 }
 
 // Adapts `done` to receive a HeldState, which `make` wraps in the public type.
 template <class Of>
-Granted into(std::move_only_function<void(std::expected<Of, Error>)> done, auto make) {
-  return [once = Once<Of>(std::move(done)), make](std::expected<std::shared_ptr<HeldState>, Error> held) mutable {
-    if (!held) return once(std::unexpected(std::move(held).error()));
-    once(make(std::move(*held)));
-  };
+ClaimCallback adapt_callback(std::move_only_function<void(std::expected<Of, Error>)> done, auto make) {
+  return
+      [once = OnceCallback<Of>(std::move(done)), make](std::expected<std::shared_ptr<HeldState>, Error> held) mutable {
+        if (!held) return once(std::unexpected(std::move(held).error()));
+        once(make(std::move(*held)));
+      };
 }
 
-Granted into(Promise<std::shared_ptr<HeldState>> promise) {
+ClaimCallback adapt_callback(Promise<std::shared_ptr<HeldState>> promise) {
   return [promise = std::move(promise)](std::expected<std::shared_ptr<HeldState>, Error> held) mutable {
-    promise.give(std::move(held));
+    promise.set_value(std::move(held));
   };
 }
 
@@ -91,7 +92,7 @@ std::expected<void, Error> Session::wait_safe(std::chrono::milliseconds at_most)
   const auto is_final = [&] { return view.now() == State::kExpired || view.now() == State::kClosed; };
   if (!handle_->io->is_own_thread()) {
     std::unique_lock lock(view.mutex);
-    view.changed.wait_for(lock, bounded(at_most), [&] { return view.now() == State::kSafe || is_final(); });
+    view.changed.wait_for(lock, clamp_timeout(at_most), [&] { return view.now() == State::kSafe || is_final(); });
   }
   if (view.now() == State::kSafe) return {};
   if (is_final()) return std::unexpected(Error{ErrorKind::kLost, reason::kSessionExpired, view.why()});
@@ -102,7 +103,7 @@ std::expected<void, Error> Session::wait_safe(std::chrono::milliseconds at_most)
 std::expected<void, Error> Session::close() {
   const State now = state();
   if (now == State::kClosed && handle_->view->close_confirmed) return {};
-  if (now == State::kClosed) return std::unexpected(not_confirmed());
+  if (now == State::kClosed) return std::unexpected(unconfirmed_close_error());
   if (now == State::kExpired)
     return std::unexpected(Error{ErrorKind::kLost, reason::kSessionExpired, handle_->view->why()});
   const auto closing = [id = handle_->id](Io& io, std::move_only_function<void(bool)> closed) {
@@ -112,10 +113,10 @@ std::expected<void, Error> Session::close() {
     closing(*handle_->io, [](bool) {});
     return {};
   }
-  return handle_->io->ask<void>([closing](Io& io, Promise<void> promise) {
+  return handle_->io->post_and_wait<void>([closing](Io& io, Promise<void> promise) {
     closing(io, [promise = std::move(promise)](bool confirmed) mutable {
-      if (confirmed) return promise.give({});
-      promise.give(std::unexpected(not_confirmed()));
+      if (confirmed) return promise.set_value({});
+      promise.set_value(std::unexpected(unconfirmed_close_error()));
     });
   });
 }
@@ -123,11 +124,11 @@ std::expected<void, Error> Session::close() {
 // ---- Locks ----
 
 std::expected<Hold, Error> Session::wait_lock(std::vector<std::string> names, bool try_once, LockOptions options) {
-  if (names.empty()) return std::unexpected(no_name());
+  if (names.empty()) return std::unexpected(missing_name_error());
   if (handle_->io->is_own_thread()) return std::unexpected(Io::on_client_thread());
   Promise<std::shared_ptr<HeldState>> promise;
-  auto answer = promise.answer();
-  acquire(*handle_, std::move(names), try_once, std::move(options), into(std::move(promise)));
+  auto answer = promise.get_future();
+  acquire(*handle_, std::move(names), try_once, std::move(options), adapt_callback(std::move(promise)));
   auto held = answer.wait();
   if (!held) return std::unexpected(std::move(held).error());
   return Hold(std::move(*held));
@@ -152,9 +153,9 @@ void Session::lock(std::string name, LockOptions options,
 
 void Session::lock_all(std::vector<std::string> names, LockOptions options,
                        std::move_only_function<void(std::expected<Hold, Error>)> done) {
-  if (names.empty()) return done(std::unexpected(no_name()));
+  if (names.empty()) return done(std::unexpected(missing_name_error()));
   acquire(*handle_, std::move(names), false, std::move(options),
-          into<Hold>(std::move(done), [](std::shared_ptr<HeldState> held) { return Hold(std::move(held)); }));
+          adapt_callback<Hold>(std::move(done), [](std::shared_ptr<HeldState> held) { return Hold(std::move(held)); }));
 }
 
 std::expected<HeldEnd, Error> Session::with_lock(std::string name, LockOptions options,
@@ -170,8 +171,8 @@ std::expected<HeldEnd, Error> Session::with_lock(std::string name, LockOptions o
 std::expected<Term, Error> Session::campaign(std::string name, std::string value, CampaignOptions options) {
   if (handle_->io->is_own_thread()) return std::unexpected(Io::on_client_thread());
   Promise<std::shared_ptr<HeldState>> promise;
-  auto answer = promise.answer();
-  client::campaign(*handle_, std::move(name), std::move(value), std::move(options), into(std::move(promise)));
+  auto answer = promise.get_future();
+  client::campaign(*handle_, std::move(name), std::move(value), std::move(options), adapt_callback(std::move(promise)));
   auto held = answer.wait();
   if (!held) return std::unexpected(std::move(held).error());
   return Term(std::move(*held));
@@ -179,8 +180,9 @@ std::expected<Term, Error> Session::campaign(std::string name, std::string value
 
 void Session::campaign(std::string name, std::string value, CampaignOptions options,
                        std::move_only_function<void(std::expected<Term, Error>)> done) {
-  client::campaign(*handle_, std::move(name), std::move(value), std::move(options),
-                   into<Term>(std::move(done), [](std::shared_ptr<HeldState> held) { return Term(std::move(held)); }));
+  client::campaign(
+      *handle_, std::move(name), std::move(value), std::move(options),
+      adapt_callback<Term>(std::move(done), [](std::shared_ptr<HeldState> held) { return Term(std::move(held)); }));
 }
 
 Observation Session::observe(std::string name, std::function<void(const Leader& leader)> seen, ObserveOptions options) {
@@ -196,8 +198,8 @@ std::expected<Membership, Error> Session::join(std::string group, std::string me
                                                JoinOptions options) {
   if (handle_->io->is_own_thread()) return std::unexpected(Io::on_client_thread());
   Promise<std::shared_ptr<HeldState>> promise;
-  auto answer = promise.answer();
-  client::join(*handle_, group, member, std::move(value), std::move(options), into(std::move(promise)));
+  auto answer = promise.get_future();
+  client::join(*handle_, group, member, std::move(value), std::move(options), adapt_callback(std::move(promise)));
   auto held = answer.wait();
   if (!held) return std::unexpected(std::move(held).error());
   return Membership(std::move(group), std::move(member), std::move(*held));
@@ -206,7 +208,7 @@ std::expected<Membership, Error> Session::join(std::string group, std::string me
 void Session::join(std::string group, std::string member, std::string value, JoinOptions options,
                    std::move_only_function<void(std::expected<Membership, Error>)> done) {
   client::join(*handle_, group, member, std::move(value), std::move(options),
-               into<Membership>(std::move(done), [group, member](std::shared_ptr<HeldState> held) {
+               adapt_callback<Membership>(std::move(done), [group, member](std::shared_ptr<HeldState> held) {
                  return Membership(group, member, std::move(held));
                }));
 }

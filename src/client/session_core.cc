@@ -17,8 +17,8 @@ namespace {
 constexpr std::string_view kWorkersSuffix = ".workers";
 
 // Derives a pseudo-random session id for a later open attempt from the first id.
-int64_t id_of(int64_t first, uint64_t asking) {
-  const uint64_t mixed = mix64(static_cast<uint64_t>(first) + asking * 0x9e3779b97f4a7c15ULL);
+int64_t session_id_for_attempt(int64_t first, uint64_t attempt) {
+  const uint64_t mixed = mix64(static_cast<uint64_t>(first) + attempt * 0x9e3779b97f4a7c15ULL);
   return static_cast<int64_t>(mixed >> 1 | 1);
 }
 
@@ -86,7 +86,7 @@ class SessionCore::Impl {
 
  private:
   void attach(Instant now);
-  void trust(Instant now, Instant sent);
+  void extend_deadline(Instant now, Instant sent);
   void set_state(SessionState state, std::string reason);
   // `is_applied` is false if the expiry may only have been proposed so far.
   void expire(std::string reason, bool is_applied = true);
@@ -98,20 +98,20 @@ class SessionCore::Impl {
 
   bool connected_ = false;
   bool opened_ = false;
-  bool asked_ = false;  // An open or attach request was sent on this stream.
+  bool attach_sent_ = false;  // An open or attach request was sent on this stream.
   bool closing_ = false;
-  uint64_t askings_ = 0;
-  Instant asked_at_{};  // when the latest open request was sent
-  Instant ask_again_at_ = kNever;
+  uint64_t open_attempts_ = 0;
+  Instant open_sent_at_{};  // when the latest open request was sent
+  Instant attach_retry_at_ = kNever;
   uint64_t incarnation_ = 1;
   Instant keep_alive_at_ = Instant::min();
 };
 
 void SessionCore::Impl::on_connected(Instant now) {
   connected_ = true;
-  asked_ = false;
+  attach_sent_ = false;
   session_.attached = false;
-  ask_again_at_ = kNever;
+  attach_retry_at_ = kNever;
   if (wants_stream()) attach(now);
 }
 
@@ -123,12 +123,12 @@ void SessionCore::Impl::on_disconnected() {
 }
 
 void SessionCore::Impl::attach(Instant now) {
-  asked_ = true;
+  attach_sent_ = true;
   v1::SessionRequest request;
   request.set_session(session_.id);
   if (!opened_) {
-    if (askings_++ > 0) session_.id = id_of(options_.id, askings_);
-    asked_at_ = now;
+    if (open_attempts_++ > 0) session_.id = session_id_for_attempt(options_.id, open_attempts_);
+    open_sent_at_ = now;
     request.set_session(session_.id);
     v1::OpenSession& open = *request.mutable_open();
     open.set_session(session_.id);
@@ -153,7 +153,7 @@ void SessionCore::Impl::on_kept(Instant now, Instant sent, Kept kept) {
   if (session_.has_ended()) return;
   switch (kept) {
     case Kept::kRenewed:
-      trust(now, sent);
+      extend_deadline(now, sent);
       return;
     case Kept::kGone:
       // The expiry may only be proposed so far, and the claims remain until it is applied.
@@ -166,7 +166,7 @@ void SessionCore::Impl::on_kept(Instant now, Instant sent, Kept kept) {
 }
 
 // The TTL counts from when the keep-alive was sent, because the server cannot have renewed the session any earlier.
-void SessionCore::Impl::trust(Instant now, Instant sent) {
+void SessionCore::Impl::extend_deadline(Instant now, Instant sent) {
   safe_until_ = std::max(safe_until_, sent + options_.ttl);
   if (now < safe_until_ && session_.state != SessionState::kSafe) set_state(SessionState::kSafe, {});
 }
@@ -196,7 +196,7 @@ void SessionCore::Impl::on_response(Instant now, const v1::SessionResponse& resp
       request.mutable_close();
       outbox_.requests.push_back(std::move(request));
     } else if (response.has_error() && response.sequence() == 0) {
-      ask_again_at_ = now + kSessionRetryDelay;
+      attach_retry_at_ = now + kSessionRetryDelay;
     }
     return;
   }
@@ -234,8 +234,8 @@ void SessionCore::Impl::on_response(Instant now, const v1::SessionResponse& resp
 void SessionCore::Impl::on_opened(Instant now) {
   opened_ = true;
   session_.attached = true;
-  keep_alive_at_ = asked_at_ + options_.ttl / 3;
-  trust(now, asked_at_);
+  keep_alive_at_ = open_sent_at_ + options_.ttl / 3;
+  extend_deadline(now, open_sent_at_);
   // The response took longer than the TTL, so only a keep-alive can show whether the session is alive.
   if (session_.state == SessionState::kOpening)
     set_state(SessionState::kJeopardy, "the answer to its opening came too late");
@@ -271,7 +271,7 @@ void SessionCore::Impl::on_error(Instant now, uint64_t sequence, const v1::Error
   const std::string& reason = error.reason();
   if (sequence == 0) {
     if (is_transient(reason) || reason == reason::kUnknownOutcome) {
-      if (!session_.attached) ask_again_at_ = now + kSessionRetryDelay;
+      if (!session_.attached) attach_retry_at_ = now + kSessionRetryDelay;
     } else if (reason == reason::kNotAttached) {
       // Ignore this error. The request that caused it is repeated after the next attach.
     } else if (!session_.attached || reason == reason::kSessionExpired || reason == reason::kTakenOver) {
@@ -293,7 +293,7 @@ void SessionCore::Impl::on_error(Instant now, uint64_t sequence, const v1::Error
 
 void SessionCore::Impl::close(Instant) {
   if (session_.has_ended()) return;
-  const bool was_asked = opened_ || asked_;
+  const bool was_asked = opened_ || attach_sent_;
   set_state(SessionState::kClosed, {});
   expire({});
   if (!was_asked) return;
@@ -316,8 +316,8 @@ void SessionCore::Impl::expire(std::string reason, bool is_applied) {
 }
 
 void SessionCore::Impl::tick(Instant now) {
-  if (ask_again_at_ <= now) {
-    ask_again_at_ = kNever;
+  if (attach_retry_at_ <= now) {
+    attach_retry_at_ = kNever;
     if (connected_ && !session_.attached && wants_stream()) {
       attach(now);
     }
@@ -333,8 +333,8 @@ void SessionCore::Impl::tick(Instant now) {
 }
 
 Instant SessionCore::Impl::next_deadline() const {
-  if (session_.has_ended()) return closing_ ? ask_again_at_ : kNever;
-  Instant next = ask_again_at_;
+  if (session_.has_ended()) return closing_ ? attach_retry_at_ : kNever;
+  Instant next = attach_retry_at_;
   if (session_.state == SessionState::kSafe) next = std::min(next, safe_until_);
   if (session_.state == SessionState::kJeopardy) next = std::min(next, safe_until_ + options_.jeopardy_max);
   return std::min(next, operations_.next_deadline());
@@ -401,7 +401,7 @@ OperationId SessionCore::release(Instant now, const std::string& name, int64_t t
   v1::SessionRequest request;
   request.mutable_release()->set_name(name);
   request.mutable_release()->set_token(token);
-  return impl_->operations_.give_up(now, name, token, std::move(request));
+  return impl_->operations_.release_claim(now, name, token, std::move(request));
 }
 OperationId SessionCore::proclaim(Instant now, const std::string& name, int64_t token, std::string value) {
   v1::SessionRequest request;
@@ -415,7 +415,7 @@ OperationId SessionCore::resign(Instant now, const std::string& name, int64_t to
   v1::SessionRequest request;
   request.mutable_resign()->set_name(name);
   request.mutable_resign()->set_token(token);
-  return impl_->operations_.give_up(now, name, token, std::move(request));
+  return impl_->operations_.release_claim(now, name, token, std::move(request));
 }
 OperationId SessionCore::transfer(Instant now, const std::string& name, int64_t token, int64_t to) {
   return impl_->operations_.transfer(now, name, token, to);
@@ -436,7 +436,7 @@ OperationId SessionCore::leave(Instant now, const std::string& name, int64_t tok
   v1::SessionRequest request;
   request.mutable_leave()->set_group(membership->group());
   request.mutable_leave()->set_member(membership->member());
-  return impl_->operations_.give_up(now, name, token, std::move(request));
+  return impl_->operations_.release_claim(now, name, token, std::move(request));
 }
 OperationId SessionCore::serve(Instant now, v1::Serve serve) {
   return impl_->operations_.serve(now, std::move(serve));
@@ -448,7 +448,7 @@ OperationId SessionCore::stop_serving(Instant now, const std::string& name, int6
   const std::string& group = membership->group();
   request.mutable_stop_serving()->set_pool(group.substr(0, group.size() - kWorkersSuffix.size()));
   request.mutable_stop_serving()->set_worker(membership->member());
-  return impl_->operations_.give_up(now, name, token, std::move(request));
+  return impl_->operations_.release_claim(now, name, token, std::move(request));
 }
 OperationId SessionCore::give_back(Instant now, const std::string& pool, const std::string& item, int64_t token) {
   v1::SessionRequest request;

@@ -10,19 +10,19 @@ namespace conclave::client {
 
 struct SessionHandle {
   const std::shared_ptr<Io> io;
-  const int64_t id;  // the local id in LiveSessions
+  const int64_t id;  // the local id in SessionManager
   const std::shared_ptr<SessionView> view;
 };
 
 // Receives the result of an acquire, campaign or join.
-using Granted = std::move_only_function<void(std::expected<std::shared_ptr<HeldState>, Error>)>;
+using ClaimCallback = std::move_only_function<void(std::expected<std::shared_ptr<HeldState>, Error>)>;
 
 // These are safe to call from any thread. They call `granted` once, on the client's thread.
 void acquire(const SessionHandle& handle, std::vector<std::string> names, bool try_once, LockOptions options,
-             Granted granted);
+             ClaimCallback granted);
 void campaign(const SessionHandle& handle, std::string name, std::string value, CampaignOptions options,
-              Granted granted);
+              ClaimCallback granted);
 void join(const SessionHandle& handle, std::string group, std::string member, std::string value, JoinOptions options,
-          Granted granted);
+          ClaimCallback granted);
 
 }  // namespace conclave::client

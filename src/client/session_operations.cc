@@ -13,17 +13,17 @@ using std::chrono::milliseconds;
 
 // Servers deduplicate this many sequence numbers, so a request may be at most this far ahead of the oldest unanswered
 // one.
-constexpr uint64_t kWindow = 64;
+constexpr uint64_t kSequenceWindow = 64;
 // NOT_YET is retried for this long, because a new cluster takes a moment to raise its feature level.
-constexpr Duration kLevelPatience = milliseconds(3000);
+constexpr Duration kFeatureLevelTimeout = milliseconds(3000);
 // How long a caller waits for the answer to a cancel before it is told that the outcome is unknown.
-constexpr Duration kCancelPatience = milliseconds(2000);
+constexpr Duration kCancelTimeout = milliseconds(2000);
 
 // Serving a pool counts as joining the pool's group of workers.
-bool joins(const v1::SessionRequest& request) {
+bool is_join_request(const v1::SessionRequest& request) {
   return request.has_join() || request.has_serve();
 }
-bool gives_up_membership(const v1::SessionRequest& request) {
+bool is_leave_request(const v1::SessionRequest& request) {
   return request.has_leave() || request.has_stop_serving();
 }
 
@@ -38,8 +38,8 @@ bool is_transient(std::string_view reason) {
 bool SessionOperations::is_free(const Operation& operation, OperationId self) const {
   if (!operation.claims) return true;
   for (const std::string& name : operation.names) {
-    const auto busy = busy_.find(name);
-    if (busy != busy_.end() && busy->second != self) return false;
+    const auto busy = reserved_names_.find(name);
+    if (busy != reserved_names_.end() && busy->second != self) return false;
   }
   // Blocked operations get a name in arrival order.
   for (const OperationId id : blocked_) {
@@ -54,7 +54,7 @@ bool SessionOperations::is_free(const Operation& operation, OperationId self) co
 OperationId SessionOperations::add(Instant now, Operation operation) {
   const OperationId id = ++last_operation_;
   Operation& added = operations_.emplace(id, std::move(operation)).first->second;
-  added.began = now;
+  added.started_at = now;
   if (session_.has_ended()) {
     end(now, id, Outcome::kLost, reason::kSessionExpired, "the session has ended");
     return id;
@@ -69,7 +69,7 @@ OperationId SessionOperations::add(Instant now, Operation operation) {
     return id;
   }
   if (added.claims) {
-    for (const std::string& name : added.names) busy_[name] = id;
+    for (const std::string& name : added.names) reserved_names_[name] = id;
   }
   flush(now);
   return id;
@@ -97,9 +97,9 @@ OperationId SessionOperations::serve(Instant now, v1::Serve serve) {
 OperationId SessionOperations::join(Instant now, v1::SessionRequest request, const std::string& name) {
   Operation operation{.request = std::move(request), .names = {name}};
   // A duplicate join is rejected, but a join that follows a pending leave waits for it.
-  const auto busy = busy_.find(name);
-  const auto other = busy == busy_.end() ? operations_.end() : operations_.find(busy->second);
-  const bool is_wanted = other != operations_.end() && joins(other->second.request);
+  const auto busy = reserved_names_.find(name);
+  const auto other = busy == reserved_names_.end() ? operations_.end() : operations_.find(busy->second);
+  const bool is_wanted = other != operations_.end() && is_join_request(other->second.request);
   if (!session_.has_ended() && (held_.contains(name) || is_wanted)) {
     const OperationId id = ++last_operation_;
     operations_.emplace(id, std::move(operation));
@@ -123,12 +123,12 @@ void SessionOperations::begin_cancel(Instant now, OperationId id, Outcome outcom
     end(now, id, outcome, std::move(reason));
     return;
   }
-  operation.cancelled_as = outcome;
+  operation.cancelled_outcome = outcome;
   operation.cancelled_reason = std::move(reason);
-  operation.patience = now + kCancelPatience;
+  operation.cancel_deadline = now + kCancelTimeout;
   Operation cancel;
   cancel.request.mutable_cancel()->set_operation(operation.request.sequence());
-  if (joins(operation.request)) {
+  if (is_join_request(operation.request)) {
     const std::optional<v1::Membership> membership = membership_in(operation.names.front());
     cancel.request.mutable_cancel()->add_names(membership->group());
     cancel.request.mutable_cancel()->set_member(membership->member());
@@ -144,22 +144,23 @@ void SessionOperations::begin_cancel(Instant now, OperationId id, Outcome outcom
   (void)add(now, std::move(cancel));
 }
 
-OperationId SessionOperations::give_up(Instant now, const std::string& name, int64_t token,
-                                       v1::SessionRequest request) {
+OperationId SessionOperations::release_claim(Instant now, const std::string& name, int64_t token,
+                                             v1::SessionRequest request) {
   const auto held = held_.find(name);
   if (held != held_.end() && held->second == token) held_.erase(held);
   const OperationId id = submit(now, std::move(request), {name});
   // Keep the name reserved until the server has responded to the release.
-  if (operations_.contains(id) && busy_.contains(name) && !operations_.contains(busy_.at(name))) busy_[name] = id;
+  if (operations_.contains(id) && reserved_names_.contains(name) && !operations_.contains(reserved_names_.at(name)))
+    reserved_names_[name] = id;
   return id;
 }
 
-void SessionOperations::release_quietly(Instant now, const std::string& name, int64_t token) {
+void SessionOperations::release_orphan(Instant now, const std::string& name, int64_t token) {
   v1::SessionRequest request;
   request.mutable_release()->set_name(name);
   request.mutable_release()->set_token(token);
-  busy_.emplace(name, 0);
-  const OperationId id = give_up(now, name, token, std::move(request));
+  reserved_names_.emplace(name, 0);
+  const OperationId id = release_claim(now, name, token, std::move(request));
   const auto found = operations_.find(id);
   if (found != operations_.end()) found->second.silent = true;
 }
@@ -170,9 +171,9 @@ OperationId SessionOperations::transfer(Instant now, const std::string& name, in
   request.mutable_transfer()->set_name(name);
   request.mutable_transfer()->set_token(token);
   request.mutable_transfer()->set_to(to);
-  const OperationId id = give_up(now, name, token, std::move(request));
+  const OperationId id = release_claim(now, name, token, std::move(request));
   const auto found = operations_.find(id);
-  if (found != operations_.end() && held) found->second.given_up = token;
+  if (found != operations_.end() && held) found->second.transferred_token = token;
   return id;
 }
 
@@ -181,13 +182,15 @@ void SessionOperations::flush(Instant now) {
   if (!session_.attached || session_.has_ended()) return;
   for (const auto& [sequence, id] : by_sequence_) {
     const auto found = operations_.find(id);
-    if (found == operations_.end() || found->second.stage != Stage::kToSend || found->second.again_at > now) continue;
+    if (found == operations_.end() || found->second.stage != Stage::kReadyToSend || found->second.retry_at > now)
+      continue;
     if (found->second.cancel != 0) continue;
     send(found->second);
   }
   for (auto& [id, operation] : operations_) {
-    if (operation.stage != Stage::kToSend || operation.request.sequence() != 0 || operation.again_at > now) continue;
-    if (!unanswered_.empty() && *unanswered_.begin() + kWindow <= last_sequence_ + 1) {
+    if (operation.stage != Stage::kReadyToSend || operation.request.sequence() != 0 || operation.retry_at > now)
+      continue;
+    if (!unanswered_.empty() && *unanswered_.begin() + kSequenceWindow <= last_sequence_ + 1) {
       REACHED(client_window_full);
       return;
     }
@@ -203,7 +206,7 @@ void SessionOperations::send(Operation& operation) {
   operation.request.set_session(session_.id);
   operation.request.set_again(operation.in_doubt);
   operation.in_doubt = true;
-  operation.stage = Stage::kAsked;
+  operation.stage = Stage::kSent;
   outbox_.requests.push_back(operation.request);
 }
 
@@ -211,19 +214,19 @@ void SessionOperations::send(Operation& operation) {
 
 void SessionOperations::on_disconnected() {
   for (auto& [id, operation] : operations_) {
-    if (operation.stage != Stage::kAsked) continue;
-    operation.stage = Stage::kToSend;
-    operation.again_at = Instant::min();
+    if (operation.stage != Stage::kSent) continue;
+    operation.stage = Stage::kReadyToSend;
+    operation.retry_at = Instant::min();
   }
 }
 
 void SessionOperations::list_memberships(v1::AttachSession& attach) {
-  asked_members_.clear();
+  listed_memberships_.clear();
   for (const auto& [name, token] : held_) {
     const std::optional<v1::Membership> membership = membership_in(name);
     if (!membership) continue;
     *attach.add_members() = *membership;
-    asked_members_.insert(name);
+    listed_memberships_.insert(name);
   }
 }
 
@@ -239,7 +242,7 @@ void SessionOperations::reconcile(Instant now, const v1::SessionAttached& attach
   std::vector<HeldClaim> lost;
   for (const auto& [name, token] : held_) {
     if (membership_in(name)) {
-      const bool is_judged = attached.knows_members() && asked_members_.contains(name);
+      const bool is_judged = attached.knows_members() && listed_memberships_.contains(name);
       if (is_judged && !memberships.contains(name)) lost.push_back({.name = name, .token = token});
       continue;
     }
@@ -253,33 +256,33 @@ void SessionOperations::reconcile(Instant now, const v1::SessionAttached& attach
     free_names(now, {claim.name}, 0);
   }
   for (auto& [id, operation] : operations_) {
-    if (operation.given_up == 0) continue;
+    if (operation.transferred_token == 0) continue;
     const auto claim = listed.find(operation.names[0]);
-    if (claim != listed.end() && claim->second->token() == operation.given_up) continue;
+    if (claim != listed.end() && claim->second->token() == operation.transferred_token) continue;
     // Keep a more specific reason if the server has already sent one.
-    if (!operation.lost) operation.lost = ClaimLost{.name = operation.names[0], .token = operation.given_up};
+    if (!operation.lost) operation.lost = ClaimLost{.name = operation.names[0], .token = operation.transferred_token};
   }
   std::vector<OperationId> in_line;
   for (const auto& [id, operation] : operations_) {
-    if (operation.stage == Stage::kInLine) in_line.push_back(id);
+    if (operation.stage == Stage::kQueuedAtServer) in_line.push_back(id);
   }
   for (const OperationId id : in_line) {
     Operation& operation = operations_.at(id);
-    if (joins(operation.request)) {
-      if (operation.cancel == 0) ask_anew(operation);
+    if (is_join_request(operation.request)) {
+      if (operation.cancel == 0) reset_sequence(operation);
       continue;
     }
-    bool stands = true;
+    bool all_claims_exist = true;
     for (const std::string& name : operation.names) {
       const auto claim = listed.find(name);
       if (claim == listed.end()) {
-        stands = false;
+        all_claims_exist = false;
       } else if (claim->second->granted()) {
         operation.granted[name] = claim->second->token();
       }
     }
     if (operation.cancel != 0) continue;
-    if (stands) {
+    if (all_claims_exist) {
       check_granted(now, id);
     } else {
       REACHED(client_wait_lost_while_away);
@@ -288,9 +291,9 @@ void SessionOperations::reconcile(Instant now, const v1::SessionAttached& attach
   }
   // Release orphaned claims, which were left by operations that ended with an unknown outcome.
   for (const auto& [name, claim] : listed) {
-    if (claim->token() != 0 && !busy_.contains(name)) {
+    if (claim->token() != 0 && !reserved_names_.contains(name)) {
       REACHED(client_orphan_released);
-      release_quietly(now, name, claim->token());
+      release_orphan(now, name, claim->token());
     }
   }
 }
@@ -337,7 +340,7 @@ void SessionOperations::on_response(Instant now, const v1::SessionResponse& resp
 
 bool SessionOperations::on_error(Instant now, uint64_t sequence, const v1::Error& error) {
   const std::string& reason = error.reason();
-  const OperationId id = asked_as(sequence);
+  const OperationId id = find_by_sequence(sequence);
   if (id == 0) return false;
   Operation& operation = operations_.at(id);
   // For an operation that is being cancelled, only the response to the cancel counts.
@@ -345,29 +348,29 @@ bool SessionOperations::on_error(Instant now, uint64_t sequence, const v1::Error
   if (is_transient(reason)) {
     // This attempt had no effect, but an earlier attempt may still be in flight.
     operation.in_doubt = operation.request.again();
-    operation.stage = Stage::kToSend;
-    operation.again_at = now + kSessionRetryDelay;
+    operation.stage = Stage::kReadyToSend;
+    operation.retry_at = now + kSessionRetryDelay;
     return false;
   }
-  if (reason == reason::kNotYet && !operation.claims && now < operation.began + kLevelPatience) {
+  if (reason == reason::kNotYet && !operation.claims && now < operation.started_at + kFeatureLevelTimeout) {
     // The refusal is final for this sequence number, so retry with a new one.
-    ask_anew(operation);
+    reset_sequence(operation);
     operation.in_doubt = false;
-    operation.again_at = now + kSessionRetryDelay;
+    operation.retry_at = now + kSessionRetryDelay;
     return false;
   }
   if (reason == reason::kUnknownOutcome || reason == reason::kNotAttached) {
     REACHED(client_operation_unknown);
-    operation.stage = Stage::kToSend;
-    operation.again_at = Instant::min();
+    operation.stage = Stage::kReadyToSend;
+    operation.retry_at = Instant::min();
     return true;
   }
-  if (reason == reason::kNotMember && gives_up_membership(operation.request)) {
+  if (reason == reason::kNotMember && is_leave_request(operation.request)) {
     on_done(now, sequence, false);
-  } else if (reason == reason::kNotMember && operation.stage == Stage::kInLine) {
+  } else if (reason == reason::kNotMember && operation.stage == Stage::kQueuedAtServer) {
     // The join has waited so long that its sequence number left the server's window.
     REACHED(client_join_anew);
-    ask_anew(operation);
+    reset_sequence(operation);
     flush(now);
   } else if (reason == reason::kClaimLost) {
     end(now, id, Outcome::kLost, reason, error.message());
@@ -381,13 +384,13 @@ bool SessionOperations::on_error(Instant now, uint64_t sequence, const v1::Error
 }
 
 void SessionOperations::on_claimed(Instant now, uint64_t sequence, const v1::Claimed& claimed) {
-  const OperationId id = asked_as(sequence);
+  const OperationId id = find_by_sequence(sequence);
   if (id == 0) return;
   Operation& operation = operations_.at(id);
   if (!operation.claims || operation.cancel != 0) return;
   operation.in_doubt = false;
   unanswered_.erase(sequence);
-  operation.stage = Stage::kInLine;
+  operation.stage = Stage::kQueuedAtServer;
   bool lost = false;
   for (const v1::ClaimState& state : claimed.claims()) {
     if (state.granted()) operation.granted[state.name()] = state.token();
@@ -402,14 +405,14 @@ void SessionOperations::on_claimed(Instant now, uint64_t sequence, const v1::Cla
 }
 
 void SessionOperations::on_joined(Instant now, uint64_t sequence, const v1::Joined& joined) {
-  const OperationId id = asked_as(sequence);
+  const OperationId id = find_by_sequence(sequence);
   if (id == 0) return;
   Operation& operation = operations_.at(id);
   if (!operation.claims) return on_done(now, sequence, true);
   if (operation.cancel != 0) return;
   operation.in_doubt = false;
   unanswered_.erase(sequence);
-  operation.stage = Stage::kInLine;
+  operation.stage = Stage::kQueuedAtServer;
   if (!joined.waits()) {
     operation.granted[operation.names[0]] = joined.revision();
     check_granted(now, id);
@@ -418,11 +421,11 @@ void SessionOperations::on_joined(Instant now, uint64_t sequence, const v1::Join
 }
 
 // Prepares an operation that has had no effect to be sent again with a new sequence number.
-void SessionOperations::ask_anew(Operation& operation) {
+void SessionOperations::reset_sequence(Operation& operation) {
   by_sequence_.erase(operation.request.sequence());
   unanswered_.erase(operation.request.sequence());
   operation.request.clear_sequence();
-  operation.stage = Stage::kToSend;
+  operation.stage = Stage::kReadyToSend;
 }
 
 void SessionOperations::on_replaced(Instant now, const v1::Replaced& replaced) {
@@ -454,10 +457,10 @@ void SessionOperations::lose_operation(Instant now, OperationId id) {
 }
 
 void SessionOperations::on_granted(Instant now, const std::string& name, int64_t token) {
-  const auto busy = busy_.find(name);
-  if (busy == busy_.end()) return;
+  const auto busy = reserved_names_.find(name);
+  if (busy == reserved_names_.end()) return;
   const auto found = operations_.find(busy->second);
-  if (found == operations_.end() || found->second.stage != Stage::kInLine || found->second.cancel != 0) return;
+  if (found == operations_.end() || found->second.stage != Stage::kQueuedAtServer || found->second.cancel != 0) return;
   found->second.granted[name] = token;
   check_granted(now, found->first);
 }
@@ -471,31 +474,31 @@ void SessionOperations::on_lost(Instant now, const v1::Lost& lost) {
     free_names(now, {lost.name()}, 0);
     return;
   }
-  const auto busy = busy_.find(lost.name());
-  if (busy == busy_.end()) return;
+  const auto busy = reserved_names_.find(lost.name());
+  if (busy == reserved_names_.end()) return;
   const auto found = operations_.find(busy->second);
   // A lost candidacy has token zero, which must not be mistaken for a pending transfer.
-  if (found != operations_.end() && lost.token() != 0 && found->second.given_up == lost.token()) {
+  if (found != operations_.end() && lost.token() != 0 && found->second.transferred_token == lost.token()) {
     found->second.lost =
         ClaimLost{.name = lost.name(), .token = lost.token(), .reason = lost.reason(), .note = lost.note()};
     return;
   }
-  if (found == operations_.end() || found->second.stage != Stage::kInLine || found->second.cancel != 0) return;
+  if (found == operations_.end() || found->second.stage != Stage::kQueuedAtServer || found->second.cancel != 0) return;
   lose_operation(now, found->first);
 }
 
 void SessionOperations::on_cancelled(Instant now, uint64_t sequence) {
-  const OperationId id = asked_as(sequence);
+  const OperationId id = find_by_sequence(sequence);
   if (id == 0 || operations_.at(id).target == 0) return;
   const OperationId target = operations_.at(id).target;
   end(now, id, Outcome::kDone);
   const auto found = operations_.find(target);
   if (found == operations_.end()) return;
-  end(now, target, found->second.cancelled_as, found->second.cancelled_reason);
+  end(now, target, found->second.cancelled_outcome, found->second.cancelled_reason);
 }
 
 void SessionOperations::on_done(Instant now, uint64_t sequence, bool was_held) {
-  const OperationId id = asked_as(sequence);
+  const OperationId id = find_by_sequence(sequence);
   if (id == 0 || operations_.at(id).claims || operations_.at(id).target != 0) return;
   end(now, id, Outcome::kDone, {}, {}, was_held);
 }
@@ -520,24 +523,24 @@ void SessionOperations::end(Instant now, OperationId id, Outcome outcome, std::s
       ended.claims.push_back({.name = name, .token = operation.granted.at(name)});
     }
   }
-  tell_end(operation, std::move(ended));
+  report_outcome(operation, std::move(ended));
   if (session_.has_ended()) return;
   // The names stay reserved after a grant, and after a refused transfer.
   bool keeps = operation.claims && outcome == Outcome::kDone;
-  if (operation.given_up != 0 && outcome != Outcome::kDone) {
+  if (operation.transferred_token != 0 && outcome != Outcome::kDone) {
     if (operation.lost) {
       outbox_.events.emplace_back(*operation.lost);
     } else {
       keeps = true;
-      held_[operation.names[0]] = operation.given_up;
-      busy_[operation.names[0]] = 0;
+      held_[operation.names[0]] = operation.transferred_token;
+      reserved_names_[operation.names[0]] = 0;
     }
   }
   if (!keeps) free_names(now, operation.names, id);
   flush(now);
 }
 
-void SessionOperations::tell_end(Operation& operation, OperationEnded ended) {
+void SessionOperations::report_outcome(Operation& operation, OperationEnded ended) {
   if (operation.silent) return;
   operation.silent = true;
   outbox_.events.emplace_back(std::move(ended));
@@ -545,10 +548,10 @@ void SessionOperations::tell_end(Operation& operation, OperationEnded ended) {
 
 void SessionOperations::free_names(Instant now, const std::vector<std::string>& names, OperationId of) {
   for (const std::string& name : names) {
-    const auto busy = busy_.find(name);
-    if (busy == busy_.end()) continue;
+    const auto busy = reserved_names_.find(name);
+    if (busy == reserved_names_.end()) continue;
     // Leave the name reserved if another operation has taken it over.
-    if (of != 0 ? busy->second == of : !operations_.contains(busy->second)) busy_.erase(busy);
+    if (of != 0 ? busy->second == of : !operations_.contains(busy->second)) reserved_names_.erase(busy);
   }
   unblock(now);
 }
@@ -562,22 +565,22 @@ void SessionOperations::unblock(Instant now) {
       continue;
     }
     blocked_.erase(blocked_.begin() + static_cast<std::ptrdiff_t>(i));
-    operation.stage = Stage::kToSend;
-    for (const std::string& name : operation.names) busy_[name] = id;
+    operation.stage = Stage::kReadyToSend;
+    for (const std::string& name : operation.names) reserved_names_[name] = id;
   }
   flush(now);
 }
 
 void SessionOperations::end_all(const std::string& why, bool confirmed) {
   held_.clear();
-  busy_.clear();
+  reserved_names_.clear();
   blocked_.clear();
   by_sequence_.clear();
   unanswered_.clear();
   for (auto& [id, operation] : std::exchange(operations_, {})) {
     OperationEnded ended{.operation = id, .reason = why};
     if (operation.request.has_release() || operation.request.has_resign() || operation.request.has_give_back() ||
-        gives_up_membership(operation.request)) {
+        is_leave_request(operation.request)) {
       // The claim is gone either way, but it may be unknown whether the release or the session's end removed it.
       ended.outcome = operation.in_doubt ? Outcome::kUnknown : Outcome::kLost;
     } else if (operation.request.sequence() == 0) {
@@ -586,12 +589,12 @@ void SessionOperations::end_all(const std::string& why, bool confirmed) {
       ended.outcome = Outcome::kUnknown;
     } else if (operation.claims && operation.cancel != 0) {
       // Unless a server has confirmed the expiry, a request in flight may still be applied.
-      ended.outcome = confirmed ? operation.cancelled_as : Outcome::kUnknown;
+      ended.outcome = confirmed ? operation.cancelled_outcome : Outcome::kUnknown;
       ended.reason = operation.cancelled_reason;
     } else {
       ended.outcome = Outcome::kLost;
     }
-    tell_end(operation, std::move(ended));
+    report_outcome(operation, std::move(ended));
   }
 }
 
@@ -607,13 +610,14 @@ void SessionOperations::tick(Instant now) {
     begin_cancel(now, id, Outcome::kNotApplied, reason::kTimedOut);
   }
   for (auto& [id, operation] : operations_) {
-    if (operation.cancel == 0 || operation.patience > now || operation.silent) continue;
+    if (operation.cancel == 0 || operation.cancel_deadline > now || operation.silent) continue;
     REACHED(client_cancel_unanswered);
-    operation.patience = kNever;
-    tell_end(operation, {.operation = id,
-                         .outcome = Outcome::kUnknown,
-                         .reason = operation.cancelled_reason,
-                         .message = "no server answered; it is taken back as soon as one does, or the session ends"});
+    operation.cancel_deadline = kNever;
+    report_outcome(operation,
+                   {.operation = id,
+                    .outcome = Outcome::kUnknown,
+                    .reason = operation.cancelled_reason,
+                    .message = "no server answered; it is taken back as soon as one does, or the session ends"});
   }
   flush(now);
 }
@@ -624,10 +628,10 @@ Instant SessionOperations::next_deadline() const {
     if (operation.cancel == 0) {
       next = std::min(next, operation.deadline);
     } else if (!operation.silent) {
-      next = std::min(next, operation.patience);
+      next = std::min(next, operation.cancel_deadline);
     }
-    if (operation.stage == Stage::kToSend && session_.attached && operation.again_at != Instant::min()) {
-      next = std::min(next, operation.again_at);
+    if (operation.stage == Stage::kReadyToSend && session_.attached && operation.retry_at != Instant::min()) {
+      next = std::min(next, operation.retry_at);
     }
   }
   return next;

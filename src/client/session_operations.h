@@ -31,7 +31,7 @@ class SessionOperations {
   OperationId join(Instant now, v1::SessionRequest request, const std::string& name);
   OperationId serve(Instant now, v1::Serve serve);
   void cancel(Instant now, OperationId id);
-  OperationId give_up(Instant now, const std::string& name, int64_t token, v1::SessionRequest request);
+  OperationId release_claim(Instant now, const std::string& name, int64_t token, v1::SessionRequest request);
   OperationId transfer(Instant now, const std::string& name, int64_t token, int64_t to);
   [[nodiscard]] bool holds(const std::string& name, int64_t token) const {
     const auto held = held_.find(name);
@@ -55,33 +55,33 @@ class SessionOperations {
 
  private:
   enum class Stage : uint8_t {
-    kBlocked,  // Another operation of this session uses one of its names.
-    kToSend,   // The next flush() may send it.
-    kAsked,    // It was sent on the current stream.
-    kInLine,   // The server has queued it, and some names are not granted yet.
+    kBlocked,         // Another operation of this session uses one of its names.
+    kReadyToSend,     // The next flush() may send it.
+    kSent,            // It was sent on the current stream.
+    kQueuedAtServer,  // The server has queued it, and some names are not granted yet.
   };
   struct Operation {
     v1::SessionRequest request;
-    Stage stage = Stage::kToSend;
+    Stage stage = Stage::kReadyToSend;
     bool in_doubt = false;  // An earlier attempt may have been applied.
     std::vector<std::string> names;
     std::map<std::string, int64_t> granted;
     bool claims = false;  // true for an acquire, campaign or join
-    Instant began{};
+    Instant started_at{};
     Instant deadline = kNever;
-    Instant again_at = Instant::min();
+    Instant retry_at = Instant::min();
     // Set while the operation is being cancelled: the cancel operation, the outcome to report, and when to stop waiting
     // for the server.
     OperationId cancel = 0;
-    Outcome cancelled_as = Outcome::kCancelled;
+    Outcome cancelled_outcome = Outcome::kCancelled;
     std::string cancelled_reason;
-    Instant patience = kNever;
+    Instant cancel_deadline = kNever;
     // For a cancel operation, the operation that it cancels.
     OperationId target = 0;
     bool silent = false;  // The outcome is not reported to the caller.
     // For a transfer, the token being given up. It is restored if the transfer is refused, unless the claim was lost in
     // the meantime.
-    int64_t given_up = 0;
+    int64_t transferred_token = 0;
     std::optional<ClaimLost> lost;
   };
 
@@ -92,21 +92,21 @@ class SessionOperations {
   void send(Operation& operation);
   void end(Instant now, OperationId id, Outcome outcome, std::string reason = {}, std::string message = {},
            bool was_held = false);
-  void tell_end(Operation& operation, OperationEnded ended);
+  void report_outcome(Operation& operation, OperationEnded ended);
   void begin_cancel(Instant now, OperationId id, Outcome outcome, std::string reason);
-  void release_quietly(Instant now, const std::string& name, int64_t token);
+  void release_orphan(Instant now, const std::string& name, int64_t token);
 
   void on_claimed(Instant now, uint64_t sequence, const v1::Claimed& claimed);
   void on_joined(Instant now, uint64_t sequence, const v1::Joined& joined);
   void on_replaced(Instant now, const v1::Replaced& replaced);
-  void ask_anew(Operation& operation);
+  void reset_sequence(Operation& operation);
   void on_granted(Instant now, const std::string& name, int64_t token);
   void on_lost(Instant now, const v1::Lost& lost);
   void on_cancelled(Instant now, uint64_t sequence);
   void on_done(Instant now, uint64_t sequence, bool was_held);
   void check_granted(Instant now, OperationId id);
   void lose_operation(Instant now, OperationId id);
-  [[nodiscard]] OperationId asked_as(uint64_t sequence) const {
+  [[nodiscard]] OperationId find_by_sequence(uint64_t sequence) const {
     const auto found = by_sequence_.find(sequence);
     return found == by_sequence_.end() ? 0 : found->second;
   }
@@ -120,9 +120,9 @@ class SessionOperations {
   std::set<uint64_t> unanswered_;        // the sequence numbers that still await a response
   std::map<std::string, int64_t> held_;  // the token of each granted claim
   // The operation that has reserved each name. A granted name stays reserved until it is released.
-  std::map<std::string, OperationId> busy_;
+  std::map<std::string, OperationId> reserved_names_;
   std::deque<OperationId> blocked_;
-  std::set<std::string> asked_members_;  // the memberships that the last attach request listed
+  std::set<std::string> listed_memberships_;  // the memberships that the last attach request listed
 };
 
 }  // namespace conclave::client

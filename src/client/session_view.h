@@ -15,7 +15,7 @@
 namespace conclave::client {
 
 // Clamps a caller's timeout to between zero and ten years, so that adding it to a time cannot overflow.
-[[nodiscard]] constexpr std::chrono::milliseconds bounded(std::chrono::milliseconds time) {
+[[nodiscard]] constexpr std::chrono::milliseconds clamp_timeout(std::chrono::milliseconds time) {
   constexpr std::chrono::milliseconds kForever = std::chrono::hours(24) * 3650;
   return std::clamp(time, std::chrono::milliseconds::zero(), kForever);
 }

@@ -35,19 +35,19 @@ class Worker::State final : public WorkingSession {
   [[nodiscard]] const std::string& name() const { return options_.name; }
   [[nodiscard]] std::optional<int64_t> token_of(const std::string& item, std::chrono::milliseconds timeout) const {
     std::unique_lock lock(mutex_);
-    (void)changed_.wait_for(lock, bounded(timeout), [&] { return book_.token_of(item) != 0; });
-    const int64_t token = book_.token_of(item);
+    (void)changed_.wait_for(lock, clamp_timeout(timeout), [&] { return items_.token_of(item) != 0; });
+    const int64_t token = items_.token_of(item);
     return token == 0 || !is_safe() ? std::nullopt : std::optional(token);
   }
   [[nodiscard]] size_t items() const {
     const std::lock_guard lock(mutex_);
-    return book_.owned().size();
+    return items_.owned().size();
   }
   void give_back(const std::string& item) {
-    do_next([this, item] { return_item(item); });
+    post_to_worker([this, item] { return_item(item); });
   }
   void set_capacity(uint32_t capacity) {
-    do_next([this, capacity] {
+    post_to_worker([this, capacity] {
       options_.capacity = capacity;
       if (is_worker_) serve(false);
     });
@@ -55,17 +55,17 @@ class Worker::State final : public WorkingSession {
   bool drain(std::chrono::milliseconds timeout) {
     set_capacity(0);
     std::unique_lock lock(mutex_);
-    return changed_.wait_for(lock, bounded(timeout),
-                             [this] { return is_drained_ && book_.owned().empty() && !book_.is_returning(); });
+    return changed_.wait_for(lock, clamp_timeout(timeout),
+                             [this] { return is_drained_ && items_.owned().empty() && !items_.is_returning(); });
   }
 
  private:
   // ---- WorkingSession, on its thread ----
-  void ask() override { serve(!is_starting()); }
+  void register_worker() override { serve(!is_starting()); }
 
   // With `if_free`, this does not evict another worker that has taken over the name.
   void serve(bool if_free) {
-    do_not_ask_again();
+    cancel_registration_retry();
     v1::Serve request;
     request.set_pool(pool_);
     request.set_worker(options_.name);
@@ -74,50 +74,50 @@ class Worker::State final : public WorkingSession {
     request.set_weight(options_.weight);
     request.set_if_free(if_free);
     const bool drains = request.capacity() == 0;
-    operate([request = std::move(request)](SessionCore& core,
-                                           Instant now) mutable { return core.serve(now, std::move(request)); },
-            [this, drains](const OperationEnded& ended) { on_served(ended, drains); });
-    if (if_free) tell(fmt::format("waiting to serve '{}' as {}", pool_, options_.name));
+    submit([request = std::move(request)](SessionCore& core,
+                                          Instant now) mutable { return core.serve(now, std::move(request)); },
+           [this, drains](const OperationEnded& ended) { on_serve_result(ended, drains); });
+    if (if_free) report_status(fmt::format("waiting to serve '{}' as {}", pool_, options_.name));
   }
 
-  void on_served(const OperationEnded& ended, bool drains) {
+  void on_serve_result(const OperationEnded& ended, bool drains) {
     if (ended.outcome == Outcome::kDone) {
       is_worker_ = true;
-      tell(fmt::format("serving '{}' as {}", pool_, options_.name));
+      report_status(fmt::format("serving '{}' as {}", pool_, options_.name));
       start();
       const std::lock_guard lock(mutex_);
       is_drained_ = drains;
       changed_.notify_all();
       return;
     }
-    if (is_starting() && ended.outcome == Outcome::kRejected) return fail_to_start(error_of(ended));
+    if (is_starting() && ended.outcome == Outcome::kRejected) return stop_with_error(error_of(ended));
     // The end of the session and a takeover arrive as separate events.
     if (ended.outcome != Outcome::kRejected || ended.reason == reason::kNotMember) return;
-    if (is_access_refusal(ended.reason) && !is_worker_) return fail_to_start(error_of(ended));
-    tell(fmt::format("not serving '{}': {}", pool_, ended.message));
-    if (!is_access_refusal(ended.reason)) return ask_again_later();
+    if (is_access_refusal(ended.reason) && !is_worker_) return stop_with_error(error_of(ended));
+    report_status(fmt::format("not serving '{}': {}", pool_, ended.message));
+    if (!is_access_refusal(ended.reason)) return retry_registration_later();
     // The cluster itself drains a worker that has lost its permission.
     const std::lock_guard lock(mutex_);
     is_drained_ = drains;
     changed_.notify_all();
   }
 
-  void take(const SessionEvent& event) override {
+  void handle_event(const SessionEvent& event) override {
     std::vector<ItemBook::Change> changes;
     if (const auto* const told = std::get_if<ItemsTold>(&event)) {
       const std::lock_guard lock(mutex_);
-      if (told->items.pool() == pool_) changes = book_.take(told->items);
+      if (told->items.pool() == pool_) changes = items_.take(told->items);
       changed_.notify_all();
     } else if (const auto* const lost = std::get_if<ClaimLost>(&event)) {
       if (lost->name != worker_name(pool_, options_.name)) return;
       is_worker_ = false;
-      tell(lost->by == 0 ? fmt::format("'{}' was taken out of '{}'", options_.name, pool_)
-                         : fmt::format("another worker has the name {}", options_.name));
+      report_status(lost->by == 0 ? fmt::format("'{}' was taken out of '{}'", options_.name, pool_)
+                                  : fmt::format("another worker has the name {}", options_.name));
       serve(true);
     } else if (const auto* const state = std::get_if<StateChanged>(&event)) {
       if (state->state != SessionState::kExpired && state->state != SessionState::kClosed) return;
       const std::lock_guard lock(mutex_);
-      changes = book_.lose_all();
+      changes = items_.lose_all();
       is_worker_ = false;
     }
     for (const ItemBook::Change& change : changes) follow(change);
@@ -142,23 +142,23 @@ class Worker::State final : public WorkingSession {
     int64_t token = 0;
     {
       const std::lock_guard lock(mutex_);
-      token = book_.token_of(item);
+      token = items_.token_of(item);
       if (token == 0) return;
-      book_.begin_return(item, token);
+      items_.begin_return(item, token);
       changed_.notify_all();
     }
-    operate(
+    submit(
         [pool = pool_, item, token](SessionCore& core, Instant now) { return core.give_back(now, pool, item, token); },
         [this, item, token](const OperationEnded&) {
           const std::lock_guard lock(mutex_);
-          book_.end_return(item, token);
+          items_.end_return(item, token);
           changed_.notify_all();
         });
   }
 
   const std::string pool_;
   WorkerOptions options_;
-  ItemBook book_;            // guarded by mutex_; written only by the worker's thread
+  ItemBook items_;           // guarded by mutex_; written only by the worker's thread
   bool is_drained_ = false;  // The cluster has confirmed a capacity of zero. Guarded by mutex_.
   bool is_worker_ = false;   // used only by the worker's thread
 };

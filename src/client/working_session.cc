@@ -18,7 +18,7 @@ namespace {
 using namespace std::chrono_literals;
 
 // The delay before retrying a failed open or a refused registration.
-constexpr std::chrono::milliseconds kAgain = 500ms;
+constexpr std::chrono::milliseconds kRetryDelay = 500ms;
 
 }  // namespace
 
@@ -43,14 +43,14 @@ WorkingSession::WorkingSession(std::shared_ptr<Io> io, Options options)
 std::expected<void, Error> WorkingSession::begin() {
   if (io_->is_own_thread()) return std::unexpected(Io::on_client_thread());
   Promise<void> promise;
-  auto answer = promise.answer();
+  auto answer = promise.get_future();
   started_.emplace(std::move(promise));
   thread_ = std::thread([self = shared_from_this()] { self->run(); });
   return answer.wait();
 }
 
 void WorkingSession::end() {
-  do_next([this] { is_over_ = true; });
+  post_to_worker([this] { should_stop_ = true; });
   if (thread_.get_id() == std::this_thread::get_id()) return thread_.detach();
   if (thread_.joinable()) thread_.join();
 }
@@ -60,55 +60,55 @@ BootClock::time_point WorkingSession::deadline() const {
   return view_ ? view_->deadline() : BootClock::time_point();
 }
 
-void WorkingSession::do_next(std::move_only_function<void()> what) {
+void WorkingSession::post_to_worker(std::move_only_function<void()> what) {
   const std::lock_guard lock(mutex_);
   // Dropping the task destroys any promise in it, which wakes the waiting caller with an error.
   if (has_ended_) return;
-  next_.push_back(std::move(what));
+  tasks_.push_back(std::move(what));
   changed_.notify_all();
 }
 
 // ---- On the worker's thread ----
 
 void WorkingSession::run() {
-  while (!is_over_) {
+  while (!should_stop_) {
     if (!session_ && BootClock::now() >= open_at_) open();
-    if (is_over_) break;
-    const auto until = std::min(run_timers(), session_ ? ask_at_ : open_at_);
+    if (should_stop_) break;
+    const auto until = std::min(run_timers(), session_ ? register_at_ : open_at_);
     std::move_only_function<void()> what;
     {
       std::unique_lock lock(mutex_);
-      const auto has_next = [this] { return !next_.empty(); };
+      const auto has_next = [this] { return !tasks_.empty(); };
       if (until != BootClock::time_point::max()) {
         (void)changed_.wait_for(lock, std::max<BootClock::duration>(until - BootClock::now(), 1ms), has_next);
       } else {
         changed_.wait(lock, has_next);
       }
-      if (!next_.empty()) {
-        what = std::move(next_.front());
-        next_.pop_front();
+      if (!tasks_.empty()) {
+        what = std::move(tasks_.front());
+        tasks_.pop_front();
       }
     }
     if (what) what();
-    if (session_ && BootClock::now() >= ask_at_) ask();
+    if (session_ && BootClock::now() >= register_at_) register_worker();
   }
   session_.reset();
-  fail_to_start({ErrorKind::kCancelled, reason::kCancelled, "the worker has ended"});
+  stop_with_error({ErrorKind::kCancelled, reason::kCancelled, "the worker has ended"});
   std::deque<std::move_only_function<void()>> dropped;
   const std::lock_guard lock(mutex_);
   has_ended_ = true;
-  dropped.swap(next_);
+  dropped.swap(tasks_);
   changed_.notify_all();
 }
 
 void WorkingSession::open() {
-  open_at_ = BootClock::now() + kAgain;
+  open_at_ = BootClock::now() + kRetryDelay;
   auto opened = Client::open_session(io_, {.ttl = options_.ttl, .description = options_.description.substr(0, 256)});
   if (!opened) {
     if (is_starting() || is_permanent(opened.error())) {
-      return fail_to_start(std::move(opened).error());
+      return stop_with_error(std::move(opened).error());
     }
-    return tell(fmt::format("waiting for the cluster: {}", opened.error().message));
+    return report_status(fmt::format("waiting for the cluster: {}", opened.error().message));
   }
   session_.emplace(std::move(*opened));
   const std::shared_ptr<SessionHandle>& handle = session_->handle_;
@@ -116,62 +116,62 @@ void WorkingSession::open() {
     const std::lock_guard lock(mutex_);
     view_ = handle->view;
   }
-  io_->post([id = handle->id, weak = weak_from_this(), number = ++sessions_](Io& io) {
-    io.sessions().follow(id, [weak, number](const SessionEvent& event) {
+  io_->post([id = handle->id, weak = weak_from_this(), number = ++session_count_](Io& io) {
+    io.sessions().set_listener(id, [weak, number](const SessionEvent& event) {
       const auto self = weak.lock();
       if (!self) return;
-      self->do_next([by = self.get(), number, event] {
-        if (number == by->sessions_) by->on_event(event);
+      self->post_to_worker([by = self.get(), number, event] {
+        if (number == by->session_count_) by->on_event(event);
       });
     });
   });
-  ask();
+  register_worker();
 }
 
 void WorkingSession::on_event(const SessionEvent& event) {
-  take(event);
+  handle_event(event);
   const auto* const state = std::get_if<StateChanged>(&event);
   if (state == nullptr || (state->state != SessionState::kExpired && state->state != SessionState::kClosed)) return;
-  tell(fmt::format("the session has ended: {}", state->reason));
+  report_status(fmt::format("the session has ended: {}", state->reason));
   session_.reset();
-  do_not_ask_again();
+  cancel_registration_retry();
   open_at_ = BootClock::now();
 }
 
-void WorkingSession::operate(LiveSessions::StartOperation operation, Then then) {
+void WorkingSession::submit(SessionManager::StartOperation operation, OutcomeCallback then) {
   if (!session_) return;
-  io_->post([id = session_->handle_->id, weak = weak_from_this(), number = sessions_, operation = std::move(operation),
-             then = std::move(then)](Io& io) mutable {
+  io_->post([id = session_->handle_->id, weak = weak_from_this(), number = session_count_,
+             operation = std::move(operation), then = std::move(then)](Io& io) mutable {
     io.sessions().submit(
         id, std::move(operation), [weak, number, then = std::move(then)](OperationEnded&& ended) mutable {
           const auto self = weak.lock();
           if (!self) return;
-          self->do_next([by = self.get(), number, ended = std::move(ended), then = std::move(then)]() mutable {
-            if (number == by->sessions_) then(ended);
+          self->post_to_worker([by = self.get(), number, ended = std::move(ended), then = std::move(then)]() mutable {
+            if (number == by->session_count_) then(ended);
           });
         });
   });
 }
 
-void WorkingSession::ask_again_later() {
-  ask_at_ = BootClock::now() + kAgain;
+void WorkingSession::retry_registration_later() {
+  register_at_ = BootClock::now() + kRetryDelay;
 }
 
 void WorkingSession::start() {
-  if (started_) std::exchange(started_, std::nullopt)->give({});
+  if (started_) std::exchange(started_, std::nullopt)->set_value({});
 }
 
-void WorkingSession::fail_to_start(Error error) {
-  is_over_ = true;
+void WorkingSession::stop_with_error(Error error) {
+  should_stop_ = true;
   if (!started_ && is_access_refusal(error.reason)) {
-    tell(fmt::format("giving up: {}", error.message));
+    report_status(fmt::format("giving up: {}", error.message));
     if (options_.on_error) options_.on_error(error);
   }
-  if (started_) std::exchange(started_, std::nullopt)->give(std::unexpected(std::move(error)));
+  if (started_) std::exchange(started_, std::nullopt)->set_value(std::unexpected(std::move(error)));
 }
 
-void WorkingSession::tell(const std::string& text) {
-  if (options_.told && text != std::exchange(told_, text)) options_.told(text);
+void WorkingSession::report_status(const std::string& text) {
+  if (options_.told && text != std::exchange(last_status_, text)) options_.told(text);
 }
 
 }  // namespace conclave::client

@@ -1,5 +1,5 @@
-// WorkerBase is the base class of pool workers and queue consumers. Its thread keeps a session open, replaces it when
-// it is lost, and passes its events to the subclass one at a time.
+// WorkingSession is the base class of pool workers and queue consumers. Its thread keeps a session open, replaces it
+// when it is lost, and passes its events to the subclass one at a time.
 #pragma once
 
 #include <chrono>
@@ -15,9 +15,9 @@
 #include <thread>
 
 #include "client/io.h"
-#include "client/live_sessions.h"
 #include "client/promise.h"
 #include "client/session_core.h"
+#include "client/session_manager.h"
 #include "client/session_view.h"
 #include "conclave/session.h"
 
@@ -48,7 +48,7 @@ class WorkingSession : public std::enable_shared_from_this<WorkingSession> {
 
  protected:
   // ---- Safe to call from any thread ----
-  void do_next(std::move_only_function<void()> what);
+  void post_to_worker(std::move_only_function<void()> what);
   // The caller must hold the mutex.
   [[nodiscard]] bool is_safe() const { return view_ && view_->now() == State::kSafe; }
   // Returns whether the thread has exited. The caller must hold the mutex.
@@ -56,22 +56,22 @@ class WorkingSession : public std::enable_shared_from_this<WorkingSession> {
 
   // ---- On the worker's thread ----
   // Sends the serve or consume request. It is called for each new session and for retries.
-  virtual void ask() = 0;
+  virtual void register_worker() = 0;
   // Receives each event of the session.
-  virtual void take(const SessionEvent& event) = 0;
+  virtual void handle_event(const SessionEvent& event) = 0;
   // Runs the timers that are due, and returns when the next one is.
   [[nodiscard]] virtual BootClock::time_point run_timers() { return BootClock::time_point::max(); }
   // Starts an operation on the client's thread, and calls `then` on the worker's thread unless the session was
   // replaced.
-  using Then = std::move_only_function<void(const OperationEnded& ended)>;
-  void operate(LiveSessions::StartOperation operation, Then then);
-  void ask_again_later();
-  void do_not_ask_again() { ask_at_ = BootClock::time_point::max(); }
+  using OutcomeCallback = std::move_only_function<void(const OperationEnded& ended)>;
+  void submit(SessionManager::StartOperation operation, OutcomeCallback then);
+  void retry_registration_later();
+  void cancel_registration_retry() { register_at_ = BootClock::time_point::max(); }
   [[nodiscard]] bool is_starting() const { return started_.has_value(); }
-  [[nodiscard]] bool is_first_session() const { return sessions_ == 1; }
+  [[nodiscard]] bool is_first_session() const { return session_count_ == 1; }
   void start();
-  void fail_to_start(Error error);
-  void tell(const std::string& text);
+  void stop_with_error(Error error);
+  void report_status(const std::string& text);
 
   mutable std::mutex mutex_;
   mutable std::condition_variable changed_;
@@ -84,18 +84,18 @@ class WorkingSession : public std::enable_shared_from_this<WorkingSession> {
   const std::shared_ptr<Io> io_;
   const Options options_;
   std::thread thread_;
-  std::deque<std::move_only_function<void()>> next_;  // guarded by the mutex
-  std::shared_ptr<SessionView> view_;                 // guarded by the mutex
-  bool has_ended_ = false;                            // guarded by the mutex
+  std::deque<std::move_only_function<void()>> tasks_;  // guarded by the mutex
+  std::shared_ptr<SessionView> view_;                  // guarded by the mutex
+  bool has_ended_ = false;                             // guarded by the mutex
 
   // Only the worker's thread uses the remaining fields.
   std::optional<Promise<void>> started_;
   std::optional<Session> session_;
-  uint64_t sessions_ = 0;  // the number of sessions opened so far
-  bool is_over_ = false;
+  uint64_t session_count_ = 0;  // the number of sessions opened so far
+  bool should_stop_ = false;
   BootClock::time_point open_at_{};
-  BootClock::time_point ask_at_ = BootClock::time_point::max();
-  std::string told_;
+  BootClock::time_point register_at_ = BootClock::time_point::max();
+  std::string last_status_;
 };
 
 }  // namespace conclave::client

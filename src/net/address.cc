@@ -18,7 +18,7 @@ bool is_ipv6(std::string_view text) {
   return ::inet_pton(AF_INET6, std::string(text.substr(0, text.find('%'))).c_str(), &ignored) == 1;
 }
 
-bool may_be_in_a_name(char c) {
+bool is_host_name_char(char c) {
   return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '.' || c == '-' || c == '_';
 }
 
@@ -34,7 +34,7 @@ Result<std::string> parse_host(std::string_view text) {
   std::string_view host = text;
   const bool has_brackets = host.starts_with('[') && host.ends_with(']');
   if (has_brackets) host = host.substr(1, host.size() - 2);
-  const bool is_name = !has_brackets && !host.empty() && std::ranges::all_of(host, may_be_in_a_name);
+  const bool is_name = !has_brackets && !host.empty() && std::ranges::all_of(host, is_host_name_char);
   if (is_name || is_ipv6(host)) return std::string(host);
   return fail(ErrorCode::kInvalidArgument, "'{}' is neither a name nor an address", text);
 }
@@ -63,7 +63,7 @@ std::string_view trimmed(std::string_view text) {
   return text.substr(first, text.find_last_not_of(kBlanks) - first + 1);
 }
 
-std::vector<std::string_view> items_of(std::string_view list) {
+std::vector<std::string_view> split_list(std::string_view list) {
   std::vector<std::string_view> items;
   while (!list.empty()) {
     const size_t comma = std::min(list.find(','), list.size());

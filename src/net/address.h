@@ -30,6 +30,6 @@ struct Address {
 // Removes leading and trailing whitespace.
 [[nodiscard]] std::string_view trimmed(std::string_view text);
 // Splits a list at its commas and trims the items. Empty items are dropped.
-[[nodiscard]] std::vector<std::string_view> items_of(std::string_view list);
+[[nodiscard]] std::vector<std::string_view> split_list(std::string_view list);
 
 }  // namespace conclave::net

@@ -30,10 +30,10 @@ TEST(AddressTest, WhatIsNoneIsNamed) {
 
 TEST(AddressTest, ListsAreTakenAsPeopleTypeThem) {
   using Items = std::vector<std::string_view>;
-  EXPECT_EQ(items_of("a,b"), (Items{"a", "b"}));
-  EXPECT_EQ(items_of(" a , b,\n c ,, "), (Items{"a", "b", "c"}));
-  EXPECT_EQ(items_of(" , "), Items());
-  EXPECT_EQ(items_of(""), Items());
+  EXPECT_EQ(split_list("a,b"), (Items{"a", "b"}));
+  EXPECT_EQ(split_list(" a , b,\n c ,, "), (Items{"a", "b", "c"}));
+  EXPECT_EQ(split_list(" , "), Items());
+  EXPECT_EQ(split_list(""), Items());
 }
 
 }  // namespace

@@ -17,7 +17,7 @@ namespace conclave::net {
 struct Alarm::Descriptor : std::enable_shared_from_this<Descriptor> {
   Descriptor(Loop& of, std::function<void()> call)
       : loop(of),
-        ring(std::move(call)),
+        on_expiry(std::move(call)),
         timer(of.context(), timerfd_create(CLOCK_BOOTTIME, TFD_CLOEXEC | TFD_NONBLOCK)) {
     ASSERT(timer.native_handle() >= 0);
   }
@@ -31,17 +31,17 @@ struct Alarm::Descriptor : std::enable_shared_from_this<Descriptor> {
           // The read fails if the timer was set again in the meantime.
           const bool rang = ::read(at->timer.native_handle(), &times, sizeof(times)) == ssize_t{sizeof(times)};
           at->wait();
-          if (rang) at->ring();
+          if (rang) at->on_expiry();
         });
   }
 
   Loop& loop;
-  const std::function<void()> ring;
+  const std::function<void()> on_expiry;
   asio::posix::stream_descriptor timer;
 };
 
-Alarm::Alarm(Loop& loop, std::function<void()> ring)
-    : descriptor_(std::make_shared<Descriptor>(loop, std::move(ring))) {
+Alarm::Alarm(Loop& loop, std::function<void()> on_expiry)
+    : descriptor_(std::make_shared<Descriptor>(loop, std::move(on_expiry))) {
   descriptor_->wait();
 }
 

@@ -13,8 +13,8 @@ namespace conclave::net {
 
 class Alarm {
  public:
-  // The loop calls `ring` once for each set(), at or after the given time.
-  Alarm(Loop& loop, std::function<void()> ring);
+  // The loop calls `on_expiry` once for each set(), at or after the given time.
+  Alarm(Loop& loop, std::function<void()> on_expiry);
   Alarm(const Alarm&) = delete;
   Alarm& operator=(const Alarm&) = delete;
   ~Alarm();  // cancels the alarm

@@ -9,7 +9,7 @@
 
 namespace conclave::net {
 
-struct KeyedCertificate {
+struct CertificateAndKey {
   std::string certificate;  // PEM
   std::string key;          // PEM, PKCS #8, no passphrase
 };
@@ -33,9 +33,9 @@ struct CertificateRequest {
   Validity validity;
 };
 
-[[nodiscard]] Result<KeyedCertificate> make_authority(const std::string& name, Validity validity);
+[[nodiscard]] Result<CertificateAndKey> make_authority(const std::string& name, Validity validity);
 // Fails with kInvalidArgument if a name or host is invalid, or if `authority` is not a readable CA.
-[[nodiscard]] Result<KeyedCertificate> issue_certificate(const KeyedCertificate& authority,
-                                                         const CertificateRequest& request);
+[[nodiscard]] Result<CertificateAndKey> issue_certificate(const CertificateAndKey& authority,
+                                                          const CertificateRequest& request);
 
 }  // namespace conclave::net

@@ -68,7 +68,7 @@ class TcpChannel final : public Channel {
   [[nodiscard]] bool is_full() const { return connection_ && connection_->calls() >= kCallsMax; }
 
   Http2Client& connection() {
-    if (connection_ && !connection_->takes_calls()) {
+    if (connection_ && !connection_->accepts_calls()) {
       std::erase_if(retired_, [](const auto& connection) { return connection->is_dead(); });
       // Keep the old connection until its pending calls finish.
       if (!connection_->is_dead()) retired_.push_back(std::move(connection_));

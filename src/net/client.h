@@ -20,7 +20,7 @@ namespace conclave::net {
 inline constexpr size_t kCallsMax = 100'000;
 // If calls are pending and the server is silent for this long, the channel pings it, and disconnects after the same
 // time again. This detects connections that a proxy or NAT has dropped.
-inline constexpr Duration kChannelSilenceMax = std::chrono::seconds(10);
+inline constexpr Duration kChannelPingInterval = std::chrono::seconds(10);
 inline constexpr std::string_view kChannelProtocol = "h2";
 inline constexpr size_t kResponseBytesMax = size_t{512} << 20;
 

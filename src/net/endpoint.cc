@@ -44,7 +44,7 @@ std::string Endpoint::text() const {
 
 Result<std::vector<Endpoint>> parse_endpoints(std::string_view list) {
   std::vector<Endpoint> endpoints;
-  for (const std::string_view item : items_of(list)) {
+  for (const std::string_view item : split_list(list)) {
     ASSIGN_OR_RETURN(Endpoint endpoint, parse_endpoint(item));
     endpoints.push_back(std::move(endpoint));
   }

@@ -20,7 +20,7 @@ class FrameMemoryTest : public testing::Test {
   void release(void* block) { memory_.functions()->free(block, &memory_); }
   void* reallocate(void* block, size_t size) { return memory_.functions()->realloc(block, size, &memory_); }
   // Returns whether the block starts on a page of its own.
-  static bool is_apart(const void* block) { return reinterpret_cast<uintptr_t>(block) % kPage == 0; }
+  static bool is_page_aligned(const void* block) { return reinterpret_cast<uintptr_t>(block) % kPage == 0; }
 
   FrameMemory memory_{2};
 };
@@ -28,7 +28,7 @@ class FrameMemoryTest : public testing::Test {
 TEST_F(FrameMemoryTest, FramesHavePagesOfTheirOwnAndAreUsedAgain) {
   void* const first = allocate(kFrame);
   void* const second = reallocate(nullptr, kFrame);
-  EXPECT_TRUE(is_apart(first) && is_apart(second));
+  EXPECT_TRUE(is_page_aligned(first) && is_page_aligned(second));
   EXPECT_GE(std::abs(static_cast<char*>(first) - static_cast<char*>(second)), static_cast<ptrdiff_t>(kFrame));
   std::memset(first, 'a', kFrame);
   std::memset(second, 'b', kFrame);

@@ -41,14 +41,14 @@ class GrpcCall final : public Http2Stream, public ServerCall {
   void on_data(ByteView piece) override;
   void on_half_close() override;
   void cancel() override;
-  void tell_drained() override;
+  void notify_drained() override;
 
  private:
   void end_data(uint32_t& flags) override;
   void on_deadline();
   void read_messages(ByteView piece);
   void read_compressed(ByteView message);
-  void end_with(uint32_t code, std::string message, Duration retry_after = {});
+  void abort_with_status(uint32_t code, std::string message, Duration retry_after = {});
   void submit_trailers_only();
   void submit_trailers();
   void start_response();
@@ -59,7 +59,7 @@ class GrpcCall final : public Http2Stream, public ServerCall {
   GrpcStatus status_;
   Instant deadline_ = kNever;
   TimerId timer_ = 0;
-  bool tells_encodings_ = false;  // set if the client used an unsupported encoding
+  bool sends_accept_encoding_ = false;  // set if the client used an unsupported encoding
 };
 
 GrpcCall::~GrpcCall() {
@@ -68,17 +68,18 @@ GrpcCall::~GrpcCall() {
 }
 
 void GrpcCall::begin() {
-  if (head_.is_too_large()) return end_with(kResourceExhausted, "request headers are too large");
-  if (connection_.quota().is_full()) return end_with(kResourceExhausted, "too many unread answers on this connection");
+  if (head_.is_too_large()) return abort_with_status(kResourceExhausted, "request headers are too large");
+  if (connection_.quota().is_full())
+    return abort_with_status(kResourceExhausted, "too many unread answers on this connection");
   if (const std::string_view encoding = header("grpc-encoding"); encoding == "gzip") {
-    reader_.take_compressed();
+    reader_.allow_compressed();
   } else if (!encoding.empty() && encoding != "identity") {
-    tells_encodings_ = true;
-    return end_with(kUnimplemented, "messages may be compressed by gzip only");
+    sends_accept_encoding_ = true;
+    return abort_with_status(kUnimplemented, "messages may be compressed by gzip only");
   }
   if (const std::string_view text = header("grpc-timeout"); !text.empty()) {
     const std::optional<Duration> timeout = parse_grpc_timeout(text);
-    if (!timeout) return end_with(kInternal, "malformed grpc-timeout");
+    if (!timeout) return abort_with_status(kInternal, "malformed grpc-timeout");
     deadline_ = connection_.loop().now() + *timeout;
     timer_ = connection_.loop().call_at(deadline_, [this] {
       timer_ = 0;
@@ -87,10 +88,10 @@ void GrpcCall::begin() {
   }
   std::unique_ptr<CallHandler> handler = connection_.service().open(*this);
   if (finished_) {
-    if (handler) connection_.bury(std::move(handler));
+    if (handler) connection_.destroy_later(std::move(handler));
     return;
   }
-  if (!handler) return end_with(kUnimplemented, "unknown method");
+  if (!handler) return abort_with_status(kUnimplemented, "unknown method");
   handler_ = std::move(handler);
 }
 
@@ -100,7 +101,7 @@ void GrpcCall::on_data(ByteView piece) {
   read_messages(piece);
   if (connection_.quota().resize_request(held_before, reader_.held_bytes()) || handler_ == nullptr) return;
   REACHED(net_partial_requests_full);
-  end_with(kResourceExhausted, "too many unfinished request messages", kRetryAfter);
+  abort_with_status(kResourceExhausted, "too many unfinished request messages", kRetryAfter);
 }
 
 void GrpcCall::read_messages(ByteView piece) {
@@ -109,7 +110,7 @@ void GrpcCall::read_messages(ByteView piece) {
     ByteView message;
     switch (reader_.next(message)) {
       case MessageReader::Next::kMessage:
-        note_spoken();
+        on_stream_active();
         if (reader_.is_compressed()) {
           read_compressed(message);
         } else {
@@ -120,12 +121,12 @@ void GrpcCall::read_messages(ByteView piece) {
       case MessageReader::Next::kMore:
         return;
       case MessageReader::Next::kTooLarge:
-        return end_with(kResourceExhausted, "request message is too large");
+        return abort_with_status(kResourceExhausted, "request message is too large");
       case MessageReader::Next::kCompressed:
         // gRPC requires a grpc-encoding header for compressed messages.
-        return end_with(kInternal, "a compressed message without grpc-encoding");
+        return abort_with_status(kInternal, "a compressed message without grpc-encoding");
       case MessageReader::Next::kMalformed:
-        return end_with(kInternal, "malformed message prefix");
+        return abort_with_status(kInternal, "malformed message prefix");
     }
   }
 }
@@ -133,22 +134,22 @@ void GrpcCall::read_messages(ByteView piece) {
 void GrpcCall::read_compressed(ByteView message) {
   std::string inflated;
   const Gunzip how = gunzip(message, kRequestBytesMax, inflated);
-  connection_.charge_inflated(message.size(), inflated.size());
+  connection_.charge_decompression(message.size(), inflated.size());
   switch (how) {
     case Gunzip::kDone:
       return handler_->on_message(inflated);
     case Gunzip::kTooLarge:
       REACHED(net_gzip_bomb);
-      return end_with(kResourceExhausted, "request message is too large once it is decompressed");
+      return abort_with_status(kResourceExhausted, "request message is too large once it is decompressed");
     case Gunzip::kMalformed:
-      return end_with(kInternal, "request message is not gzip");
+      return abort_with_status(kInternal, "request message is not gzip");
   }
 }
 
 void GrpcCall::on_half_close() {
   if (handler_ == nullptr) return;
-  note_spoken();
-  if (reader_.in_message()) return end_with(kInternal, "the request ends within a message");
+  on_stream_active();
+  if (reader_.in_message()) return abort_with_status(kInternal, "the request ends within a message");
   handler_->on_half_close();
 }
 
@@ -157,18 +158,18 @@ void GrpcCall::cancel() {
   finished_ = true;
   if (handler_ == nullptr) return;
   handler_->on_cancel();
-  connection_.bury(std::move(handler_));
+  connection_.destroy_later(std::move(handler_));
 }
 
 void GrpcCall::on_deadline() {
-  end_with(kDeadlineExceeded, "context deadline exceeded");
+  abort_with_status(kDeadlineExceeded, "context deadline exceeded");
 }
 
 // Cancels the handler and fails the call with a status from the server itself.
-void GrpcCall::end_with(uint32_t code, std::string message, Duration retry_after) {
+void GrpcCall::abort_with_status(uint32_t code, std::string message, Duration retry_after) {
   if (handler_ != nullptr) {
     handler_->on_cancel();
-    connection_.bury(std::move(handler_));
+    connection_.destroy_later(std::move(handler_));
   }
   finish({.code = code, .message = std::move(message), .retry_after = retry_after});
 }
@@ -177,7 +178,7 @@ void GrpcCall::send(std::string message) {
   ASSERT(!finished_);
   const size_t before = out_.size();
   out_.add(std::move(message));
-  note_sent(before);
+  on_output_queued(before);
   start_response();
 }
 
@@ -185,7 +186,7 @@ void GrpcCall::send_pieces(std::span<std::string> pieces) {
   ASSERT(!finished_);
   const size_t before = out_.size();
   out_.add_pieces(pieces);
-  note_sent(before);
+  on_output_queued(before);
   start_response();
 }
 
@@ -194,7 +195,7 @@ void GrpcCall::finish(const GrpcStatus& status) {
   finished_ = true;
   status_ = status;
   connection_.loop().cancel(std::exchange(timer_, 0));
-  if (handler_) connection_.bury(std::move(handler_));
+  if (handler_) connection_.destroy_later(std::move(handler_));
   if (started_) {
     start_response();
   } else {
@@ -272,13 +273,13 @@ void GrpcCall::submit_trailers_only() {
       http2_header("grpc-status", code_text(status_.code, buffer), NGHTTP2_NV_FLAG_NO_COPY_NAME)};
   size_t count = 3;
   if (!message.empty()) headers[count++] = http2_header("grpc-message", message, NGHTTP2_NV_FLAG_NO_COPY_NAME);
-  if (tells_encodings_) headers[count++] = http2_constant("grpc-accept-encoding", kEncodings);
+  if (sends_accept_encoding_) headers[count++] = http2_constant("grpc-accept-encoding", kEncodings);
   count = details.add(headers, count);
   nghttp2_submit_response(connection_.session(), id_, headers.data(), count, nullptr);
   connection_.touch();
 }
 
-void GrpcCall::tell_drained() {
+void GrpcCall::notify_drained() {
   if (handler_ != nullptr) handler_->on_drained();
 }
 

@@ -25,14 +25,14 @@ class MessageReader {
     kMessage,
     kMore,        // More input is needed.
     kTooLarge,    // This error and the next two end the stream.
-    kCompressed,  // The message is compressed, and take_compressed() was not called.
+    kCompressed,  // The message is compressed, and allow_compressed() was not called.
     kMalformed,   // The prefix has an undefined flag.
   };
 
   explicit MessageReader(size_t message_bytes_max) : message_bytes_max_(message_bytes_max) {}
 
   // Makes next() return compressed messages unchanged. The size limit applies to their compressed size.
-  void take_compressed() { takes_compressed_ = true; }
+  void allow_compressed() { allows_compressed_ = true; }
   void feed(ByteView piece) { piece_ = piece; }
   // The returned view is valid until the next call.
   [[nodiscard]] Next next(ByteView& message);
@@ -51,7 +51,7 @@ class MessageReader {
   ByteView piece_;
   std::string partial_;     // the incomplete message, with its prefix
   bool delivered_ = false;  // next() has returned the contents of partial_.
-  bool takes_compressed_ = false;
+  bool allows_compressed_ = false;
   bool is_compressed_ = false;
 };
 

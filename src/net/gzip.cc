@@ -35,7 +35,7 @@ class Inflater {
     made = piece.size() - stream_.avail_out;
     return code;
   }
-  [[nodiscard]] bool has_rest() const { return stream_.avail_in > 0; }
+  [[nodiscard]] bool has_trailing_input() const { return stream_.avail_in > 0; }
 
  private:
   z_stream stream_{};
@@ -56,7 +56,7 @@ Gunzip gunzip(ByteView compressed, size_t bytes_max, std::string& out) {
     if (code != Z_OK && code != Z_STREAM_END) return Gunzip::kMalformed;
     if (made > bytes_max - (out.size() - before)) return Gunzip::kTooLarge;
     out.append(piece.data(), made);
-    if (code == Z_STREAM_END) return inflater.has_rest() ? Gunzip::kMalformed : Gunzip::kDone;
+    if (code == Z_STREAM_END) return inflater.has_trailing_input() ? Gunzip::kMalformed : Gunzip::kDone;
   }
 }
 

@@ -65,7 +65,7 @@ TEST(MessageReader, TellsCompressedMessagesFromOthers) {
   const std::string bytes = compressed_message("abc") + message("de") + compressed_message("");
   for (size_t piece = 1; piece <= bytes.size(); ++piece) {
     MessageReader reader(1000);
-    reader.take_compressed();
+    reader.allow_compressed();
     std::string seen;
     for (size_t at = 0; at < bytes.size(); at += piece) {
       reader.feed(ByteView(bytes).substr(at, piece));

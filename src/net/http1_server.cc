@@ -11,20 +11,20 @@
 namespace conclave::net {
 namespace {
 
-constexpr Duration kIdlePatience = std::chrono::seconds(60);
+constexpr Duration kIdleTimeout = std::chrono::seconds(60);
 // The limit for pipelined input that arrives while a response is pending.
-constexpr size_t kAheadBytesMax = size_t{160} << 10;
-constexpr size_t kInputBytesMax = kHttp1HeaderBytesMax + kHttpBodyBytesMax + kAheadBytesMax;
+constexpr size_t kPipelinedBytesMax = size_t{160} << 10;
+constexpr size_t kInputBytesMax = kHttp1HeaderBytesMax + kHttpBodyBytesMax + kPipelinedBytesMax;
 
 class Http1Server final : public Protocol, private HttpAnswer {
  public:
-  Http1Server(ProtocolHost& host, const ProtocolWorld& world)
+  Http1Server(ProtocolHost& host, const ProtocolContext& context)
       : host_(host),
-        loop_(world.loop),
-        service_(world.service),
-        guard_(world.guard),
-        held_(world.held),
-        patience_(loop_.now() + kHttpRequestPatience) {}
+        loop_(context.loop),
+        service_(context.service),
+        guard_(context.guard),
+        held_(context.held),
+        patience_(loop_.now() + kHttpRequestTimeout) {}
   Http1Server(const Http1Server&) = delete;
   Http1Server& operator=(const Http1Server&) = delete;
   ~Http1Server() override {
@@ -33,21 +33,21 @@ class Http1Server final : public Protocol, private HttpAnswer {
   }
 
   void on_bytes(ByteView bytes) override {
-    if (over_) return;
-    exchange_.forget();
-    if (input_.size() + bytes.size() > (answering_ ? kAheadBytesMax : kInputBytesMax)) return refuse(400);
+    if (finished_) return;
+    exchange_.destroy_finished_handler();
+    if (input_.size() + bytes.size() > (answering_ ? kPipelinedBytesMax : kInputBytesMax)) return refuse(400);
     input_.append(bytes);
-    count();
+    update_buffered_bytes();
     if (held_.requests > kRequestBytesHeldMax) {
       REACHED(net_http1_requests_full);
       return refuse(503);
     }
     // Do not parse again until the whole body has arrived.
-    if (!answering_ && input_.size() >= wanted_) serve();
+    if (!answering_ && input_.size() >= bytes_needed_) serve();
   }
 
   void pump(std::string& out, size_t bytes_max) override {
-    exchange_.forget();
+    exchange_.destroy_finished_handler();
     const size_t taken = std::min(queued_bytes(), bytes_max - std::min(bytes_max, out.size()));
     out.append(output_, sent_, taken);
     sent_ += taken;
@@ -56,35 +56,35 @@ class Http1Server final : public Protocol, private HttpAnswer {
       sent_ = 0;
       if (output_.capacity() > kHttp1HeaderBytesMax) output_ = std::string();
     }
-    count();
-    if (above_ && queued_bytes() < kHttpDrainedBytes) {
-      above_ = false;
+    update_buffered_bytes();
+    if (above_drain_threshold_ && queued_bytes() < kHttpDrainedBytes) {
+      above_drain_threshold_ = false;
       exchange_.on_drained();
     }
   }
-  [[nodiscard]] bool is_over() const override { return over_ && queued_bytes() == 0; }
+  [[nodiscard]] bool is_over() const override { return finished_ && queued_bytes() == 0; }
   [[nodiscard]] size_t queued_bytes() const override { return output_.size() - sent_; }
   [[nodiscard]] std::string client() const override { return host_.client(); }
   [[nodiscard]] ClientIdentity identity() const override { return host_.identity(); }
-  [[nodiscard]] Instant patience() const override { return patience_; }
-  [[nodiscard]] Presence presence() const override {
-    if (answering_) return Presence::kBusy;
-    return asked_ && !over_ ? Presence::kIdle : Presence::kGreeting;
+  [[nodiscard]] Instant timeout_at() const override { return patience_; }
+  [[nodiscard]] Activity activity() const override {
+    if (answering_) return Activity::kBusy;
+    return has_received_request_ && !finished_ ? Activity::kIdle : Activity::kNoRequestYet;
   }
-  void take_leave() override { over_ = true; }
+  void send_goaway() override { finished_ = true; }
   void drain() override {
     draining_ = true;
-    if (!answering_) over_ = true;
+    if (!answering_) finished_ = true;
     host_.touch();
   }
   void end() override {
-    over_ = true;
+    finished_ = true;
     exchange_.cancel();
   }
 
  private:
   void refuse(int status) {
-    over_ = true;
+    finished_ = true;
     exchange_.cancel();
     // An error response cannot be sent in the middle of another response.
     if (!answering_) format_http1(http_refusal(status), false, false, output_);
@@ -92,7 +92,7 @@ class Http1Server final : public Protocol, private HttpAnswer {
   }
 
   // Updates the server-wide count of buffered bytes.
-  void count() {
+  void update_buffered_bytes() {
     const size_t input = input_.size() + parsed_.request.body.size();
     held_.requests += input - counted_input_;
     held_.responses += queued_bytes() - counted_output_;
@@ -105,13 +105,13 @@ class Http1Server final : public Protocol, private HttpAnswer {
     chunks_.reset();
     const Http1Request asked = std::exchange(parsed_, {});
     if (input_.capacity() > kInputBytesMax / 2) input_.shrink_to_fit();
-    count();
+    update_buffered_bytes();
     if (held_.responses > kResponseBytesHeldMax) {
       REACHED(net_http1_answers_full);
       return refuse(503);
     }
     answering_ = true;
-    asked_ = true;
+    has_received_request_ = true;
     patience_ = kNever;
     keep_alive_ = asked.keep_alive;
     is_head_ = asked.request.method == "HEAD";
@@ -124,25 +124,25 @@ class Http1Server final : public Protocol, private HttpAnswer {
   bool take_request() {
     const Http1Next next = parse_http1(input_, parsed_);
     if (next == Http1Next::kMore) {
-      if (wanted_ == 0 && parsed_.bytes > 0) ask_for_body();
-      wanted_ = parsed_.bytes;
+      if (bytes_needed_ == 0 && parsed_.bytes > 0) send_continue();
+      bytes_needed_ = parsed_.bytes;
       return false;
     }
     if (!is_good(next)) return false;
-    wanted_ = 0;
+    bytes_needed_ = 0;
     input_.erase(0, parsed_.bytes);
     if (next == Http1Next::kRequest) return true;
     chunks_.emplace();
-    if (input_.empty()) ask_for_body();
+    if (input_.empty()) send_continue();
     return take_chunks();
   }
   bool take_chunks() {
     const Http1Next next = chunks_->take(input_, parsed_.request.body);
-    count();
+    update_buffered_bytes();
     return next != Http1Next::kMore && is_good(next);
   }
 
-  void ask_for_body() {
+  void send_continue() {
     if (!parsed_.expects_continue) return;
     output_.append(kHttp1Continue);
     host_.touch();
@@ -151,35 +151,35 @@ class Http1Server final : public Protocol, private HttpAnswer {
   bool is_good(Http1Next next) {
     if (next == Http1Next::kBad) refuse(400);
     if (next == Http1Next::kTooLarge) refuse(413);
-    return !over_;
+    return !finished_;
   }
 
   // ---- HttpAnswer ----
 
   void answer(const HttpResponse& response) override {
-    if (over_) return;
+    if (finished_) return;
     format_http1(response, keeps_alive(), is_head_, output_);
     answered();
   }
   void begin(const HttpResponse& head) override {
-    if (over_) return;
+    if (finished_) return;
     if (!is_1_1_) keep_alive_ = false;
     format_http1_head(head, keeps_alive(), is_1_1_, output_);
     host_.touch();
   }
   void send(std::string_view piece) override {
-    if (over_ || is_head_) return;
+    if (finished_ || is_head_) return;
     if (is_1_1_) {
       format_http1_chunk(piece, output_);
     } else {
       output_.append(piece);
     }
-    count();
-    if (queued_bytes() > kHttpDrainedBytes) above_ = true;
+    update_buffered_bytes();
+    if (queued_bytes() > kHttpDrainedBytes) above_drain_threshold_ = true;
     host_.touch();
   }
   void finish() override {
-    if (over_) return;
+    if (finished_) return;
     if (is_1_1_ && !is_head_) output_.append(kHttp1LastChunk);
     answered();
   }
@@ -187,17 +187,17 @@ class Http1Server final : public Protocol, private HttpAnswer {
   [[nodiscard]] bool keeps_alive() const { return keep_alive_ && !draining_; }
 
   void answered() {
-    over_ = !keeps_alive();
+    finished_ = !keeps_alive();
     answering_ = false;
     if (exchange_.is_open()) exchange_.end();
-    patience_ = loop_.now() + kIdlePatience;
-    count();
+    patience_ = loop_.now() + kIdleTimeout;
+    update_buffered_bytes();
     host_.touch();
     // Serve pipelined requests in a later turn, so that immediate responses do not recurse.
-    if (!over_ && !input_.empty()) {
+    if (!finished_ && !input_.empty()) {
       loop_.post([at = std::weak_ptr(alive_)] {
         const std::shared_ptr<Http1Server*> self = at.lock();
-        if (self && !(*self)->answering_ && !(*self)->over_) (*self)->serve();
+        if (self && !(*self)->answering_ && !(*self)->finished_) (*self)->serve();
       });
     }
   }
@@ -209,7 +209,7 @@ class Http1Server final : public Protocol, private HttpAnswer {
   HeldBytes& held_;
   const std::shared_ptr<Http1Server*> alive_ = std::make_shared<Http1Server*>(this);
   std::string input_;
-  size_t wanted_ = 0;  // the input size at which parsing is tried again
+  size_t bytes_needed_ = 0;  // the input size at which parsing is tried again
   std::string output_;
   size_t sent_ = 0;  // the bytes of output_ that were already sent
   size_t counted_input_ = 0;
@@ -219,19 +219,19 @@ class Http1Server final : public Protocol, private HttpAnswer {
   HttpExchange exchange_;              // the request that is being answered
   Instant patience_;
   bool answering_ = false;
-  bool asked_ = false;  // At least one complete request has arrived.
+  bool has_received_request_ = false;  // At least one complete request has arrived.
   bool keep_alive_ = false;
   bool is_head_ = false;
   bool is_1_1_ = false;
-  bool above_ = false;  // queued bytes were above kHttpDrainedBytes since on_drained() was called
+  bool above_drain_threshold_ = false;  // queued bytes were above kHttpDrainedBytes since on_drained() was called
   bool draining_ = false;
-  bool over_ = false;
+  bool finished_ = false;
 };
 
 }  // namespace
 
-std::unique_ptr<Protocol> make_http1_protocol(ProtocolHost& host, const ProtocolWorld& world) {
-  return std::make_unique<Http1Server>(host, world);
+std::unique_ptr<Protocol> make_http1_protocol(ProtocolHost& host, const ProtocolContext& context) {
+  return std::make_unique<Http1Server>(host, context);
 }
 
 }  // namespace conclave::net

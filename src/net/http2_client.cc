@@ -25,10 +25,10 @@ constexpr int32_t kConnectionWindowBytes = 16 << 20;
 constexpr size_t kHeaderListBytesMax = size_t{16} << 10;
 constexpr size_t kPumpBytes = size_t{256} << 10;
 constexpr size_t kFlushBytesMax = size_t{1} << 20;
-constexpr size_t kFarewellBytesMax = 200;
-constexpr Duration kConnectPatience = std::chrono::seconds(5);
+constexpr size_t kGoawayTextBytesMax = 200;
+constexpr Duration kConnectTimeout = std::chrono::seconds(5);
 // A server that acknowledges nothing for this long is gone.
-constexpr Duration kSilencePatience = std::chrono::seconds(20);
+constexpr Duration kAckTimeout = std::chrono::seconds(20);
 
 enum GrpcCode : uint32_t {
   kCancelled = 1,
@@ -50,7 +50,7 @@ nghttp2_nv header(std::string_view name, std::string_view value, uint8_t flags) 
           .flags = flags};
 }
 // Makes a header from strings that outlive the session.
-nghttp2_nv constant(std::string_view name, std::string_view value) {
+nghttp2_nv static_header(std::string_view name, std::string_view value) {
   return header(name, value, NGHTTP2_NV_FLAG_NO_COPY_NAME | NGHTTP2_NV_FLAG_NO_COPY_VALUE);
 }
 
@@ -119,7 +119,7 @@ class Stream {
   // Reports the final status to the caller. Later calls do nothing.
   void finish(const GrpcStatus& status);
   // Suppresses all further callbacks.
-  void forget() { finished_ = true; }
+  void detach() { finished_ = true; }
   void reset();
 
   void send(std::string_view message);
@@ -133,8 +133,8 @@ class Stream {
   Stream* previous = nullptr;
 
  protected:
-  virtual void tell_message(ByteView message) = 0;
-  virtual void tell_finished(const GrpcStatus& status) = 0;
+  virtual void deliver_message(ByteView message) = 0;
+  virtual void deliver_status(const GrpcStatus& status) = 0;
   Session& session() { return session_; }
 
  private:
@@ -163,11 +163,11 @@ class Session final : public Http2Client, public TcpEvents, public std::enable_s
   ~Session() override;
   void connect(const std::string& host, uint16_t port, const std::shared_ptr<const TlsContext>& tls);
 
-  [[nodiscard]] bool takes_calls() const override {
+  [[nodiscard]] bool accepts_calls() const override {
     return !dead_ && nghttp2_session_check_request_allowed(session_) != 0;
   }
   [[nodiscard]] bool is_connected() const override { return !dead_ && established_; }
-  [[nodiscard]] const std::string& farewell() const { return farewell_; }
+  [[nodiscard]] const std::string& goaway_text() const { return goaway_text_; }
   [[nodiscard]] bool is_dead() const override { return dead_; }
   [[nodiscard]] size_t calls() const override { return calls_; }
   void call(std::string_view path, std::string_view request, Duration timeout, Done done) override;
@@ -194,10 +194,10 @@ class Session final : public Http2Client, public TcpEvents, public std::enable_s
   void start(std::unique_ptr<Stream> stream, std::string_view path, Duration timeout);
   void remove(Stream& stream);
   void on_frame(const nghttp2_frame& frame);
-  void watch_silence();
+  void arm_keep_alive();
   void flush();
   bool send_output();
-  void die(const GrpcStatus& status);
+  void fail_connection(const GrpcStatus& status);
 
   Loop& loop_;
   const std::string authority_;
@@ -209,23 +209,23 @@ class Session final : public Http2Client, public TcpEvents, public std::enable_s
   size_t calls_ = 0;
   std::string unsent_;   // output that the kernel has not accepted yet
   std::string scratch_;  // a buffer for flush()
-  TimerId patience_ = 0;
-  TimerId silence_ = 0;  // runs while there are calls
-  Instant heard_at_{};
-  std::optional<Instant> asked_at_;  // unset unless a keep-alive ping is outstanding
-  bool connected_ = false;           // The socket is connected.
-  bool established_ = false;         // The server's SETTINGS have arrived.
-  std::string farewell_;             // the debug text of a GOAWAY with an error
-  bool touched_ = false;
+  TimerId connect_timer_ = 0;
+  TimerId keep_alive_timer_ = 0;  // runs while there are calls
+  Instant last_received_at_{};
+  std::optional<Instant> ping_sent_at_;  // unset unless a keep-alive ping is outstanding
+  bool connected_ = false;               // The socket is connected.
+  bool established_ = false;             // The server's SETTINGS have arrived.
+  std::string goaway_text_;              // the debug text of a GOAWAY with an error
+  bool flush_scheduled_ = false;
   bool dead_ = false;
 };
 
-class CallStream final : public Stream {
+class UnaryStream final : public Stream {
  public:
-  CallStream(Session& session, Http2Client::Done done) : Stream(session), done_(std::move(done)) {}
-  CallStream(const CallStream&) = delete;
-  CallStream& operator=(const CallStream&) = delete;
-  ~CallStream() override { session().loop().cancel(timer_); }
+  UnaryStream(Session& session, Http2Client::Done done) : Stream(session), done_(std::move(done)) {}
+  UnaryStream(const UnaryStream&) = delete;
+  UnaryStream& operator=(const UnaryStream&) = delete;
+  ~UnaryStream() override { session().loop().cancel(timer_); }
 
   void set_timeout(Duration timeout) {
     timer_ = session().loop().call_at(session().loop().now() + timeout, [this] {
@@ -236,10 +236,10 @@ class CallStream final : public Stream {
   }
 
  protected:
-  void tell_message(ByteView message) override {
+  void deliver_message(ByteView message) override {
     if (++messages_ == 1) response_.assign(message);
   }
-  void tell_finished(const GrpcStatus& status) override {
+  void deliver_status(const GrpcStatus& status) override {
     session().loop().cancel(std::exchange(timer_, 0));
     Http2Client::Done done = std::move(done_);
     if (status.ok() && messages_ != 1) {
@@ -257,14 +257,14 @@ class CallStream final : public Stream {
 };
 
 // The state shared by a stream and the caller's handle, either of which may be destroyed first.
-struct Link {
+struct CallState {
   Stream* stream = nullptr;  // null once the stream is closed
   ClientCallEvents events;
 };
 
 class OpenStream final : public Stream {
  public:
-  OpenStream(Session& session, std::shared_ptr<Link> link) : Stream(session), link_(std::move(link)) {
+  OpenStream(Session& session, std::shared_ptr<CallState> link) : Stream(session), link_(std::move(link)) {
     link_->stream = this;
   }
   OpenStream(const OpenStream&) = delete;
@@ -272,26 +272,26 @@ class OpenStream final : public Stream {
   ~OpenStream() override { link_->stream = nullptr; }
 
  protected:
-  void tell_message(ByteView message) override {
+  void deliver_message(ByteView message) override {
     if (link_->events.on_message) link_->events.on_message(message);
   }
-  void tell_finished(const GrpcStatus& status) override {
+  void deliver_status(const GrpcStatus& status) override {
     if (link_->events.on_finished) link_->events.on_finished(status);
   }
 
  private:
-  const std::shared_ptr<Link> link_;
+  const std::shared_ptr<CallState> link_;
 };
 
 class OpenCall final : public ClientCall {
  public:
-  explicit OpenCall(std::shared_ptr<Link> link) : link_(std::move(link)) {}
+  explicit OpenCall(std::shared_ptr<CallState> link) : link_(std::move(link)) {}
   OpenCall(const OpenCall&) = delete;
   OpenCall& operator=(const OpenCall&) = delete;
   ~OpenCall() override {
     Stream* const stream = link_->stream;
     if (stream == nullptr || stream->finished()) return;
-    stream->forget();
+    stream->detach();
     stream->reset();
   }
   void send(std::string_view message) override {
@@ -305,7 +305,7 @@ class OpenCall final : public ClientCall {
   }
 
  private:
-  const std::shared_ptr<Link> link_;
+  const std::shared_ptr<CallState> link_;
 };
 
 void Stream::add_header(std::string_view name, std::string_view value) {
@@ -333,7 +333,7 @@ void Stream::on_data(ByteView piece) {
     ByteView message;
     switch (reader_.next(message)) {
       case MessageReader::Next::kMessage:
-        tell_message(message);
+        deliver_message(message);
         if (finished_) return;
         break;
       case MessageReader::Next::kMore:
@@ -368,13 +368,13 @@ void Stream::on_closed(uint32_t error) {
   if (finished_) return;
   if (grpc_status_ || error == NGHTTP2_NO_ERROR) return finish(final_status());
   GrpcStatus status = status_of_reset(error);
-  if (!session_.farewell().empty()) status.message = session_.farewell();
+  if (!session_.goaway_text().empty()) status.message = session_.goaway_text();
   finish(status);
 }
 
 void Stream::finish(const GrpcStatus& status) {
   if (std::exchange(finished_, true)) return;
-  tell_finished(status);
+  deliver_status(status);
 }
 
 void Stream::fail(uint32_t code, std::string message) {
@@ -477,8 +477,8 @@ Session::Session(Loop& loop, const std::string& host, uint16_t port)
 }
 
 Session::~Session() {
-  loop_.cancel(patience_);
-  loop_.cancel(silence_);
+  loop_.cancel(connect_timer_);
+  loop_.cancel(keep_alive_timer_);
   while (streams_ != nullptr) delete std::exchange(streams_, streams_->next);
   nghttp2_session_del(session_);
 }
@@ -486,16 +486,16 @@ Session::~Session() {
 void Session::connect(const std::string& host, uint16_t port, const std::shared_ptr<const TlsContext>& tls) {
   socket_ = tls ? connect_tls(loop_, *this, host, port, tls, host) : TcpSocket::connect(loop_, *this, host, port);
   // The timeout runs until the server's SETTINGS arrive, in case the peer accepts but never responds.
-  patience_ = loop_.call_at(loop_.now() + kConnectPatience, [at = weak_from_this()] {
+  connect_timer_ = loop_.call_at(loop_.now() + kConnectTimeout, [at = weak_from_this()] {
     const std::shared_ptr<Session> session = at.lock();
     if (!session) return;
-    session->patience_ = 0;
-    session->die({.code = kUnavailable, .message = "no answer to the attempt to connect"});
+    session->connect_timer_ = 0;
+    session->fail_connection({.code = kUnavailable, .message = "no answer to the attempt to connect"});
   });
 }
 
 void Session::call(std::string_view path, std::string_view request, Duration timeout, Done done) {
-  auto stream = std::make_unique<CallStream>(*this, std::move(done));
+  auto stream = std::make_unique<UnaryStream>(*this, std::move(done));
   stream->send(request);
   stream->half_close();
   if (timeout > Duration::zero()) stream->set_timeout(timeout);
@@ -503,19 +503,19 @@ void Session::call(std::string_view path, std::string_view request, Duration tim
 }
 
 std::unique_ptr<ClientCall> Session::open(std::string_view path, ClientCallEvents events) {
-  auto link = std::make_shared<Link>();
+  auto link = std::make_shared<CallState>();
   link->events = std::move(events);
   start(std::make_unique<OpenStream>(*this, link), path, Duration::zero());
   return std::make_unique<OpenCall>(std::move(link));
 }
 
 void Session::start(std::unique_ptr<Stream> stream, std::string_view path, Duration timeout) {
-  std::array<nghttp2_nv, 8> headers = {constant(":method", "POST"),
-                                       constant(":scheme", socket_->tls() == nullptr ? "http" : "https"),
+  std::array<nghttp2_nv, 8> headers = {static_header(":method", "POST"),
+                                       static_header(":scheme", socket_->tls() == nullptr ? "http" : "https"),
                                        header(":path", path, NGHTTP2_NV_FLAG_NO_COPY_NAME),
-                                       constant(":authority", authority_),
-                                       constant("content-type", "application/grpc"),
-                                       constant("te", "trailers")};
+                                       static_header(":authority", authority_),
+                                       static_header("content-type", "application/grpc"),
+                                       static_header("te", "trailers")};
   size_t count = 6;
   if (!metadata_value_.empty()) headers[count++] = header(metadata_name_, metadata_value_, NGHTTP2_NV_FLAG_NONE);
   std::string timeout_text;
@@ -528,7 +528,7 @@ void Session::start(std::unique_ptr<Stream> stream, std::string_view path, Durat
   provider.read_callback = [](nghttp2_session*, int32_t, uint8_t*, size_t length, uint32_t* flags,
                               nghttp2_data_source* source,
                               void*) { return static_cast<Stream*>(source->ptr)->read(length, flags); };
-  // This fails only if takes_calls() is false or memory runs out.
+  // This fails only if accepts_calls() is false or memory runs out.
   const int32_t id = nghttp2_submit_request(session_, nullptr, headers.data(), count, &provider, stream.get());
   ASSERT_CMP(id, >, 0);
   Stream* const raw = stream.release();
@@ -537,24 +537,24 @@ void Session::start(std::unique_ptr<Stream> stream, std::string_view path, Durat
   if (streams_ != nullptr) streams_->previous = raw;
   streams_ = raw;
   ++calls_;
-  if (silence_ == 0) watch_silence();
+  if (keep_alive_timer_ == 0) arm_keep_alive();
   touch();
 }
 
-void Session::watch_silence() {
-  silence_ = loop_.call_at(loop_.now() + kChannelSilenceMax / 2, [this] {
-    silence_ = 0;
+void Session::arm_keep_alive() {
+  keep_alive_timer_ = loop_.call_at(loop_.now() + kChannelPingInterval / 2, [this] {
+    keep_alive_timer_ = 0;
     if (streams_ == nullptr) return;
     const Instant now = loop_.now();
-    if (asked_at_ && now - *asked_at_ >= kChannelSilenceMax) {
-      return die({.code = kUnavailable, .message = "the server does not answer any more"});
+    if (ping_sent_at_ && now - *ping_sent_at_ >= kChannelPingInterval) {
+      return fail_connection({.code = kUnavailable, .message = "the server does not answer any more"});
     }
-    if (established_ && !asked_at_ && now - heard_at_ >= kChannelSilenceMax) {
-      asked_at_ = now;
+    if (established_ && !ping_sent_at_ && now - last_received_at_ >= kChannelPingInterval) {
+      ping_sent_at_ = now;
       nghttp2_submit_ping(session_, NGHTTP2_FLAG_NONE, nullptr);
       touch();
     }
-    watch_silence();
+    arm_keep_alive();
   });
 }
 
@@ -572,12 +572,12 @@ void Session::remove(Stream& stream) {
 void Session::on_frame(const nghttp2_frame& frame) {
   // nghttp2 reports a GOAWAY before it closes the refused streams, so their errors can include its text.
   if (frame.hd.type == NGHTTP2_GOAWAY && frame.goaway.error_code != NGHTTP2_NO_ERROR) {
-    farewell_ = view(frame.goaway.opaque_data, std::min<size_t>(frame.goaway.opaque_data_len, kFarewellBytesMax));
-    while (!farewell_.empty() && farewell_.back() == '\n') farewell_.pop_back();
+    goaway_text_ = view(frame.goaway.opaque_data, std::min<size_t>(frame.goaway.opaque_data_len, kGoawayTextBytesMax));
+    while (!goaway_text_.empty() && goaway_text_.back() == '\n') goaway_text_.pop_back();
   }
   if (frame.hd.type == NGHTTP2_SETTINGS && (frame.hd.flags & NGHTTP2_FLAG_ACK) == 0 && !established_) {
     established_ = true;
-    loop_.cancel(std::exchange(patience_, 0));
+    loop_.cancel(std::exchange(connect_timer_, 0));
   }
   if (frame.hd.type != NGHTTP2_HEADERS && frame.hd.type != NGHTTP2_DATA) return;
   if ((frame.hd.flags & NGHTTP2_FLAG_END_STREAM) == 0) return;
@@ -585,8 +585,8 @@ void Session::on_frame(const nghttp2_frame& frame) {
 }
 
 void Session::touch() {
-  if (touched_ || dead_) return;
-  touched_ = true;
+  if (flush_scheduled_ || dead_) return;
+  flush_scheduled_ = true;
   loop_.at_turn_end([at = weak_from_this()] {
     if (const std::shared_ptr<Session> session = at.lock()) session->flush();
   });
@@ -594,10 +594,10 @@ void Session::touch() {
 
 void Session::on_connected() {
   if (socket_->tls() != nullptr && socket_->tls()->protocol() != kChannelProtocol) {
-    return die({.code = kUnavailable, .message = "TLS: the server does not offer HTTP/2"});
+    return fail_connection({.code = kUnavailable, .message = "TLS: the server does not offer HTTP/2"});
   }
   connected_ = true;
-  socket_->set_patience(kSilencePatience);
+  socket_->set_ack_timeout(kAckTimeout);
   socket_->read_next();
   touch();
 }
@@ -605,18 +605,19 @@ void Session::on_connected() {
 void Session::on_bytes(ByteView bytes) {
   const std::shared_ptr<Session> alive = shared_from_this();
   touch();  // The flush requests the next read.
-  heard_at_ = loop_.now();
-  asked_at_.reset();
+  last_received_at_ = loop_.now();
+  ping_sent_at_.reset();
   const ssize_t used = nghttp2_session_mem_recv(session_, reinterpret_cast<const uint8_t*>(bytes.data()), bytes.size());
   if (used < 0)
-    die({.code = kUnavailable, .message = fmt::format("not HTTP/2: {}", nghttp2_strerror(static_cast<int>(used)))});
+    fail_connection(
+        {.code = kUnavailable, .message = fmt::format("not HTTP/2: {}", nghttp2_strerror(static_cast<int>(used)))});
 }
 
 void Session::on_closed(TcpEnd end) {
   if (end == TcpEnd::kTls) {
-    return die({.code = kUnavailable, .message = fmt::format("TLS: {}", socket_->tls()->failure())});
+    return fail_connection({.code = kUnavailable, .message = fmt::format("TLS: {}", socket_->tls()->failure())});
   }
-  die({.code = kUnavailable, .message = std::string(to_string(end))});
+  fail_connection({.code = kUnavailable, .message = std::string(to_string(end))});
 }
 
 bool Session::send_output() {
@@ -652,22 +653,22 @@ bool Session::send_output() {
 }
 
 void Session::flush() {
-  touched_ = false;
+  flush_scheduled_ = false;
   if (dead_ || !connected_) return;
-  if (!send_output()) return die({.code = kUnavailable, .message = "the connection broke"});
+  if (!send_output()) return fail_connection({.code = kUnavailable, .message = "the connection broke"});
   if (dead_) return;
   if (nghttp2_session_want_read(session_) == 0 && nghttp2_session_want_write(session_) == 0 && unsent_.empty()) {
-    return die({.code = kUnavailable, .message = "the server closes the connection"});
+    return fail_connection({.code = kUnavailable, .message = "the server closes the connection"});
   }
   socket_->read_next();
 }
 
-void Session::die(const GrpcStatus& status) {
+void Session::fail_connection(const GrpcStatus& status) {
   if (std::exchange(dead_, true)) return;
   const std::shared_ptr<Session> alive = shared_from_this();
   socket_->close();
-  loop_.cancel(std::exchange(patience_, 0));
-  loop_.cancel(std::exchange(silence_, 0));
+  loop_.cancel(std::exchange(connect_timer_, 0));
+  loop_.cancel(std::exchange(keep_alive_timer_, 0));
   // A callback may end other calls, which only marks them. No stream is freed here, because one may still be in use
   // further up the stack.
   for (Stream* stream = streams_; stream != nullptr; stream = stream->next) stream->finish(status);
@@ -677,9 +678,9 @@ void Session::die(const GrpcStatus& status) {
 void Session::abandon() {
   if (std::exchange(dead_, true)) return;
   socket_->close();
-  loop_.cancel(std::exchange(patience_, 0));
-  loop_.cancel(std::exchange(silence_, 0));
-  for (Stream* stream = streams_; stream != nullptr; stream = stream->next) stream->forget();
+  loop_.cancel(std::exchange(connect_timer_, 0));
+  loop_.cancel(std::exchange(keep_alive_timer_, 0));
+  for (Stream* stream = streams_; stream != nullptr; stream = stream->next) stream->detach();
 }
 
 }  // namespace

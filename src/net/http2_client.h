@@ -19,7 +19,7 @@ class Http2Client {
   virtual ~Http2Client() = default;
 
   // Returns false if the connection is broken, has received GOAWAY or has run out of stream ids.
-  [[nodiscard]] virtual bool takes_calls() const = 0;
+  [[nodiscard]] virtual bool accepts_calls() const = 0;
   [[nodiscard]] virtual bool is_connected() const = 0;
   [[nodiscard]] virtual bool is_dead() const = 0;
   [[nodiscard]] virtual size_t calls() const = 0;

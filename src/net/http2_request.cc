@@ -31,42 +31,42 @@ class Http2Request final : public Http2Stream, private HttpAnswer {
         head_bytes_(std::min(head.bytes(), kHeaderListBytesMax)),
         is_head_(request_.method == "HEAD") {
     if (const std::string_view length = head.header("content-length"); !length.empty()) read_length(length);
-    asks_for_word_ = head.header("expect") == "100-continue";
-    is_told_at_once_ = asks_for_word_ || head.is_grpc();
+    expects_continue_ = head.header("expect") == "100-continue";
+    rejects_before_body_ = expects_continue_ || head.is_grpc();
   }
   Http2Request(const Http2Request&) = delete;
   Http2Request& operator=(const Http2Request&) = delete;
   ~Http2Request() override {
     connection_.loop().cancel(timer_);
-    (void)hold(0);
+    (void)reserve_quota(0);
   }
 
   // ---- Http2Stream ----
   void begin() override {
     // Reject at once if the client is waiting for a response or may never end the stream.
-    if (refusal_ && is_told_at_once_) return answer(*refusal_);
-    if (!refusal_ && !hold(head_bytes_)) refuse(503);
-    timer_ = connection_.loop().call_at(connection_.loop().now() + kHttpRequestPatience, [this] {
+    if (refusal_ && rejects_before_body_) return answer(*refusal_);
+    if (!refusal_ && !reserve_quota(head_bytes_)) refuse(503);
+    timer_ = connection_.loop().call_at(connection_.loop().now() + kHttpRequestTimeout, [this] {
       timer_ = 0;
       REACHED(net_http2_body_late);
       answer(refusal_ ? *refusal_ : http_refusal(408));
     });
-    if (!asks_for_word_) return;
-    const nghttp2_nv go_on = http2_constant(":status", "100");
-    nghttp2_submit_headers(connection_.session(), NGHTTP2_FLAG_NONE, id_, nullptr, &go_on, 1, nullptr);
+    if (!expects_continue_) return;
+    const nghttp2_nv continue_status = http2_constant(":status", "100");
+    nghttp2_submit_headers(connection_.session(), NGHTTP2_FLAG_NONE, id_, nullptr, &continue_status, 1, nullptr);
     connection_.touch();
   }
   void on_data(ByteView piece) override {
     if (finished_ || refusal_) return;
     if (request_.body.size() + piece.size() > kHttpBodyBytesMax) return refuse(413);
     request_.body.append(piece);
-    if (hold(head_bytes_ + request_.body.size())) return;
+    if (reserve_quota(head_bytes_ + request_.body.size())) return;
     REACHED(net_http2_bodies_full);
     refuse(503);
   }
   void on_half_close() override {
     if (finished_) return;
-    note_spoken();
+    on_stream_active();
     connection_.loop().cancel(std::exchange(timer_, 0));
     if (!refusal_ && length_.value_or(request_.body.size()) != request_.body.size()) refuse(400);
     if (refusal_) return answer(*refusal_);
@@ -75,14 +75,14 @@ class Http2Request final : public Http2Stream, private HttpAnswer {
   void serve() override {
     if (connection_.quota().is_full()) return answer(http_refusal(503));
     const HttpRequest request = std::exchange(request_, {});
-    (void)hold(head_bytes_);  // The handler may keep the headers, so they stay counted.
+    (void)reserve_quota(head_bytes_);  // The handler may keep the headers, so they stay counted.
     exchange_.begin(connection_.service(), request, *this);
   }
   void cancel() override {
     finished_ = true;
     exchange_.cancel();
   }
-  void tell_drained() override { exchange_.on_drained(); }
+  void notify_drained() override { exchange_.on_drained(); }
 
  private:
   // ---- HttpAnswer ----
@@ -91,7 +91,7 @@ class Http2Request final : public Http2Stream, private HttpAnswer {
     const std::string length = std::to_string(response.body.size());
     if (!is_head_ && !response.body.empty()) {
       out_.add_bytes(response.body);
-      note_sent(0);
+      on_output_queued(0);
     }
     end();
     submit(response, length);
@@ -102,7 +102,7 @@ class Http2Request final : public Http2Stream, private HttpAnswer {
     if (is_head_) return;
     const size_t before = out_.size();
     out_.add_bytes(std::string(piece));
-    note_sent(before);
+    on_output_queued(before);
     resume();
   }
   void finish() override {
@@ -117,19 +117,19 @@ class Http2Request final : public Http2Stream, private HttpAnswer {
   void end() {
     finished_ = true;
     connection_.loop().cancel(std::exchange(timer_, 0));
-    forget_request();
+    release_request();
     if (exchange_.is_open()) exchange_.end();
   }
 
-  void forget_request() {
+  void release_request() {
     // Moved out to be freed: a string that is assigned an empty one keeps its memory.
     const HttpRequest freed = std::exchange(request_, {});
-    (void)hold(0);
+    (void)reserve_quota(0);
   }
 
   void refuse(int status) {
     refusal_ = http_refusal(status);
-    forget_request();
+    release_request();
   }
 
   void submit(const HttpResponse& response, std::string_view length) {
@@ -146,8 +146,8 @@ class Http2Request final : public Http2Stream, private HttpAnswer {
   }
 
   // Charges the request's size to the buffer quota. Returns false if the quota is exceeded.
-  [[nodiscard]] bool hold(size_t bytes) {
-    return connection_.quota().resize_request(std::exchange(held_, bytes), bytes);
+  [[nodiscard]] bool reserve_quota(size_t bytes) {
+    return connection_.quota().resize_request(std::exchange(reserved_bytes_, bytes), bytes);
   }
 
   void read_length(std::string_view text) {
@@ -165,12 +165,12 @@ class Http2Request final : public Http2Stream, private HttpAnswer {
   std::optional<HttpResponse> refusal_;
   std::optional<size_t> length_;  // the value of content-length
   const size_t head_bytes_;
-  size_t held_ = 0;
+  size_t reserved_bytes_ = 0;
   TimerId timer_ = 0;  // runs until the request is complete
   HttpExchange exchange_;
   const bool is_head_;
-  bool asks_for_word_ = false;  // The client waits for "100 Continue" before it sends the body.
-  bool is_told_at_once_ = false;
+  bool expects_continue_ = false;  // The client waits for "100 Continue" before it sends the body.
+  bool rejects_before_body_ = false;
 };
 
 }  // namespace

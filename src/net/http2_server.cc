@@ -10,14 +10,14 @@ namespace {
 
 constexpr int32_t kStreamWindowBytes = 1 << 20;
 constexpr int32_t kConnectionWindowBytes = 16 << 20;
-constexpr Duration kPrefacePatience = std::chrono::seconds(10);
+constexpr Duration kPrefaceTimeout = std::chrono::seconds(10);
 // The time allowed for receiving all headers of one request.
-constexpr Duration kHeadersPatience = std::chrono::seconds(10);
+constexpr Duration kHeadersTimeout = std::chrono::seconds(10);
 constexpr std::string_view kTooManyPings = "too_many_pings";  // gRPC clients recognize this text and ping less often.
 // The delay between the two GOAWAY frames of a drain, during which calls in transit are still accepted.
 constexpr Duration kDrainGrace = std::chrono::milliseconds(100);
 // Decompression up to this ratio is not rate-limited.
-constexpr size_t kInflationUsual = 16;
+constexpr size_t kFreeCompressionRatio = 16;
 
 std::string_view view(const uint8_t* data, size_t size) {
   return {reinterpret_cast<const char*>(data), size};
@@ -33,8 +33,8 @@ struct Http2Server::Callbacks {
         callbacks, [](nghttp2_session*, const nghttp2_frame* frame, void* user_data) {
           if (frame->hd.type != NGHTTP2_HEADERS) return 0;
           Http2Server& server = self(user_data);
-          server.heading_ = frame->hd.stream_id;
-          server.heading_since_ = server.loop_.now();
+          server.headers_stream_id_ = frame->hd.stream_id;
+          server.headers_started_at_ = server.loop_.now();
           server.head_ = {};
           server.trailers_ = {};
           (void)server.trailers_.end_of_headers();
@@ -60,13 +60,13 @@ struct Http2Server::Callbacks {
         });
     nghttp2_session_callbacks_set_on_invalid_frame_recv_callback(
         callbacks, [](nghttp2_session*, const nghttp2_frame*, int, void* user_data) {
-          self(user_data).charge(self(user_data).controls_);
+          self(user_data).charge(self(user_data).control_frame_limit_);
           return 0;
         });
     nghttp2_session_callbacks_set_on_stream_close_callback(
         callbacks, [](nghttp2_session*, int32_t stream, uint32_t, void* user_data) {
           // If the stream was reset for a malformed header, its remaining headers are never delivered.
-          if (self(user_data).heading_ == stream) self(user_data).heading_ = 0;
+          if (self(user_data).headers_stream_id_ == stream) self(user_data).headers_stream_id_ = 0;
           if (Http2Stream* found = self(user_data).find(stream)) self(user_data).close_stream(*found);
           return 0;
         });
@@ -75,18 +75,18 @@ struct Http2Server::Callbacks {
                       void* user_data) {
           self(user_data).out_->append(view(head, 9));
           static_cast<Http2Stream*>(source->ptr)->take(length, *self(user_data).out_);
-          self(user_data).controls_.restore();
-          self(user_data).settings_.restore();
-          self(user_data).windows_.restore();
-          self(user_data).strikes_.wipe();
+          self(user_data).control_frame_limit_.restore();
+          self(user_data).settings_limit_.restore();
+          self(user_data).window_update_limit_.restore();
+          self(user_data).strikes_.reset();
           return 0;
         });
     nghttp2_session_callbacks_set_on_frame_send_callback(
         callbacks, [](nghttp2_session* session, const nghttp2_frame* frame, void* user_data) {
-          if (frame->hd.type == NGHTTP2_HEADERS) self(user_data).strikes_.wipe();
+          if (frame->hd.type == NGHTTP2_HEADERS) self(user_data).strikes_.reset();
           // A client can provoke a reset with an invalid frame, so charge that like its own RST_STREAM.
           if (frame->hd.type == NGHTTP2_RST_STREAM && frame->rst_stream.error_code != NGHTTP2_NO_ERROR) {
-            self(user_data).charge(self(user_data).resets_);
+            self(user_data).charge(self(user_data).reset_limit_);
           }
           // The response is complete, so tell a client that is still sending to stop.
           const bool is_answer = frame->hd.type == NGHTTP2_HEADERS || frame->hd.type == NGHTTP2_DATA;
@@ -100,7 +100,7 @@ struct Http2Server::Callbacks {
     // that are registered below.
     nghttp2_session_callbacks_set_on_begin_frame_callback(
         callbacks, [](nghttp2_session*, const nghttp2_frame_hd* head, void* user_data) {
-          if (head->type > NGHTTP2_CONTINUATION) self(user_data).charge(self(user_data).controls_);
+          if (head->type > NGHTTP2_CONTINUATION) self(user_data).charge(self(user_data).control_frame_limit_);
           return 0;
         });
     nghttp2_session_callbacks_set_unpack_extension_callback(
@@ -126,15 +126,15 @@ struct Http2Server::Callbacks {
   nghttp2_option* option = nullptr;
 };
 
-Http2Server::Http2Server(ProtocolHost& host, const ProtocolWorld& world, const ServerOptions& options,
+Http2Server::Http2Server(ProtocolHost& host, const ProtocolContext& context, const ServerOptions& options,
                          FrameMemory& memory)
     : host_(host),
-      loop_(world.loop),
-      service_(world.service),
-      guard_(world.guard),
-      quota_(world.held),
-      begun_at_(loop_.now()),
-      heard_at_(loop_.now()),
+      loop_(context.loop),
+      service_(context.service),
+      guard_(context.guard),
+      quota_(context.held),
+      created_at_(loop_.now()),
+      last_received_at_(loop_.now()),
       keep_alive_(options.keep_alive),
       strikes_(options.keep_alive.min_time) {
   static const Callbacks kCallbacks;
@@ -155,16 +155,16 @@ Http2Server::~Http2Server() {
   nghttp2_session_del(session_);
 }
 
-Instant Http2Server::patience() const {
-  if (!established_) return begun_at_ + kPrefacePatience;
-  return std::min(ping_until_, heading_ == 0 ? kNever : heading_since_ + kHeadersPatience);
+Instant Http2Server::timeout_at() const {
+  if (!established_) return created_at_ + kPrefaceTimeout;
+  return std::min(ping_deadline_, headers_stream_id_ == 0 ? kNever : headers_started_at_ + kHeadersTimeout);
 }
 
 void Http2Server::on_bytes(ByteView bytes) {
   if (broken_) return;
-  buried_.clear();
-  heard_at_ = loop_.now();
-  ping_until_ = kNever;
+  to_destroy_.clear();
+  last_received_at_ = loop_.now();
+  ping_deadline_ = kNever;
   const ssize_t used = nghttp2_session_mem_recv(session_, reinterpret_cast<const uint8_t*>(bytes.data()), bytes.size());
   // This is a fatal error without a GOAWAY: the input is not HTTP/2, or memory ran out.
   if (used < 0) broken_ = true;
@@ -172,7 +172,7 @@ void Http2Server::on_bytes(ByteView bytes) {
 }
 
 void Http2Server::pump(std::string& out, size_t bytes_max) {
-  buried_.clear();
+  to_destroy_.clear();
   out_ = &out;
   while (!broken_ && out.size() < bytes_max) {
     const uint8_t* data = nullptr;
@@ -182,14 +182,14 @@ void Http2Server::pump(std::string& out, size_t bytes_max) {
     out.append(view(data, static_cast<size_t>(size)));
   }
   out_ = nullptr;
-  tell_drained();
+  notify_drained();
 }
 
-void Http2Server::tell_drained() {
+void Http2Server::notify_drained() {
   if (drained_.empty()) return;
   const std::vector<int32_t> drained = std::exchange(drained_, {});
   for (const int32_t stream : drained) {
-    if (Http2Stream* found = find(stream)) found->tell_drained();
+    if (Http2Stream* found = find(stream)) found->notify_drained();
   }
 }
 
@@ -201,7 +201,7 @@ void Http2Server::open_stream(int32_t id) {
   RequestHead head = std::exchange(head_, {});
   if (!head.end_of_headers()) return reset_malformed(id);
   // A forbidden gRPC call from a browser is handled as a plain request, so that it gets a readable 403.
-  const bool is_call = head.is_grpc() && (!head.is_of_page() || !guard_.refusal(head.plain()));
+  const bool is_call = head.is_grpc() && (!head.is_from_browser() || !guard_.refusal(head.plain()));
   std::unique_ptr<Http2Stream> made =
       is_call ? make_grpc_call(*this, id, std::move(head)) : make_http2_request(*this, id, head);
   if (nghttp2_session_set_stream_user_data(session_, id, made.get()) != 0) return;  // The stream is already closed.
@@ -209,7 +209,7 @@ void Http2Server::open_stream(int32_t id) {
   stream.next = streams_;
   if (streams_ != nullptr) streams_->previous = &stream;
   streams_ = &stream;
-  begin_keep_alive();
+  start_keep_alive_timer();
   stream.begin();
 }
 
@@ -226,14 +226,14 @@ void Http2Server::close_stream(Http2Stream& stream) {
 
 void Http2Server::reset_malformed(int32_t stream) {
   nghttp2_submit_rst_stream(session_, NGHTTP2_FLAG_NONE, stream, NGHTTP2_PROTOCOL_ERROR);
-  charge(controls_);
+  charge(control_frame_limit_);
 }
 
-void Http2Server::begin_keep_alive() {
+void Http2Server::start_keep_alive_timer() {
   if (keep_alive_timer_ != 0 || keep_alive_.interval <= Duration::zero() || keep_alive_.timeout <= Duration::zero()) {
     return;
   }
-  const Instant at = ping_until_ != kNever ? ping_until_ : heard_at_ + keep_alive_.interval;
+  const Instant at = ping_deadline_ != kNever ? ping_deadline_ : last_received_at_ + keep_alive_.interval;
   keep_alive_timer_ = loop_.call_at(at, [this] {
     keep_alive_timer_ = 0;
     keep_alive();
@@ -242,24 +242,24 @@ void Http2Server::begin_keep_alive() {
 
 void Http2Server::keep_alive() {
   // Without streams, the next call restarts the timer. With an unanswered ping, the connection is about to time out.
-  if (streams_ == nullptr || ping_until_ != kNever) return;
+  if (streams_ == nullptr || ping_deadline_ != kNever) return;
   const Instant now = loop_.now();
-  if (now >= heard_at_ + keep_alive_.interval) {
+  if (now >= last_received_at_ + keep_alive_.interval) {
     REACHED(net_keep_alive_ping);
     nghttp2_submit_ping(session_, NGHTTP2_FLAG_NONE, nullptr);
-    pinged_ = true;
-    ping_until_ = now + keep_alive_.timeout;
+    ping_outstanding_ = true;
+    ping_deadline_ = now + keep_alive_.timeout;
     host_.touch();
   }
-  begin_keep_alive();
+  start_keep_alive_timer();
 }
 
 void Http2Server::on_ping(bool is_answer) {
   if (is_answer) {
-    if (!std::exchange(pinged_, false)) charge(controls_);
+    if (!std::exchange(ping_outstanding_, false)) charge(control_frame_limit_);
     return;
   }
-  if (strikes_.allows(loop_.now(), streams_ != nullptr)) return charge(controls_);
+  if (strikes_.allows(loop_.now(), streams_ != nullptr)) return charge(control_frame_limit_);
   REACHED(net_too_many_pings);
   // Two GOAWAY frames are needed. Only the first can carry a reason, and only the second terminates the session.
   nghttp2_submit_goaway(session_, NGHTTP2_FLAG_NONE, nghttp2_session_get_last_proc_stream_id(session_),
@@ -268,19 +268,19 @@ void Http2Server::on_ping(bool is_answer) {
   nghttp2_session_terminate_session(session_, NGHTTP2_ENHANCE_YOUR_CALM);
 }
 
-void Http2Server::charge_inflated(size_t compressed, size_t inflated) {
-  const size_t usual = compressed * kInflationUsual;
-  if (inflated > usual) charge(inflated_, static_cast<int64_t>((inflated - usual) >> 10));
+void Http2Server::charge_decompression(size_t compressed, size_t inflated) {
+  const size_t usual = compressed * kFreeCompressionRatio;
+  if (inflated > usual) charge(decompression_limit_, static_cast<int64_t>((inflated - usual) >> 10));
 }
 
-void Http2Server::charge(Budget& budget, int64_t amount) {
+void Http2Server::charge(TokenBucket& budget, int64_t amount) {
   if (budget.spend(loop_.now(), amount)) return;
   REACHED(net_client_floods);
   nghttp2_session_terminate_session(session_, NGHTTP2_ENHANCE_YOUR_CALM);
 }
 
 void Http2Server::on_headers(const nghttp2_frame& frame) {
-  heading_ = 0;
+  headers_stream_id_ = 0;
   const bool ends = (frame.hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
   if (frame.headers.cat == NGHTTP2_HCAT_REQUEST) {
     open_stream(frame.hd.stream_id);
@@ -300,25 +300,25 @@ void Http2Server::on_frame(const nghttp2_frame& frame) {
       if (ends) {
         if (Http2Stream* stream = find(frame.hd.stream_id)) stream->on_half_close();
       } else if (frame.hd.length == frame.data.padlen) {
-        charge(controls_);
+        charge(control_frame_limit_);
       }
       break;
     case NGHTTP2_RST_STREAM:
-      charge(resets_);
+      charge(reset_limit_);
       break;
     case NGHTTP2_SETTINGS:
       established_ = true;
-      if ((frame.hd.flags & NGHTTP2_FLAG_ACK) == 0) charge(settings_);
+      if ((frame.hd.flags & NGHTTP2_FLAG_ACK) == 0) charge(settings_limit_);
       break;
     case NGHTTP2_PING:
       on_ping((frame.hd.flags & NGHTTP2_FLAG_ACK) != 0);
       break;
     case NGHTTP2_PRIORITY:
     case NGHTTP2_GOAWAY:
-      charge(controls_);
+      charge(control_frame_limit_);
       break;
     case NGHTTP2_WINDOW_UPDATE:
-      charge(windows_);
+      charge(window_update_limit_);
       break;
     default:
       break;
@@ -346,12 +346,12 @@ void Http2Server::end() {
   // Cancel all streams before deleting any, because a handler may finish other calls of this connection.
   for (Http2Stream* stream = streams_; stream != nullptr; stream = stream->next) stream->cancel();
   while (streams_ != nullptr) delete std::exchange(streams_, streams_->next);
-  buried_.clear();
+  to_destroy_.clear();
 }
 
-std::unique_ptr<Protocol> make_http2_protocol(ProtocolHost& host, const ProtocolWorld& world,
+std::unique_ptr<Protocol> make_http2_protocol(ProtocolHost& host, const ProtocolContext& context,
                                               const ServerOptions& options, FrameMemory& memory) {
-  return std::make_unique<Http2Server>(host, world, options, memory);
+  return std::make_unique<Http2Server>(host, context, options, memory);
 }
 
 }  // namespace conclave::net

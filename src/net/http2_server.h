@@ -15,13 +15,13 @@
 #include <utility>
 #include <vector>
 
-#include "net/budget.h"
 #include "net/buffer_quota.h"
 #include "net/grpc_framing.h"
 #include "net/ping_strikes.h"
 #include "net/protocol.h"
 #include "net/request_head.h"
 #include "net/request_queue.h"
+#include "net/token_bucket.h"
 
 namespace conclave::net {
 
@@ -42,7 +42,7 @@ class Http2Stream {
   // Called when the stream is closed.
   virtual void cancel() = 0;
   // Called when the queued output drops back below kDrainedBytes.
-  virtual void tell_drained() = 0;
+  virtual void notify_drained() = 0;
   // Called by RequestQueue when it is this request's turn.
   virtual void serve() {}
 
@@ -56,9 +56,9 @@ class Http2Stream {
   // Called after the last response byte, to set nghttp2's data flags.
   virtual void end_data(uint32_t& flags) { flags |= NGHTTP2_DATA_FLAG_EOF; }
   // Marks the stream as active, once a complete message or the end of the request has arrived.
-  void note_spoken();
+  void on_stream_active();
   // Call this after appending to `out_`.
-  void note_sent(size_t queued_before);
+  void on_output_queued(size_t queued_before);
   // Submits the response headers. The body is then read from `out_`.
   void start(std::span<const nghttp2_nv> headers);
   // Tells nghttp2 that `out_` has more data or is finished.
@@ -71,14 +71,14 @@ class Http2Stream {
   bool finished_ = false;  // Nothing more will be appended to `out_`.
 
  private:
-  bool spoken_ = false;
-  bool deferred_ = false;  // nghttp2 is waiting for resume().
-  bool above_ = false;     // The queue has exceeded kDrainedBytes since the last tell_drained().
+  bool is_active_ = false;
+  bool deferred_ = false;               // nghttp2 is waiting for resume().
+  bool above_drain_threshold_ = false;  // The queue has exceeded kDrainedBytes since the last notify_drained().
 };
 
 class Http2Server final : public Protocol {
  public:
-  Http2Server(ProtocolHost& host, const ProtocolWorld& world, const ServerOptions& options, FrameMemory& memory);
+  Http2Server(ProtocolHost& host, const ProtocolContext& context, const ServerOptions& options, FrameMemory& memory);
   Http2Server(const Http2Server&) = delete;
   Http2Server& operator=(const Http2Server&) = delete;
   ~Http2Server() override;
@@ -89,13 +89,13 @@ class Http2Server final : public Protocol {
     return broken_ || (nghttp2_session_want_read(session_) == 0 && nghttp2_session_want_write(session_) == 0);
   }
   [[nodiscard]] size_t queued_bytes() const override { return quota_.queued_bytes(); }
-  [[nodiscard]] Instant patience() const override;
-  [[nodiscard]] Presence presence() const override {
-    if (broken_ || !asked_) return Presence::kGreeting;
-    return speaking_ > 0 ? Presence::kBusy : Presence::kIdle;
+  [[nodiscard]] Instant timeout_at() const override;
+  [[nodiscard]] Activity activity() const override {
+    if (broken_ || !has_received_request_) return Activity::kNoRequestYet;
+    return active_streams_ > 0 ? Activity::kBusy : Activity::kIdle;
   }
   void drain() override;
-  void take_leave() override {
+  void send_goaway() override {
     if (!broken_) nghttp2_session_terminate_session(session_, NGHTTP2_NO_ERROR);
   }
   void end() override;
@@ -114,15 +114,15 @@ class Http2Server final : public Protocol {
   Http2Stream* find(int32_t stream) {
     return static_cast<Http2Stream*>(nghttp2_session_get_stream_user_data(session_, stream));
   }
-  void charge_inflated(size_t compressed, size_t inflated);
+  void charge_decompression(size_t compressed, size_t inflated);
   // Destroys the handler later, because one of its functions may be running.
-  void bury(std::unique_ptr<CallHandler> handler) { buried_.push_back(std::move(handler)); }
-  void note_drained(int32_t stream) { drained_.push_back(stream); }
-  void note_spoken() {
-    asked_ = true;
-    ++speaking_;
+  void destroy_later(std::unique_ptr<CallHandler> handler) { to_destroy_.push_back(std::move(handler)); }
+  void queue_drained_event(int32_t stream) { drained_.push_back(stream); }
+  void on_stream_active() {
+    has_received_request_ = true;
+    ++active_streams_;
   }
-  void note_silent() { --speaking_; }
+  void on_active_stream_closed() { --active_streams_; }
 
  private:
   struct Callbacks;
@@ -134,9 +134,9 @@ class Http2Server final : public Protocol {
   void on_frame(const nghttp2_frame& frame);
   void on_headers(const nghttp2_frame& frame);
   void on_ping(bool is_answer);
-  void charge(Budget& budget, int64_t amount = 1);
-  void tell_drained();
-  void begin_keep_alive();
+  void charge(TokenBucket& budget, int64_t amount = 1);
+  void notify_drained();
+  void start_keep_alive_timer();
   void keep_alive();
 
   ProtocolHost& host_;
@@ -147,41 +147,41 @@ class Http2Server final : public Protocol {
   nghttp2_session* session_ = nullptr;
   Http2Stream* streams_ = nullptr;  // the head of the list, which owns the streams
   std::string* out_ = nullptr;      // set only during pump()
-  std::vector<std::unique_ptr<CallHandler>> buried_;
+  std::vector<std::unique_ptr<CallHandler>> to_destroy_;
   std::vector<int32_t> drained_;
-  Instant begun_at_;
-  Instant heard_at_;
+  Instant created_at_;
+  Instant last_received_at_;
   TimerId drain_timer_ = 0;
   const KeepAlive keep_alive_;
-  TimerId keep_alive_timer_ = 0;  // runs while there are streams
-  Instant ping_until_ = kNever;   // set from a ping until the client sends anything
-  bool pinged_ = false;           // The server's last ping is not acknowledged yet.
+  TimerId keep_alive_timer_ = 0;    // runs while there are streams
+  Instant ping_deadline_ = kNever;  // set from a ping until the client sends anything
+  bool ping_outstanding_ = false;   // The server's last ping is not acknowledged yet.
   PingStrikes strikes_;
-  int32_t heading_ = 0;  // the stream whose headers or trailers are being received, or 0
-  Instant heading_since_;
+  int32_t headers_stream_id_ = 0;  // the stream whose headers or trailers are being received, or 0
+  Instant headers_started_at_;
   RequestHead head_;        // the headers received so far
   RequestFields trailers_;  // validates the trailers being received
   RequestQueue request_queue_{*this};
-  size_t speaking_ = 0;       // the number of streams that have received a complete message or request
-  bool asked_ = false;        // At least one stream has been active.
-  bool established_ = false;  // the client's first SETTINGS arrived
+  size_t active_streams_ = 0;          // the number of streams that have received a complete message or request
+  bool has_received_request_ = false;  // At least one stream has been active.
+  bool established_ = false;           // the client's first SETTINGS arrived
   bool broken_ = false;
   bool ended_ = false;
   // Limits stream resets, which cost a client nothing (the "rapid reset" attack). A legitimate client whose calls time
   // out resets streams too, but at a lower rate.
-  Budget resets_{2000, 500};
+  TokenBucket reset_limit_{2000, 500};
   // Limits PING, unsolicited PING acks, PRIORITY, GOAWAY, empty DATA and unknown frames. Sending data refills it,
   // because clients ping after each response to estimate bandwidth.
-  Budget controls_{1000, 100};
+  TokenBucket control_frame_limit_{1000, 100};
   // Limits SETTINGS, which are expensive because each is acknowledged and touches every stream. Sending data refills
   // it, because bandwidth estimation changes settings.
-  Budget settings_{100, 10};
+  TokenBucket settings_limit_{100, 10};
   // Limits WINDOW_UPDATE. Sending data refills it. The limit is high, because a client with large windows may return
   // credit in many pieces long after the last response.
-  Budget windows_{10'000, 1000};
-  // Limits the KiB by which messages decompress beyond the ratio kInflationUsual, since a tiny message can cost
+  TokenBucket window_update_limit_{10'000, 1000};
+  // Limits the KiB by which messages decompress beyond the ratio kFreeCompressionRatio, since a tiny message can cost
   // milliseconds.
-  Budget inflated_{16 << 10, 1 << 10};
+  TokenBucket decompression_limit_{16 << 10, 1 << 10};
 };
 
 // The returned streams do nothing until the connection has registered them and called begin().

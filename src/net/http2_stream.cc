@@ -10,16 +10,16 @@ constexpr size_t kDrainedBytes = size_t{64} << 10;
 
 Http2Stream::~Http2Stream() {
   connection_.quota().drop_queued(out_.size());
-  if (spoken_) connection_.note_silent();
+  if (is_active_) connection_.on_active_stream_closed();
 }
 
-void Http2Stream::note_spoken() {
-  if (!std::exchange(spoken_, true)) connection_.note_spoken();
+void Http2Stream::on_stream_active() {
+  if (!std::exchange(is_active_, true)) connection_.on_stream_active();
 }
 
-void Http2Stream::note_sent(size_t queued_before) {
+void Http2Stream::on_output_queued(size_t queued_before) {
   connection_.quota().add_queued(out_.size() - queued_before);
-  if (out_.size() > kDrainedBytes) above_ = true;
+  if (out_.size() > kDrainedBytes) above_drain_threshold_ = true;
 }
 
 void Http2Stream::start(std::span<const nghttp2_nv> headers) {
@@ -52,9 +52,9 @@ ssize_t Http2Stream::read(size_t length, uint32_t* flags) {
 void Http2Stream::take(size_t count, std::string& out) {
   out_.take(count, out);
   connection_.quota().drop_queued(count);
-  if (above_ && !finished_ && out_.size() < kDrainedBytes) {
-    above_ = false;
-    connection_.note_drained(id_);
+  if (above_drain_threshold_ && !finished_ && out_.size() < kDrainedBytes) {
+    above_drain_threshold_ = false;
+    connection_.queue_drained_event(id_);
   }
 }
 

@@ -29,7 +29,7 @@ void HttpExchange::begin(Service& service, const HttpRequest& request, HttpAnswe
   answer_ = open;
   std::unique_ptr<HttpHandler> handler = service.open_http(request, answer);
   if (*open == nullptr) {
-    buried_ = std::move(handler);  // The handler has already responded.
+    to_destroy_ = std::move(handler);  // The handler has already responded.
     return;
   }
   handler_ = std::move(handler);
@@ -41,13 +41,13 @@ void HttpExchange::begin(Service& service, const HttpRequest& request, HttpAnswe
 
 void HttpExchange::end() {
   *answer_ = nullptr;
-  buried_ = std::move(handler_);
+  to_destroy_ = std::move(handler_);
 }
 
 void HttpExchange::cancel() {
   if (!is_open()) return;
   end();
-  if (buried_) buried_->on_cancel();
+  if (to_destroy_) to_destroy_->on_cancel();
 }
 
 }  // namespace conclave::net

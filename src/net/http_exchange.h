@@ -11,7 +11,7 @@ namespace conclave::net {
 // This is enough for a 1.5 MiB request after base64 encoding and JSON escaping.
 inline constexpr size_t kHttpBodyBytesMax = size_t{4} << 20;
 // The time allowed for receiving a whole request. With HTTP/1.1 it applies to the first request of a connection.
-inline constexpr Duration kHttpRequestPatience = std::chrono::seconds(10);
+inline constexpr Duration kHttpRequestTimeout = std::chrono::seconds(10);
 // The threshold for HttpHandler::on_drained().
 inline constexpr size_t kHttpDrainedBytes = size_t{64} << 10;
 
@@ -33,13 +33,13 @@ class HttpExchange {
     if (handler_) handler_->on_drained();
   }
   // Destroys the finished handler. None of its functions may be running.
-  void forget() { buried_.reset(); }
+  void destroy_finished_handler() { to_destroy_.reset(); }
 
  private:
   // shared with the response callback; points to null once the exchange has ended
   std::shared_ptr<HttpAnswer*> answer_;
   std::unique_ptr<HttpHandler> handler_;
-  std::unique_ptr<HttpHandler> buried_;
+  std::unique_ptr<HttpHandler> to_destroy_;
 };
 
 }  // namespace conclave::net

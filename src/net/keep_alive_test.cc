@@ -26,7 +26,7 @@ TEST(PingStrikes, TwoAreForgivenAndWhatIsSentWipesThemOut) {
   EXPECT_TRUE(strikes.allows(at(104), true));
   EXPECT_TRUE(strikes.allows(at(108), true));
   EXPECT_FALSE(strikes.allows(at(112), true));
-  strikes.wipe();
+  strikes.reset();
   EXPECT_TRUE(strikes.allows(at(112), true));
   for (int64_t s = 117; s < 1000; s += 5) EXPECT_TRUE(strikes.allows(at(s), true)) << s;
 }

@@ -24,13 +24,13 @@ constexpr Duration kSleepMax = std::chrono::seconds(60);
 
 // ---- Low-priority work ----
 // While the loop is busy, low-priority work gets one part in this many of its time.
-constexpr int64_t kLeisureParts = 4;
+constexpr int64_t kLowPriorityShareDivisor = 4;
 // The limit on both the saved and the overdrawn time credit.
-constexpr Duration kLeisureMax = std::chrono::milliseconds(1);
+constexpr Duration kLowPriorityCreditMax = std::chrono::milliseconds(1);
 // An idle loop runs low-priority work in slices of this length, which bounds the delay for a new request.
-constexpr Duration kLeisureTurn = std::chrono::microseconds(250);
+constexpr Duration kLowPrioritySlice = std::chrono::microseconds(250);
 // The loop still counts as busy for this long after normal work, to cover the gap before a client's next request.
-constexpr Duration kOthersPatience = std::chrono::milliseconds(2);
+constexpr Duration kBusyHoldTime = std::chrono::milliseconds(2);
 
 }  // namespace
 
@@ -43,30 +43,31 @@ struct Loop::Implementation {
   asio::executor_work_guard<asio::io_context::executor_type> work{context.get_executor()};
   TimerHeap timers;
   std::vector<std::function<void(Instant)>> ends;
-  std::vector<std::move_only_function<void()>> last_calls;
-  std::vector<std::move_only_function<void()>> last_calls_taken;  // a reusable buffer for the current turn
+  std::vector<std::move_only_function<void()>> turn_end_calls;
+  std::vector<std::move_only_function<void()>> running_turn_end_calls;  // a reusable buffer for the current turn
   std::function<Instant()> deadline;
   bool in_turn = false;
-  bool others_asked = false;  // This turn has handled normal-priority work.
-  std::deque<std::move_only_function<void()>> leisure;
-  Duration leisure_left{};  // the time that low-priority work may still use
-  Instant leisure_since{};  // when the credit was last updated
-  Instant others_until{};
-  [[nodiscard]] Instant leisure_next(Instant now);
+  bool had_normal_work = false;  // This turn has handled normal-priority work.
+  std::deque<std::move_only_function<void()>> low_priority_queue;
+  Duration low_priority_credit{};  // the time that low-priority work may still use
+  Instant credit_updated_at{};     // when the credit was last updated
+  Instant busy_until{};
+  [[nodiscard]] Instant next_low_priority_time(Instant now);
   std::atomic<bool> stopping{false};
 
   std::mutex mutex;
   std::vector<std::move_only_function<void()>> posted;  // guarded by the mutex
   bool asleep = false;                                  // guarded by mutex; if true, the next post() must wake the loop
-  std::vector<std::move_only_function<void()>> taken;   // a reusable buffer for the current turn
+  std::vector<std::move_only_function<void()>> running_posts;  // a reusable buffer for the current turn
 };
 
 // Returns when the next low-priority call may start.
-Instant Loop::Implementation::leisure_next(Instant now) {
-  leisure_left = std::min(leisure_left + (now - leisure_since) / kLeisureParts, kLeisureMax);
-  leisure_since = now;
-  if (leisure_left > Duration::zero() || others_until <= now) return now;
-  return std::min(now + (Duration(1) - leisure_left) * kLeisureParts, others_until);
+Instant Loop::Implementation::next_low_priority_time(Instant now) {
+  low_priority_credit =
+      std::min(low_priority_credit + (now - credit_updated_at) / kLowPriorityShareDivisor, kLowPriorityCreditMax);
+  credit_updated_at = now;
+  if (low_priority_credit > Duration::zero() || busy_until <= now) return now;
+  return std::min(now + (Duration(1) - low_priority_credit) * kLowPriorityShareDivisor, busy_until);
 }
 
 Loop::Loop(env::Clock& clock) : implementation_(std::make_unique<Implementation>(clock)), now_(clock.now()) {}
@@ -78,18 +79,18 @@ asio::io_context& Loop::context() {
 }
 
 void Loop::enter() {
-  implementation_->others_asked = true;
-  enter_at_leisure();
+  implementation_->had_normal_work = true;
+  enter_low_priority();
 }
 
-void Loop::enter_at_leisure() {
+void Loop::enter_low_priority() {
   if (implementation_->in_turn) return;
   implementation_->in_turn = true;
   now_ = implementation_->clock.now();
 }
 
-void Loop::at_leisure(std::move_only_function<void()> call) {
-  implementation_->leisure.push_back(std::move(call));
+void Loop::post_low_priority(std::move_only_function<void()> call) {
+  implementation_->low_priority_queue.push_back(std::move(call));
 }
 
 void Loop::post(std::move_only_function<void()> work) {
@@ -104,7 +105,7 @@ void Loop::post(std::move_only_function<void()> work) {
 }
 
 void Loop::at_turn_end(std::move_only_function<void()> call) {
-  implementation_->last_calls.push_back(std::move(call));
+  implementation_->turn_end_calls.push_back(std::move(call));
 }
 
 void Loop::add_turn_end(std::function<void(Instant now)> end) {
@@ -138,11 +139,11 @@ void Loop::run() {
 void Loop::wait() {
   Implementation& self = *implementation_;
   self.in_turn = false;
-  if (!self.last_calls.empty()) return;
+  if (!self.turn_end_calls.empty()) return;
   Instant until = self.timers.next();
   if (self.deadline) until = std::min(until, self.deadline());
   const Instant now = self.clock.now();
-  if (!self.leisure.empty()) until = std::min(until, self.leisure_next(now));
+  if (!self.low_priority_queue.empty()) until = std::min(until, self.next_low_priority_time(now));
   if (until <= now) return;
   {
     const std::lock_guard lock(self.mutex);
@@ -156,40 +157,40 @@ void Loop::wait() {
 }
 
 // This runs before the end-of-turn callbacks, so its output is flushed in the same turn.
-void Loop::run_leisure() {
+void Loop::run_low_priority() {
   Implementation& self = *implementation_;
   Instant now = self.clock.now();
-  if (std::exchange(self.others_asked, false)) self.others_until = now + kOthersPatience;
-  if (self.leisure.empty()) return;
-  const Instant end = now + kLeisureTurn;
-  while (!self.leisure.empty() && now < end && self.leisure_next(now) <= now) {
-    auto call = std::move(self.leisure.front());
-    self.leisure.pop_front();
+  if (std::exchange(self.had_normal_work, false)) self.busy_until = now + kBusyHoldTime;
+  if (self.low_priority_queue.empty()) return;
+  const Instant end = now + kLowPrioritySlice;
+  while (!self.low_priority_queue.empty() && now < end && self.next_low_priority_time(now) <= now) {
+    auto call = std::move(self.low_priority_queue.front());
+    self.low_priority_queue.pop_front();
     call();
     const Instant after = self.clock.now();
-    self.leisure_left = std::max(self.leisure_left - (after - now), -kLeisureMax);
+    self.low_priority_credit = std::max(self.low_priority_credit - (after - now), -kLowPriorityCreditMax);
     now = after;
   }
 }
 
 void Loop::turn() {
   Implementation& self = *implementation_;
-  enter_at_leisure();
+  enter_low_priority();
   // Timers and posts that are added here wait for the next turn, so that this turn always ends.
   for (size_t due = self.timers.size(); due > 0 && self.timers.next() <= now_; --due) self.timers.take()();
   {
     const std::lock_guard lock(self.mutex);
-    std::swap(self.posted, self.taken);
+    std::swap(self.posted, self.running_posts);
   }
-  self.others_asked |= !self.taken.empty();
-  for (auto& work : self.taken) work();
-  self.taken.clear();
-  run_leisure();
+  self.had_normal_work |= !self.running_posts.empty();
+  for (auto& work : self.running_posts) work();
+  self.running_posts.clear();
+  run_low_priority();
   now_ = self.clock.now();
   for (size_t i = 0; i < self.ends.size(); ++i) self.ends[i](now_);
-  std::swap(self.last_calls, self.last_calls_taken);
-  for (auto& call : self.last_calls_taken) call();
-  self.last_calls_taken.clear();
+  std::swap(self.turn_end_calls, self.running_turn_end_calls);
+  for (auto& call : self.running_turn_end_calls) call();
+  self.running_turn_end_calls.clear();
 }
 
 void Loop::stop() {

@@ -33,7 +33,7 @@ class Loop {
   // Every Asio completion handler must call this first. The first call in a turn reads the clock.
   void enter();
   // Replaces enter() in handlers that only schedule low-priority work.
-  void enter_at_leisure();
+  void enter_low_priority();
   // Runs `call` once at the end of this turn, after the add_turn_end() callbacks. If scheduled from such a call, it
   // runs at the end of the next turn.
   void at_turn_end(std::move_only_function<void()> call);
@@ -47,7 +47,7 @@ class Loop {
   // Queues low-priority work, which runs in order on the loop's thread. It gets a quarter of the time while the loop is
   // busy, and all of it when the loop is idle. Each call blocks the loop, so it should take at most a few hundred
   // microseconds.
-  void at_leisure(std::move_only_function<void()> call);
+  void post_low_priority(std::move_only_function<void()> call);
 
   // Registers a callback for the end of every turn. If it posts more work, the next turn starts immediately.
   void add_turn_end(std::function<void(Instant now)> end);
@@ -66,7 +66,7 @@ class Loop {
   struct Implementation;
   void wait();
   void turn();
-  void run_leisure();
+  void run_low_priority();
   std::unique_ptr<Implementation> implementation_;
   Instant now_{};
 };

@@ -195,15 +195,15 @@ TEST(Loop, StopFromAnotherThreadWakesIt) {
 
 // Measures the share of time that an endless series of 100 us low-priority calls gets, on a simulated clock. If `busy`
 // is set, normal work of 50 us per call competes with them.
-struct Leisure : LoopTest {
+struct LowPriorityTest : LoopTest {
   double part(bool busy, seconds time) {
     Duration used{};
     std::function<void()> work = [&] {
       clock.shift += microseconds(100);
       used += microseconds(100);
-      loop.at_leisure([&work] { work(); });
+      loop.post_low_priority([&work] { work(); });
     };
-    loop.at_leisure([&work] { work(); });
+    loop.post_low_priority([&work] { work(); });
     std::function<void()> ask = [&] {
       clock.shift += microseconds(50);
       if (busy) loop.post([&ask] { ask(); });
@@ -215,17 +215,17 @@ struct Leisure : LoopTest {
   }
 };
 
-TEST_F(Leisure, HasAQuarterWhileOthersAsk) {
+TEST_F(LowPriorityTest, HasAQuarterWhileOthersAsk) {
   EXPECT_NEAR(part(true, seconds(10)), 0.25, 0.05);
 }
 
-TEST_F(Leisure, HasAllOfItOtherwise) {
+TEST_F(LowPriorityTest, HasAllOfItOtherwise) {
   EXPECT_GT(part(false, seconds(10)), 0.8);
 }
 
-TEST_F(Leisure, KeepsItsOrder) {
+TEST_F(LowPriorityTest, KeepsItsOrder) {
   std::vector<int> order;
-  for (int i = 0; i < 5; ++i) loop.at_leisure([&order, i] { order.push_back(i); });
+  for (int i = 0; i < 5; ++i) loop.post_low_priority([&order, i] { order.push_back(i); });
   EXPECT_TRUE(run_until([&] { return order.size() == 5; }));
   EXPECT_EQ(order, (std::vector<int>{0, 1, 2, 3, 4}));
 }

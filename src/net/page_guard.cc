@@ -69,7 +69,7 @@ std::optional<Authority> parse_authority(std::string_view text) {
 }
 
 // Returns whether `origin` has the same host and port as the requested authority.
-bool is_own(std::string_view origin, Authority asked) {
+bool is_same_origin(std::string_view origin, Authority requested) {
   const bool is_https = origin.starts_with("https://");
   if (!is_https && !origin.starts_with("http://")) return false;  // This also rejects the origin "null".
   std::optional<Authority> page = parse_authority(origin.substr(is_https ? 8 : 7));
@@ -77,12 +77,12 @@ bool is_own(std::string_view origin, Authority asked) {
   // A missing port defaults to that of the origin's scheme, because a proxy may terminate TLS.
   const uint16_t by_default = is_https ? 443 : 80;
   page->port = page->port.value_or(by_default);
-  asked.port = asked.port.value_or(by_default);
-  return *page == asked;
+  requested.port = requested.port.value_or(by_default);
+  return *page == requested;
 }
 
 // Shortens and sanitizes client input for an error message.
-std::string shown(std::string_view text) {
+std::string sanitize(std::string_view text) {
   constexpr size_t kLongest = 100;
   std::string out(text.substr(0, kLongest));
   std::ranges::replace_if(out, [](char c) { return c < ' ' || c > '~'; }, '?');
@@ -99,43 +99,44 @@ PageGuard::PageGuard(const std::vector<std::string>& hosts) {
 }
 
 std::optional<HttpResponse> PageGuard::refusal(const HttpRequest& request) const {
-  if (std::ranges::none_of(request.fields, [](const auto& field) { return is_of_page(field.first); })) return {};
-  const std::string why = fault(request);
+  if (std::ranges::none_of(request.fields, [](const auto& field) { return is_from_browser(field.first); })) return {};
+  const std::string why = find_violation(request);
   if (why.empty()) return {};
   REACHED(net_page_refused);
   return HttpResponse{.status = 403, .body = why + "\n"};
 }
 
-std::string PageGuard::fault(const HttpRequest& request) const {
-  const std::optional<Authority> asked = parse_authority(request.authority);
-  if (!asked) {
+std::string PageGuard::find_violation(const HttpRequest& request) const {
+  const std::optional<Authority> requested = parse_authority(request.authority);
+  if (!requested) {
     return fmt::format("a web page must name the server that it asks: '{}' is no host with or without a port",
-                       shown(request.authority));
+                       sanitize(request.authority));
   }
-  if (!asked->is_address && asked->host != "localhost" && std::ranges::find(hosts_, asked->host) == hosts_.end()) {
+  if (!requested->is_address && requested->host != "localhost" &&
+      std::ranges::find(hosts_, requested->host) == hosts_.end()) {
     return fmt::format(
         "a web page asked for '{0}', which is not known as a name of this server: if it is one, or a proxy's in front "
         "of it, start the server with --allowed-hosts {0}",
-        asked->host);
+        requested->host);
   }
   if (request.method == "GET" || request.method == "HEAD") return "";
   size_t origins = 0;
   for (const auto& [name, value] : request.fields) {
-    const bool is_good = name == "origin"           ? ++origins == 1 && is_own(value, *asked)
+    const bool is_good = name == "origin"           ? ++origins == 1 && is_same_origin(value, *requested)
                          : name == "sec-fetch-site" ? value == "same-origin" || value == "none"
                                                     : true;
     if (is_good) continue;
     return fmt::format(
         "a web page of another server may change nothing here ({}: {}, asked for {}). A program should not send this "
         "header; a proxy in front must pass on the header Host",
-        name == "origin" ? "Origin" : "Sec-Fetch-Site", shown(value), shown(request.authority));
+        name == "origin" ? "Origin" : "Sec-Fetch-Site", sanitize(value), sanitize(request.authority));
   }
   return "";
 }
 
 Result<std::vector<std::string>> parse_hosts(std::string_view list) {
   std::vector<std::string> hosts;
-  for (const std::string_view host : items_of(list)) {
+  for (const std::string_view host : split_list(list)) {
     Authority known;
     if (!read_host(host, known)) {
       return fail(ErrorCode::kInvalidArgument,

@@ -21,7 +21,7 @@ class PageGuard {
   // `hosts` lists the server's names, in addition to IP addresses and "localhost".
   explicit PageGuard(const std::vector<std::string>& hosts);
   // Returns whether this lower-case header name marks a browser request.
-  [[nodiscard]] static bool is_of_page(std::string_view field) {
+  [[nodiscard]] static bool is_from_browser(std::string_view field) {
     return field == "origin" || field == "sec-fetch-site";
   }
   // Returns a 403 response that explains the problem, or nullopt if the request is allowed.
@@ -29,7 +29,7 @@ class PageGuard {
 
  private:
   // Describes the violation in one line, or returns an empty string.
-  [[nodiscard]] std::string fault(const HttpRequest& request) const;
+  [[nodiscard]] std::string find_violation(const HttpRequest& request) const;
   std::vector<std::string> hosts_;
 };
 

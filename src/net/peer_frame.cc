@@ -19,13 +19,13 @@ uint32_t frame_checksum(char lane, ByteView payload) {
 
 std::string_view to_string(PeerVerdict verdict) {
   switch (verdict) {
-    case PeerVerdict::kWelcome:
+    case PeerVerdict::kAccepted:
       return "welcome";
     case PeerVerdict::kWrongCluster:
       return "another cluster";
     case PeerVerdict::kWrongReceiver:
       return "another server";
-    case PeerVerdict::kOldBoot:
+    case PeerVerdict::kStaleBoot:
       return "an earlier boot";
     case PeerVerdict::kFull:
       return "too many links";
@@ -33,7 +33,7 @@ std::string_view to_string(PeerVerdict verdict) {
       return "unknown version";
     case PeerVerdict::kUntrusted:
       return "untrusted certificate";
-    case PeerVerdict::kStranger:
+    case PeerVerdict::kUnknownMember:
       return "not a member";
     case PeerVerdict::kFeatures:
       return "no feature level in common";

@@ -16,14 +16,14 @@ namespace conclave::net {
 
 // The result in the response to a hello. The values are part of the wire format.
 enum class PeerVerdict : uint8_t {
-  kWelcome = 0,
+  kAccepted = 0,
   kWrongCluster = 1,
   kWrongReceiver = 2,  // the hello was meant for another server: an address is wrong
-  kOldBoot = 3,        // a newer process of the sender is already connected
+  kStaleBoot = 3,      // a newer process of the sender is already connected
   kFull = 4,           // too many links
   kVersion = 5,        // not a version the receiver speaks
   kUntrusted = 6,      // with TLS: no certificate of the peers' CA, or one that does not name the member
-  kStranger = 7,       // not a member that the receiver knows
+  kUnknownMember = 7,  // not a member that the receiver knows
   kFeatures = 8,       // the two builds know no feature level in common
 };
 [[nodiscard]] std::string_view to_string(PeerVerdict verdict);
@@ -32,7 +32,7 @@ enum class PeerVerdict : uint8_t {
 struct FeatureRange {
   uint16_t lowest = 1;
   uint16_t highest = 1;
-  [[nodiscard]] bool meets(const FeatureRange& other) const {
+  [[nodiscard]] bool overlaps(const FeatureRange& other) const {
     return lowest <= other.highest && other.lowest <= highest;
   }
   friend bool operator==(const FeatureRange&, const FeatureRange&) = default;
@@ -40,7 +40,7 @@ struct FeatureRange {
 
 struct PeerHello {
   bool is_answer = false;
-  PeerVerdict verdict = PeerVerdict::kWelcome;  // used only in a response
+  PeerVerdict verdict = PeerVerdict::kAccepted;  // used only in a response
   ClusterId cluster;
   NodeId member;  // the sender
   Boot boot;

@@ -18,8 +18,8 @@ namespace {
 // A cluster has at most 16 members; the rest is room for dead connections and unknown clients. At the limit, the oldest
 // link without a hello is evicted, so silent connections cannot lock members out.
 constexpr size_t kAcceptedMax = 64;
-constexpr Duration kHelloPatience = std::chrono::seconds(2);
-constexpr Duration kSilencePatience = std::chrono::seconds(3);
+constexpr Duration kHelloTimeout = std::chrono::seconds(2);
+constexpr Duration kAckTimeout = std::chrono::seconds(3);
 
 class TcpPeerLinks;
 
@@ -31,7 +31,7 @@ class PeerReader final : public TcpEvents {
   PeerReader& operator=(const PeerReader&) = delete;
   ~PeerReader() override;
 
-  void on_connected() override { is_secured_ = true; }
+  void on_connected() override { handshake_done_ = true; }
   void on_bytes(ByteView bytes) override;
   void on_writable() override {}
   void on_closed(TcpEnd end) override;
@@ -49,7 +49,7 @@ class PeerReader final : public TcpEvents {
  private:
   // Returns how many of the bytes belonged to the hello.
   [[nodiscard]] size_t take_hello(ByteView bytes);
-  void greet(const PeerHello& hello);
+  void handle_hello(const PeerHello& hello);
   [[nodiscard]] bool answer(PeerVerdict verdict, NodeId to);
   void break_link();
 
@@ -60,7 +60,7 @@ class PeerReader final : public TcpEvents {
   NodeId from_;
   Boot boot_;
   TimerId timer_ = 0;
-  bool is_secured_ = false;  // the handshake is done
+  bool handshake_done_ = false;  // the handshake is done
   bool closed_ = false;
 };
 
@@ -70,7 +70,7 @@ class TcpPeerLinks final : public PeerLinks {
       : loop_(loop), receiver_(receiver), options_(std::move(options)) {}
   TcpPeerLinks(const TcpPeerLinks&) = delete;
   TcpPeerLinks& operator=(const TcpPeerLinks&) = delete;
-  ~TcpPeerLinks() override { loop_.cancel(farewell_); }
+  ~TcpPeerLinks() override { loop_.cancel(removal_timer_); }
 
   Status open() {
     ASSIGN_OR_RETURN(listener_,
@@ -83,20 +83,20 @@ class TcpPeerLinks final : public PeerLinks {
 
   void send(NodeId to, env::Lane lane, std::string frame) override {
     PeerSender* sender = find(to);
-    if (sender == nullptr) sender = find_leaving(to);
+    if (sender == nullptr) sender = find_removed_peer(to);
     if (sender != nullptr) sender->send(lane, std::move(frame));
   }
   [[nodiscard]] uint16_t port() const override { return port_; }
   void set_peers(std::vector<PeerAddress> peers) override;
-  void try_now() override {
-    for (const auto& sender : senders_) sender->try_now();
+  void reconnect_now() override {
+    for (const auto& sender : senders_) sender->reconnect_now();
   }
   void flush() override;
   [[nodiscard]] std::vector<PeerLinkState> states() const override;
   void set_tls(std::shared_ptr<const TlsContext> tls) override;
   [[nodiscard]] uint64_t tls_failures() const override { return tls_failures_; }
   void count_tls_failure() { ++tls_failures_; }
-  void tell_refused(std::string_view why, const std::string& from) {
+  void report_tls_refusal(std::string_view why, const std::string& from) {
     if (!why.empty() && options_.on_tls_refused) options_.on_tls_refused(why, from);
   }
   [[nodiscard]] PortCounts port_counts() const override {
@@ -110,9 +110,9 @@ class TcpPeerLinks final : public PeerLinks {
   env::NetworkReceiver& receiver() { return receiver_; }
   const PeerLinksOptions& options() { return options_; }
   // Decides whether to accept the hello. An accepted link replaces an earlier link from the same peer.
-  [[nodiscard]] PeerVerdict judge(const PeerHello& hello, PeerReader& reader);
-  void on_heard(NodeId from, Boot boot) {
-    if (PeerSender* sender = find(from)) sender->on_heard(boot);
+  [[nodiscard]] PeerVerdict check_hello(const PeerHello& hello, PeerReader& reader);
+  void on_incoming_link(NodeId from, Boot boot) {
+    if (PeerSender* sender = find(from)) sender->on_incoming_link(boot);
   }
   void count_corruption(NodeId from) { count(corruptions_, from); }
   void count_received(NodeId from, size_t bytes) {
@@ -130,8 +130,8 @@ class TcpPeerLinks final : public PeerLinks {
     }
     return nullptr;
   }
-  PeerSender* find_leaving(NodeId id) {
-    for (const Leaving& leaving : leaving_) {
+  PeerSender* find_removed_peer(NodeId id) {
+    for (const RemovedPeer& leaving : removed_peers_) {
       if (leaving.sender->address().id == id) return leaving.sender.get();
     }
     return nullptr;
@@ -139,9 +139,9 @@ class TcpPeerLinks final : public PeerLinks {
   void accept(std::unique_ptr<TcpSocket> socket);
   [[nodiscard]] bool make_room();
   void retire(std::unique_ptr<PeerSender> sender);
-  void end_leaving();
+  void expire_removed_peers();
 
-  struct Leaving {
+  struct RemovedPeer {
     std::unique_ptr<PeerSender> sender;
     Instant until;
   };
@@ -152,8 +152,8 @@ class TcpPeerLinks final : public PeerLinks {
   std::unique_ptr<TcpListener> listener_;
   uint16_t port_ = 0;
   std::vector<std::unique_ptr<PeerSender>> senders_;  // small enough for a linear search
-  std::vector<Leaving> leaving_;                      // removed peers whose grace period is still running
-  TimerId farewell_ = 0;
+  std::vector<RemovedPeer> removed_peers_;            // removed peers whose grace period is still running
+  TimerId removal_timer_ = 0;
   std::vector<std::unique_ptr<PeerSender>> stopped_;  // destroyed in the next flush(), because they may be on the stack
   std::vector<std::unique_ptr<PeerReader>> readers_;
   Counts corruptions_;
@@ -166,8 +166,8 @@ class TcpPeerLinks final : public PeerLinks {
 PeerReader::PeerReader(TcpPeerLinks& links, std::unique_ptr<TcpSocket> socket)
     : links_(links), socket_(std::move(socket)) {
   socket_->set_events(*this);
-  socket_->set_patience(kSilencePatience);
-  timer_ = links_.loop().call_at(links_.loop().now() + kHelloPatience, [this] {
+  socket_->set_ack_timeout(kAckTimeout);
+  timer_ = links_.loop().call_at(links_.loop().now() + kHelloTimeout, [this] {
     timer_ = 0;
     if (!closed_) links_.count_timeout();
     close();
@@ -180,9 +180,9 @@ PeerReader::~PeerReader() {
 
 void PeerReader::close() {
   if (std::exchange(closed_, true)) return;
-  if (socket_->tls() != nullptr && !is_secured_) {
+  if (socket_->tls() != nullptr && !handshake_done_) {
     links_.count_tls_failure();
-    links_.tell_refused(socket_->tls()->failure(), socket_->remote());
+    links_.report_tls_refusal(socket_->tls()->failure(), socket_->remote());
   }
   socket_->close();
 }
@@ -226,29 +226,29 @@ size_t PeerReader::take_hello(ByteView bytes) {
   if (hello_.size() < kPeerHelloBytes) return count;
   const Result<PeerHello> hello = decode_peer_hello(hello_);
   if (hello && !hello->is_answer) {
-    greet(*hello);
+    handle_hello(*hello);
   } else {
     if (!hello && hello.error().code == ErrorCode::kVersion) (void)answer(PeerVerdict::kVersion, NodeId());
     if (tls() == nullptr && hello_.front() == kTlsHandshakeRecord) {
-      links_.tell_refused("it speaks TLS, and this server has no --peer-cert", socket_->remote());
+      links_.report_tls_refusal("it speaks TLS, and this server has no --peer-cert", socket_->remote());
     }
     close();
   }
   return count;
 }
 
-void PeerReader::greet(const PeerHello& hello) {
-  const PeerVerdict verdict = links_.judge(hello, *this);
-  if (!answer(verdict, hello.member) || verdict != PeerVerdict::kWelcome) {
+void PeerReader::handle_hello(const PeerHello& hello) {
+  const PeerVerdict verdict = links_.check_hello(hello, *this);
+  if (!answer(verdict, hello.member) || verdict != PeerVerdict::kAccepted) {
     // Shut down cleanly, so that the peer receives the refusal.
-    socket_->end_writing();
+    socket_->shutdown_write();
     closed_ = true;
     return;
   }
   links_.loop().cancel(std::exchange(timer_, 0));
   from_ = hello.member;
   boot_ = hello.boot;
-  links_.on_heard(from_, boot_);
+  links_.on_incoming_link(from_, boot_);
 }
 
 bool PeerReader::answer(PeerVerdict verdict, NodeId to) {
@@ -264,12 +264,12 @@ bool PeerReader::answer(PeerVerdict verdict, NodeId to) {
   return socket_->write({&piece, 1}) == answer.size();
 }
 
-PeerVerdict TcpPeerLinks::judge(const PeerHello& hello, PeerReader& reader) {
+PeerVerdict TcpPeerLinks::check_hello(const PeerHello& hello, PeerReader& reader) {
   if (hello.cluster != options_.cluster) return PeerVerdict::kWrongCluster;
   if (hello.receiver != options_.self || hello.member == options_.self || !hello.member.is_set()) {
     return PeerVerdict::kWrongReceiver;
   }
-  if (!hello.features.meets(options_.features)) {
+  if (!hello.features.overlaps(options_.features)) {
     REACHED(net_peer_features_apart);
     return PeerVerdict::kFeatures;
   }
@@ -277,29 +277,29 @@ PeerVerdict TcpPeerLinks::judge(const PeerHello& hello, PeerReader& reader) {
     PeerSender* const known = find(hello.member);
     if (known == nullptr) {
       REACHED(net_peer_stranger);
-      return PeerVerdict::kStranger;
+      return PeerVerdict::kUnknownMember;
     }
-    if (!tls->names_member(known->address().name)) {
+    if (!tls->identifies_member(known->address().name)) {
       REACHED(net_peer_impostor);
       count(impostors_, hello.member);
-      tell_refused(fmt::format("its certificate does not name the member '{}'", known->address().name),
-                   reader.remote());
+      report_tls_refusal(fmt::format("its certificate does not name the member '{}'", known->address().name),
+                         reader.remote());
       return PeerVerdict::kUntrusted;
     }
   } else if (options_.is_known && !options_.is_known(hello.member)) {
     REACHED(net_peer_stranger);
-    return PeerVerdict::kStranger;
+    return PeerVerdict::kUnknownMember;
   }
   for (const auto& other : readers_) {
     if (other.get() == &reader || other->is_closed() || other->from() != hello.member) continue;
-    if (other->boot() > hello.boot) return PeerVerdict::kOldBoot;
+    if (other->boot() > hello.boot) return PeerVerdict::kStaleBoot;
     // If the same process has reconnected, there is nothing to report. A higher boot number means that the old process
     // has died.
     const bool is_newer = other->boot() < hello.boot;
     other->close();
     if (is_newer) receiver_.on_link_broken(hello.member);
   }
-  return PeerVerdict::kWelcome;
+  return PeerVerdict::kAccepted;
 }
 
 // Only open links are counted, because closed ones stay in the list until the next flush().
@@ -329,12 +329,12 @@ void TcpPeerLinks::accept(std::unique_ptr<TcpSocket> socket) {
 void TcpPeerLinks::set_peers(std::vector<PeerAddress> peers) {
   std::vector<std::unique_ptr<PeerSender>> before = std::exchange(senders_, {});
   // A peer that is added back during its grace period keeps its link.
-  for (Leaving& leaving : leaving_) before.push_back(std::move(leaving.sender));
-  leaving_.clear();
+  for (RemovedPeer& leaving : removed_peers_) before.push_back(std::move(leaving.sender));
+  removed_peers_.clear();
   for (PeerAddress& peer : peers) {
     if (peer.id == options_.self || !peer.id.is_set() || find(peer.id) != nullptr) continue;
     const auto same = std::find_if(before.begin(), before.end(),
-                                   [&](const auto& sender) { return sender && sender->leads_to(peer); });
+                                   [&](const auto& sender) { return sender && sender->has_target(peer); });
     if (same != before.end()) {
       senders_.push_back(std::move(*same));
       senders_.back()->set_address(std::move(peer));
@@ -342,7 +342,7 @@ void TcpPeerLinks::set_peers(std::vector<PeerAddress> peers) {
     }
     senders_.push_back(std::make_unique<PeerSender>(
         loop_, receiver_,
-        PeerSender::Self{
+        PeerSender::LocalIdentity{
             .cluster = options_.cluster, .id = options_.self, .boot = options_.boot, .features = options_.features},
         std::move(peer), options_.tls));
     senders_.back()->start();
@@ -359,13 +359,14 @@ void TcpPeerLinks::retire(std::unique_ptr<PeerSender> sender) {
     stopped_.push_back(std::move(sender));
     return;
   }
-  leaving_.push_back({.sender = std::move(sender), .until = loop_.now() + kPeerFarewell});
-  if (farewell_ == 0) farewell_ = loop_.call_at(leaving_.back().until, [this] { end_leaving(); });
+  removed_peers_.push_back({.sender = std::move(sender), .until = loop_.now() + kRemovedPeerGracePeriod});
+  if (removal_timer_ == 0)
+    removal_timer_ = loop_.call_at(removed_peers_.back().until, [this] { expire_removed_peers(); });
 }
 
-void TcpPeerLinks::end_leaving() {
-  farewell_ = 0;
-  for (Leaving& leaving : leaving_) {
+void TcpPeerLinks::expire_removed_peers() {
+  removal_timer_ = 0;
+  for (RemovedPeer& leaving : removed_peers_) {
     if (leaving.until > loop_.now()) continue;
     for (const auto& reader : readers_) {
       if (reader->from() == leaving.sender->address().id) reader->close();
@@ -373,8 +374,9 @@ void TcpPeerLinks::end_leaving() {
     leaving.sender->stop();
     stopped_.push_back(std::move(leaving.sender));
   }
-  std::erase_if(leaving_, [](const Leaving& leaving) { return leaving.sender == nullptr; });
-  if (!leaving_.empty()) farewell_ = loop_.call_at(leaving_.front().until, [this] { end_leaving(); });
+  std::erase_if(removed_peers_, [](const RemovedPeer& leaving) { return leaving.sender == nullptr; });
+  if (!removed_peers_.empty())
+    removal_timer_ = loop_.call_at(removed_peers_.front().until, [this] { expire_removed_peers(); });
 }
 
 void TcpPeerLinks::flush() {
@@ -383,7 +385,7 @@ void TcpPeerLinks::flush() {
   for (const auto& reader : readers_) reader->read_next();
   bool more = false;
   for (const auto& sender : senders_) more = sender->flush() || more;
-  for (const Leaving& leaving : leaving_) more = leaving.sender->flush() || more;
+  for (const RemovedPeer& leaving : removed_peers_) more = leaving.sender->flush() || more;
   if (more) loop_.post([] {});
 }
 
@@ -417,7 +419,7 @@ std::vector<PeerLinkState> TcpPeerLinks::states() const {
     states.back().bytes_received = count_of(received_, states.back().id);
     states.back().corruptions = count_of(corruptions_, states.back().id);
     states.back().impostors = count_of(impostors_, states.back().id);
-    states.back().is_heard = std::ranges::any_of(
+    states.back().has_incoming_link = std::ranges::any_of(
         readers_, [&](const auto& reader) { return !reader->is_closed() && reader->from() == states.back().id; });
   }
   return states;

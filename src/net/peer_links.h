@@ -3,8 +3,8 @@
 // check, followed by frames with a length and a CRC32C (docs/internals/formats/peer.md). A broken link is reported
 // immediately.
 //
-// With TLS, each side presents a certificate from the peer CA that names its member (TlsSession::names_member()); the
-// dialled address is not checked. Each peer has a queue of 64 MiB for kBulk and 64 MiB for the other lanes. Frames
+// With TLS, each side presents a certificate from the peer CA that names its member (TlsSession::identifies_member());
+// the dialled address is not checked. Each peer has a queue of 64 MiB for kBulk and 64 MiB for the other lanes. Frames
 // beyond that are dropped and counted. The class runs on the loop's thread, and sends each turn's frames at the end of
 // that turn.
 #pragma once
@@ -34,7 +34,7 @@ struct PeerAddress {
   uint16_t port = 0;
   std::string name;  // the name that the peer's certificate must have; used only with TLS
   // A second possible address. Connection attempts alternate between the two until the peer responds.
-  std::optional<Address> elsewhere;
+  std::optional<Address> alternate_address;
 };
 
 struct PeerLinksOptions {
@@ -54,7 +54,7 @@ struct PeerLinksOptions {
 };
 
 // A removed peer keeps its link for this long, which allows a round trip or two for the last messages.
-inline constexpr Duration kPeerFarewell = std::chrono::seconds(1);
+inline constexpr Duration kRemovedPeerGracePeriod = std::chrono::seconds(1);
 
 struct PeerLinkState {
   NodeId id;
@@ -66,11 +66,11 @@ struct PeerLinkState {
   uint64_t bytes_received = 0;
   // The number of refused connection attempts, and the reason for the last one. A successful attempt resets the reason.
   uint64_t refusals = 0;
-  PeerVerdict refusal = PeerVerdict::kWelcome;
-  std::string untrusted_why;  // details of kUntrusted, if this side detected the problem
+  PeerVerdict refusal = PeerVerdict::kAccepted;
+  std::string tls_error;  // details of kUntrusted, if this side detected the problem
   // Why the last attempt failed to connect. It is unset if a server responded or no attempt has finished.
-  std::optional<TcpEnd> unmet;
-  bool is_heard = false;  // The incoming link from the peer is established.
+  std::optional<TcpEnd> connect_error;
+  bool has_incoming_link = false;  // The incoming link from the peer is established.
   // The number of incoming links that were closed because a frame had a bad checksum, length or lane.
   uint64_t corruptions = 0;
   // The number of incoming links that claimed to be this peer but presented another member's certificate.
@@ -85,10 +85,10 @@ class PeerLinks : public env::Network {
                                                                  const PeerLinksOptions& options);
   [[nodiscard]] virtual uint16_t port() const = 0;
   // Replaces the set of peers. Links whose address is unchanged stay open. A removed peer still receives messages for
-  // kPeerFarewell, so that it learns of its removal.
+  // kRemovedPeerGracePeriod, so that it learns of its removal.
   virtual void set_peers(std::vector<PeerAddress> peers) = 0;
   // Reconnects immediately to all peers that are in backoff.
-  virtual void try_now() = 0;
+  virtual void reconnect_now() = 0;
   // Replaces the TLS context for new links. The links must have been started with TLS.
   virtual void set_tls(std::shared_ptr<const TlsContext> tls) = 0;
   // Returns the number of incoming links that closed before their TLS handshake completed.

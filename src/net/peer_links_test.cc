@@ -19,7 +19,7 @@ using std::chrono::seconds;
 
 constexpr ClusterId kCluster{77};
 
-struct Heard final : env::NetworkReceiver {
+struct RecordingReceiver final : env::NetworkReceiver {
   void on_frame(NodeId from, ByteView frame) override {
     frames.emplace_back(from, frame);
     bytes += frame.size();
@@ -34,7 +34,7 @@ struct Heard final : env::NetworkReceiver {
 };
 
 struct Machine {
-  Heard heard;
+  RecordingReceiver heard;
   std::unique_ptr<PeerLinks> links;
 };
 
@@ -56,14 +56,14 @@ class PeerLinksTest : public LoopTest {
     machine.links = std::move(*made);
     return machine;
   }
-  void introduce(uint64_t a, std::initializer_list<uint64_t> others) {
+  void configure_peers(uint64_t a, std::initializer_list<uint64_t> others) {
     std::vector<PeerAddress> peers;
     for (const uint64_t id : others) {
       peers.push_back({.id = NodeId(id), .host = "127.0.0.1", .port = machines[id].links->port()});
     }
     machines[a].links->set_peers(std::move(peers));
   }
-  [[nodiscard]] bool stands(uint64_t from, uint64_t to) {
+  [[nodiscard]] bool is_established(uint64_t from, uint64_t to) {
     const auto states = machines[from].links->states();
     return std::any_of(states.begin(), states.end(),
                        [&](const PeerLinkState& state) { return state.id == NodeId(to) && state.connected; });
@@ -88,9 +88,9 @@ class PeerLinksTest : public LoopTest {
 TEST_F(PeerLinksTest, EachSendsOnTheLinkItMade) {
   start(1);
   start(2);
-  introduce(1, {2});
-  introduce(2, {1});
-  EXPECT_TRUE(run_until([&] { return stands(1, 2) && stands(2, 1); }));
+  configure_peers(1, {2});
+  configure_peers(2, {1});
+  EXPECT_TRUE(run_until([&] { return is_established(1, 2) && is_established(2, 1); }));
   EXPECT_EQ(machines[1].heard.ups[NodeId(2)], 1);
   EXPECT_EQ(machines[2].heard.ups[NodeId(1)], 1);
   machines[1].links->send(NodeId(2), Lane::kConsensus, "to two");
@@ -108,7 +108,7 @@ TEST_F(PeerLinksTest, EachSendsOnTheLinkItMade) {
 TEST_F(PeerLinksTest, WhatIsSentWhileTheFirstAttemptRunsArrives) {
   start(1);
   start(2);
-  introduce(1, {2});
+  configure_peers(1, {2});
   machines[1].links->send(NodeId(2), Lane::kConsensus, "early");
   EXPECT_TRUE(run_until([&] { return machines[2].heard.frames.size() == 1; }));
 }
@@ -116,8 +116,8 @@ TEST_F(PeerLinksTest, WhatIsSentWhileTheFirstAttemptRunsArrives) {
 TEST_F(PeerLinksTest, HigherLanesGoFirstAndEachLaneKeepsItsOrder) {
   start(1);
   start(2);
-  introduce(1, {2});
-  EXPECT_TRUE(run_until([&] { return stands(1, 2); }));
+  configure_peers(1, {2});
+  EXPECT_TRUE(run_until([&] { return is_established(1, 2); }));
   PeerLinks& links = *machines[1].links;
   for (int i = 0; i < 3; ++i) links.send(NodeId(2), Lane::kBulk, "b" + std::to_string(i));
   for (int i = 0; i < 3; ++i) links.send(NodeId(2), Lane::kForward, "f" + std::to_string(i));
@@ -132,8 +132,8 @@ TEST_F(PeerLinksTest, HigherLanesGoFirstAndEachLaneKeepsItsOrder) {
 TEST_F(PeerLinksTest, AHeartbeatWaitsForLittleOfABulkTransfer) {
   start(1);
   start(2);
-  introduce(1, {2});
-  EXPECT_TRUE(run_until([&] { return stands(1, 2); }));
+  configure_peers(1, {2});
+  EXPECT_TRUE(run_until([&] { return is_established(1, 2); }));
   PeerLinks& links = *machines[1].links;
   for (int i = 0; i < 60; ++i) links.send(NodeId(2), Lane::kBulk, std::string(1 << 20, 'b'));
   EXPECT_TRUE(run_until([&] { return machines[2].heard.frames.size() > 4; }));
@@ -154,7 +154,7 @@ TEST_F(PeerLinksTest, AHeartbeatWaitsForLittleOfABulkTransfer) {
 TEST_F(PeerLinksTest, AFrameLargerThanAnyBufferArrivesWhole) {
   start(1);
   start(2);
-  introduce(1, {2});
+  configure_peers(1, {2});
   std::string large(kPeerFrameBytesMax, 'l');
   for (size_t i = 0; i < large.size(); i += 1000) large[i] = static_cast<char>(i / 1000);
   machines[1].links->send(NodeId(2), Lane::kBulk, large);
@@ -189,9 +189,9 @@ TEST_F(PeerLinksTest, QueuesAreBoundedEachByItself) {
 TEST_F(PeerLinksTest, ALinkThatBreaksIsToldAtOnceAndMadeAgain) {
   start(1);
   start(2);
-  introduce(1, {2});
-  introduce(2, {1});
-  EXPECT_TRUE(run_until([&] { return stands(1, 2) && stands(2, 1); }));
+  configure_peers(1, {2});
+  configure_peers(2, {1});
+  EXPECT_TRUE(run_until([&] { return is_established(1, 2) && is_established(2, 1); }));
   const uint16_t port = machines[2].links->port();
   machines[2].links.reset();
   const Instant before = clock.now();
@@ -205,8 +205,8 @@ TEST_F(PeerLinksTest, ALinkThatBreaksIsToldAtOnceAndMadeAgain) {
   EXPECT_GE(state(1, 2).frames_dropped, 1U);
 
   start(2, 2, port);
-  introduce(2, {1});
-  EXPECT_TRUE(run_until([&] { return stands(1, 2) && stands(2, 1); }));
+  configure_peers(2, {1});
+  EXPECT_TRUE(run_until([&] { return is_established(1, 2) && is_established(2, 1); }));
   EXPECT_EQ(machines[1].heard.ups[NodeId(2)], 2);
   machines[1].links->send(NodeId(2), Lane::kConsensus, "again");
   EXPECT_TRUE(run_until([&] { return machines[2].heard.frames.size() == 1; }));
@@ -221,17 +221,17 @@ TEST_F(PeerLinksTest, APeerThatIsHeardIsConnectedToAtOnce) {
   // Let the backoff grow.
   run_for(milliseconds(1500));
   start(2, 2, port);
-  introduce(2, {1});
+  configure_peers(2, {1});
   const Instant before = clock.now();
-  EXPECT_TRUE(run_until([&] { return stands(1, 2); }));
+  EXPECT_TRUE(run_until([&] { return is_established(1, 2); }));
   EXPECT_LT(clock.now() - before, milliseconds(200));
 }
 
 TEST_F(PeerLinksTest, AnotherClusterIsRefusedAndCounted) {
   start(1);
   start(2, 1, 0, ClusterId(78));
-  introduce(1, {2});
-  introduce(2, {1});
+  configure_peers(1, {2});
+  configure_peers(2, {1});
   EXPECT_TRUE(run_until([&] { return state(1, 2).refusals == 1 && state(2, 1).refusals == 1; }));
   EXPECT_EQ(state(1, 2).refusal, PeerVerdict::kWrongCluster);
   run_for(milliseconds(300));
@@ -243,7 +243,7 @@ TEST_F(PeerLinksTest, AnotherClusterIsRefusedAndCounted) {
 TEST_F(PeerLinksTest, BuildsThatKnowNoFeatureLevelInCommonKeepApart) {
   start(1);
   start(2);
-  introduce(1, {2});
+  configure_peers(1, {2});
   RawPeer later(loop, machines[1].links->port());
   later.send(encode(PeerHello{.cluster = kCluster,
                               .member = NodeId(2),
@@ -262,7 +262,7 @@ TEST_F(PeerLinksTest, BuildsThatKnowNoFeatureLevelInCommonKeepApart) {
                              .receiver = NodeId(1),
                              .features = {.lowest = 1, .highest = 5}}));
   EXPECT_TRUE(run_until([&] { return both.received().size() == kPeerHelloBytes; }));
-  EXPECT_EQ(decode_peer_hello(both.received())->verdict, PeerVerdict::kWelcome);
+  EXPECT_EQ(decode_peer_hello(both.received())->verdict, PeerVerdict::kAccepted);
 }
 
 TEST_F(PeerLinksTest, AMiswiredAddressIsRefused) {
@@ -271,7 +271,7 @@ TEST_F(PeerLinksTest, AMiswiredAddressIsRefused) {
   machines[1].links->set_peers({{.id = NodeId(2), .host = "127.0.0.1", .port = machines[3].links->port()}});
   EXPECT_TRUE(run_until([&] { return state(1, 2).refusals == 1; }));
   EXPECT_EQ(state(1, 2).refusal, PeerVerdict::kWrongReceiver);
-  EXPECT_FALSE(stands(1, 2));
+  EXPECT_FALSE(is_established(1, 2));
 }
 
 // A peer is dialled at both of its addresses, and keeps its link when it publishes the working one.
@@ -284,12 +284,12 @@ TEST_F(PeerLinksTest, APeerIsFoundElsewhere) {
   const uint16_t before = machines[3].links->port();
   machines[1].links->set_peers({{.id = NodeId(2), .host = "127.0.0.1", .port = before}});
   EXPECT_TRUE(run_until([&] { return state(1, 2).refusals > 0; }));
-  machines[1].links->set_peers({{.id = NodeId(2), .host = "127.0.0.1", .port = before, .elsewhere = there}});
-  EXPECT_TRUE(run_until([&] { return stands(1, 2); }));
-  machines[1].links->set_peers({{.id = NodeId(2), .host = "127.0.0.1", .port = before, .elsewhere = there}});
-  EXPECT_TRUE(stands(1, 2));
+  machines[1].links->set_peers({{.id = NodeId(2), .host = "127.0.0.1", .port = before, .alternate_address = there}});
+  EXPECT_TRUE(run_until([&] { return is_established(1, 2); }));
+  machines[1].links->set_peers({{.id = NodeId(2), .host = "127.0.0.1", .port = before, .alternate_address = there}});
+  EXPECT_TRUE(is_established(1, 2));
   machines[1].links->set_peers({{.id = NodeId(2), .host = there.host, .port = there.port}});
-  EXPECT_TRUE(stands(1, 2));
+  EXPECT_TRUE(is_established(1, 2));
   EXPECT_EQ(machines[1].heard.ups[NodeId(2)], 1);
 }
 
@@ -297,10 +297,10 @@ TEST_F(PeerLinksTest, WhyAPeerIsNotMetIsTold) {
   start(1);
   machines[1].links->set_peers(
       {{.id = NodeId(2), .host = "127.0.0.1", .port = 1}, {.id = NodeId(3), .host = "no..name", .port = 1}});
-  EXPECT_TRUE(run_until([&] { return state(1, 2).unmet && state(1, 3).unmet; }));
-  EXPECT_EQ(state(1, 2).unmet, TcpEnd::kRefused);
-  EXPECT_EQ(state(1, 3).unmet, TcpEnd::kUnnamed);
-  EXPECT_FALSE(state(1, 2).is_heard);
+  EXPECT_TRUE(run_until([&] { return state(1, 2).connect_error && state(1, 3).connect_error; }));
+  EXPECT_EQ(state(1, 2).connect_error, TcpEnd::kRefused);
+  EXPECT_EQ(state(1, 3).connect_error, TcpEnd::kNameNotFound);
+  EXPECT_FALSE(state(1, 2).has_incoming_link);
 }
 
 TEST_F(PeerLinksTest, ALinkCutWithinAFrameDeliversNothingOfIt) {
@@ -379,7 +379,7 @@ TEST_F(PeerLinksTest, ANewerBootReplacesALinkAndAnOlderIsRefused) {
   EXPECT_TRUE(run_until([&] { return older.is_closed(); }));
   const auto answer = decode_peer_hello(older.received());
   ASSERT_TRUE(answer.has_value());
-  EXPECT_EQ(answer->verdict, PeerVerdict::kOldBoot);
+  EXPECT_EQ(answer->verdict, PeerVerdict::kStaleBoot);
   newer.send(frame(Lane::kConsensus, "newer"));
   EXPECT_TRUE(run_until([&] { return one.heard.frames.size() == 2; }));
 }
@@ -417,10 +417,10 @@ TEST_F(PeerLinksTest, SetPeersKeepsWhatIsTheSameAndStopsTheRest) {
   start(1);
   start(2);
   start(3);
-  introduce(1, {2, 3});
-  EXPECT_TRUE(run_until([&] { return stands(1, 2) && stands(1, 3); }));
-  introduce(1, {2});
-  EXPECT_TRUE(stands(1, 2));
+  configure_peers(1, {2, 3});
+  EXPECT_TRUE(run_until([&] { return is_established(1, 2) && is_established(1, 3); }));
+  configure_peers(1, {2});
+  EXPECT_TRUE(is_established(1, 2));
   EXPECT_EQ(machines[1].links->states().size(), 1U);
   machines[1].links->send(NodeId(3), Lane::kConsensus, "you are out");
   EXPECT_TRUE(run_until([&] { return machines[3].heard.breaks[NodeId(1)] == 1; }));
@@ -434,12 +434,12 @@ TEST_F(PeerLinksTest, SetPeersKeepsWhatIsTheSameAndStopsTheRest) {
 TEST_F(PeerLinksTest, WhoComesBackBeforeItIsGoneKeepsItsLink) {
   start(1);
   start(2);
-  introduce(1, {2});
-  EXPECT_TRUE(run_until([&] { return stands(1, 2); }));
-  introduce(1, {});
-  introduce(1, {2});
-  run_for(kPeerFarewell + milliseconds(100));
-  EXPECT_TRUE(stands(1, 2));
+  configure_peers(1, {2});
+  EXPECT_TRUE(run_until([&] { return is_established(1, 2); }));
+  configure_peers(1, {});
+  configure_peers(1, {2});
+  run_for(kRemovedPeerGracePeriod + milliseconds(100));
+  EXPECT_TRUE(is_established(1, 2));
   EXPECT_EQ(machines[1].heard.ups[NodeId(2)], 1);
   EXPECT_TRUE(machines[2].heard.breaks.empty());
 }
@@ -452,12 +452,12 @@ TEST_F(PeerLinksTest, AStrangerIsRefusedUntilItIsKnown) {
                           return known && id == NodeId(2);
                         }}));
   start(2);
-  introduce(2, {1});
+  configure_peers(2, {1});
   EXPECT_TRUE(run_until([&] { return state(2, 1).refusals >= 2; })) << "tried again soon";
-  EXPECT_EQ(state(2, 1).refusal, PeerVerdict::kStranger);
-  EXPECT_FALSE(stands(2, 1));
+  EXPECT_EQ(state(2, 1).refusal, PeerVerdict::kUnknownMember);
+  EXPECT_FALSE(is_established(2, 1));
   known = true;
-  EXPECT_TRUE(run_until([&] { return stands(2, 1); }));
+  EXPECT_TRUE(run_until([&] { return is_established(2, 1); }));
 }
 
 TEST_F(PeerLinksTest, APeerMayBeRemovedWhileItIsHeard) {
@@ -507,15 +507,15 @@ TEST_F(PeerLinksTest, WhoConnectsAndSaysNothingKeepsNoMemberOut) {
   }
   EXPECT_TRUE(run_until([&] { return one.links->port_counts().accepted == 80; }));
   EXPECT_EQ(one.links->port_counts().evicted, 16U);
-  introduce(2, {1});
-  EXPECT_TRUE(run_until([&] { return stands(2, 1); }));
+  configure_peers(2, {1});
+  EXPECT_TRUE(run_until([&] { return is_established(2, 1); }));
   EXPECT_EQ(one.links->port_counts().evicted, 17U);
   pass(seconds(3));
   EXPECT_TRUE(
       run_until([&] { return std::ranges::all_of(silent, [](const auto& peer) { return peer->is_closed(); }); }));
   EXPECT_EQ(one.links->port_counts().timeouts, 63U);
   EXPECT_EQ(one.links->port_counts().refused, 0U);
-  EXPECT_TRUE(stands(2, 1));
+  EXPECT_TRUE(is_established(2, 1));
 }
 
 }  // namespace

@@ -17,14 +17,14 @@ namespace conclave::net {
 class PeerSender final : public TcpEvents {
  public:
   // This server's identity, as sent in the hello.
-  struct Self {
+  struct LocalIdentity {
     ClusterId cluster;
     NodeId id;
     Boot boot;
     FeatureRange features;
   };
 
-  PeerSender(Loop& loop, env::NetworkReceiver& receiver, const Self& self, PeerAddress address,
+  PeerSender(Loop& loop, env::NetworkReceiver& receiver, const LocalIdentity& self, PeerAddress address,
              std::shared_ptr<const TlsContext> tls);
   PeerSender(const PeerSender&) = delete;
   PeerSender& operator=(const PeerSender&) = delete;
@@ -34,9 +34,9 @@ class PeerSender final : public TcpEvents {
   // Closes the link permanently, without notifying the receiver.
   void stop();
   // Skips the current backoff, if there is one.
-  void try_now();
+  void reconnect_now();
   // Returns whether this sender already targets that member and address, so set_address() suffices.
-  [[nodiscard]] bool leads_to(const PeerAddress& address) const;
+  [[nodiscard]] bool has_target(const PeerAddress& address) const;
   void set_address(PeerAddress address);
   // Takes effect at the next connection attempt.
   void set_tls(std::shared_ptr<const TlsContext> tls) { tls_ = std::move(tls); }
@@ -44,7 +44,7 @@ class PeerSender final : public TcpEvents {
   // Returns true if frames remain after this turn's byte limit.
   bool flush();
   // Called when the peer has connected to this server, which shows that it is up with this boot number.
-  void on_heard(Boot boot);
+  void on_incoming_link(Boot boot);
 
   [[nodiscard]] const PeerAddress& address() const { return address_; }
   [[nodiscard]] PeerLinkState state() const;
@@ -55,49 +55,49 @@ class PeerSender final : public TcpEvents {
   void on_closed(TcpEnd end) override;
 
  private:
-  enum class Phase : uint8_t { kWaiting, kConnecting, kGreeting, kStanding, kStopped };
-  struct Chosen {
+  enum class Phase : uint8_t { kBackoff, kConnecting, kAwaitingHello, kEstablished, kStopped };
+  struct OutgoingFrame {
     std::array<char, kPeerFrameHeadBytes> head{};
     std::string payload;
   };
 
   void connect();
-  void on_answer(const PeerHello& hello);
+  void on_peer_hello(const PeerHello& hello);
   void refuse(PeerVerdict verdict);
   // Closes the socket and reconnects after `wait`.
-  void give_up(Duration wait);
+  void reconnect_after(Duration wait);
   void drop_queued();
-  void choose();
-  [[nodiscard]] bool write_chosen();
+  void fill_batch();
+  [[nodiscard]] bool write_batch();
   void set_timer(Duration in, void (PeerSender::*call)());
-  void on_patience_ended();
+  void on_connect_timeout();
   // Returns the address of the current attempt or link.
-  [[nodiscard]] Address place() const;
-  [[nodiscard]] Duration next_wait();
+  [[nodiscard]] Address current_address() const;
+  [[nodiscard]] Duration next_backoff();
 
   Loop& loop_;
   env::NetworkReceiver& receiver_;
-  const Self self_;
+  const LocalIdentity self_;
   PeerAddress address_;
-  bool is_elsewhere_ = false;              // The current attempt or link uses the alternate address.
+  bool uses_alternate_address_ = false;    // The current attempt or link uses the alternate address.
   std::shared_ptr<const TlsContext> tls_;  // null for plaintext
   Random random_;                          // for backoff jitter
 
-  Phase phase_ = Phase::kWaiting;
+  Phase phase_ = Phase::kBackoff;
   std::unique_ptr<TcpSocket> socket_;
-  std::string answer_;  // the part of the peer's hello received so far
-  Boot peer_boot_;      // valid while the link is established
-  TimerId timer_ = 0;   // either the backoff or the connect timeout
-  int looks_ = 0;       // how often the connect timeout was extended for a slow DNS lookup
-  Duration wait_{};
+  std::string peer_hello_;      // the part of the peer's hello received so far
+  Boot peer_boot_;              // valid while the link is established
+  TimerId timer_ = 0;           // either the backoff or the connect timeout
+  int timeout_extensions_ = 0;  // how often the connect timeout was extended for a slow DNS lookup
+  Duration backoff_{};
   bool just_broke_ = false;  // An established link broke, and no attempt has finished since.
 
   static constexpr size_t kLanes = 3;
   std::array<Ring<std::string>, kLanes> lanes_;
   size_t urgent_bytes_ = 0;  // the bytes queued in the first two lanes
   size_t bulk_bytes_ = 0;
-  Ring<Chosen> chosen_;  // the frames being written; `written_` bytes of the first are already sent
-  size_t chosen_bytes_ = 0;
+  Ring<OutgoingFrame> batch_;  // the frames being written; `written_` bytes of the first are already sent
+  size_t batch_bytes_ = 0;
   size_t written_ = 0;
   bool writable_ = false;
   PeerLinkState counts_;

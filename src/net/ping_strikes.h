@@ -11,29 +11,29 @@ namespace conclave::net {
 
 class PingStrikes {
  public:
-  static constexpr int kMax = 2;
-  static constexpr Duration kWithoutStreams = std::chrono::hours(2);
+  static constexpr int kStrikesMax = 2;
+  static constexpr Duration kIntervalWithoutStreams = std::chrono::hours(2);
 
   explicit PingStrikes(Duration min_time) : min_time_(min_time) {}
 
   // Records a ping. Returns false if the client has too many strikes.
   [[nodiscard]] bool allows(Instant now, bool has_streams) {
-    const Duration apart = has_streams ? min_time_ : std::max(min_time_, kWithoutStreams);
-    if (is_known_ && now - last_ < apart) ++strikes_;
-    is_known_ = true;
-    last_ = now;
-    return strikes_ <= kMax;
+    const Duration apart = has_streams ? min_time_ : std::max(min_time_, kIntervalWithoutStreams);
+    if (has_last_ping_ && now - last_ping_ < apart) ++strikes_;
+    has_last_ping_ = true;
+    last_ping_ = now;
+    return strikes_ <= kStrikesMax;
   }
   // Called when headers or data are sent. The next ping is never a strike.
-  void wipe() {
+  void reset() {
     strikes_ = 0;
-    is_known_ = false;
+    has_last_ping_ = false;
   }
 
  private:
   Duration min_time_;
-  Instant last_{};
-  bool is_known_ = false;
+  Instant last_ping_{};
+  bool has_last_ping_ = false;
   int strikes_ = 0;
 };
 

@@ -34,12 +34,12 @@ inline constexpr size_t kRequestBytesHeldMax = size_t{512} << 20;
 inline constexpr size_t kResponseBytesHeldMax = size_t{1} << 30;
 
 // A connection's activity. When the port is full, connections are evicted in this order.
-enum class Presence : uint8_t {
-  kGreeting,  // has not sent a complete request yet, or is closing
-  kIdle,      // has sent requests, but none is in flight
-  kBusy,      // has a request in flight
+enum class Activity : uint8_t {
+  kNoRequestYet,  // has not sent a complete request yet, or is closing
+  kIdle,          // has sent requests, but none is in flight
+  kBusy,          // has a request in flight
 };
-inline constexpr size_t kPresences = 3;
+inline constexpr size_t kActivityCount = 3;
 
 class Protocol {
  public:
@@ -52,26 +52,26 @@ class Protocol {
   // Returns the size of the output that pump() has not produced yet.
   [[nodiscard]] virtual size_t queued_bytes() const = 0;
   // Returns when the connection times out unless it makes progress, or kNever.
-  [[nodiscard]] virtual Instant patience() const = 0;
+  [[nodiscard]] virtual Instant timeout_at() const = 0;
   // A stream counts as busy only from its first complete message, because merely opening one costs a client nothing.
-  [[nodiscard]] virtual Presence presence() const = 0;
+  [[nodiscard]] virtual Activity activity() const = 0;
   // Finishes the requests in flight and refuses new ones.
   virtual void drain() = 0;
   // Refuses new requests and ends after the pending output. HTTP/2 also sends a GOAWAY frame.
-  virtual void take_leave() = 0;
+  virtual void send_goaway() = 0;
   // Cancels all calls because the connection has closed. No other function may be called afterwards.
   virtual void end() = 0;
 };
 
 // The objects that all connections of a server share.
-struct ProtocolWorld {
+struct ProtocolContext {
   Loop& loop;
   Service& service;
   const PageGuard& guard;
   HeldBytes& held;
 };
-[[nodiscard]] std::unique_ptr<Protocol> make_http2_protocol(ProtocolHost& host, const ProtocolWorld& world,
+[[nodiscard]] std::unique_ptr<Protocol> make_http2_protocol(ProtocolHost& host, const ProtocolContext& context,
                                                             const ServerOptions& options, FrameMemory& memory);
-[[nodiscard]] std::unique_ptr<Protocol> make_http1_protocol(ProtocolHost& host, const ProtocolWorld& world);
+[[nodiscard]] std::unique_ptr<Protocol> make_http1_protocol(ProtocolHost& host, const ProtocolContext& context);
 
 }  // namespace conclave::net

@@ -54,23 +54,23 @@ bool is_trailers(std::string_view value) {
 bool RequestFields::take(std::string_view name, std::string_view value) {
   if (!is_value(value)) return false;
   if (name.starts_with(':')) return take_pseudo(name, value);
-  regular_ = true;
+  seen_regular_header_ = true;
   if (!is_name(name) || std::find(kForbidden.begin(), kForbidden.end(), name) != kForbidden.end()) return false;
   return name != "te" || is_trailers(value);
 }
 
 bool RequestFields::take_pseudo(std::string_view name, std::string_view value) {
   const auto found = std::find(kPseudo.begin(), kPseudo.end(), name);
-  if (regular_ || found == kPseudo.end()) return false;
+  if (seen_regular_header_ || found == kPseudo.end()) return false;
   const auto bit = static_cast<uint8_t>(1U << static_cast<unsigned>(found - kPseudo.begin()));
-  if ((pseudo_ & bit) != 0 || ((kRequired & bit) != 0 && value.empty())) return false;
-  pseudo_ |= bit;
+  if ((seen_pseudo_headers_ & bit) != 0 || ((kRequired & bit) != 0 && value.empty())) return false;
+  seen_pseudo_headers_ |= bit;
   return true;
 }
 
 bool RequestFields::end_of_headers() {
-  regular_ = true;
-  return (pseudo_ & kRequired) == kRequired;
+  seen_regular_header_ = true;
+  return (seen_pseudo_headers_ & kRequired) == kRequired;
 }
 
 }  // namespace conclave::net

@@ -18,8 +18,8 @@ class RequestFields {
  private:
   [[nodiscard]] bool take_pseudo(std::string_view name, std::string_view value);
 
-  uint8_t pseudo_ = 0;    // one bit for each pseudo-header seen
-  bool regular_ = false;  // A regular header was seen, so no pseudo-header may follow.
+  uint8_t seen_pseudo_headers_ = 0;   // one bit for each pseudo-header seen
+  bool seen_regular_header_ = false;  // A regular header was seen, so no pseudo-header may follow.
 };
 
 }  // namespace conclave::net

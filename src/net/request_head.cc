@@ -8,7 +8,7 @@ namespace conclave::net {
 namespace {
 
 // Room for the fields of common gRPC clients and a token, so that a call allocates once.
-constexpr size_t kUsualBytes = 512;
+constexpr size_t kInitialCapacity = 512;
 
 struct Sizes {
   uint16_t name;
@@ -23,26 +23,26 @@ bool is_grpc_type(std::string_view content_type) {
 
 }  // namespace
 
-template <typename See>
-void RequestHead::each(See see) const {
+template <typename Visitor>
+void RequestHead::each(Visitor visit) const {
   std::string_view rest = fields_;
   while (!rest.empty()) {
     Sizes sizes;
     std::memcpy(&sizes, rest.data(), sizeof(sizes));
     rest.remove_prefix(sizeof(sizes));
-    if (see(rest.substr(0, sizes.name), rest.substr(sizes.name, sizes.value))) return;
+    if (visit(rest.substr(0, sizes.name), rest.substr(sizes.name, sizes.value))) return;
     rest.remove_prefix(size_t{sizes.name} + sizes.value);
   }
 }
 
 bool RequestHead::take(std::string_view name, std::string_view value) {
-  if (!rules_.take(name, value)) return false;
+  if (!validator_.take(name, value)) return false;
   bytes_ += name.size() + value.size() + 32;
   if (name == "content-type") is_grpc_ = is_grpc_type(value);
   if (name == ":method") is_post_ = value == "POST";
-  is_of_page_ = is_of_page_ || PageGuard::is_of_page(name);
+  is_from_browser_ = is_from_browser_ || PageGuard::is_from_browser(name);
   if (is_too_large()) return true;
-  if (fields_.empty()) fields_.reserve(kUsualBytes);
+  if (fields_.empty()) fields_.reserve(kInitialCapacity);
   const Sizes sizes{.name = static_cast<uint16_t>(name.size()), .value = static_cast<uint16_t>(value.size())};
   fields_.append(reinterpret_cast<const char*>(&sizes), sizeof(sizes));
   fields_.append(name);

@@ -16,7 +16,7 @@ class RequestHead {
  public:
   // Returns false if the field makes the request malformed.
   [[nodiscard]] bool take(std::string_view name, std::string_view value);
-  [[nodiscard]] bool end_of_headers() { return rules_.end_of_headers(); }
+  [[nodiscard]] bool end_of_headers() { return validator_.end_of_headers(); }
 
   [[nodiscard]] std::string_view path() const { return std::string_view(fields_).substr(path_at_, path_size_); }
   // Returns an empty string if the header is missing.
@@ -26,22 +26,22 @@ class RequestHead {
   [[nodiscard]] bool is_too_large() const { return bytes_ > kHeaderListBytesMax; }
   [[nodiscard]] bool is_grpc() const { return is_grpc_ && is_post_; }
   // Returns whether a browser sent the request (page_guard.h).
-  [[nodiscard]] bool is_of_page() const { return is_of_page_; }
+  [[nodiscard]] bool is_from_browser() const { return is_from_browser_; }
   [[nodiscard]] HttpRequest plain() const;
 
  private:
   // Calls `see(name, value)` until it returns true.
-  template <typename See>
-  void each(See see) const;
+  template <typename Visitor>
+  void each(Visitor visit) const;
 
   std::string fields_;  // for each header: the two sizes, the name and the value
   size_t path_at_ = 0;
   size_t path_size_ = 0;
   size_t bytes_ = 0;
-  RequestFields rules_;
+  RequestFields validator_;
   bool is_post_ = false;
   bool is_grpc_ = false;
-  bool is_of_page_ = false;
+  bool is_from_browser_ = false;
 };
 
 }  // namespace conclave::net

@@ -26,9 +26,9 @@ constexpr size_t kFlushBytesMax = size_t{1} << 20;
 // The server stops reading from a connection whose socket is full and has this much output queued.
 constexpr size_t kUnsentBytesMax = size_t{8} << 20;
 // A closing connection is still read for this long. Closing it at once would send a reset and lose the last response.
-constexpr Duration kLingerPatience = std::chrono::seconds(1);
+constexpr Duration kLingerTimeout = std::chrono::seconds(1);
 
-constexpr std::string_view kSpeakTls = "this port speaks TLS only: use https\n";
+constexpr std::string_view kTlsRequiredMessage = "this port speaks TLS only: use https\n";
 // The parts of the HTTP/2 response to a plaintext client: empty SETTINGS, and GOAWAY with INADEQUATE_SECURITY (12).
 constexpr std::string_view kHttp2Settings("\0\0\0\4\0\0\0\0\0", 9);
 constexpr std::string_view kHttp2GoawayHead("\7\0\0\0\0\0", 6);  // type, flags, stream
@@ -39,11 +39,11 @@ std::string answer_plaintext(ByteView first_bytes) {
   std::string answer;
   if (first_bytes.starts_with(kHttp2Preface.substr(0, 4))) {
     answer.append(kHttp2Settings);
-    const size_t size = kHttp2GoawayBody.size() + kSpeakTls.size();
+    const size_t size = kHttp2GoawayBody.size() + kTlsRequiredMessage.size();
     answer.append({'\0', '\0', static_cast<char>(size)});
-    answer.append(kHttp2GoawayHead).append(kHttp2GoawayBody).append(kSpeakTls);
+    answer.append(kHttp2GoawayHead).append(kHttp2GoawayBody).append(kTlsRequiredMessage);
   } else if (first_bytes.front() >= 'A' && first_bytes.front() <= 'Z') {
-    format_http1({.status = 400, .body = std::string(kSpeakTls)}, false, false, answer);
+    format_http1({.status = 400, .body = std::string(kTlsRequiredMessage)}, false, false, answer);
   }
   return answer;
 }
@@ -70,26 +70,26 @@ class Connection final : public TcpEvents, public ProtocolHost {
   bool flush();
   void drain();
   void hang_up();
-  void watch_patience();
+  void arm_timeout();
 
   // Closes this connection to make room for a new one.
   void evict();
-  [[nodiscard]] Presence presence() const {
-    return protocol_ && !lingering_ ? protocol_->presence() : Presence::kGreeting;
+  [[nodiscard]] Activity activity() const {
+    return protocol_ && !lingering_ ? protocol_->activity() : Activity::kNoRequestYet;
   }
 
-  size_t place = 0;  // the position in the server's vector of connections
+  size_t index = 0;  // the position in the server's vector of connections
   // The activity list that holds this connection, and its position there.
-  Presence presence_known = Presence::kGreeting;
-  std::list<Connection*>::iterator presence_place;
-  bool is_touched = false;
+  Activity listed_activity = Activity::kNoRequestYet;
+  std::list<Connection*>::iterator activity_position;
+  bool needs_flush = false;
   // The position in the server's list of unfinished handshakes.
   std::optional<std::list<Connection*>::iterator> handshake;
 
   void close();
 
  private:
-  void tell_protocol();
+  void detect_protocol();
   bool send_output();
 
   TcpServer& server_;
@@ -99,10 +99,10 @@ class Connection final : public TcpEvents, public ProtocolHost {
   std::unique_ptr<Protocol> protocol_;  // null until the protocol is detected
   std::string first_bytes_;
   std::string unsent_;  // output that the kernel has not accepted yet
-  Instant silent_until_;
+  Instant idle_deadline_;
   TimerId timer_ = 0;
   Instant timer_at_ = kNever;
-  bool heard_ = false;  // Bytes have arrived since the last flush().
+  bool received_bytes_ = false;  // Bytes have arrived since the last flush().
   bool lingering_ = false;
   bool closed_ = false;
   bool draining_ = false;
@@ -114,7 +114,7 @@ class TcpServer final : public Server {
       : loop_(loop),
         service_(service),
         options_(std::move(options)),
-        guard_(options_.page_hosts),
+        guard_(options_.browser_hosts),
         frame_memory_(options_.connections_max) {}
   TcpServer(const TcpServer&) = delete;
   TcpServer& operator=(const TcpServer&) = delete;
@@ -127,7 +127,7 @@ class TcpServer final : public Server {
     const auto on_accept = [this](std::unique_ptr<TcpSocket> socket) { accept(std::move(socket)); };
     ASSIGN_OR_RETURN(listener_, options_.socket_path.empty()
                                     ? TcpListener::listen(loop_, options_.address, options_.port, on_accept)
-                                    : TcpListener::listen_locally(loop_, options_.socket_path, on_accept));
+                                    : TcpListener::listen_on_unix_socket(loop_, options_.socket_path, on_accept));
     port_ = listener_->port();
     return {};
   }
@@ -137,7 +137,7 @@ class TcpServer final : public Server {
   [[nodiscard]] size_t queued_bytes() const override { return held_.responses; }
   [[nodiscard]] PortCounts port_counts() const override {
     PortCounts counts = counts_;
-    counts.failures = failures_before_ + (listener_ ? listener_->failures() : 0);
+    counts.failures = closed_listener_failures_ + (listener_ ? listener_->failures() : 0);
     return counts;
   }
   void set_tls(std::shared_ptr<const TlsContext> tls) override {
@@ -147,23 +147,23 @@ class TcpServer final : public Server {
   [[nodiscard]] TlsCounts tls_counts() const override { return tls_counts_; }
 
   void flush() override {
-    if (touched_.empty() && ended_.empty()) return;
-    std::swap(touched_, flushing_);
+    if (to_flush_.empty() && ended_.empty()) return;
+    std::swap(to_flush_, flushing_);
     for (Connection* connection : flushing_) {
-      connection->is_touched = false;
+      connection->needs_flush = false;
       if (connection->flush()) connection->touch();
     }
     flushing_.clear();
     for (const auto& connection : ended_) {
-      if (connection->is_touched) std::erase(touched_, connection.get());
+      if (connection->needs_flush) std::erase(to_flush_, connection.get());
     }
     ended_.clear();
     // Some connections still have output, so request another turn.
-    if (!touched_.empty()) loop_.post([] {});
+    if (!to_flush_.empty()) loop_.post([] {});
   }
 
   void drain() override {
-    if (listener_) failures_before_ = listener_->failures();
+    if (listener_) closed_listener_failures_ = listener_->failures();
     listener_.reset();
     // Backwards, because a connection that has said nothing yet closes at once and leaves the list.
     for (size_t i = connections_.size(); i > 0; --i) connections_[i - 1]->drain();
@@ -175,12 +175,14 @@ class TcpServer final : public Server {
 
   Loop& loop() { return loop_; }
   const ServerOptions& options() { return options_; }
-  [[nodiscard]] ProtocolWorld world() { return {.loop = loop_, .service = service_, .guard = guard_, .held = held_}; }
+  [[nodiscard]] ProtocolContext protocol_context() {
+    return {.loop = loop_, .service = service_, .guard = guard_, .held = held_};
+  }
   FrameMemory& frame_memory() { return frame_memory_; }
-  void tell_refused(std::string_view why, const std::string& from) {
+  void report_tls_refusal(std::string_view why, const std::string& from) {
     if (!why.empty() && options_.on_tls_refused) options_.on_tls_refused(why, from);
   }
-  void note_handshake(Connection& connection, bool is_done) {
+  void record_handshake(Connection& connection, bool is_done) {
     ++(is_done ? tls_counts_.handshakes : tls_counts_.failures);
     handshakes_.erase(*std::exchange(connection.handshake, std::nullopt));
   }
@@ -189,21 +191,21 @@ class TcpServer final : public Server {
   void count_sent(size_t bytes) { counts_.bytes_sent += bytes; }
   std::string& scratch() { return scratch_; }
   // Moves the connection to the back of the list for its activity, where it is evicted last.
-  void note_presence(Connection& connection, Presence presence) {
-    auto& from = present_[static_cast<size_t>(connection.presence_known)];
-    auto& to = present_[static_cast<size_t>(presence)];
-    to.splice(to.end(), from, connection.presence_place);
-    connection.presence_known = presence;
+  void update_activity(Connection& connection, Activity activity) {
+    auto& from = by_activity_[static_cast<size_t>(connection.listed_activity)];
+    auto& to = by_activity_[static_cast<size_t>(activity)];
+    to.splice(to.end(), from, connection.activity_position);
+    connection.listed_activity = activity;
   }
-  void note_touched(Connection& connection) { touched_.push_back(&connection); }
+  void schedule_flush(Connection& connection) { to_flush_.push_back(&connection); }
   // The connection is destroyed at the end of flush(), because it may still be on the stack.
-  void note_ended(Connection& connection) {
-    present_[static_cast<size_t>(connection.presence_known)].erase(connection.presence_place);
-    const size_t place = connection.place;
-    ended_.push_back(std::move(connections_[place]));
-    if (place + 1 < connections_.size()) {
-      connections_[place] = std::move(connections_.back());
-      connections_[place]->place = place;
+  void remove_connection(Connection& connection) {
+    by_activity_[static_cast<size_t>(connection.listed_activity)].erase(connection.activity_position);
+    const size_t index = connection.index;
+    ended_.push_back(std::move(connections_[index]));
+    if (index + 1 < connections_.size()) {
+      connections_[index] = std::move(connections_.back());
+      connections_[index]->index = index;
     }
     connections_.pop_back();
   }
@@ -211,8 +213,8 @@ class TcpServer final : public Server {
  private:
   // Evicts one connection. Returns false if all are busy.
   bool make_room() {
-    for (const Presence silent : {Presence::kGreeting, Presence::kIdle}) {
-      const auto& list = present_[static_cast<size_t>(silent)];
+    for (const Activity silent : {Activity::kNoRequestYet, Activity::kIdle}) {
+      const auto& list = by_activity_[static_cast<size_t>(silent)];
       if (list.empty()) continue;
       REACHED(net_connection_evicted);
       ++counts_.evicted;
@@ -238,9 +240,9 @@ class TcpServer final : public Server {
     ++counts_.accepted;
     if (options_.tls) socket = accept_tls(std::move(socket), options_.tls, answer_plaintext);
     connections_.push_back(std::make_unique<Connection>(*this, std::move(socket)));
-    connections_.back()->place = connections_.size() - 1;
-    auto& greeting = present_[static_cast<size_t>(Presence::kGreeting)];
-    connections_.back()->presence_place = greeting.insert(greeting.end(), connections_.back().get());
+    connections_.back()->index = connections_.size() - 1;
+    auto& greeting = by_activity_[static_cast<size_t>(Activity::kNoRequestYet)];
+    connections_.back()->activity_position = greeting.insert(greeting.end(), connections_.back().get());
     if (options_.tls) {
       connections_.back()->handshake = handshakes_.insert(handshakes_.end(), connections_.back().get());
     }
@@ -257,23 +259,24 @@ class TcpServer final : public Server {
   FrameMemory frame_memory_;
   std::vector<std::unique_ptr<Connection>> connections_;
   std::vector<std::unique_ptr<Connection>> ended_;
-  std::vector<Connection*> touched_;
+  std::vector<Connection*> to_flush_;
   std::vector<Connection*> flushing_;
   std::string scratch_;
   std::list<Connection*> handshakes_;  // the oldest first
   TlsCounts tls_counts_;
-  std::array<std::list<Connection*>, kPresences> present_;  // each list starts with the longest-silent connection
+  std::array<std::list<Connection*>, kActivityCount>
+      by_activity_;  // each list starts with the longest-silent connection
   PortCounts counts_;
-  uint64_t failures_before_ = 0;  // the listener's failure count, saved when it is closed
+  uint64_t closed_listener_failures_ = 0;  // the listener's failure count, saved when it is closed
 };
 
 Connection::Connection(TcpServer& server, std::unique_ptr<TcpSocket> socket)
     : server_(server),
       socket_(std::move(socket)),
       identity_{.is_local = !server.options().socket_path.empty()},
-      silent_until_(server.loop().now() + server.options().hello_patience) {
+      idle_deadline_(server.loop().now() + server.options().handshake_timeout) {
   socket_->set_events(*this);
-  watch_patience();
+  arm_timeout();
 }
 
 Connection::~Connection() {
@@ -282,13 +285,13 @@ Connection::~Connection() {
 }
 
 void Connection::touch() {
-  if (is_touched) return;
-  is_touched = true;
-  server_.note_touched(*this);
+  if (needs_flush) return;
+  needs_flush = true;
+  server_.schedule_flush(*this);
 }
 
 void Connection::on_connected() {
-  server_.note_handshake(*this, true);
+  server_.record_handshake(*this, true);
   CertificateNames names = socket_->tls()->remote_names();
   certificate_name_ = std::move(names.common_name);
   identity_.certificate_name = certificate_name_;
@@ -301,13 +304,13 @@ void Connection::on_bytes(ByteView bytes) {
   touch();  // The flush requests the next read.
   server_.count_received(bytes.size());
   if (lingering_) return;
-  heard_ = true;
+  received_bytes_ = true;
   if (protocol_) return protocol_->on_bytes(bytes);
   first_bytes_.append(bytes);
-  tell_protocol();
+  detect_protocol();
 }
 
-void Connection::tell_protocol() {
+void Connection::detect_protocol() {
   const std::string agreed = socket_->tls() == nullptr ? "" : socket_->tls()->protocol();
   const size_t compared = std::min(first_bytes_.size(), kHttp2Preface.size());
   const bool is_http2 = kHttp2Preface.starts_with(std::string_view(first_bytes_).substr(0, compared));
@@ -318,12 +321,12 @@ void Connection::tell_protocol() {
   }
   if (socket_->tls() == nullptr && first_bytes_.front() == kTlsHandshakeRecord) {
     REACHED(net_tls_to_plain_port);
-    server_.tell_refused("it speaks TLS, and this port does not", client());
+    server_.report_tls_refusal("it speaks TLS, and this port does not", client());
   }
   if (agreed == "http/1.1" || !is_http2) {
-    protocol_ = make_http1_protocol(*this, server_.world());
+    protocol_ = make_http1_protocol(*this, server_.protocol_context());
   } else if (compared == kHttp2Preface.size()) {
-    protocol_ = make_http2_protocol(*this, server_.world(), server_.options(), server_.frame_memory());
+    protocol_ = make_http2_protocol(*this, server_.protocol_context(), server_.options(), server_.frame_memory());
   } else {
     return;
   }
@@ -339,17 +342,17 @@ void Connection::on_closed(TcpEnd) {
 void Connection::close() {
   if (std::exchange(closed_, true)) return;
   if (handshake) {
-    server_.tell_refused(socket_->tls()->failure(), client());
-    server_.note_handshake(*this, false);
+    server_.report_tls_refusal(socket_->tls()->failure(), client());
+    server_.record_handshake(*this, false);
   }
   socket_->close();
   if (protocol_) protocol_->end();
-  server_.note_ended(*this);
+  server_.remove_connection(*this);
 }
 
 void Connection::evict() {
   if (protocol_ && !lingering_) {
-    protocol_->take_leave();
+    protocol_->send_goaway();
     (void)send_output();
   }
   close();
@@ -365,27 +368,27 @@ void Connection::drain() {
 }
 
 void Connection::hang_up() {
-  if (protocol_) protocol_->take_leave();
+  if (protocol_) protocol_->send_goaway();
   touch();  // The flush sends the remaining output and then closes.
 }
 
 // The timer is not moved when the deadline is extended. It is set again when it fires, which is cheaper.
-void Connection::watch_patience() {
-  Instant until = silent_until_;
-  if (protocol_ && !lingering_) until = protocol_->patience();
+void Connection::arm_timeout() {
+  Instant until = idle_deadline_;
+  if (protocol_ && !lingering_) until = protocol_->timeout_at();
   if (until >= timer_at_) return;
   server_.loop().cancel(timer_);
   timer_at_ = until;
   timer_ = server_.loop().call_at(until, [this] {
     timer_ = 0;
     timer_at_ = kNever;
-    const Instant still = protocol_ && !lingering_ ? protocol_->patience() : silent_until_;
+    const Instant still = protocol_ && !lingering_ ? protocol_->timeout_at() : idle_deadline_;
     if (still <= server_.loop().now()) {
       REACHED(net_patience_ended);
       if (!lingering_) server_.count_timeout();
       close();
     } else {
-      watch_patience();
+      arm_timeout();
     }
   });
 }
@@ -426,14 +429,14 @@ bool Connection::flush() {
   if (closed_) return false;
   if (protocol_ && protocol_->is_over() && unsent_.empty() && !more && !lingering_) {
     lingering_ = true;
-    silent_until_ = server_.loop().now() + kLingerPatience;
-    socket_->end_writing();
+    idle_deadline_ = server_.loop().now() + kLingerTimeout;
+    socket_->shutdown_write();
   }
-  watch_patience();
+  arm_timeout();
   // Trickling in the first request does not protect a connection from eviction.
-  const Presence now = presence();
-  const bool is_heard = std::exchange(heard_, false) && now != Presence::kGreeting;
-  if (is_heard || now != presence_known) server_.note_presence(*this, now);
+  const Activity now = activity();
+  const bool is_heard = std::exchange(received_bytes_, false) && now != Activity::kNoRequestYet;
+  if (is_heard || now != listed_activity) server_.update_activity(*this, now);
   // Stop reading while the socket is backed up. on_writable() leads back here once it drains.
   const bool full = !unsent_.empty() && unsent_.size() + (protocol_ ? protocol_->queued_bytes() : 0) > kUnsentBytesMax;
   if (!full) socket_->read_next();

@@ -159,14 +159,14 @@ struct ServerOptions {
   KeepAlive keep_alive;
   uint32_t streams_per_connection_max = 10'000;
   // The host names that browsers may use, in addition to IP addresses and "localhost" (page_guard.h).
-  std::vector<std::string> page_hosts;
+  std::vector<std::string> browser_hosts;
   // If set, TLS is required, and plaintext clients get an error message. The context must have TlsRole::kServer.
   std::shared_ptr<const TlsContext> tls;
   // The limit on unfinished TLS handshakes. Beyond it the oldest is closed, so stalled handshakes cannot lock clients
   // out.
   size_t handshakes_max = 1'000;
   // The time allowed for the TLS handshake and for the first bytes that identify the protocol.
-  Duration hello_patience = std::chrono::seconds(10);
+  Duration handshake_timeout = std::chrono::seconds(10);
   // Called when a TLS handshake fails, or only one side uses TLS. May be null.
   OnTlsRefused on_tls_refused;
 };

@@ -13,7 +13,7 @@
 #include <asio/post.hpp>
 
 #include "net/address.h"
-#include "net/dial.h"
+#include "net/dialer.h"
 #include "net/tcp_listener.h"
 #include "net/unix_socket.h"
 
@@ -45,20 +45,21 @@ class Socket : public std::enable_shared_from_this<Socket> {
   explicit Socket(Loop& loop) : loop_(loop), socket_(loop.context()) {}
 
   void set_events(TcpEvents* events) { events_ = events; }
-  void set_at_leisure(bool at_leisure) { at_leisure_ = at_leisure; }
+  void set_low_priority(bool low_priority) { is_low_priority_ = low_priority; }
 
   void connect(const std::string& host, uint16_t port) {
-    if (host.starts_with(kUnixPrefix)) return connect_locally(host.substr(kUnixPrefix.size()));
-    dial_ = std::make_shared<Dial>(loop_, [self = shared_from_this()](std::expected<tcp::socket, TcpEnd> connected) {
-      self->dial_ = nullptr;
-      if (!connected) return self->end(connected.error());
-      self->socket_ = std::move(*connected);
-      self->prepare();
-      self->events_->on_connected();
-    });
-    dial_->begin(host, port);
+    if (host.starts_with(kUnixPrefix)) return connect_unix_socket(host.substr(kUnixPrefix.size()));
+    dialer_ =
+        std::make_shared<Dialer>(loop_, [self = shared_from_this()](std::expected<tcp::socket, TcpEnd> connected) {
+          self->dialer_ = nullptr;
+          if (!connected) return self->end(connected.error());
+          self->socket_ = std::move(*connected);
+          self->prepare();
+          self->events_->on_connected();
+        });
+    dialer_->begin(host, port);
   }
-  [[nodiscard]] bool is_looking_up() const { return dial_ != nullptr && dial_->is_looking_up(); }
+  [[nodiscard]] bool is_resolving() const { return dialer_ != nullptr && dialer_->is_resolving(); }
 
   // Sets the options of a newly connected socket.
   void prepare() {
@@ -74,7 +75,7 @@ class Socket : public std::enable_shared_from_this<Socket> {
   }
 
   // Asio only waits for the descriptor, so its class for TCP serves a Unix socket too.
-  void prepare_locally() {
+  void prepare_unix_socket() {
     is_local_ = true;
     asio::error_code ignored;
     socket_.non_blocking(true, ignored);
@@ -84,9 +85,9 @@ class Socket : public std::enable_shared_from_this<Socket> {
     if (reading_ || !socket_.is_open()) return;
     reading_ = true;
     socket_.async_wait(tcp::socket::wait_read, [self = shared_from_this()](const asio::error_code& error) {
-      if (self->at_leisure_ && !error) {
-        self->loop_.enter_at_leisure();
-        self->loop_.at_leisure([self] { self->read_now(); });
+      if (self->is_low_priority_ && !error) {
+        self->loop_.enter_low_priority();
+        self->loop_.post_low_priority([self] { self->read_now(); });
         return;
       }
       self->loop_.enter();
@@ -129,7 +130,7 @@ class Socket : public std::enable_shared_from_this<Socket> {
     return total;
   }
 
-  void end_writing() {
+  void shutdown_write() {
     asio::error_code ignored;
     socket_.shutdown(tcp::socket::shutdown_send, ignored);
   }
@@ -138,7 +139,7 @@ class Socket : public std::enable_shared_from_this<Socket> {
     events_ = nullptr;
     asio::error_code ignored;
     socket_.close(ignored);
-    if (const auto dial = std::exchange(dial_, nullptr)) dial->cancel();
+    if (const auto dial = std::exchange(dialer_, nullptr)) dial->cancel();
   }
 
   int native() { return socket_.is_open() ? socket_.native_handle() : -1; }
@@ -150,7 +151,7 @@ class Socket : public std::enable_shared_from_this<Socket> {
   }
 
  private:
-  void connect_locally(std::string path) {
+  void connect_unix_socket(std::string path) {
     asio::post(loop_.context(), [self = shared_from_this(), path = std::move(path)] {
       self->loop_.enter();
       if (self->events_ == nullptr) return;
@@ -160,9 +161,9 @@ class Socket : public std::enable_shared_from_this<Socket> {
       self->socket_.assign(tcp::v4(), *connected, error);
       if (error) {
         ::close(*connected);
-        return self->end(TcpEnd::kUnreached);
+        return self->end(TcpEnd::kUnreachable);
       }
-      self->prepare_locally();
+      self->prepare_unix_socket();
       self->events_->on_connected();
     });
   }
@@ -216,10 +217,10 @@ class Socket : public std::enable_shared_from_this<Socket> {
 
   Loop& loop_;
   tcp::socket socket_;
-  std::shared_ptr<Dial> dial_;   // set while connecting
-  TcpEvents* events_ = nullptr;  // null before set_events() and after close()
+  std::shared_ptr<Dialer> dialer_;  // set while connecting
+  TcpEvents* events_ = nullptr;     // null before set_events() and after close()
   bool is_local_ = false;
-  bool at_leisure_ = false;
+  bool is_low_priority_ = false;
   bool reading_ = false;
   bool waiting_writable_ = false;
 };
@@ -233,14 +234,14 @@ class SocketHandle final : public TcpSocket {
   SocketHandle& operator=(const SocketHandle&) = delete;
 
   void set_events(TcpEvents& events) override { socket_->set_events(&events); }
-  void set_at_leisure(bool at_leisure) override { socket_->set_at_leisure(at_leisure); }
+  void set_low_priority(bool low_priority) override { socket_->set_low_priority(low_priority); }
   void read_next() override { socket_->read_next(); }
   size_t write(std::span<const ByteView> pieces) override { return socket_->write(pieces); }
-  void end_writing() override { socket_->end_writing(); }
+  void shutdown_write() override { socket_->shutdown_write(); }
   void close() override { socket_->close(); }
-  [[nodiscard]] bool is_looking_up() const override { return socket_->is_looking_up(); }
+  [[nodiscard]] bool is_resolving() const override { return socket_->is_resolving(); }
   [[nodiscard]] std::string remote() const override { return socket_->remote(); }
-  void set_patience(Duration unacknowledged_max) override {
+  void set_ack_timeout(Duration unacknowledged_max) override {
     set_option(socket_->native(), IPPROTO_TCP, TCP_USER_TIMEOUT,
                static_cast<unsigned>(to_milliseconds(unacknowledged_max)));
   }
@@ -260,9 +261,9 @@ std::string_view to_string(TcpEnd end) {
       return "connection reset";
     case TcpEnd::kRefused:
       return "connection refused";
-    case TcpEnd::kUnnamed:
+    case TcpEnd::kNameNotFound:
       return "host's name not known";
-    case TcpEnd::kUnreached:
+    case TcpEnd::kUnreachable:
       return "host not reached";
     case TcpEnd::kForbidden:
       return "no permission to use the socket";
@@ -279,15 +280,15 @@ std::unique_ptr<TcpSocket> TcpSocket::connect(Loop& loop, TcpEvents& events, con
   return std::make_unique<SocketHandle>(std::move(socket));
 }
 
-std::unique_ptr<TcpSocket> take_accepted(Loop& loop, tcp::socket accepted) {
+std::unique_ptr<TcpSocket> wrap_accepted(Loop& loop, tcp::socket accepted) {
   auto socket = std::make_shared<Socket>(loop, std::move(accepted));
   socket->prepare();
   return std::make_unique<SocketHandle>(std::move(socket));
 }
 
-std::unique_ptr<TcpSocket> take_accepted_locally(Loop& loop, tcp::socket accepted) {
+std::unique_ptr<TcpSocket> wrap_accepted_unix(Loop& loop, tcp::socket accepted) {
   auto socket = std::make_shared<Socket>(loop, std::move(accepted));
-  socket->prepare_locally();
+  socket->prepare_unix_socket();
   return std::make_unique<SocketHandle>(std::move(socket));
 }
 

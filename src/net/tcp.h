@@ -17,13 +17,13 @@
 namespace conclave::net {
 
 enum class TcpEnd : uint8_t {
-  kClosed,     // the peer closed the connection cleanly
-  kReset,      // the connection was reset or timed out
-  kRefused,    // nobody listens there
-  kUnnamed,    // the host name did not resolve
-  kUnreached,  // there is no route or no response
-  kForbidden,  // the permissions of a Unix socket, or of its directory, keep this user out
-  kTls         // TLS failed; TcpSocket::tls() says why
+  kClosed,        // the peer closed the connection cleanly
+  kReset,         // the connection was reset or timed out
+  kRefused,       // nobody listens there
+  kNameNotFound,  // the host name did not resolve
+  kUnreachable,   // there is no route or no response
+  kForbidden,     // the permissions of a Unix socket, or of its directory, keep this user out
+  kTls            // TLS failed; TcpSocket::tls() says why
 };
 [[nodiscard]] std::string_view to_string(TcpEnd end);
 
@@ -46,28 +46,28 @@ class TcpEvents {
 class TcpSocket {
  public:
   // `host` is an IP address, a name or "unix:PATH". A name is resolved without blocking, and all its addresses are
-  // tried (dial.h). The caller must enforce a timeout.
+  // tried (dialer.h). The caller must enforce a timeout.
   [[nodiscard]] static std::unique_ptr<TcpSocket> connect(Loop& loop, TcpEvents& events, const std::string& host,
                                                           uint16_t port);
   virtual ~TcpSocket() = default;
   // Returns whether connect() is still resolving the host name.
-  [[nodiscard]] virtual bool is_looking_up() const { return false; }
+  [[nodiscard]] virtual bool is_resolving() const { return false; }
 
   // An accepted socket delivers no events until this is called.
   virtual void set_events(TcpEvents& events) = 0;
   // Makes reads run as low-priority work of the loop.
-  virtual void set_at_leisure(bool at_leisure) = 0;
+  virtual void set_low_priority(bool low_priority) = 0;
   // Requests one read of up to a few hundred KiB, as soon as data is available.
   virtual void read_next() = 0;
   // Gives the pieces to the kernel, in order, and returns how many bytes it took. If that is not all, on_writable()
   // follows.
   virtual size_t write(std::span<const ByteView> pieces) = 0;
   // Shuts down the sending side. The socket can still be read.
-  virtual void end_writing() = 0;
+  virtual void shutdown_write() = 0;
   virtual void close() = 0;
 
   // Closes the connection if sent data stays unacknowledged for this long. The kernel's default is about 15 minutes.
-  virtual void set_patience(Duration unacknowledged_max) = 0;
+  virtual void set_ack_timeout(Duration unacknowledged_max) = 0;
   // Limits how many unsent bytes the kernel accepts from write().
   virtual void set_unsent_max(uint32_t bytes) = 0;
 
@@ -85,8 +85,8 @@ class TcpListener {
   [[nodiscard]] static Result<std::unique_ptr<TcpListener>> listen(Loop& loop, const std::string& address,
                                                                    uint16_t port, OnAccept on_accept);
   // Listens on a Unix socket (see ServerOptions::socket_path), whose port() is 0. Fails with kIo.
-  [[nodiscard]] static Result<std::unique_ptr<TcpListener>> listen_locally(Loop& loop, const std::string& path,
-                                                                           OnAccept on_accept);
+  [[nodiscard]] static Result<std::unique_ptr<TcpListener>> listen_on_unix_socket(Loop& loop, const std::string& path,
+                                                                                  OnAccept on_accept);
   virtual ~TcpListener() = default;  // stops accepting connections
   [[nodiscard]] virtual uint16_t port() const = 0;
   // Returns how often accept() failed for lack of descriptors or memory. The connection stays in the backlog, and is
@@ -96,10 +96,11 @@ class TcpListener {
 
 // Binds a port without listening, to detect a conflict early. Connections are still refused. listen() on the same
 // address succeeds while the reservation exists.
-class HeldPort {
+class PortReservation {
  public:
-  [[nodiscard]] static Result<std::unique_ptr<HeldPort>> take(Loop& loop, const std::string& address, uint16_t port);
-  virtual ~HeldPort() = default;
+  [[nodiscard]] static Result<std::unique_ptr<PortReservation>> take(Loop& loop, const std::string& address,
+                                                                     uint16_t port);
+  virtual ~PortReservation() = default;
   // Returns whether the port is bound only to loopback addresses.
   [[nodiscard]] virtual bool is_loopback() const = 0;
 };

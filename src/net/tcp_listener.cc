@@ -17,7 +17,7 @@ using asio::ip::tcp;
 constexpr Duration kAcceptPause = std::chrono::milliseconds(100);
 
 // Resolves the host's addresses synchronously.
-Result<std::vector<tcp::endpoint>> look_up(Loop& loop, const std::string& host, uint16_t port) {
+Result<std::vector<tcp::endpoint>> resolve_host(Loop& loop, const std::string& host, uint16_t port) {
   asio::error_code error;
   tcp::resolver resolver(loop.context());
   const auto found =
@@ -43,7 +43,7 @@ asio::error_code bind(tcp::acceptor& acceptor, const tcp::endpoint& endpoint) {
 // long as one address works.
 Status open_each(Loop& loop, const std::string& host, uint16_t port,
                  const std::function<asio::error_code(const tcp::endpoint&)>& open) {
-  ASSIGN_OR_RETURN(const std::vector<tcp::endpoint> endpoints, look_up(loop, host, port));
+  ASSIGN_OR_RETURN(const std::vector<tcp::endpoint> endpoints, resolve_host(loop, host, port));
   asio::error_code absent;
   size_t opened = 0;
   for (const tcp::endpoint& endpoint : endpoints) {
@@ -76,7 +76,7 @@ class Acceptor : public std::enable_shared_from_this<Acceptor> {
     return {};
   }
 
-  Status open_locally(const std::string& path) {
+  Status open_unix_socket(const std::string& path) {
     ASSIGN_OR_RETURN(const int socket, listen_unix(path));
     path_ = path;
     asio::error_code error;
@@ -105,8 +105,8 @@ class Acceptor : public std::enable_shared_from_this<Acceptor> {
  private:
   void accept_next() {
     acceptor_.async_wait(tcp::acceptor::wait_read, [self = shared_from_this()](const asio::error_code& error) {
-      self->loop_.enter_at_leisure();
-      if (!error) self->loop_.at_leisure([self] { self->accept(); });
+      self->loop_.enter_low_priority();
+      if (!error) self->loop_.post_low_priority([self] { self->accept(); });
     });
   }
 
@@ -127,11 +127,11 @@ class Acceptor : public std::enable_shared_from_this<Acceptor> {
       return;
     }
     if (!error && path_.empty()) {
-      on_accept_(take_accepted(loop_, std::move(socket)));
+      on_accept_(wrap_accepted(loop_, std::move(socket)));
     } else if (!error && is_from_owner_or_root(socket.native_handle())) {
-      on_accept_(take_accepted_locally(loop_, std::move(socket)));
+      on_accept_(wrap_accepted_unix(loop_, std::move(socket)));
     }
-    loop_.at_leisure([self = shared_from_this()] { self->accept(); });
+    loop_.post_low_priority([self = shared_from_this()] { self->accept(); });
   }
 
   Loop& loop_;
@@ -162,7 +162,7 @@ class Listener final : public TcpListener {
   std::vector<std::shared_ptr<Acceptor>> acceptors_;  // one for each address of the host; never empty
 };
 
-class Held final : public HeldPort {
+class Held final : public PortReservation {
  public:
   Held(std::vector<tcp::acceptor> sockets, bool is_loopback)
       : sockets_(std::move(sockets)), is_loopback_(is_loopback) {}
@@ -189,14 +189,14 @@ Result<std::unique_ptr<TcpListener>> TcpListener::listen(Loop& loop, const std::
   return std::make_unique<Listener>(std::move(acceptors));
 }
 
-Result<std::unique_ptr<TcpListener>> TcpListener::listen_locally(Loop& loop, const std::string& path,
-                                                                 OnAccept on_accept) {
+Result<std::unique_ptr<TcpListener>> TcpListener::listen_on_unix_socket(Loop& loop, const std::string& path,
+                                                                        OnAccept on_accept) {
   const auto acceptor = std::make_shared<Acceptor>(loop, std::move(on_accept));
-  RETURN_IF_ERROR(acceptor->open_locally(path));
+  RETURN_IF_ERROR(acceptor->open_unix_socket(path));
   return std::make_unique<Listener>(std::vector{acceptor});
 }
 
-Result<std::unique_ptr<HeldPort>> HeldPort::take(Loop& loop, const std::string& address, uint16_t port) {
+Result<std::unique_ptr<PortReservation>> PortReservation::take(Loop& loop, const std::string& address, uint16_t port) {
   std::vector<tcp::acceptor> sockets;
   bool is_loopback = true;
   RETURN_IF_ERROR(open_each(loop, address, port, [&](const tcp::endpoint& endpoint) {

@@ -10,8 +10,8 @@
 
 namespace conclave::net {
 
-[[nodiscard]] std::unique_ptr<TcpSocket> take_accepted(Loop& loop, asio::ip::tcp::socket accepted);
+[[nodiscard]] std::unique_ptr<TcpSocket> wrap_accepted(Loop& loop, asio::ip::tcp::socket accepted);
 // `accepted` holds the descriptor of a Unix socket.
-[[nodiscard]] std::unique_ptr<TcpSocket> take_accepted_locally(Loop& loop, asio::ip::tcp::socket accepted);
+[[nodiscard]] std::unique_ptr<TcpSocket> wrap_accepted_unix(Loop& loop, asio::ip::tcp::socket accepted);
 
 }  // namespace conclave::net

@@ -17,14 +17,14 @@ uint64_t TimerHeap::add(Instant at, Call call) {
   slots_[slot].call = std::move(call);
   heap_.push_back(slot);
   put(heap_.size() - 1, slot);
-  rise(heap_.size() - 1);
-  return static_cast<uint64_t>(slots_[slot].use) << 32 | slot;
+  sift_up(heap_.size() - 1);
+  return static_cast<uint64_t>(slots_[slot].generation) << 32 | slot;
 }
 
 bool TimerHeap::cancel(uint64_t id) {
   const auto slot = static_cast<uint32_t>(id);
-  if (slot >= slots_.size() || slots_[slot].use != id >> 32) return false;
-  remove(slots_[slot].place);
+  if (slot >= slots_.size() || slots_[slot].generation != id >> 32) return false;
+  remove(slots_[slot].heap_index);
   release(slot);
   return true;
 }
@@ -42,48 +42,48 @@ TimerHeap::Call TimerHeap::take() {
   return call;
 }
 
-void TimerHeap::put(size_t place, uint32_t slot) {
-  heap_[place] = slot;
-  slots_[slot].place = static_cast<uint32_t>(place);
+void TimerHeap::put(size_t heap_index, uint32_t slot) {
+  heap_[heap_index] = slot;
+  slots_[slot].heap_index = static_cast<uint32_t>(heap_index);
 }
 
-void TimerHeap::rise(size_t place) {
-  const uint32_t slot = heap_[place];
-  while (place > 0) {
-    const size_t parent = (place - 1) / 2;
+void TimerHeap::sift_up(size_t heap_index) {
+  const uint32_t slot = heap_[heap_index];
+  while (heap_index > 0) {
+    const size_t parent = (heap_index - 1) / 2;
     if (!earlier(slot, heap_[parent])) break;
-    put(place, heap_[parent]);
-    place = parent;
+    put(heap_index, heap_[parent]);
+    heap_index = parent;
   }
-  put(place, slot);
+  put(heap_index, slot);
 }
 
-void TimerHeap::sink(size_t place) {
-  const uint32_t slot = heap_[place];
+void TimerHeap::sift_down(size_t heap_index) {
+  const uint32_t slot = heap_[heap_index];
   for (;;) {
-    size_t child = 2 * place + 1;
+    size_t child = 2 * heap_index + 1;
     if (child >= heap_.size()) break;
     if (child + 1 < heap_.size() && earlier(heap_[child + 1], heap_[child])) ++child;
     if (!earlier(heap_[child], slot)) break;
-    put(place, heap_[child]);
-    place = child;
+    put(heap_index, heap_[child]);
+    heap_index = child;
   }
-  put(place, slot);
+  put(heap_index, slot);
 }
 
-void TimerHeap::remove(size_t place) {
+void TimerHeap::remove(size_t heap_index) {
   const uint32_t last = heap_.back();
   heap_.pop_back();
-  if (place == heap_.size()) return;
-  put(place, last);
-  rise(place);
-  sink(slots_[last].place);
+  if (heap_index == heap_.size()) return;
+  put(heap_index, last);
+  sift_up(heap_index);
+  sift_down(slots_[last].heap_index);
 }
 
 void TimerHeap::release(uint32_t slot) {
   slots_[slot].call = nullptr;
   // Zero is skipped when the count wraps: no id is zero.
-  if (++slots_[slot].use == 0) slots_[slot].use = 1;
+  if (++slots_[slot].generation == 0) slots_[slot].generation = 1;
   free_.push_back(slot);
 }
 

@@ -28,15 +28,15 @@ class TimerHeap {
   // An id combines a slot's index and its reuse count, so a late cancel never hits a newer timer.
   struct Slot {
     Instant at{};
-    uint32_t place = 0;
-    uint32_t use = 1;
+    uint32_t heap_index = 0;
+    uint32_t generation = 1;
     Call call;
   };
   [[nodiscard]] bool earlier(uint32_t a, uint32_t b) const { return slots_[a].at < slots_[b].at; }
-  void put(size_t place, uint32_t slot);
-  void rise(size_t place);
-  void sink(size_t place);
-  void remove(size_t place);
+  void put(size_t heap_index, uint32_t slot);
+  void sift_up(size_t heap_index);
+  void sift_down(size_t heap_index);
+  void remove(size_t heap_index);
   void release(uint32_t slot);
 
   std::vector<Slot> slots_;

@@ -32,7 +32,7 @@ constexpr const char* kCiphers12 =
     "ECDHE-RSA-AES256-GCM-SHA384:ECDHE-ECDSA-CHACHA20-POLY1305:ECDHE-RSA-CHACHA20-POLY1305";
 
 // Returns the first error in OpenSSL's queue, and clears the queue.
-std::string take_reason() {
+std::string take_openssl_error() {
   const unsigned long error = ERR_get_error();
   ERR_clear_error();
   const char* const reason = error == 0 ? nullptr : ERR_reason_error_string(error);
@@ -46,10 +46,10 @@ Status check_file(std::string_view what, const std::string& path, std::string_vi
   return fail(ErrorCode::kInvalidArgument, "{} {}: {}; `{}` makes one", what, path,
               std::generic_category().message(errno), maker);
 }
-constexpr std::string_view kIssue = "conclave cert issue";
+constexpr std::string_view kIssueCommand = "conclave cert issue";
 
 Status check_key_file(const std::string& path) {
-  RETURN_IF_ERROR(check_file("key", path, kIssue));
+  RETURN_IF_ERROR(check_file("key", path, kIssueCommand));
   struct stat found{};
   if (::stat(path.c_str(), &found) != 0) {
     return fail(ErrorCode::kInvalidArgument, "key {}: {}", path, std::generic_category().message(errno));
@@ -61,15 +61,15 @@ Status check_key_file(const std::string& path) {
 }
 
 Status use_certificate(ssl_ctx_st* native, const TlsFiles& files) {
-  RETURN_IF_ERROR(check_file("certificate", files.certificate, kIssue));
+  RETURN_IF_ERROR(check_file("certificate", files.certificate, kIssueCommand));
   RETURN_IF_ERROR(check_key_file(files.key));
   ERR_clear_error();
   if (SSL_CTX_use_certificate_chain_file(native, files.certificate.c_str()) != 1) {
-    return fail(ErrorCode::kInvalidArgument, "certificate {}: {}", files.certificate, take_reason());
+    return fail(ErrorCode::kInvalidArgument, "certificate {}: {}", files.certificate, take_openssl_error());
   }
   // OpenSSL also checks that the key matches the certificate.
   if (SSL_CTX_use_PrivateKey_file(native, files.key.c_str(), SSL_FILETYPE_PEM) != 1) {
-    return fail(ErrorCode::kInvalidArgument, "key {}: {}", files.key, take_reason());
+    return fail(ErrorCode::kInvalidArgument, "key {}: {}", files.key, take_openssl_error());
   }
   return {};
 }
@@ -78,15 +78,15 @@ Status use_ca(ssl_ctx_st* native, const std::string& path, bool names_to_clients
   RETURN_IF_ERROR(check_file("CA", path, "conclave cert init"));
   ERR_clear_error();
   if (SSL_CTX_load_verify_file(native, path.c_str()) != 1) {
-    return fail(ErrorCode::kInvalidArgument, "CA {}: {}", path, take_reason());
+    return fail(ErrorCode::kInvalidArgument, "CA {}: {}", path, take_openssl_error());
   }
   if (names_to_clients) SSL_CTX_set_client_CA_list(native, SSL_load_client_CA_file(path.c_str()));
   return {};
 }
 
 // Returns the earliest expiry in a file that OpenSSL has already loaded successfully.
-CertificateEnd first_end_in(const std::string& path) {
-  CertificateEnd first{.file = path, .ends = std::numeric_limits<int64_t>::max()};
+CertificateExpiry earliest_expiry_in(const std::string& path) {
+  CertificateExpiry first{.file = path, .ends = std::numeric_limits<int64_t>::max()};
   const std::unique_ptr<BIO, decltype(&BIO_free)> file(BIO_new_file(path.c_str(), "r"), BIO_free);
   while (file) {
     const std::unique_ptr<X509, decltype(&X509_free)> certificate(
@@ -151,7 +151,7 @@ AlternativeNames alternative_names_of(const X509* certificate) {
   return found;
 }
 
-bool does_name_member(const X509* certificate, std::string_view name) {
+bool certificate_identifies_member(const X509* certificate, std::string_view name) {
   if (certificate == nullptr || name.empty()) return false;
   const AlternativeNames names = alternative_names_of(certificate);
   return std::ranges::count(names.members.empty() ? names.dns : names.members, name) > 0;
@@ -213,7 +213,7 @@ Result<std::shared_ptr<const TlsContext>> TlsContext::load(TlsRole role, const T
   }
   for (const std::string* file : {&files.certificate, &files.ca}) {
     if (file->empty()) continue;
-    const CertificateEnd end = first_end_in(*file);
+    const CertificateExpiry end = earliest_expiry_in(*file);
     if (end.ends != std::numeric_limits<int64_t>::max()) context->ends_.push_back(end);
   }
   const bool verifies = role != TlsRole::kServer || !files.ca.empty();
@@ -229,15 +229,15 @@ TlsContext::~TlsContext() {
   SSL_CTX_free(native_);
 }
 
-bool TlsContext::names_member(std::string_view name) const {
-  return does_name_member(SSL_CTX_get0_certificate(native_), name);
+bool TlsContext::identifies_member(std::string_view name) const {
+  return certificate_identifies_member(SSL_CTX_get0_certificate(native_), name);
 }
 
 // ---- Session ----
 
 // A BIO that reads and writes the caller's buffers directly. OpenSSL's memory BIO would keep a buffer per connection
 // and never shrink it.
-struct TlsSession::Wire {
+struct TlsSession::BufferBio {
   static int read(BIO* bio, char* into, int size) {
     auto& session = *static_cast<TlsSession*>(BIO_get_data(bio));
     BIO_clear_retry_flags(bio);
@@ -272,7 +272,7 @@ struct TlsSession::Wire {
 
 TlsSession::TlsSession(std::shared_ptr<const TlsContext> context) : context_(std::move(context)) {
   native_ = SSL_new(context_->native_);
-  BIO* const wire = BIO_new(Wire::method());
+  BIO* const wire = BIO_new(BufferBio::method());
   ASSERT(native_ != nullptr && wire != nullptr);
   BIO_set_data(wire, this);
   BIO_set_init(wire, 1);
@@ -307,7 +307,7 @@ std::unique_ptr<TlsSession> TlsSession::connect(std::shared_ptr<const TlsContext
   return session;
 }
 
-void TlsSession::note_failure(int result) {
+void TlsSession::record_failure(int result) {
   const int kind = SSL_get_error(native_, result);
   if (kind == SSL_ERROR_WANT_READ || kind == SSL_ERROR_WANT_WRITE) return;
   if (kind == SSL_ERROR_ZERO_RETURN) {
@@ -322,7 +322,7 @@ void TlsSession::note_failure(int result) {
   } else if (ERR_GET_REASON(error) == SSL_R_WRONG_VERSION_NUMBER || ERR_GET_REASON(error) == SSL_R_HTTP_REQUEST) {
     failure_ = "the other side does not speak TLS";
   } else {
-    failure_ = take_reason();
+    failure_ = take_openssl_error();
   }
   ERR_clear_error();
 }
@@ -336,7 +336,7 @@ void TlsSession::receive(ByteView wire, std::string& plain, std::string& wire_ou
     if (result == 1) {
       phase_ = Phase::kOpen;
     } else {
-      note_failure(result);
+      record_failure(result);
     }
   }
   while (phase_ == Phase::kOpen) {
@@ -348,7 +348,7 @@ void TlsSession::receive(ByteView wire, std::string& plain, std::string& wire_ou
       return before + (result == 1 ? got : 0);
     });
     if (result == 1) continue;
-    note_failure(result);
+    record_failure(result);
     break;
   }
   in_ = {};
@@ -363,7 +363,7 @@ bool TlsSession::send(ByteView plain, std::string& wire_out) {
   size_t written = 0;
   const int result = SSL_write_ex(native_, plain.data(), plain.size(), &written);
   if (result != 1) {
-    note_failure(result);
+    record_failure(result);
     phase_ = Phase::kFailed;
   }
   out_ = nullptr;
@@ -386,8 +386,8 @@ std::string TlsSession::protocol() const {
   return {reinterpret_cast<const char*>(chosen), size};
 }
 
-bool TlsSession::names_member(std::string_view name) const {
-  return does_name_member(SSL_get0_peer_certificate(native_), name);
+bool TlsSession::identifies_member(std::string_view name) const {
+  return certificate_identifies_member(SSL_get0_peer_certificate(native_), name);
 }
 
 CertificateNames TlsSession::remote_names() const {

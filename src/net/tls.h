@@ -35,10 +35,10 @@ struct TlsFiles {
 using OnTlsRefused = std::function<void(std::string_view why, const std::string& from)>;
 
 // The earliest expiry among the certificates in a file.
-struct CertificateEnd {
+struct CertificateExpiry {
   std::string file;
   int64_t ends = 0;  // seconds since 1970
-  friend bool operator==(const CertificateEnd&, const CertificateEnd&) = default;
+  friend bool operator==(const CertificateExpiry&, const CertificateExpiry&) = default;
 };
 
 enum class TlsRole : uint8_t {
@@ -59,9 +59,9 @@ class TlsContext {
   TlsContext& operator=(const TlsContext&) = delete;
   ~TlsContext();
   // Returns the expiry of the certificate file and of the CA file, if they were given.
-  [[nodiscard]] const std::vector<CertificateEnd>& ends() const { return ends_; }
-  // Returns whether this context's own certificate names the member; see TlsSession::names_member().
-  [[nodiscard]] bool names_member(std::string_view name) const;
+  [[nodiscard]] const std::vector<CertificateExpiry>& ends() const { return ends_; }
+  // Returns whether this context's own certificate names the member; see TlsSession::identifies_member().
+  [[nodiscard]] bool identifies_member(std::string_view name) const;
 
  private:
   friend class TlsSession;
@@ -69,7 +69,7 @@ class TlsContext {
 
   ssl_ctx_st* native_ = nullptr;
   std::string protocols_;  // in ALPN wire format, each name prefixed by its length
-  std::vector<CertificateEnd> ends_;
+  std::vector<CertificateExpiry> ends_;
 };
 
 // The names in the peer's verified certificate. All are empty if it presented none.
@@ -91,7 +91,7 @@ class TlsSession {
 
   [[nodiscard]] static std::unique_ptr<TlsSession> accept(std::shared_ptr<const TlsContext> context);
   // The server's certificate must be valid for `host`. If `host` is empty, any certificate from the CA is accepted, and
-  // the caller checks it with names_member().
+  // the caller checks it with identifies_member().
   [[nodiscard]] static std::unique_ptr<TlsSession> connect(std::shared_ptr<const TlsContext> context,
                                                            const std::string& host);
   TlsSession(const TlsSession&) = delete;
@@ -113,13 +113,13 @@ class TlsSession {
   [[nodiscard]] std::string protocol() const;
   // Returns whether the peer's certificate names this member, by the alternative name kMemberUri + name. If the
   // certificate has no such URI, an identical DNS name also counts.
-  [[nodiscard]] bool names_member(std::string_view name) const;
+  [[nodiscard]] bool identifies_member(std::string_view name) const;
   [[nodiscard]] CertificateNames remote_names() const;
 
  private:
-  struct Wire;
+  struct BufferBio;
   explicit TlsSession(std::shared_ptr<const TlsContext> context);
-  void note_failure(int result);
+  void record_failure(int result);
 
   const std::shared_ptr<const TlsContext> context_;
   ssl_st* native_ = nullptr;

@@ -195,7 +195,7 @@ TEST_F(TlsServerTest, ACutHandshakeLeavesNothing) {
 }
 
 TEST_F(TlsServerTest, ASlowHandshakeEnds) {
-  start({.tls = server_tls(certificate), .hello_patience = milliseconds(50)});
+  start({.tls = server_tls(certificate), .handshake_timeout = milliseconds(50)});
   RawPeer slow(loop, server->port());
   slow.send(std::string("\x16\x03\x01\x02\x00\x01", 6));
   EXPECT_TRUE(run_until([&] { return slow.is_closed(); }));
@@ -249,7 +249,7 @@ TEST_F(TlsServerTest, AServerThatEndsCancelsWhatIsUnderWay) {
 
 // ---- Links between servers ----
 
-struct Heard final : env::NetworkReceiver {
+struct RecordingReceiver final : env::NetworkReceiver {
   void on_frame(NodeId, ByteView frame) override {
     ++frames;
     bytes += frame.size();
@@ -272,7 +272,7 @@ class TlsPeersTest : public LoopTest {
     });
   }
   struct Machine {
-    Heard heard;
+    RecordingReceiver heard;
     std::unique_ptr<PeerLinks> links;
   };
   static std::string name_of(uint64_t id) { return "n" + std::to_string(id); }
@@ -284,13 +284,13 @@ class TlsPeersTest : public LoopTest {
     ASSERT_TRUE(made.has_value()) << made.error().message;
     machines[id].links = std::move(*made);
   }
-  void introduce(uint64_t a, uint64_t b) {
+  void configure_peers(uint64_t a, uint64_t b) {
     machines[a].links->set_peers(
         {{.id = NodeId(b), .host = "127.0.0.1", .port = machines[b].links->port(), .name = name_of(b)}});
   }
-  void introduce_both() {
-    introduce(1, 2);
-    introduce(2, 1);
+  void configure_both_peers() {
+    configure_peers(1, 2);
+    configure_peers(2, 1);
   }
   [[nodiscard]] TlsFiles issue(uint64_t id) { return authority.issue(CertificateUse::kPeer, name_of(id)); }
   [[nodiscard]] PeerLinkState state(uint64_t of) { return machines[of].links->states().at(0); }
@@ -303,7 +303,7 @@ class TlsPeersTest : public LoopTest {
 TEST_F(TlsPeersTest, MembersLinkAndFramesArrive) {
   start(1, issue(1));
   start(2, issue(2));
-  introduce_both();
+  configure_both_peers();
   EXPECT_TRUE(run_until([&] { return state(1).connected && state(2).connected; }));
   // Send a mix of small and large frames that overflows the kernel's buffer.
   const std::string large(size_t{3} << 20, 'l');
@@ -321,7 +321,7 @@ TEST_F(TlsPeersTest, MembersLinkAndFramesArrive) {
 TEST_F(TlsPeersTest, AnEndIsToldAtOnce) {
   start(1, issue(1));
   start(2, issue(2));
-  introduce_both();
+  configure_both_peers();
   EXPECT_TRUE(run_until([&] { return state(1).connected && state(2).connected; }));
   machines[2].links.reset();
   EXPECT_TRUE(run_until([&] { return machines[1].heard.breaks > 0; }, seconds(1)));
@@ -330,7 +330,7 @@ TEST_F(TlsPeersTest, AnEndIsToldAtOnce) {
 TEST_F(TlsPeersTest, WhoCannotShowThatItIsTheMemberIsRefused) {
   start(1, issue(1));
   start(2, issue(3));  // Server 2 uses the certificate of server 3.
-  introduce_both();
+  configure_both_peers();
   // Both the incoming and the outgoing link are refused.
   EXPECT_TRUE(run_until([&] { return state(1).refusals > 0 && state(1).impostors > 0 && state(2).refusals > 0; }));
   EXPECT_EQ(state(1).refusal, PeerVerdict::kUntrusted);
@@ -342,10 +342,10 @@ TEST_F(TlsPeersTest, WhoCannotShowThatItIsTheMemberIsRefused) {
 TEST_F(TlsPeersTest, AMemberThatIsNotKnownIsRefused) {
   start(1, issue(1));
   start(2, issue(2));
-  introduce(2, 1);
+  configure_peers(2, 1);
   machines[1].links->set_peers({});
   EXPECT_TRUE(run_until([&] { return state(2).refusals > 0; }));
-  EXPECT_EQ(state(2).refusal, PeerVerdict::kStranger);
+  EXPECT_EQ(state(2).refusal, PeerVerdict::kUnknownMember);
   EXPECT_EQ(machines[2].heard.ups, 0);
 }
 
@@ -353,7 +353,7 @@ TEST_F(TlsPeersTest, AnotherAuthoritysMembersAreRefused) {
   TestAuthority other(directory, "others");
   start(1, issue(1));
   start(2, other.issue(CertificateUse::kPeer, "n2"));
-  introduce_both();
+  configure_both_peers();
   EXPECT_TRUE(run_until(
       [&] { return state(1).refusals > 0 && state(2).refusals > 0 && machines[1].links->tls_failures() > 0; }));
   EXPECT_EQ(state(1).refusal, PeerVerdict::kUntrusted);
@@ -363,7 +363,7 @@ TEST_F(TlsPeersTest, AnotherAuthoritysMembersAreRefused) {
 TEST_F(TlsPeersTest, PlainPeersAreRefused) {
   start(1, issue(1));
   start(2, nullptr);
-  introduce_both();
+  configure_both_peers();
   // A second failure shows that the first attempt did not establish a link.
   EXPECT_TRUE(run_until([&] { return machines[1].links->tls_failures() > 1; }));
   EXPECT_FALSE(state(1).connected || state(2).connected);
@@ -373,7 +373,7 @@ TEST_F(TlsPeersTest, PlainPeersAreRefused) {
 TEST_F(TlsPeersTest, AReloadIsForNewLinks) {
   start(1, issue(1));
   start(2, issue(2));
-  introduce_both();
+  configure_both_peers();
   EXPECT_TRUE(run_until([&] { return state(1).connected && state(2).connected; }));
   TestAuthority next(directory, "next");
   for (const uint64_t id : {1, 2}) {
@@ -385,7 +385,7 @@ TEST_F(TlsPeersTest, AReloadIsForNewLinks) {
   // A new link uses the reloaded certificates.
   machines[2].links.reset();
   start(2, load_tls(TlsRole::kPeer, next.issue(CertificateUse::kPeer, "n2")));
-  introduce_both();
+  configure_both_peers();
   EXPECT_TRUE(run_until([&] { return state(1).connected && state(2).connected; }));
   EXPECT_EQ(state(1).refusals, 0U);
 }

@@ -17,35 +17,35 @@ constexpr size_t kUnsentBytesMax = size_t{512} << 10;
 
 // Temporary buffers that all connections of a thread share.
 struct Scratch {
-  std::string plain;     // decrypted input
-  std::string wire;      // encrypted output
-  std::string gathered;  // small writes coalesced into one record
+  std::string plain;      // decrypted input
+  std::string wire;       // encrypted output
+  std::string coalesced;  // small writes coalesced into one record
 };
 Scratch& scratch() {
   thread_local Scratch shared;
   return shared;
 }
 
-// Takes the next piece of at most kRecordBytes off the front; small ones are copied together into `gathered`.
-ByteView take_record(std::span<const ByteView>& pieces, size_t& skip, std::string& gathered) {
-  gathered.clear();
+// Takes the next piece of at most kRecordBytes off the front; small ones are copied together into `coalesced`.
+ByteView take_record(std::span<const ByteView>& pieces, size_t& skip, std::string& coalesced) {
+  coalesced.clear();
   while (!pieces.empty()) {
     const ByteView rest = pieces.front().substr(skip);
-    const size_t count = std::min(rest.size(), kRecordBytes - gathered.size());
+    const size_t count = std::min(rest.size(), kRecordBytes - coalesced.size());
     const ByteView part = rest.substr(0, count);
     const bool ends_piece = count == rest.size();
     skip = ends_piece ? 0 : skip + count;
     if (ends_piece) pieces = pieces.subspan(1);
-    if (gathered.empty() && (part.size() == kRecordBytes || pieces.empty())) return part;
-    gathered.append(part);
-    if (gathered.size() == kRecordBytes) break;
+    if (coalesced.empty() && (part.size() == kRecordBytes || pieces.empty())) return part;
+    coalesced.append(part);
+    if (coalesced.size() == kRecordBytes) break;
   }
-  return gathered;
+  return coalesced;
 }
 
 class TlsSocket final : public TcpSocket, private TcpEvents {
  public:
-  TlsSocket(std::unique_ptr<TlsSession> session, PlaintextAnswer answer)
+  TlsSocket(std::unique_ptr<TlsSession> session, PlaintextResponder answer)
       : session_(std::move(session)), answer_(answer) {}
   TlsSocket(const TlsSocket&) = delete;
   TlsSocket& operator=(const TlsSocket&) = delete;
@@ -58,7 +58,7 @@ class TlsSocket final : public TcpSocket, private TcpEvents {
     socket_ = std::move(socket);
     socket_->set_events(*this);
     // Handshakes are expensive, so they run at low priority and do not delay established connections.
-    socket_->set_at_leisure(true);
+    socket_->set_low_priority(true);
   }
   void connect(Loop& loop, TcpEvents& events, const std::string& host, uint16_t port) {
     events_ = &events;
@@ -68,17 +68,17 @@ class TlsSocket final : public TcpSocket, private TcpEvents {
   void set_events(TcpEvents& events) override { events_ = &events; }
   void read_next() override {
     if (events_ == nullptr) return;
-    wanted_ = true;
+    read_requested_ = true;
     socket_->read_next();
   }
   size_t write(std::span<const ByteView> pieces) override;
-  void end_writing() override;
+  void shutdown_write() override;
   void close() override;
-  void set_at_leisure(bool at_leisure) override { socket_->set_at_leisure(at_leisure); }
-  void set_patience(Duration unacknowledged_max) override { socket_->set_patience(unacknowledged_max); }
+  void set_low_priority(bool low_priority) override { socket_->set_low_priority(low_priority); }
+  void set_ack_timeout(Duration unacknowledged_max) override { socket_->set_ack_timeout(unacknowledged_max); }
   void set_unsent_max(uint32_t bytes) override { socket_->set_unsent_max(bytes); }
   [[nodiscard]] const TlsSession* tls() const override { return session_.get(); }
-  [[nodiscard]] bool is_looking_up() const override { return socket_->is_looking_up(); }
+  [[nodiscard]] bool is_resolving() const override { return socket_->is_resolving(); }
   [[nodiscard]] std::string remote() const override { return remote_.empty() ? socket_->remote() : remote_; }
 
  private:
@@ -95,12 +95,12 @@ class TlsSocket final : public TcpSocket, private TcpEvents {
   const std::unique_ptr<TlsSession> session_;
   std::unique_ptr<TcpSocket> socket_;
   TcpEvents* events_ = nullptr;  // null before set_events() and after close()
-  PlaintextAnswer answer_;       // null once the first bytes were seen
+  PlaintextResponder answer_;    // null once the first bytes were seen
   bool* destroyed_ = nullptr;    // set during a callback that may destroy this object
-  bool wanted_ = false;          // read_next() was called, and no bytes were delivered since.
+  bool read_requested_ = false;  // read_next() was called, and no bytes were delivered since.
   bool writable_wanted_ = false;
-  bool ending_ = false;   // Shut down the sending side once all output is written.
-  bool refused_ = false;  // A plaintext error was sent, and further input is ignored.
+  bool shutdown_pending_ = false;  // Shut down the sending side once all output is written.
+  bool refused_ = false;           // A plaintext error was sent, and further input is ignored.
   std::string unsent_;
   std::string remote_;  // saved when TLS fails, because the socket may be closed by then
 };
@@ -109,14 +109,14 @@ size_t TlsSocket::write(std::span<const ByteView> pieces) {
   size_t total = 0;
   size_t skip = 0;
   std::string& wire = scratch().wire;
-  while (unsent_.empty() && !pieces.empty() && !ending_) {
+  while (unsent_.empty() && !pieces.empty() && !shutdown_pending_) {
     wire.clear();
     while (!pieces.empty() && wire.size() < kEncryptBytes) {
-      const ByteView record = take_record(pieces, skip, scratch().gathered);
+      const ByteView record = take_record(pieces, skip, scratch().coalesced);
       if (!session_->send(record, wire)) {
         // The handshake is unfinished or the session has failed. After a failure, shut down so that the peer
         // disconnects.
-        if (session_->phase() == TlsSession::Phase::kFailed) socket_->end_writing();
+        if (session_->phase() == TlsSession::Phase::kFailed) socket_->shutdown_write();
         writable_wanted_ = true;
         return total;
       }
@@ -141,30 +141,30 @@ void TlsSocket::on_writable() {
     if (!unsent_.empty()) return;
     unsent_ = std::string();
   }
-  if (ending_) return socket_->end_writing();
+  if (shutdown_pending_) return socket_->shutdown_write();
   if (std::exchange(writable_wanted_, false) && events_ != nullptr) events_->on_writable();
 }
 
-void TlsSocket::end_writing() {
-  if (std::exchange(ending_, true)) return;
+void TlsSocket::shutdown_write() {
+  if (std::exchange(shutdown_pending_, true)) return;
   std::string& wire = scratch().wire;
   wire.clear();
   session_->end(wire);
   write_wire(wire);
-  if (unsent_.empty()) socket_->end_writing();
+  if (unsent_.empty()) socket_->shutdown_write();
 }
 
 void TlsSocket::close() {
   events_ = nullptr;
   if (!socket_) return;
-  if (unsent_.empty() && !ending_) {
+  if (unsent_.empty() && !shutdown_pending_) {
     // Send close_notify on a best-effort basis, so that the peer can tell a close from a truncation.
     std::string& wire = scratch().wire;
     wire.clear();
     session_->end(wire);
     write_wire(wire);
   }
-  ending_ = true;
+  shutdown_pending_ = true;
   socket_->close();
   unsent_ = std::string();
 }
@@ -187,7 +187,7 @@ void TlsSocket::on_closed(TcpEnd how) {
 }
 
 bool TlsSocket::refuses_plaintext(ByteView wire) {
-  const PlaintextAnswer answer = std::exchange(answer_, nullptr);
+  const PlaintextResponder answer = std::exchange(answer_, nullptr);
   if (answer == nullptr || wire.empty() || wire.front() == kTlsHandshakeRecord) return false;
   const std::string words = answer(wire);
   if (words.empty()) return false;
@@ -201,7 +201,7 @@ bool TlsSocket::refuses_plaintext(ByteView wire) {
   const ByteView piece = words;
   // A new connection always has room for these few bytes.
   (void)socket_->write({&piece, 1});
-  socket_->end_writing();
+  socket_->shutdown_write();
   return true;
 }
 
@@ -230,12 +230,12 @@ void TlsSocket::step(ByteView wire) {
   bool destroyed = false;
   destroyed_ = &destroyed;
   if (was_handshake && (session_->phase() == Phase::kOpen || session_->phase() == Phase::kEnded)) {
-    socket_->set_at_leisure(false);
+    socket_->set_low_priority(false);
     events_->on_connected();
     if (destroyed) return;
   }
   if (!plain.empty() && events_ != nullptr) {
-    wanted_ = false;
+    read_requested_ = false;
     events_->on_bytes(plain);
     if (destroyed) return;
   }
@@ -248,13 +248,13 @@ void TlsSocket::step(ByteView wire) {
     return end(TcpEnd::kTls);
   }
   // Keep reading during the handshake, or if the owner still waits because the record is incomplete.
-  if (wanted_ || session_->phase() == Phase::kHandshake) socket_->read_next();
+  if (read_requested_ || session_->phase() == Phase::kHandshake) socket_->read_next();
 }
 
 }  // namespace
 
 std::unique_ptr<TcpSocket> accept_tls(std::unique_ptr<TcpSocket> socket, std::shared_ptr<const TlsContext> context,
-                                      PlaintextAnswer answer) {
+                                      PlaintextResponder answer) {
   auto made = std::make_unique<TlsSocket>(TlsSession::accept(std::move(context)), answer);
   made->accept(std::move(socket));
   return made;

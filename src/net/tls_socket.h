@@ -15,13 +15,13 @@ namespace conclave::net {
 inline constexpr char kTlsHandshakeRecord = 22;
 
 // Builds the error response for a plaintext client from its first bytes. An empty result sends a TLS alert instead.
-using PlaintextAnswer = std::string (*)(ByteView first_bytes);
+using PlaintextResponder = std::string (*)(ByteView first_bytes);
 
 // `socket` must be newly accepted. After a plaintext error response, the connection stays open until the owner's
 // timeout.
 [[nodiscard]] std::unique_ptr<TcpSocket> accept_tls(std::unique_ptr<TcpSocket> socket,
                                                     std::shared_ptr<const TlsContext> context,
-                                                    PlaintextAnswer answer = nullptr);
+                                                    PlaintextResponder answer = nullptr);
 // `name` is the host that the certificate must be valid for; see TlsSession::connect().
 [[nodiscard]] std::unique_ptr<TcpSocket> connect_tls(Loop& loop, TcpEvents& events, const std::string& host,
                                                      uint16_t port, std::shared_ptr<const TlsContext> context,

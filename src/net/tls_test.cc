@@ -27,30 +27,30 @@ class TlsTest : public testing::Test {
     client.session->receive({}, client.plain, client.wire);
   }
   // Delivers output in both directions, in pieces of the given size, until there is none.
-  void carry(size_t piece_bytes = SIZE_MAX) {
+  void exchange_bytes(size_t piece_bytes = SIZE_MAX) {
     while (!client.wire.empty() || !server.wire.empty()) {
-      give(client, server, piece_bytes);
-      give(server, client, piece_bytes);
+      deliver(client, server, piece_bytes);
+      deliver(server, client, piece_bytes);
     }
   }
-  static void give(Side& from, Side& to, size_t piece_bytes) {
+  static void deliver(Side& from, Side& to, size_t piece_bytes) {
     const std::string wire = std::exchange(from.wire, {});
     for (size_t at = 0; at < wire.size(); at += piece_bytes) {
       to.session->receive(ByteView(wire).substr(at, piece_bytes), to.plain, to.wire);
       if (piece_bytes == SIZE_MAX) break;
     }
   }
-  void shake(const TlsFiles& server_files, const TlsFiles& client_files, const std::string& host) {
+  void run_handshake(const TlsFiles& server_files, const TlsFiles& client_files, const std::string& host) {
     make(load_tls(TlsRole::kServer, server_files, {"h2", "http/1.1"}), load_tls(TlsRole::kClient, client_files, {"h2"}),
          host);
-    carry();
+    exchange_bytes();
   }
   [[nodiscard]] bool both_open() const {
     return server.session->phase() == Phase::kOpen && client.session->phase() == Phase::kOpen;
   }
   [[nodiscard]] static TlsFiles trust(const TestAuthority& believed) { return {.ca = believed.ca()}; }
   // Removes the CA, so that the server does not require client certificates.
-  [[nodiscard]] static TlsFiles alone(TlsFiles files) {
+  [[nodiscard]] static TlsFiles without_ca(TlsFiles files) {
     files.ca.clear();
     return files;
   }
@@ -62,7 +62,8 @@ class TlsTest : public testing::Test {
 };
 
 TEST_F(TlsTest, BytesArriveBothWays) {
-  shake(alone(authority.issue(CertificateUse::kServer, "one", {"one.example"})), trust(authority), "one.example");
+  run_handshake(without_ca(authority.issue(CertificateUse::kServer, "one", {"one.example"})), trust(authority),
+                "one.example");
   ASSERT_TRUE(both_open()) << client.session->failure() << server.session->failure();
   EXPECT_EQ(server.session->protocol(), "h2");
   EXPECT_EQ(client.session->protocol(), "h2");
@@ -71,35 +72,37 @@ TEST_F(TlsTest, BytesArriveBothWays) {
   ASSERT_TRUE(client.session->send(large, client.wire));
   ASSERT_TRUE(server.session->send("back", server.wire));
   EXPECT_EQ(client.wire.find(large.substr(0, 32)), std::string::npos);
-  carry();
+  exchange_bytes();
   EXPECT_TRUE(server.plain == large);
   EXPECT_EQ(client.plain, "back");
 }
 
 TEST_F(TlsTest, BytesMayArriveOneByOne) {
-  make(load_tls(TlsRole::kServer, alone(authority.issue(CertificateUse::kServer, "one", {"127.0.0.1"}))),
+  make(load_tls(TlsRole::kServer, without_ca(authority.issue(CertificateUse::kServer, "one", {"127.0.0.1"}))),
        load_tls(TlsRole::kClient, trust(authority)), "127.0.0.1");
-  carry(1);
+  exchange_bytes(1);
   ASSERT_TRUE(both_open());
   EXPECT_EQ(server.session->protocol(), "");
   ASSERT_TRUE(client.session->send("one by one", client.wire));
   ASSERT_TRUE(client.session->send("!", client.wire));
-  carry(1);
+  exchange_bytes(1);
   EXPECT_EQ(server.plain, "one by one!");
 }
 
 TEST_F(TlsTest, TheEndIsTold) {
-  shake(alone(authority.issue(CertificateUse::kServer, "one", {"one.example"})), trust(authority), "one.example");
+  run_handshake(without_ca(authority.issue(CertificateUse::kServer, "one", {"one.example"})), trust(authority),
+                "one.example");
   ASSERT_TRUE(client.session->send("last", client.wire));
   client.session->end(client.wire);
-  carry();
+  exchange_bytes();
   EXPECT_EQ(server.plain, "last");
   EXPECT_EQ(server.session->phase(), Phase::kEnded);
 }
 
 TEST_F(TlsTest, AnUnknownAuthorityIsRefused) {
   const TestAuthority other(directory, "theirs");
-  shake(alone(authority.issue(CertificateUse::kServer, "one", {"one.example"})), trust(other), "one.example");
+  run_handshake(without_ca(authority.issue(CertificateUse::kServer, "one", {"one.example"})), trust(other),
+                "one.example");
   EXPECT_EQ(client.session->phase(), Phase::kFailed);
   EXPECT_NE(client.session->failure().find("certificate is refused"), std::string::npos) << client.session->failure();
   EXPECT_EQ(server.session->phase(), Phase::kFailed);
@@ -107,59 +110,61 @@ TEST_F(TlsTest, AnUnknownAuthorityIsRefused) {
 }
 
 TEST_F(TlsTest, AnExpiredCertificateIsRefused) {
-  shake(alone(authority.issue(CertificateUse::kServer, "one", {"one.example"}, -60)), trust(authority), "one.example");
+  run_handshake(without_ca(authority.issue(CertificateUse::kServer, "one", {"one.example"}, -60)), trust(authority),
+                "one.example");
   EXPECT_EQ(client.session->phase(), Phase::kFailed);
   EXPECT_NE(client.session->failure().find("expired"), std::string::npos) << client.session->failure();
 }
 
 TEST_F(TlsTest, AnotherNameOrAddressIsRefused) {
-  const TlsFiles files = alone(authority.issue(CertificateUse::kServer, "one", {"one.example", "127.0.0.1"}));
+  const TlsFiles files = without_ca(authority.issue(CertificateUse::kServer, "one", {"one.example", "127.0.0.1"}));
   for (const std::string host : {"two.example", "127.0.0.2", "::1"}) {
-    shake(files, trust(authority), host);
+    run_handshake(files, trust(authority), host);
     EXPECT_EQ(client.session->phase(), Phase::kFailed) << host;
     EXPECT_NE(client.session->failure().find("mismatch"), std::string::npos) << client.session->failure();
   }
   for (const std::string host : {"one.example", "127.0.0.1"}) {
-    shake(files, trust(authority), host);
+    run_handshake(files, trust(authority), host);
     EXPECT_TRUE(both_open()) << host << client.session->failure();
   }
 }
 
 TEST_F(TlsTest, ACertificateIsGoodForItsUseOnly) {
   // A server cannot use a client certificate, nor a client a server certificate.
-  shake(alone(authority.issue(CertificateUse::kClient, "one", {"one.example"})), trust(authority), "one.example");
+  run_handshake(without_ca(authority.issue(CertificateUse::kClient, "one", {"one.example"})), trust(authority),
+                "one.example");
   EXPECT_EQ(client.session->phase(), Phase::kFailed);
   const TlsFiles good = authority.issue(CertificateUse::kServer, "one", {"one.example"});
-  shake(good, good, "one.example");
+  run_handshake(good, good, "one.example");
   EXPECT_EQ(server.session->phase(), Phase::kFailed);
 }
 
 TEST_F(TlsTest, AServerWithAnAuthorityDemandsCertificatesOfClients) {
   const TlsFiles files = authority.issue(CertificateUse::kServer, "one", {"one.example"});
-  shake(files, authority.issue(CertificateUse::kClient, "me"), "one.example");
+  run_handshake(files, authority.issue(CertificateUse::kClient, "me"), "one.example");
   EXPECT_TRUE(both_open()) << server.session->failure();
-  shake(files, trust(authority), "one.example");
+  run_handshake(files, trust(authority), "one.example");
   EXPECT_EQ(server.session->phase(), Phase::kFailed);
   EXPECT_NE(client.session->failure(), "");
   TestAuthority other(directory, "theirs");
   TlsFiles stranger = other.issue(CertificateUse::kClient, "me");
   stranger.ca = authority.ca();
-  shake(files, stranger, "one.example");
+  run_handshake(files, stranger, "one.example");
   EXPECT_EQ(server.session->phase(), Phase::kFailed);
   EXPECT_NE(server.session->failure().find("certificate is refused"), std::string::npos) << server.session->failure();
 }
 
 TEST_F(TlsTest, WhoOffersOnlyOtherProtocolsIsRefused) {
-  make(load_tls(TlsRole::kServer, alone(authority.issue(CertificateUse::kServer, "one", {"one.example"})), {"h2"}),
+  make(load_tls(TlsRole::kServer, without_ca(authority.issue(CertificateUse::kServer, "one", {"one.example"})), {"h2"}),
        load_tls(TlsRole::kClient, trust(authority), {"spdy/1"}), "one.example");
-  carry();
+  exchange_bytes();
   EXPECT_EQ(server.session->phase(), Phase::kFailed);
   EXPECT_EQ(client.session->phase(), Phase::kFailed);
 }
 
 TEST_F(TlsTest, WhatIsNotTlsIsToldSo) {
   const auto context =
-      load_tls(TlsRole::kServer, alone(authority.issue(CertificateUse::kServer, "one", {"one.example"})));
+      load_tls(TlsRole::kServer, without_ca(authority.issue(CertificateUse::kServer, "one", {"one.example"})));
   for (const std::string text : {"GET / HTTP/1.1\r\n\r\n", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"}) {
     make(context, load_tls(TlsRole::kClient, trust(authority)), "one.example");
     server.session->receive(text, server.plain, server.wire);
@@ -171,10 +176,11 @@ TEST_F(TlsTest, WhatIsNotTlsIsToldSo) {
 }
 
 TEST_F(TlsTest, AChangedByteEndsIt) {
-  shake(alone(authority.issue(CertificateUse::kServer, "one", {"one.example"})), trust(authority), "one.example");
+  run_handshake(without_ca(authority.issue(CertificateUse::kServer, "one", {"one.example"})), trust(authority),
+                "one.example");
   ASSERT_TRUE(client.session->send("as it was sent", client.wire));
   client.wire.back() = static_cast<char>(client.wire.back() ^ 1);
-  carry();
+  exchange_bytes();
   EXPECT_EQ(server.plain, "");
   EXPECT_EQ(server.session->phase(), Phase::kFailed);
   EXPECT_FALSE(server.session->send("never", server.wire));
@@ -184,27 +190,27 @@ TEST_F(TlsTest, AMemberIsNamedByUriOrElseByDnsName) {
   const auto shake_peers = [&](const TlsFiles& files) {
     const auto context = load_tls(TlsRole::kPeer, files);
     make(context, context, "");
-    carry();
+    exchange_bytes();
     ASSERT_TRUE(both_open()) << server.session->failure() << client.session->failure();
   };
   shake_peers(authority.issue(CertificateUse::kPeer, "n1", {"n2", "127.0.0.1"}));
-  EXPECT_TRUE(client.session->names_member("n1"));
-  EXPECT_TRUE(server.session->names_member("n1"));
+  EXPECT_TRUE(client.session->identifies_member("n1"));
+  EXPECT_TRUE(server.session->identifies_member("n1"));
   // The certificate has a member URI, so its DNS names do not identify a member.
-  EXPECT_FALSE(client.session->names_member("n2"));
-  EXPECT_FALSE(client.session->names_member("n"));
-  EXPECT_FALSE(client.session->names_member(""));
+  EXPECT_FALSE(client.session->identifies_member("n2"));
+  EXPECT_FALSE(client.session->identifies_member("n"));
+  EXPECT_FALSE(client.session->identifies_member(""));
   // Certificates from other tools have no member URI, so their DNS names count. Our server and client certificates
   // stand in for them here.
   make(load_tls(TlsRole::kServer, authority.issue(CertificateUse::kServer, "any", {"n2", "N3", "10.0.0.1"})),
        load_tls(TlsRole::kClient, authority.issue(CertificateUse::kClient, "any", {"n4"})), "");
-  carry();
+  exchange_bytes();
   ASSERT_TRUE(both_open()) << server.session->failure();
-  EXPECT_TRUE(client.session->names_member("n2"));
-  EXPECT_FALSE(client.session->names_member("n3"));
-  EXPECT_FALSE(client.session->names_member("10.0.0.1"));
-  EXPECT_FALSE(client.session->names_member("any"));
-  EXPECT_TRUE(server.session->names_member("n4"));
+  EXPECT_TRUE(client.session->identifies_member("n2"));
+  EXPECT_FALSE(client.session->identifies_member("n3"));
+  EXPECT_FALSE(client.session->identifies_member("10.0.0.1"));
+  EXPECT_FALSE(client.session->identifies_member("any"));
+  EXPECT_TRUE(server.session->identifies_member("n4"));
 }
 
 TEST_F(TlsTest, BadFilesAreRefusedWithAReason) {
@@ -265,11 +271,11 @@ TEST_F(TlsTest, AnIdleSessionIsSmall) {
   const size_t before = used();
   for (size_t i = 0; i < kSessions; ++i) {
     make(accepting, connecting, "one.example");
-    carry();
+    exchange_bytes();
     ASSERT_TRUE(both_open());
     ASSERT_TRUE(client.session->send(std::string(20'000, 'x'), client.wire));
     ASSERT_TRUE(server.session->send(std::string(20'000, 'x'), server.wire));
-    carry();
+    exchange_bytes();
     servers.push_back({.session = std::move(server.session), .plain = {}, .wire = {}});
     clients.push_back({.session = std::move(client.session), .plain = {}, .wire = {}});
   }

@@ -74,13 +74,13 @@ Result<int> listen_unix(const std::string& path) {
 
 std::expected<int, TcpEnd> connect_unix(const std::string& path) {
   const int socket = open_socket();
-  if (socket < 0) return std::unexpected(TcpEnd::kUnreached);
+  if (socket < 0) return std::unexpected(TcpEnd::kUnreachable);
   // Unlike TCP, this succeeds or fails at once.
   const int error = call_with_path(::connect, socket, path);
   if (error == 0) return socket;
   ::close(socket);
   if (error == EACCES) return std::unexpected(TcpEnd::kForbidden);
-  return std::unexpected(error == ECONNREFUSED || error == ENOENT ? TcpEnd::kRefused : TcpEnd::kUnreached);
+  return std::unexpected(error == ECONNREFUSED || error == ENOENT ? TcpEnd::kRefused : TcpEnd::kUnreachable);
 }
 
 bool is_from_owner_or_root(int socket) {

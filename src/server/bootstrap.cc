@@ -6,9 +6,9 @@
 namespace conclave::server {
 namespace {
 
-constexpr Duration kTryAgain = std::chrono::milliseconds(200);
+constexpr Duration kRetryInterval = std::chrono::milliseconds(200);
 // This allows for servers that are still starting when init is called.
-constexpr Duration kGiveUp = std::chrono::seconds(10);
+constexpr Duration kInitTimeout = std::chrono::seconds(10);
 
 }  // namespace
 
@@ -18,63 +18,63 @@ void Bootstrap::send(NodeId to, Kind kind, uint64_t nonce, BootstrapState state)
   writer.fixed(static_cast<uint8_t>(kind));
   writer.fixed(nonce);
   writer.fixed(static_cast<uint8_t>(state));
-  world_.send(to, std::move(frame));
+  callbacks_.send(to, std::move(frame));
 }
 
-void Bootstrap::init(Instant now, Instant give_up, std::function<void(const Outcome&)> done) {
-  if (world_.state() == BootstrapState::kLed) {
+void Bootstrap::init(Instant now, Instant deadline, std::function<void(const Outcome&)> done) {
+  if (callbacks_.state() == BootstrapState::kLed) {
     done({.already = true});
     return;
   }
-  done_.push_back(std::move(done));
-  if (done_.size() > 1) return;
+  waiters_.push_back(std::move(done));
+  if (waiters_.size() > 1) return;
   ++nonce_;
-  answers_.clear();
-  for (const auto& [peer, name] : peers_) refusals_[peer] = trouble_of(peer).refusals;
-  beginning_ = false;
-  give_up_ = std::min(now + kGiveUp, give_up);
-  next_try_ = now + kTryAgain;
-  ask();
-  proceed();
+  peer_states_.clear();
+  for (const auto& [peer, name] : peers_) refusals_at_start_[peer] = link_problem_of(peer).refusals;
+  initializing_ = false;
+  deadline_ = std::min(now + kInitTimeout, deadline);
+  next_retry_ = now + kRetryInterval;
+  send_requests();
+  advance();
 }
 
 // Sends the current request to the peers that have not responded to it yet.
-void Bootstrap::ask() {
+void Bootstrap::send_requests() {
   for (const auto& [peer, name] : peers_) {
-    const auto answer = answers_.find(peer);
-    if (answer == answers_.end()) {
+    const auto answer = peer_states_.find(peer);
+    if (answer == peer_states_.end()) {
       send(peer, Kind::kQuery, nonce_);
-    } else if (beginning_ && answer->second == BootstrapState::kEmpty) {
+    } else if (initializing_ && answer->second == BootstrapState::kEmpty) {
       send(peer, Kind::kBegin, nonce_);
     }
   }
 }
 
-void Bootstrap::proceed() {
-  if (done_.empty() || answers_.size() < peers_.size()) return;
-  bool all_begun = world_.state() != BootstrapState::kEmpty;
+void Bootstrap::advance() {
+  if (waiters_.empty() || peer_states_.size() < peers_.size()) return;
+  bool all_begun = callbacks_.state() != BootstrapState::kEmpty;
   for (const auto& [peer, name] : peers_) {
-    const BootstrapState state = answers_[peer];
-    if (state == BootstrapState::kLed && !beginning_) {
-      finish({.already = true, .said_by = name});
+    const BootstrapState state = peer_states_[peer];
+    if (state == BootstrapState::kLed && !initializing_) {
+      finish({.already = true, .reported_by = name});
       return;
     }
     all_begun = all_begun && state != BootstrapState::kEmpty;
   }
   if (all_begun) {
-    finish({.already = !beginning_});
+    finish({.already = !initializing_});
     return;
   }
-  if (beginning_) return;
-  beginning_ = true;
-  if (world_.state() == BootstrapState::kEmpty) world_.begin(NodeId());
-  ask();
+  if (initializing_) return;
+  initializing_ = true;
+  if (callbacks_.state() == BootstrapState::kEmpty) callbacks_.begin(NodeId());
+  send_requests();
 }
 
 void Bootstrap::begun() {
-  if (told_by_) send(told_by_->first, Kind::kState, told_by_->second, world_.state());
-  told_by_.reset();
-  proceed();
+  if (coordinator_) send(coordinator_->first, Kind::kState, coordinator_->second, callbacks_.state());
+  coordinator_.reset();
+  advance();
 }
 
 void Bootstrap::on_frame(NodeId from, ByteView frame) {
@@ -86,47 +86,47 @@ void Bootstrap::on_frame(NodeId from, ByteView frame) {
   if (!reader.finished() || state > static_cast<uint8_t>(BootstrapState::kLed)) return;
   switch (kind) {
     case Kind::kQuery: {
-      const BootstrapState own = world_.state();
-      if (own == BootstrapState::kEmpty) answered_ = {from, nonce};
+      const BootstrapState own = callbacks_.state();
+      if (own == BootstrapState::kEmpty) last_query_ = {from, nonce};
       send(from, Kind::kState, nonce, own);
       return;
     }
     case Kind::kBegin:
-      if (world_.state() != BootstrapState::kEmpty) {
-        send(from, Kind::kState, nonce, world_.state());
-      } else if (answered_ == std::pair(from, nonce) && !told_by_) {
-        told_by_ = {from, nonce};
-        world_.begin(from);
+      if (callbacks_.state() != BootstrapState::kEmpty) {
+        send(from, Kind::kState, nonce, callbacks_.state());
+      } else if (last_query_ == std::pair(from, nonce) && !coordinator_) {
+        coordinator_ = {from, nonce};
+        callbacks_.begin(from);
       }
       return;
     case Kind::kState:
-      if (nonce != nonce_ || done_.empty()) return;
-      answers_[from] = static_cast<BootstrapState>(state);
-      proceed();
+      if (nonce != nonce_ || waiters_.empty()) return;
+      peer_states_[from] = static_cast<BootstrapState>(state);
+      advance();
       return;
   }
 }
 
 void Bootstrap::tick(Instant now) {
-  if (done_.empty() || now < next_try_) return;
-  next_try_ = now + kTryAgain;
+  if (waiters_.empty() || now < next_retry_) return;
+  next_retry_ = now + kRetryInterval;
   const bool is_refused = std::ranges::any_of(peers_, [this](const auto& peer) {
-    return !answers_.contains(peer.first) && trouble_of(peer.first).refusals > refusals_[peer.first];
+    return !peer_states_.contains(peer.first) && link_problem_of(peer.first).refusals > refusals_at_start_[peer.first];
   });
-  if (is_refused || now >= give_up_) {
-    give_up(is_refused);
+  if (is_refused || now >= deadline_) {
+    fail_init(is_refused);
   } else {
-    ask();
+    send_requests();
   }
 }
 
-void Bootstrap::give_up(bool is_final) {
+void Bootstrap::fail_init(bool is_final) {
   std::string silent;
   for (const auto& [peer, name] : peers_) {
-    const auto answer = answers_.find(peer);
-    const bool waits = answer == answers_.end() || (beginning_ && answer->second == BootstrapState::kEmpty);
+    const auto answer = peer_states_.find(peer);
+    const bool waits = answer == peer_states_.end() || (initializing_ && answer->second == BootstrapState::kEmpty);
     if (!waits) continue;
-    const std::string why = trouble_of(peer).why;
+    const std::string why = link_problem_of(peer).why;
     silent += fmt::format("{}{}{}", silent.empty() ? "" : "; ", name, why.empty() ? "" : " (" + why + ")");
   }
   finish({.error = fmt::format(
@@ -136,8 +136,8 @@ void Bootstrap::give_up(bool is_final) {
 }
 
 void Bootstrap::finish(const Outcome& outcome) {
-  next_try_ = kNever;
-  for (auto& done : std::exchange(done_, {})) done(outcome);
+  next_retry_ = kNever;
+  for (auto& done : std::exchange(waiters_, {})) done(outcome);
 }
 
 }  // namespace conclave::server

@@ -33,60 +33,62 @@ class Bootstrap {
  public:
   struct Outcome {
     bool already = false;
-    std::string said_by;       // the server that reported an existing cluster; empty for this server
+    std::string reported_by;   // the server that reported an existing cluster; empty for this server
     std::string error;         // empty on success
     bool unreachable = false;  // The error is that a server did not respond, so a retry may succeed.
   };
   // Explains why a peer does not respond, as far as its link shows.
-  struct Trouble {
+  struct LinkProblem {
     std::string why;        // human-readable; may be empty
     uint64_t refusals = 0;  // how often the peer has refused the link for a permanent reason
   };
-  struct World {
+  struct Callbacks {
     std::function<void(NodeId to, std::string frame)> send;
     std::function<BootstrapState()> state;
-    // Persists the first entry, starts the replica and then calls begun(). `told_by` is unset if this server
+    // Persists the first entry, starts the replica and then calls begun(). `coordinator` is unset if this server
     // coordinates the bootstrap itself.
-    std::function<void(NodeId told_by)> begin;
+    std::function<void(NodeId coordinator)> begin;
     // This callback is optional.
-    std::function<Trouble(NodeId)> trouble;
+    std::function<LinkProblem(NodeId)> link_problem;
   };
-  Bootstrap(NodeId self, std::vector<std::pair<NodeId, std::string>> peers, uint64_t nonce, World world)
-      : self_(self), peers_(std::move(peers)), nonce_(nonce), world_(std::move(world)) {}
+  Bootstrap(NodeId self, std::vector<std::pair<NodeId, std::string>> peers, uint64_t nonce, Callbacks callbacks)
+      : self_(self), peers_(std::move(peers)), nonce_(nonce), callbacks_(std::move(callbacks)) {}
 
-  // Starts the protocol and calls `done` once, at the latest at `give_up` or after the built-in timeout. Concurrent
+  // Starts the protocol and calls `done` once, at the latest at `deadline` or after the built-in timeout. Concurrent
   // calls share the deadline of the first.
-  void init(Instant now, Instant give_up, std::function<void(const Outcome&)> done);
+  void init(Instant now, Instant deadline, std::function<void(const Outcome&)> done);
   void on_frame(NodeId from, ByteView frame);
   // Called once the first entry is durable on this server.
   void begun();
   void tick(Instant now);
-  [[nodiscard]] Instant next_deadline() const { return done_.empty() ? kNever : next_try_; }
+  [[nodiscard]] Instant next_deadline() const { return waiters_.empty() ? kNever : next_retry_; }
 
  private:
   enum class Kind : uint8_t { kQuery = 1, kState = 2, kBegin = 3 };
   void send(NodeId to, Kind kind, uint64_t nonce, BootstrapState state = BootstrapState::kEmpty);
-  void ask();
-  void proceed();
+  void send_requests();
+  void advance();
   void finish(const Outcome& outcome);
-  [[nodiscard]] Trouble trouble_of(NodeId peer) const { return world_.trouble ? world_.trouble(peer) : Trouble(); }
+  [[nodiscard]] LinkProblem link_problem_of(NodeId peer) const {
+    return callbacks_.link_problem ? callbacks_.link_problem(peer) : LinkProblem();
+  }
   // Fails the init with an error that lists the peers that have not responded, and why.
-  void give_up(bool is_final);
+  void fail_init(bool is_final);
 
   const NodeId self_;
   const std::vector<std::pair<NodeId, std::string>> peers_;  // ids and names
   uint64_t nonce_;  // identifies this server's queries; never reused after a restart
-  World world_;
-  std::vector<std::function<void(const Outcome&)>> done_;  // the callbacks of pending init() calls
-  std::map<NodeId, BootstrapState> answers_;
-  std::map<NodeId, uint64_t> refusals_;  // each peer's refusal count when init() was called
-  bool beginning_ = false;               // All peers have responded, and the empty ones were told to initialize.
-  Instant next_try_ = kNever;
-  Instant give_up_ = kNever;
+  Callbacks callbacks_;
+  std::vector<std::function<void(const Outcome&)>> waiters_;  // the callbacks of pending init() calls
+  std::map<NodeId, BootstrapState> peer_states_;
+  std::map<NodeId, uint64_t> refusals_at_start_;  // each peer's refusal count when init() was called
+  bool initializing_ = false;  // All peers have responded, and the empty ones were told to initialize.
+  Instant next_retry_ = kNever;
+  Instant deadline_ = kNever;
   // The sender and nonce of the last query that this server answered while empty. Only that sender may tell it to
   // initialize.
-  std::optional<std::pair<NodeId, uint64_t>> answered_;
-  std::optional<std::pair<NodeId, uint64_t>> told_by_;
+  std::optional<std::pair<NodeId, uint64_t>> last_query_;
+  std::optional<std::pair<NodeId, uint64_t>> coordinator_;
 };
 
 }  // namespace conclave::server

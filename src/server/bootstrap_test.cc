@@ -17,11 +17,11 @@ struct Cluster {
     BootstrapState state = BootstrapState::kEmpty;
     bool up = true;
     int begins = 0;
-    std::map<NodeId, Bootstrap::Trouble> troubles;  // keyed by peer
+    std::map<NodeId, Bootstrap::LinkProblem> link_problems;  // keyed by peer
     std::unique_ptr<Bootstrap> bootstrap;
   };
   std::map<uint64_t, Member> members;
-  std::deque<std::tuple<uint64_t, uint64_t, std::string>> mail;
+  std::deque<std::tuple<uint64_t, uint64_t, std::string>> in_flight;
   Instant now{seconds(100)};
 
   explicit Cluster(uint64_t count) {
@@ -34,19 +34,20 @@ struct Cluster {
     }
     Member& member = members[id];
     member.bootstrap = std::make_unique<Bootstrap>(
-        NodeId(id), std::move(peers), ++lives_ << 16,
-        Bootstrap::World{
-            .send = [this, id](NodeId to, std::string frame) { mail.emplace_back(id, to.value(), std::move(frame)); },
+        NodeId(id), std::move(peers), ++boot_count_ << 16,
+        Bootstrap::Callbacks{
+            .send = [this, id](NodeId to,
+                               std::string frame) { in_flight.emplace_back(id, to.value(), std::move(frame)); },
             .state = [&member] { return member.state; },
             .begin =
                 [&member](NodeId) {
                   ++member.begins;
                   member.state = BootstrapState::kBegun;
                 },
-            .trouble = [&member](NodeId peer) { return member.troubles[peer]; }});
+            .link_problem = [&member](NodeId peer) { return member.link_problems[peer]; }});
   }
   // Delivers all frames. The first entry becomes durable immediately.
-  void settle() {
+  void deliver_all() {
     while (true) {
       for (auto& [id, member] : members) {
         if (member.up && member.begins > told_[id]) {
@@ -54,9 +55,9 @@ struct Cluster {
           member.bootstrap->begun();
         }
       }
-      if (mail.empty()) return;
-      auto [from, to, frame] = std::move(mail.front());
-      mail.pop_front();
+      if (in_flight.empty()) return;
+      auto [from, to, frame] = std::move(in_flight.front());
+      in_flight.pop_front();
       if (members[to].up) members[to].bootstrap->on_frame(NodeId(from), frame);
     }
   }
@@ -64,7 +65,7 @@ struct Cluster {
     std::optional<Bootstrap::Outcome> outcome;
     members[at].bootstrap->init(now, kNever, [&](const Bootstrap::Outcome& result) { outcome = result; });
     for (int i = 0; i < 100 && !outcome; ++i) {
-      settle();
+      deliver_all();
       now += milliseconds(200);
       for (auto& [id, member] : members) member.bootstrap->tick(now);
     }
@@ -73,7 +74,7 @@ struct Cluster {
   }
 
  private:
-  uint64_t lives_ = 0;
+  uint64_t boot_count_ = 0;
   std::map<uint64_t, int> told_;
 };
 
@@ -100,15 +101,15 @@ TEST(BootstrapTest, ASilentServerIsNamedAndNothingBegins) {
 TEST(BootstrapTest, ARefusalIsToldAtOnceWithItsCause) {
   Cluster cluster(3);
   cluster.members[3].up = false;
-  cluster.members[1].troubles[NodeId(2)] = {.why = "once", .refusals = 7};
-  Bootstrap::Trouble& trouble = cluster.members[1].troubles[NodeId(3)];
-  trouble = {.why = "it has another list", .refusals = 4};
+  cluster.members[1].link_problems[NodeId(2)] = {.why = "once", .refusals = 7};
+  Bootstrap::LinkProblem& link_problem = cluster.members[1].link_problems[NodeId(3)];
+  link_problem = {.why = "it has another list", .refusals = 4};
   std::optional<Bootstrap::Outcome> outcome;
   cluster.members[1].bootstrap->init(cluster.now, kNever, [&](const Bootstrap::Outcome& result) { outcome = result; });
-  cluster.settle();
+  cluster.deliver_all();
   cluster.members[1].bootstrap->tick(cluster.now += milliseconds(200));
   EXPECT_FALSE(outcome);
-  ++trouble.refusals;
+  ++link_problem.refusals;
   cluster.members[1].bootstrap->tick(cluster.now += milliseconds(200));
   ASSERT_TRUE(outcome);
   EXPECT_EQ(outcome->error, "no answer from n3 (it has another list): nothing was begun");
@@ -134,7 +135,7 @@ TEST(BootstrapTest, AfterAnElectionNobodyBegins) {
   for (const uint64_t at : {1, 2, 3}) {
     const Bootstrap::Outcome outcome = cluster.init(at);
     EXPECT_TRUE(outcome.already) << at;
-    EXPECT_EQ(outcome.said_by, at == 1 ? "" : "n1");
+    EXPECT_EQ(outcome.reported_by, at == 1 ? "" : "n1");
   }
   for (auto& [id, member] : cluster.members) EXPECT_EQ(member.begins, 0) << id;
 }
@@ -147,12 +148,12 @@ TEST(BootstrapTest, ABeginOfAnEarlierLifeIsIgnored) {
   cluster.members[1].bootstrap->init(cluster.now, kNever, [&](const Bootstrap::Outcome& result) { outcome = result; });
   // Deliver the query and its response, then restart server 2 before it is told to initialize.
   for (int i = 0; i < 2; ++i) {
-    auto [from, to, frame] = std::move(cluster.mail.front());
-    cluster.mail.pop_front();
+    auto [from, to, frame] = std::move(cluster.in_flight.front());
+    cluster.in_flight.pop_front();
     cluster.members[to].bootstrap->on_frame(NodeId(from), frame);
   }
   cluster.restart(2, 2);
-  cluster.settle();
+  cluster.deliver_all();
   EXPECT_EQ(cluster.members[2].begins, 0);
 }
 
@@ -162,7 +163,7 @@ TEST(BootstrapTest, RubbishIsIgnored) {
                                    std::string(11, '\xff'), std::string(40, '\x40')}) {
     cluster.members[1].bootstrap->on_frame(NodeId(2), frame);
   }
-  EXPECT_TRUE(cluster.mail.empty());
+  EXPECT_TRUE(cluster.in_flight.empty());
   EXPECT_EQ(cluster.members[1].begins, 0);
 }
 

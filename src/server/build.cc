@@ -14,7 +14,7 @@ std::string_view build_commit() {
   return CONCLAVE_COMMIT;
 }
 
-std::string build_text() {
+std::string build_description() {
   return build_commit().empty() ? std::string(build_version())
                                 : fmt::format("{} ({})", build_version(), build_commit());
 }

@@ -11,14 +11,14 @@
 namespace conclave::server {
 
 void Certificates::set(std::string_view port, const net::TlsContext& context) {
-  std::erase_if(all_, [port](const api::CertificateMetrics& each) { return each.port == port; });
-  for (const net::CertificateEnd& end : context.ends()) {
-    all_.push_back({.port = std::string(port), .file = end.file, .ends = end.ends});
+  std::erase_if(certificates_, [port](const api::CertificateMetrics& each) { return each.port == port; });
+  for (const net::CertificateExpiry& end : context.ends()) {
+    certificates_.push_back({.port = std::string(port), .file = end.file, .ends = end.ends});
   }
 }
 
-void Certificates::tell(int64_t wall_seconds, bool only_ending) const {
-  for (const api::CertificateMetrics& each : all_) {
+void Certificates::log_expiry(int64_t wall_seconds, bool only_expiring) const {
+  for (const api::CertificateMetrics& each : certificates_) {
     const LogFields fields = {{"port", each.port},
                               {"file", each.file},
                               {"ends", fmt::format("{:%Y-%m-%dT%H:%M:%SZ}", fmt::gmtime(each.ends))}};
@@ -27,15 +27,17 @@ void Certificates::tell(int64_t wall_seconds, bool only_ending) const {
       log_error("certificate_expired", "a certificate has expired: others will refuse it", fields);
     } else if (left < kCertificateWarningSeconds) {
       log_warning("certificate_ends", "a certificate ends soon; SIGHUP has this server read a new one", fields);
-    } else if (!only_ending) {
+    } else if (!only_expiring) {
       log_info("certificate", "a certificate was read", fields);
     }
   }
 }
 
-void Certificates::note_refused(Instant now, std::string_view port, std::string_view why, const std::string& from) {
-  std::erase_if(told_, [now](const auto& each) { return now - each.second >= kRefusalsQuiet; });
-  if (told_.size() >= kReasonsMax || !told_.emplace(fmt::format("{} {}", port, why), now).second) return;
+void Certificates::log_tls_refusal(Instant now, std::string_view port, std::string_view why, const std::string& from) {
+  std::erase_if(refusal_logged_at_, [now](const auto& each) { return now - each.second >= kRefusalLogInterval; });
+  if (refusal_logged_at_.size() >= kReasonsMax ||
+      !refusal_logged_at_.emplace(fmt::format("{} {}", port, why), now).second)
+    return;
   log_warning("tls_refused", "a connection was not made for want of an agreement on TLS",
               {{"port", std::string(port)}, {"why", std::string(why)}, {"from", from}});
 }

@@ -16,20 +16,20 @@ namespace conclave::server {
 
 class Certificates {
  public:
-  static constexpr Duration kRefusalsQuiet = std::chrono::minutes(1);
+  static constexpr Duration kRefusalLogInterval = std::chrono::minutes(1);
   static constexpr size_t kReasonsMax = 100;
 
   // Replaces the certificates recorded for `port`, which is "client" or "peer".
   void set(std::string_view port, const net::TlsContext& context);
-  [[nodiscard]] const std::vector<api::CertificateMetrics>& all() const { return all_; }
+  [[nodiscard]] const std::vector<api::CertificateMetrics>& all() const { return certificates_; }
   // Logs the expiry date of every certificate, or only of those that expire soon.
-  void tell(int64_t wall_seconds, bool only_ending) const;
+  void log_expiry(int64_t wall_seconds, bool only_expiring) const;
 
-  void note_refused(Instant now, std::string_view port, std::string_view why, const std::string& from);
+  void log_tls_refusal(Instant now, std::string_view port, std::string_view why, const std::string& from);
 
  private:
-  std::vector<api::CertificateMetrics> all_;
-  std::map<std::string, Instant> told_;  // keyed by port and reason
+  std::vector<api::CertificateMetrics> certificates_;
+  std::map<std::string, Instant> refusal_logged_at_;  // keyed by port and reason
 };
 
 }  // namespace conclave::server

@@ -37,7 +37,7 @@ Status ClientPorts::listen(net::Loop& loop, net::Service& service, std::shared_p
                                                  .is_member_name = std::move(is_member_name),
                                                  .connections_max = connections_max_of(descriptors_max_),
                                                  .keep_alive = options_.keep_alive,
-                                                 .page_hosts = page_hosts(),
+                                                 .browser_hosts = browser_hosts(),
                                                  .tls = std::move(tls),
                                                  .on_tls_refused = std::move(on_tls_refused)}));
   if (options_.ops_listen) {
@@ -46,7 +46,7 @@ Status ClientPorts::listen(net::Loop& loop, net::Service& service, std::shared_p
                                                       {.address = options_.ops_listen->host,
                                                        .port = options_.ops_listen->port,
                                                        .connections_max = kOpsConnectionsMax,
-                                                       .page_hosts = page_hosts()}));
+                                                       .browser_hosts = browser_hosts()}));
   }
   admin_socket_.open(loop, service, options_.data);
   return {};
@@ -85,7 +85,7 @@ std::vector<std::string> ClientPorts::advertised_urls() const {
   return {found.url};
 }
 
-std::vector<std::string> ClientPorts::page_hosts() const {
+std::vector<std::string> ClientPorts::browser_hosts() const {
   std::vector<std::string> hosts = options_.allowed_hosts;
   hosts.push_back(options_.client_listen.host);
   for (const std::string& url : plan_.client_urls) {

@@ -18,7 +18,7 @@ namespace conclave::server {
 class ClientPorts {
  public:
   // `options` and `plan` must outlive this object.
-  ClientPorts(const ServerOptions& options, const Plan& plan) : options_(options), plan_(plan) {}
+  ClientPorts(const ServerOptions& options, const StartupPlan& plan) : options_(options), plan_(plan) {}
 
   // Must succeed before any other function is called. For the last three arguments see net::ServerOptions.
   [[nodiscard]] Status listen(net::Loop& loop, net::Service& service, std::shared_ptr<const net::TlsContext> tls,
@@ -36,10 +36,10 @@ class ClientPorts {
 
  private:
   // Returns the host names under which browsers may reach this server.
-  [[nodiscard]] std::vector<std::string> page_hosts() const;
+  [[nodiscard]] std::vector<std::string> browser_hosts() const;
 
   const ServerOptions& options_;
-  const Plan& plan_;
+  const StartupPlan& plan_;
   uint64_t descriptors_max_ = 0;
   std::unique_ptr<net::Server> server_;
   AdminSocket admin_socket_;

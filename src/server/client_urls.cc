@@ -30,7 +30,7 @@ std::string machine_name() {
 
 Result<std::vector<std::string>> parse_client_urls(std::string_view text) {
   std::vector<std::string> urls;
-  for (const std::string_view item : net::items_of(text)) {
+  for (const std::string_view item : net::split_list(text)) {
     const auto address = api::address_of_url(item);
     if (!address) {
       return fail(ErrorCode::kInvalidArgument, "--client-advertise: '{}' is not http://HOST:PORT or https://HOST:PORT",

@@ -15,7 +15,7 @@ namespace {
 // progress, the request to bootstrap arrives within this time.
 constexpr Duration kJoinDelay = std::chrono::seconds(1);
 
-Membership initial_membership(const Plan& plan) {
+Membership initial_membership(const StartupPlan& plan) {
   std::vector<NodeId> voters;
   voters.reserve(plan.servers.size());
   for (const JoinEntry& server : plan.servers) voters.push_back(node_id_of(server.name));
@@ -40,7 +40,7 @@ ClusterFormation::ClusterFormation(Dependencies dependencies, const GenerationRe
       is_empty_(!recovered_),
       bootstrap_(make_bootstrap()),
       generation_(make_generation(generation)) {
-  if (is_added_ || data_lost_) peers_.directory().expect_added();
+  if (is_added_ || data_lost_) peers_.directory().expect_added_members();
 }
 
 Bootstrap ClusterFormation::make_bootstrap() {
@@ -53,7 +53,7 @@ Bootstrap ClusterFormation::make_bootstrap() {
                    {.send = std::bind_front(&PeerNetwork::send_control_frame, &peers_),
                     .state = [this] { return bootstrap_state(); },
                     .begin = [this](NodeId coordinator) { create_cluster(coordinator); },
-                    .trouble = [this](NodeId peer) { return peers_.link_problem(peer); }});
+                    .link_problem = [this](NodeId peer) { return peers_.link_problem(peer); }});
 }
 
 Generation ClusterFormation::make_generation(const GenerationRecord& on_disk) {
@@ -71,7 +71,7 @@ Generation ClusterFormation::make_generation(const GenerationRecord& on_disk) {
 
 void ClusterFormation::start() {
   if (recovered_) {
-    generation_.note_data();
+    generation_.mark_has_data();
     start_replica(*std::exchange(recovered_, std::nullopt));
     if (is_standalone_despite_join()) {
       log_warning("alone_beside_join",
@@ -109,7 +109,7 @@ void ClusterFormation::create_cluster(NodeId coordinator) {
 void ClusterFormation::on_storage_result(const node::StorageResult& result) {
   if (!creating_ || !std::holds_alternative<node::Persisted>(result)) return;
   log_info("cluster_begun", options_.join.empty() ? "a new cluster of this server alone" : "a new cluster begins");
-  generation_.note_data();
+  generation_.mark_has_data();
   start_replica({.recovered = node::Storage::bootstrap_state(kRaftGroup, identity_.node, initial_membership(plan_)),
                  .keyspace = std::make_unique<keyspace::Keyspace>()});
   generation_.look();
@@ -129,7 +129,7 @@ void ClusterFormation::on_leader_contact(NodeId leader) {
                   "a leader knows this server as a member, but its directory is empty: asks to be re-admitted");
       data_lost_ = true;
     }
-    peers_.directory().expect_added();
+    peers_.directory().expect_added_members();
     generation_.join(leader);
     node::FoundReplica found{.recovered = {.group = kRaftGroup}, .keyspace = std::make_unique<keyspace::Keyspace>()};
     start_replica(std::move(found));
@@ -162,7 +162,7 @@ bool ClusterFormation::is_standalone_despite_join() const {
 
 void ClusterFormation::init(Instant deadline, std::function<void(const Bootstrap::Outcome&)> done) {
   // Reconnect first, so that an error describes the links as they are now.
-  peers_.links().try_now();
+  peers_.links().reconnect_now();
   bootstrap_.init(loop_.now(), deadline, std::move(done));
 }
 
@@ -176,7 +176,7 @@ std::optional<std::string> ClusterFormation::init_failure(const Bootstrap::Outco
         "there. "
         "`conclave recover plan` says what its directory still holds. Where nobody needs that, start it with an empty "
         "directory, then ask again",
-        outcome.said_by.empty() ? options_.name : outcome.said_by);
+        outcome.reported_by.empty() ? options_.name : outcome.reported_by);
   }
   if (!is_standalone_despite_join()) return std::nullopt;
   return fmt::format(

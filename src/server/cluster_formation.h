@@ -21,7 +21,7 @@ class ClusterFormation {
   // All references must outlive the ClusterFormation.
   struct Dependencies {
     const ServerOptions& options;
-    const Plan& plan;
+    const StartupPlan& plan;
     net::Loop& loop;
     env::Random& random;
     LocalStorage& storage;
@@ -66,7 +66,7 @@ class ClusterFormation {
   void start_replica(node::FoundReplica state);
 
   const ServerOptions& options_;
-  const Plan& plan_;
+  const StartupPlan& plan_;
   net::Loop& loop_;
   env::Random& random_;
   LocalStorage& storage_;

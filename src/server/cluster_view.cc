@@ -7,37 +7,37 @@
 
 #include "api/members.h"
 #include "server/findings.h"
-#include "server/unmet_peers.h"
+#include "server/unreachable_peers.h"
 
 namespace conclave::server {
 namespace {
 
-class Viewer {
+class ViewBuilder {
  public:
-  explicit Viewer(const Seen& seen) : seen_(seen) {}
+  explicit ViewBuilder(const ViewInputs& inputs) : inputs_(inputs) {}
 
-  v1::StatusResponse look() {
-    view_.set_cluster_id(fmt::format("{:x}", seen_.identity.cluster.value()));
-    view_.set_seen_by(seen_.identity.name);
+  v1::StatusResponse build() {
+    view_.set_cluster_id(fmt::format("{:x}", inputs_.identity.cluster.value()));
+    view_.set_seen_by(inputs_.identity.name);
     NodeId leader;
-    if (seen_.replica != nullptr) {
-      leader = seen_.replica->raft().status().leader;
-      view_.set_is_leaders_view(leader == seen_.identity.node);
-      for (const Member& member : seen_.replica->raft().membership().members()) add(member, member.id == leader);
+    if (inputs_.replica != nullptr) {
+      leader = inputs_.replica->raft().status().leader;
+      view_.set_is_leaders_view(leader == inputs_.identity.node);
+      for (const Member& member : inputs_.replica->raft().membership().members()) add(member, member.id == leader);
     } else {
-      add_unbegun();
+      add_join_list_servers();
     }
     std::ranges::sort(*view_.mutable_servers(), {}, [](const v1::ServerStatus& server) { return server.name(); });
     std::optional<uint64_t> held_level;
-    if (seen_.replica != nullptr && node::is_feature_level_held(seen_.replica->keyspace())) {
-      held_level = seen_.replica->feature_level();
+    if (inputs_.replica != nullptr && node::is_feature_level_held(inputs_.replica->keyspace())) {
+      held_level = inputs_.replica->feature_level();
     }
-    judge({.waits_for = seen_.waits_for,
-           .has_leader = leader.is_set(),
-           .wall_seconds = seen_.wall_seconds,
-           .alarms = seen_.alarms,
-           .held_feature_level = held_level},
-          view_);
+    diagnose({.waits_for = inputs_.waits_for,
+              .has_leader = leader.is_set(),
+              .wall_seconds = inputs_.wall_seconds,
+              .alarms = inputs_.alarms,
+              .held_feature_level = held_level},
+             view_);
     return std::move(view_);
   }
 
@@ -46,25 +46,25 @@ class Viewer {
     v1::ServerStatus& server = *view_.add_servers();
     server.set_id(fmt::format("{:x}", id.value()));
     server.set_name(name);
-    if (id == seen_.identity.node) {
-      *server.mutable_condition() = seen_.own;
+    if (id == inputs_.identity.node) {
+      *server.mutable_condition() = inputs_.own;
       return server;
     }
-    const v1::ServerCondition* const condition = seen_.conditions.of(id);
+    const v1::ServerCondition* const condition = inputs_.conditions.condition_of(id);
     if (condition != nullptr) *server.mutable_condition() = *condition;
-    const auto link = std::ranges::find(seen_.links, id, &net::PeerLinkState::id);
-    const auto heard = seen_.conditions.heard(id);
+    const auto link = std::ranges::find(inputs_.links, id, &net::PeerLinkState::id);
+    const auto heard = inputs_.conditions.heard(id);
     if (heard)
-      server.set_heard_ms(static_cast<uint32_t>(std::min<int64_t>(to_milliseconds(seen_.now - *heard), UINT32_MAX)));
-    const bool is_silent = condition != nullptr && heard && seen_.now - *heard > kSilenceMax;
-    const bool is_linked = link != seen_.links.end() && (link->connected || link->is_heard);
+      server.set_heard_ms(static_cast<uint32_t>(std::min<int64_t>(to_milliseconds(inputs_.now - *heard), UINT32_MAX)));
+    const bool is_silent = condition != nullptr && heard && inputs_.now - *heard > kPeerSilenceTimeout;
+    const bool is_linked = link != inputs_.links.end() && (link->connected || link->has_incoming_link);
     server.set_is_down(!is_linked || is_silent);
-    if (!is_linked && link != seen_.links.end()) {
-      const auto places = seen_.peers.wanted();
+    if (!is_linked && link != inputs_.links.end()) {
+      const auto places = inputs_.peers.peers_to_link();
       const auto place = std::ranges::find(places, id, &net::PeerAddress::id);
-      if (place != places.end()) server.set_why_down(why_unmet(*link, *place));
+      if (place != places.end()) server.set_why_down(describe_link_failure(*link, *place));
     }
-    if (seen_.generation.is_other(id)) {
+    if (inputs_.generation.is_other_generation(id)) {
       server.set_is_down(true);
       server.set_why_down("its data is of another cluster, which began with the same --join");
     }
@@ -72,12 +72,12 @@ class Viewer {
   }
 
   void add(const Member& member, bool leads) {
-    const auto record = api::member_record(seen_.replica->keyspace(), member.id);
-    const bool is_self = member.id == seen_.identity.node;
-    std::string name = record ? record->name() : is_self ? seen_.identity.name : std::string();
+    const auto record = api::member_record(inputs_.replica->keyspace(), member.id);
+    const bool is_self = member.id == inputs_.identity.node;
+    std::string name = record ? record->name() : is_self ? inputs_.identity.name : std::string();
     // If the member has not published its name yet, take it from --join.
     if (name.empty()) {
-      const auto places = seen_.peers.wanted();
+      const auto places = inputs_.peers.peers_to_link();
       const auto place = std::ranges::find(places, member.id, &net::PeerAddress::id);
       if (place != places.end()) name = place->name;
     }
@@ -89,7 +89,7 @@ class Viewer {
     }
     server.set_role(leads ? "leader" : member.role == MemberRole::kVoter ? "follower" : "learner");
     if (!view_.is_leaders_view() || is_self) return;
-    const raft::Raft& raft = seen_.replica->raft();
+    const raft::Raft& raft = inputs_.replica->raft();
     const auto peer = std::ranges::find(raft.peers(), member.id, &raft::Peer::id);
     // The lag is unknown if the follower has not responded during this term.
     if (peer == raft.peers().end() || !peer->heard) return;
@@ -99,9 +99,9 @@ class Viewer {
 
   // Adds the servers of --join. A server that may have either of two ids is listed once, under the id that is
   // connected.
-  void add_unbegun() {
-    add(seen_.identity.node, seen_.identity.name);
-    for (const net::PeerAddress& peer : seen_.peers.wanted()) {
+  void add_join_list_servers() {
+    add(inputs_.identity.node, inputs_.identity.name);
+    for (const net::PeerAddress& peer : inputs_.peers.peers_to_link()) {
       const auto same = std::ranges::find(*view_.mutable_servers(), peer.name, &v1::ServerStatus::name);
       if (same == view_.servers().end()) {
         add(peer.id, peer.name);
@@ -112,14 +112,14 @@ class Viewer {
     }
   }
 
-  const Seen& seen_;
+  const ViewInputs& inputs_;
   v1::StatusResponse view_;
 };
 
 }  // namespace
 
-v1::StatusResponse view_of(const Seen& seen) {
-  return Viewer(seen).look();
+v1::StatusResponse build_cluster_view(const ViewInputs& inputs) {
+  return ViewBuilder(inputs).build();
 }
 
 }  // namespace conclave::server

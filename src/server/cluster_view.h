@@ -13,26 +13,26 @@
 #include "server/findings.h"
 #include "server/generation.h"
 #include "server/identity.h"
-#include "server/peer_book.h"
+#include "server/peer_directory.h"
 
 namespace conclave::server {
 
 // Peers report every second, so a peer that is silent for this long is down or partitioned.
-inline constexpr Duration kSilenceMax = 3 * kConditionInterval;
+inline constexpr Duration kPeerSilenceTimeout = 3 * kConditionInterval;
 
-struct Seen {
+struct ViewInputs {
   Instant now;
   int64_t wall_seconds = 0;
   const Identity& identity;
   const node::Replica* replica = nullptr;  // null until the replica has started
   WaitsFor waits_for = WaitsFor::kNothing;
-  const PeerBook& peers;
+  const PeerDirectory& peers;
   std::span<const net::PeerLinkState> links;
   const Conditions& conditions;
   const Generation& generation;
   v1::ServerCondition own;
   std::span<const api::Alarm> alarms;
 };
-[[nodiscard]] v1::StatusResponse view_of(const Seen& seen);
+[[nodiscard]] v1::StatusResponse build_cluster_view(const ViewInputs& inputs);
 
 }  // namespace conclave::server

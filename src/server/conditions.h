@@ -23,49 +23,49 @@ inline constexpr char kConditionFrame = 0x44;
 
 inline constexpr Duration kConditionInterval = std::chrono::seconds(1);
 // If the leader does not respond within this time, the server reports its own view.
-inline constexpr Duration kViewPatience = std::chrono::milliseconds(700);
+inline constexpr Duration kLeaderViewTimeout = std::chrono::milliseconds(700);
 // At most this many callers wait for the leader's view. Further callers get this server's own view.
-inline constexpr size_t kViewsAskedMax = 100;
+inline constexpr size_t kPendingViewRequestsMax = 100;
 
 class Conditions {
  public:
-  struct World {
+  struct Callbacks {
     std::function<void(NodeId to, std::string frame)> send;
     std::function<v1::ServerCondition()> own;
     std::function<v1::StatusResponse()> view;  // returns this server's view of the cluster
   };
-  using Done = std::function<void(std::optional<v1::StatusResponse>)>;
-  explicit Conditions(World world) : world_(std::move(world)) {}
+  using ViewCallback = std::function<void(std::optional<v1::StatusResponse>)>;
+  explicit Conditions(Callbacks callbacks) : callbacks_(std::move(callbacks)) {}
 
-  void on_link_up(NodeId peer) { tell(peer); }
+  void on_link_up(NodeId peer) { send_condition(peer); }
   void on_frame(Instant now, NodeId from, ByteView frame);
   // Records that a frame of any type has arrived from the peer.
-  void note_heard(Instant now, NodeId from) { heard_[from] = now; }
+  void record_contact(Instant now, NodeId from) { last_contact_[from] = now; }
   // Called periodically to broadcast this server's health, time out pending requests and forget removed peers.
   void look(Instant now, std::span<const net::PeerLinkState> links);
 
   // Requests the leader's view. Calls `done` once, with nullopt on a timeout.
-  void ask(Instant now, NodeId leader, Done done);
+  void ask(Instant now, NodeId leader, ViewCallback done);
 
-  [[nodiscard]] const v1::ServerCondition* of(NodeId peer) const;
+  [[nodiscard]] const v1::ServerCondition* condition_of(NodeId peer) const;
   [[nodiscard]] std::optional<Instant> heard(NodeId peer) const;
 
  private:
-  enum class Kind : uint8_t { kCondition = 1, kAsk = 2, kView = 3 };
-  struct Asked {
+  enum class Kind : uint8_t { kCondition = 1, kViewRequest = 2, kViewResponse = 3 };
+  struct PendingRequest {
     NodeId leader;
-    Instant until;
-    Done done;
+    Instant deadline;
+    ViewCallback done;
   };
-  void say(NodeId to, Kind kind, uint64_t number, const std::string& body);
-  void tell(NodeId peer) { say(peer, Kind::kCondition, 0, world_.own().SerializeAsString()); }
+  void send_frame(NodeId to, Kind kind, uint64_t number, const std::string& body);
+  void send_condition(NodeId peer) { send_frame(peer, Kind::kCondition, 0, callbacks_.own().SerializeAsString()); }
 
-  World world_;
-  Instant told_at_ = Instant::min();
-  std::map<NodeId, Instant> heard_;
+  Callbacks callbacks_;
+  Instant last_broadcast_ = Instant::min();
+  std::map<NodeId, Instant> last_contact_;
   std::map<NodeId, v1::ServerCondition> conditions_;
-  std::map<uint64_t, Asked> asked_;
-  uint64_t last_ = 0;
+  std::map<uint64_t, PendingRequest> pending_;
+  uint64_t last_request_id_ = 0;
 };
 
 }  // namespace conclave::server

@@ -15,16 +15,16 @@ constexpr NodeId kA{1};
 constexpr NodeId kB{2};
 
 // Simulates two servers. The test delivers their frames.
-struct Pair {
-  explicit Pair(std::string build = "b's") : build_of_b(std::move(build)) {}
+struct TwoServers {
+  explicit TwoServers(std::string build = "b's") : build_of_b(std::move(build)) {}
   std::string build_of_b;
-  std::deque<std::pair<NodeId, std::string>> said;  // senders and frames
+  std::deque<std::pair<NodeId, std::string>> sent_frames;  // senders and frames
   Instant now{seconds(100)};
-  Conditions a{world(kA)};
-  Conditions b{world(kB)};
+  Conditions a{callbacks(kA)};
+  Conditions b{callbacks(kB)};
 
-  Conditions::World world(NodeId self) {
-    return {.send = [this, self](NodeId, std::string frame) { said.emplace_back(self, std::move(frame)); },
+  Conditions::Callbacks callbacks(NodeId self) {
+    return {.send = [this, self](NodeId, std::string frame) { sent_frames.emplace_back(self, std::move(frame)); },
             .own =
                 [this, self] {
                   v1::ServerCondition condition;
@@ -39,42 +39,42 @@ struct Pair {
                 }};
   }
   void deliver() {
-    while (!said.empty()) {
-      const auto [from, frame] = said.front();
-      said.pop_front();
+    while (!sent_frames.empty()) {
+      const auto [from, frame] = sent_frames.front();
+      sent_frames.pop_front();
       (from == kA ? b : a).on_frame(now, from, frame);
     }
   }
-  void look_at_a(bool connected = true) {
+  void poll_a(bool connected = true) {
     const std::array links = {net::PeerLinkState{.id = kB, .connected = connected}};
     a.look(now, links);
   }
 };
 
 TEST(ConditionsTest, EachTellsTheOthersEverySecond) {
-  Pair pair;
+  TwoServers pair;
   pair.b.on_link_up(kA);
   pair.deliver();
-  ASSERT_NE(pair.a.of(kB), nullptr);
-  EXPECT_EQ(pair.a.of(kB)->build(), "b's");
+  ASSERT_NE(pair.a.condition_of(kB), nullptr);
+  EXPECT_EQ(pair.a.condition_of(kB)->build(), "b's");
   EXPECT_EQ(pair.a.heard(kB), pair.now);
-  EXPECT_EQ(pair.a.of(kA), nullptr);
-  pair.look_at_a();
+  EXPECT_EQ(pair.a.condition_of(kA), nullptr);
+  pair.poll_a();
   pair.now += milliseconds(500);
-  pair.look_at_a();
-  EXPECT_EQ(pair.said.size(), 1U);
+  pair.poll_a();
+  EXPECT_EQ(pair.sent_frames.size(), 1U);
   pair.now += milliseconds(500);
-  pair.look_at_a();
-  EXPECT_EQ(pair.said.size(), 2U);
+  pair.poll_a();
+  EXPECT_EQ(pair.sent_frames.size(), 2U);
   pair.now += seconds(1);
-  pair.look_at_a(false);
-  EXPECT_EQ(pair.said.size(), 2U) << "nothing would arrive";
+  pair.poll_a(false);
+  EXPECT_EQ(pair.sent_frames.size(), 2U) << "nothing would arrive";
   pair.a.look(pair.now, {});
-  EXPECT_EQ(pair.a.of(kB), nullptr) << "not a member any more";
+  EXPECT_EQ(pair.a.condition_of(kB), nullptr) << "not a member any more";
 }
 
 TEST(ConditionsTest, ALeadersViewIsAskedFor) {
-  Pair pair;
+  TwoServers pair;
   std::string seen_by;
   pair.a.ask(pair.now, kB,
              [&](std::optional<v1::StatusResponse> view) { seen_by = view ? view->seen_by() : "nobody"; });
@@ -84,34 +84,34 @@ TEST(ConditionsTest, ALeadersViewIsAskedFor) {
 }
 
 TEST(ConditionsTest, WhoDoesNotAnswerIsNotWaitedForLong) {
-  Pair pair;
+  TwoServers pair;
   int answers = 0;
   const auto none = [&](const std::optional<v1::StatusResponse>& view) {
     EXPECT_FALSE(view);
     ++answers;
   };
   pair.a.ask(pair.now, kB, none);
-  const auto question = pair.said;
-  pair.said.clear();
-  pair.now += kViewPatience;
-  pair.look_at_a();
+  const auto question = pair.sent_frames;
+  pair.sent_frames.clear();
+  pair.now += kLeaderViewTimeout;
+  pair.poll_a();
   EXPECT_EQ(answers, 1);
   // The response arrives after the timeout.
-  pair.said = question;
+  pair.sent_frames = question;
   pair.deliver();
   EXPECT_EQ(answers, 1);
-  for (size_t i = 0; i < kViewsAskedMax + 1; ++i) pair.a.ask(pair.now, kB, none);
+  for (size_t i = 0; i < kPendingViewRequestsMax + 1; ++i) pair.a.ask(pair.now, kB, none);
   EXPECT_EQ(answers, 2) << "one too many";
 }
 
 TEST(ConditionsTest, WhatIsNoSuchFrameIsPassedOver) {
-  Pair pair;
+  TwoServers pair;
   for (const std::string& odd : {std::string(1, kConditionFrame), std::string("\x44\x01"), std::string(40, '\xff')}) {
     pair.a.on_frame(pair.now, kB, odd);
   }
-  EXPECT_EQ(pair.a.of(kB), nullptr);
+  EXPECT_EQ(pair.a.condition_of(kB), nullptr);
   EXPECT_FALSE(pair.a.heard(kB));
-  EXPECT_TRUE(pair.said.empty());
+  EXPECT_TRUE(pair.sent_frames.empty());
 }
 
 }  // namespace

@@ -27,7 +27,7 @@ Result<bool> is_blank(env::Disk& disk) {
 }
 
 // Determines the server's identity, except for the new boot number. It writes nothing.
-Result<Identity> identify(env::Disk& disk, const Claim& claim, bool is_blank) {
+Result<Identity> identify(env::Disk& disk, const RequestedIdentity& claim, bool is_blank) {
   const Result<Identity> found = read_identity(disk);
   if (!found) {
     if (found.error().code != ErrorCode::kNotFound) return std::unexpected(found.error());
@@ -48,7 +48,7 @@ Result<Identity> identify(env::Disk& disk, const Claim& claim, bool is_blank) {
 
 }  // namespace
 
-Result<DataDirectory> open_data_directory(const std::string& path, env::Clock& clock, const Claim& claim) {
+Result<DataDirectory> open_data_directory(const std::string& path, env::Clock& clock, const RequestedIdentity& claim) {
   RETURN_IF_ERROR(make_directory(path));
   DataDirectory directory;
   ASSIGN_OR_RETURN(directory.disk, env::PosixDisk::open_directory(path));

@@ -33,7 +33,7 @@
 namespace conclave::server {
 
 // The identity that the command line specifies. The boot number is not set.
-struct Claim {
+struct RequestedIdentity {
   Identity identity;
   std::optional<ClusterId> cluster;  // the value of --cluster
 };
@@ -49,6 +49,7 @@ struct DataDirectory {
 
 // Creates the directory if it is missing. Fails with kLocked if another server uses it, with the errors of
 // check_identity(), or with kMalformed, kVersion, kIo or kNoSpace.
-[[nodiscard]] Result<DataDirectory> open_data_directory(const std::string& path, env::Clock& clock, const Claim& claim);
+[[nodiscard]] Result<DataDirectory> open_data_directory(const std::string& path, env::Clock& clock,
+                                                        const RequestedIdentity& claim);
 
 }  // namespace conclave::server

@@ -22,17 +22,17 @@ class DataDirectoryTest : public testing::Test {
   }
   ~DataDirectoryTest() override { std::filesystem::remove_all(std::filesystem::path(path_).parent_path()); }
 
-  static Claim claim(const std::string& name, uint64_t cluster) {
+  static RequestedIdentity claim(const std::string& name, uint64_t cluster) {
     return {.identity = {.cluster = ClusterId(cluster), .node = node_id_of(name), .name = name}};
   }
   // Returns the identity of a server that was added to a running cluster.
-  static Claim added(const std::string& name, uint64_t cluster) {
-    Claim added = claim(name, cluster);
+  static RequestedIdentity added(const std::string& name, uint64_t cluster) {
+    RequestedIdentity added = claim(name, cluster);
     added.identity.node = node_id_of("127.0.0.1:1");
     added.cluster = added.identity.cluster;
     return added;
   }
-  Result<DataDirectory> open(const Claim& claim) { return open_data_directory(path_, clock_, claim); }
+  Result<DataDirectory> open(const RequestedIdentity& claim) { return open_data_directory(path_, clock_, claim); }
   // Writes the first record of a new cluster.
   void record(DataDirectory& data) {
     const std::vector<NodeId> self{data.identity.node};
@@ -52,7 +52,7 @@ class DataDirectoryTest : public testing::Test {
 TEST_F(DataDirectoryTest, WithoutARecordTheNewestCommandLineHolds) {
   Boot last;
   // Start with a mistyped --join, then with the right one, then twice under another name.
-  for (const Claim& each : {claim("n1", 7), claim("n1", 8), claim("n2", 8), claim("n2", 8)}) {
+  for (const RequestedIdentity& each : {claim("n1", 7), claim("n1", 8), claim("n2", 8), claim("n2", 8)}) {
     const auto data = open(each);
     ASSERT_TRUE(data) << data.error().message;
     EXPECT_EQ(data->identity.cluster, each.identity.cluster);

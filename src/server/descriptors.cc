@@ -11,7 +11,7 @@ namespace conclave::server {
 namespace {
 
 // This covers 64 incoming and 32 outgoing peer links and a few dozen log and snapshot files, doubled for safety.
-constexpr uint64_t kReserved = 256;
+constexpr uint64_t kReservedDescriptors = 256;
 // An idle connection uses about 20 KiB, or twice that with TLS (bench_connections). Beyond this limit, memory runs out
 // before descriptors do.
 constexpr uint64_t kConnectionsMax = 100'000;
@@ -22,15 +22,15 @@ constexpr size_t kListedConnectionsMax = 1'000;
 }  // namespace
 
 uint64_t DescriptorCount::count(size_t connections) {
-  if (connections <= kListedConnectionsMax || others_ == 0) {
+  if (connections <= kListedConnectionsMax || non_connection_count_ == 0) {
     std::error_code error;
     const std::filesystem::directory_iterator listed("/proc/self/fd", error);
     if (error) return connections;
     // Subtract the descriptor that the listing itself uses.
     const auto open = static_cast<uint64_t>(std::distance(begin(listed), end(listed))) - 1;
-    others_ = open - std::min<uint64_t>(open, connections);
+    non_connection_count_ = open - std::min<uint64_t>(open, connections);
   }
-  return others_ + connections;
+  return non_connection_count_ + connections;
 }
 
 uint64_t raise_descriptor_limit() {
@@ -43,7 +43,7 @@ uint64_t raise_descriptor_limit() {
 
 size_t connections_max_of(uint64_t descriptors) {
   // With a very low limit, reserve only half, so that the server can still accept some clients.
-  const uint64_t reserved = std::min(kReserved, descriptors / 2);
+  const uint64_t reserved = std::min(kReservedDescriptors, descriptors / 2);
   return std::clamp<uint64_t>(descriptors - reserved, 1, kConnectionsMax);
 }
 

@@ -20,7 +20,7 @@ class DescriptorCount {
   [[nodiscard]] uint64_t count(size_t connections);
 
  private:
-  uint64_t others_ = 0;
+  uint64_t non_connection_count_ = 0;
 };
 
 }  // namespace conclave::server

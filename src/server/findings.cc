@@ -17,39 +17,39 @@ constexpr std::string_view kWarning = "warning";
 constexpr std::string_view kNote = "note";
 
 // Formats a duration in the largest unit that suits it.
-std::string period(int64_t seconds) {
+std::string format_period(int64_t seconds) {
   if (seconds >= 2 * 86'400) return fmt::format("{} days", seconds / 86'400);
   if (seconds >= 2 * 3'600) return fmt::format("{} hours", seconds / 3'600);
   if (seconds >= 120) return fmt::format("{} minutes", seconds / 60);
   return fmt::format("{} s", seconds);
 }
 
-class Judge {
+class Diagnosis {
  public:
-  Judge(const Circumstances& circumstances, v1::StatusResponse& view) : circumstances_(circumstances), view_(view) {}
+  Diagnosis(const DiagnosisInputs& inputs, v1::StatusResponse& view) : inputs_(inputs), view_(view) {}
 
   void run() {
-    if (circumstances_.waits_for != WaitsFor::kNothing) {
-      judge_beginning();
+    if (inputs_.waits_for != WaitsFor::kNothing) {
+      check_startup();
     } else {
-      judge_quorum();
+      check_quorum();
     }
     for (const v1::ServerStatus& server : view_.servers()) {
       if (server.is_down()) {
-        judge_down(server);
+        report_down_server(server);
       } else if (server.entries_behind() >= kFarBehindEntries) {
         add(kWarning, "behind",
             fmt::format("{} is {} entries behind the leader", server.name(), server.entries_behind()),
             "It catches up by itself. Where the number does not fall, its disk is slow or has no space.");
       }
-      judge_condition(server);
+      check_server_health(server);
     }
-    judge_alarms();
-    judge_builds();
-    if (circumstances_.held_feature_level) {
+    check_alarms();
+    check_builds();
+    if (inputs_.held_feature_level) {
       add(kNote, "feature_level_held",
           fmt::format("the feature level is held at {}: nothing is written that the build before does not know",
-                      *circumstances_.held_feature_level),
+                      *inputs_.held_feature_level),
           "Once that build is not wanted back: `conclave setting feature-level raise`.");
     }
     for (const std::string_view severity : {kCritical, kWarning, kNote}) {
@@ -68,11 +68,11 @@ class Judge {
     finding.set_what_to_do(std::string(what_to_do));
   }
 
-  void judge_beginning() {
-    if (circumstances_.waits_for == WaitsFor::kReadmission) {
+  void check_startup() {
+    if (inputs_.waits_for == WaitsFor::kReadmission) {
       add(kCritical, "data_lost", fmt::format("{} lost its data and waits to be re-admitted", view_.seen_by()),
           "A majority of its cluster takes it back by itself. One that was alone: `conclave snapshot restore`.");
-    } else if (circumstances_.waits_for == WaitsFor::kAddition) {
+    } else if (inputs_.waits_for == WaitsFor::kAddition) {
       add(kCritical, "not_added", fmt::format("{} waits for a leader to reach it", view_.seen_by()),
           "Add it with `conclave member add`, if that was not done yet.");
     } else {
@@ -81,7 +81,7 @@ class Judge {
     }
   }
 
-  void judge_quorum() {
+  void check_quorum() {
     std::vector<std::string> down;
     uint32_t alive = 0;
     for (const v1::ServerStatus& server : view_.servers()) {
@@ -94,14 +94,14 @@ class Judge {
       }
     }
     const uint32_t majority = view_.voters() / 2 + 1;
-    view_.set_has_quorum(circumstances_.has_leader && alive >= majority);
+    view_.set_has_quorum(inputs_.has_leader && alive >= majority);
     view_.set_failures_tolerated(view_.has_quorum() ? alive - majority : 0);
     if (alive < majority) {
       add(kCritical, "no_quorum",
           fmt::format("{} of {} members are down: {}. Nothing can be written", down.size(), view_.voters(),
                       fmt::join(down, ", ")),
           "Start them again. If their disks are lost for good: `conclave recover plan`.");
-    } else if (!circumstances_.has_leader) {
+    } else if (!inputs_.has_leader) {
       add(kCritical, "no_leader", "a majority of the members is there, and none of them leads",
           "An election takes a second or two. If this lasts, the members' logs say who refuses whom.");
     } else if (view_.voters() > 2 && view_.failures_tolerated() == 0) {
@@ -109,18 +109,18 @@ class Judge {
     }
   }
 
-  void judge_down(const v1::ServerStatus& server) {
+  void report_down_server(const v1::ServerStatus& server) {
     const std::string since = server.has_heard_ms()
-                                  ? fmt::format("has not been heard for {}", period(server.heard_ms() / 1000))
+                                  ? fmt::format("has not been heard for {}", format_period(server.heard_ms() / 1000))
                                   : std::string("was not heard yet");
     const std::string why = server.why_down().empty() ? "" : ": " + server.why_down();
     add(kWarning, "server_down", fmt::format("{} {}{}", server.name(), since, why),
-        circumstances_.waits_for == WaitsFor::kNothing
+        inputs_.waits_for == WaitsFor::kNothing
             ? "Start it again, or read its log. If it is lost for good: `conclave member replace`."
             : "Start it, with the same --join as the others.");
   }
 
-  void judge_condition(const v1::ServerStatus& server) {
+  void check_server_health(const v1::ServerStatus& server) {
     const v1::ServerCondition& condition = server.condition();
     if (condition.disk_full()) {
       add(kWarning, "disk_full", fmt::format("the disk of {} is full", server.name()),
@@ -132,21 +132,21 @@ class Judge {
           "Each write of the cluster waits for a majority's disks: look what else uses this one.");
     }
     for (const v1::Certificate& certificate : condition.certificates()) {
-      const int64_t left = certificate.ends() - circumstances_.wall_seconds;
+      const int64_t left = certificate.ends() - inputs_.wall_seconds;
       constexpr std::string_view kWhatToDo = "`conclave cert issue` makes a new one; SIGHUP has the server read it.";
       if (left <= 0) {
         add(kCritical, "certificate_expired",
             fmt::format("{}: the certificate in {} has expired", server.name(), certificate.file()), kWhatToDo);
       } else if (left < kCertificateWarningSeconds) {
         add(kWarning, "certificate_ends",
-            fmt::format("{}: the certificate in {} ends in {}", server.name(), certificate.file(), period(left)),
+            fmt::format("{}: the certificate in {} ends in {}", server.name(), certificate.file(), format_period(left)),
             kWhatToDo);
       }
     }
   }
 
-  void judge_alarms() {
-    for (const api::Alarm& alarm : circumstances_.alarms) {
+  void check_alarms() {
+    for (const api::Alarm& alarm : inputs_.alarms) {
       if (alarm.kind == api::AlarmKind::kCorrupt) {
         add(kCritical, "state_differs", "an alarm says that members have different states: nothing is written",
             "`etcdctl endpoint hashkv --cluster` compares them. Start who differs with an empty directory, then "
@@ -158,7 +158,7 @@ class Judge {
     }
   }
 
-  void judge_builds() {
+  void check_builds() {
     std::map<std::string, std::vector<std::string>> builds;
     for (const v1::ServerStatus& server : view_.servers()) {
       if (!server.condition().build().empty()) builds[server.condition().build()].push_back(server.name());
@@ -170,15 +170,15 @@ class Judge {
         "Finish the upgrade: what is new counts once every member knows it.");
   }
 
-  const Circumstances& circumstances_;
+  const DiagnosisInputs& inputs_;
   v1::StatusResponse& view_;
   std::vector<v1::Finding> findings_;
 };
 
 }  // namespace
 
-void judge(const Circumstances& circumstances, v1::StatusResponse& view) {
-  Judge(circumstances, view).run();
+void diagnose(const DiagnosisInputs& inputs, v1::StatusResponse& view) {
+  Diagnosis(inputs, view).run();
 }
 
 }  // namespace conclave::server

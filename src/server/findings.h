@@ -26,7 +26,7 @@ enum class WaitsFor : uint8_t {
   kReadmission,  // re-admission by the leader, after the server lost its data
 };
 
-struct Circumstances {
+struct DiagnosisInputs {
   WaitsFor waits_for = WaitsFor::kNothing;
   bool has_leader = false;
   int64_t wall_seconds = 0;
@@ -36,6 +36,6 @@ struct Circumstances {
 };
 
 // Computes the quorum summary and the findings of `view` from view.servers.
-void judge(const Circumstances& circumstances, v1::StatusResponse& view);
+void diagnose(const DiagnosisInputs& inputs, v1::StatusResponse& view);
 
 }  // namespace conclave::server

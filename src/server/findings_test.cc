@@ -23,8 +23,8 @@ v1::StatusResponse cluster_of(int servers, int down = 0) {
 }
 
 // Returns one line per finding, as "severity name: text".
-std::string judged(v1::StatusResponse& view, const Circumstances& circumstances) {
-  judge(circumstances, view);
+std::string findings_text(v1::StatusResponse& view, const DiagnosisInputs& inputs) {
+  diagnose(inputs, view);
   std::string lines;
   for (const v1::Finding& finding : view.findings()) {
     EXPECT_FALSE(finding.what_to_do().empty()) << finding.name();
@@ -35,7 +35,7 @@ std::string judged(v1::StatusResponse& view, const Circumstances& circumstances)
 
 TEST(FindingsTest, NothingIsSaidOfAClusterThatIsWell) {
   v1::StatusResponse view = cluster_of(3);
-  EXPECT_EQ(judged(view, {.has_leader = true, .wall_seconds = kNow}), "");
+  EXPECT_EQ(findings_text(view, {.has_leader = true, .wall_seconds = kNow}), "");
   EXPECT_TRUE(view.has_quorum());
   EXPECT_EQ(view.voters(), 3U);
   EXPECT_EQ(view.failures_tolerated(), 1U);
@@ -45,7 +45,7 @@ TEST(FindingsTest, AServerThatIsDownLeavesNoSpareOne) {
   v1::StatusResponse view = cluster_of(3, 1);
   view.mutable_servers(2)->set_heard_ms(11 * 60 * 1000);
   view.mutable_servers(2)->set_why_down("nobody listens at 10.0.0.3:2380");
-  EXPECT_EQ(judged(view, {.has_leader = true, .wall_seconds = kNow}),
+  EXPECT_EQ(findings_text(view, {.has_leader = true, .wall_seconds = kNow}),
             "warning no_spare: one more failure stops the cluster\n"
             "warning server_down: n3 has not been heard for 11 minutes: nobody listens at 10.0.0.3:2380\n");
   EXPECT_TRUE(view.has_quorum());
@@ -54,7 +54,7 @@ TEST(FindingsTest, AServerThatIsDownLeavesNoSpareOne) {
 
 TEST(FindingsTest, WithoutAQuorumThoseWhoAreDownAreNamedFirst) {
   v1::StatusResponse view = cluster_of(3, 2);
-  const std::string lines = judged(view, {.has_leader = false, .wall_seconds = kNow});
+  const std::string lines = findings_text(view, {.has_leader = false, .wall_seconds = kNow});
   EXPECT_TRUE(lines.starts_with("critical no_quorum: 2 of 3 members are down: n2, n3. Nothing can be written\n"))
       << lines;
   EXPECT_FALSE(view.has_quorum());
@@ -64,17 +64,18 @@ TEST(FindingsTest, ALearnerCountsForNothing) {
   v1::StatusResponse view = cluster_of(3);
   view.mutable_servers(2)->set_role("learner");
   view.mutable_servers(2)->set_is_down(true);
-  EXPECT_EQ(judged(view, {.has_leader = true, .wall_seconds = kNow}), "warning server_down: n3 was not heard yet\n");
+  EXPECT_EQ(findings_text(view, {.has_leader = true, .wall_seconds = kNow}),
+            "warning server_down: n3 was not heard yet\n");
   EXPECT_EQ(view.voters(), 2U);
 }
 
 TEST(FindingsTest, BeforeInitAndDuringAnElection) {
   v1::StatusResponse waits = cluster_of(3, 1);
-  EXPECT_EQ(judged(waits, {.waits_for = WaitsFor::kInit, .wall_seconds = kNow}),
+  EXPECT_EQ(findings_text(waits, {.waits_for = WaitsFor::kInit, .wall_seconds = kNow}),
             "critical not_begun: no cluster has begun: the servers wait for `conclave init`\n"
             "warning server_down: n3 was not heard yet\n");
   v1::StatusResponse elects = cluster_of(3);
-  EXPECT_TRUE(judged(elects, {.has_leader = false, .wall_seconds = kNow}).starts_with("critical no_leader: "));
+  EXPECT_TRUE(findings_text(elects, {.has_leader = false, .wall_seconds = kNow}).starts_with("critical no_leader: "));
   EXPECT_FALSE(elects.has_quorum());
 }
 
@@ -82,9 +83,9 @@ TEST(FindingsTest, WhatAServerWithoutAStateWaitsFor) {
   v1::StatusResponse lost;
   lost.set_seen_by("n1");
   v1::StatusResponse added = lost;
-  EXPECT_EQ(judged(lost, {.waits_for = WaitsFor::kReadmission}),
+  EXPECT_EQ(findings_text(lost, {.waits_for = WaitsFor::kReadmission}),
             "critical data_lost: n1 lost its data and waits to be re-admitted\n");
-  EXPECT_EQ(judged(added, {.waits_for = WaitsFor::kAddition}),
+  EXPECT_EQ(findings_text(added, {.waits_for = WaitsFor::kAddition}),
             "critical not_added: n1 waits for a leader to reach it\n");
 }
 
@@ -102,7 +103,7 @@ TEST(FindingsTest, WhatAServerSaysOfItself) {
     certificate.set_file("f" + std::to_string((end - kNow) / kDay));
     certificate.set_ends(end);
   }
-  EXPECT_EQ(judged(view, {.has_leader = true, .wall_seconds = kNow}),
+  EXPECT_EQ(findings_text(view, {.has_leader = true, .wall_seconds = kNow}),
             "critical certificate_expired: n2: the certificate in f0 has expired\n"
             "warning disk_full: the disk of n2 is full\n"
             "warning disk_slow: the disk of n2 takes 800 ms for a write\n"
@@ -114,7 +115,7 @@ TEST(FindingsTest, WhatAServerSaysOfItself) {
 TEST(FindingsTest, AHeldFeatureLevel) {
   v1::StatusResponse view = cluster_of(3);
   EXPECT_EQ(
-      judged(view, {.has_leader = true, .wall_seconds = kNow, .held_feature_level = 1}),
+      findings_text(view, {.has_leader = true, .wall_seconds = kNow, .held_feature_level = 1}),
       "note feature_level_held: the feature level is held at 1: nothing is written that the build before does not "
       "know\n");
 }
@@ -123,7 +124,7 @@ TEST(FindingsTest, Alarms) {
   v1::StatusResponse view = cluster_of(1);
   const std::array alarms = {api::Alarm{.kind = api::AlarmKind::kNoSpace},
                              api::Alarm{.kind = api::AlarmKind::kCorrupt}};
-  const std::string lines = judged(view, {.has_leader = true, .wall_seconds = kNow, .alarms = alarms});
+  const std::string lines = findings_text(view, {.has_leader = true, .wall_seconds = kNow, .alarms = alarms});
   EXPECT_NE(lines.find("critical quota_used_up: "), std::string::npos);
   EXPECT_NE(lines.find("critical state_differs: "), std::string::npos);
 }

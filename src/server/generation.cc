@@ -14,19 +14,19 @@ namespace conclave::server {
 namespace {
 
 constexpr std::string_view kFile = "generation";
-constexpr std::string_view kBeforeNumber = "conclave generation 1\nnumber ";
+constexpr std::string_view kFilePrefix = "conclave generation 1\nnumber ";
 constexpr size_t kNumberDigits = 16;
 
 std::string encode(const GenerationRecord& record) {
-  std::string text = fmt::format("{}{:016x}\ndata {}\n", kBeforeNumber, record.number, record.has_data ? "yes" : "no");
+  std::string text = fmt::format("{}{:016x}\ndata {}\n", kFilePrefix, record.number, record.has_data ? "yes" : "no");
   text += fmt::format("crc32c {:08x}\n", crc32c(text));
   return text;
 }
 
 std::optional<GenerationRecord> decode(std::string_view text) {
-  if (text.size() < kBeforeNumber.size() + kNumberDigits) return std::nullopt;
+  if (text.size() < kFilePrefix.size() + kNumberDigits) return std::nullopt;
   GenerationRecord record;
-  const char* const digits = text.data() + kBeforeNumber.size();
+  const char* const digits = text.data() + kFilePrefix.size();
   std::from_chars(digits, digits + kNumberDigits, record.number, 16);
   for (const bool has_data : {false, true}) {
     record.has_data = has_data;
@@ -51,60 +51,62 @@ Status write_generation(env::Disk& disk, const GenerationRecord& record) {
   return write_small_file(disk, kFile, encode(record));
 }
 
-void Generation::tell(NodeId peer) {
+void Generation::announce_to(NodeId peer) {
   std::string frame(1, kGenerationFrame);
   ByteWriter writer(frame);
   writer.fixed(record_.number);
-  writer.fixed(static_cast<uint8_t>(world_.state()));
-  world_.send(peer, std::move(frame));
+  writer.fixed(static_cast<uint8_t>(callbacks_.state()));
+  callbacks_.send(peer, std::move(frame));
 }
 
 // Zero is persisted too, because the file may still hold the generation of data that is gone.
-void Generation::set(uint64_t number) {
+void Generation::set_number(uint64_t number) {
   record_.number = number;
-  world_.keep(record_);
-  for (const NodeId peer : world_.peers()) tell(peer);
+  callbacks_.keep(record_);
+  for (const NodeId peer : callbacks_.peers()) announce_to(peer);
 }
 
 uint64_t Generation::number_of(NodeId peer) const {
-  const auto told = told_.find(peer);
-  return told == told_.end() ? 0 : told->second.number;
+  const auto announcement = announcements_.find(peer);
+  return announcement == announcements_.end() ? 0 : announcement->second.number;
 }
 
-void Generation::begin(NodeId told_by, uint64_t random) {
+void Generation::begin(NodeId coordinator, uint64_t random) {
   record_ = {};
-  if (told_by.is_set()) return set(number_of(told_by));
+  if (coordinator.is_set()) return set_number(number_of(coordinator));
   // If an earlier init was interrupted, reuse the number of the servers that it initialized.
   uint64_t number = 0;
-  for (const auto& [peer, told] : told_) {
-    if (told.state != BootstrapState::kEmpty) number = std::max(number, told.number);
+  for (const auto& [peer, announcement] : announcements_) {
+    if (announcement.state != BootstrapState::kEmpty) number = std::max(number, announcement.number);
   }
-  set(number == 0 ? random | 1 : number);
+  set_number(number == 0 ? random | 1 : number);
 }
 
-void Generation::note_data() {
+void Generation::mark_has_data() {
   if (record_.has_data) return;
   record_.has_data = true;
-  world_.keep(record_);
+  callbacks_.keep(record_);
 }
 
 void Generation::look() {
-  const BootstrapState state = world_.state();
-  if (state == std::exchange(told_state_, state)) return;
-  give_way();
-  for (const NodeId peer : world_.peers()) tell(peer);
+  const BootstrapState state = callbacks_.state();
+  if (state == std::exchange(announced_state_, state)) return;
+  resolve_conflict();
+  for (const NodeId peer : callbacks_.peers()) announce_to(peer);
 }
 
 // Concurrent inits on two servers can draw two numbers. The number of a server that has seen an election wins, or else
 // the larger one. An empty server adopts a number when it receives data.
-void Generation::give_way() {
-  const BootstrapState own = world_.state();
+void Generation::resolve_conflict() {
+  const BootstrapState own = callbacks_.state();
   if (own == BootstrapState::kEmpty) return;
-  for (const auto& [peer, told] : told_) {
-    if (told.state == BootstrapState::kEmpty || told.number == 0 || told.number == record_.number) continue;
-    const bool is_stronger =
-        own == BootstrapState::kBegun && (told.state == BootstrapState::kLed || told.number > record_.number);
-    if (record_.number == 0 || is_stronger) set(told.number);
+  for (const auto& [peer, announcement] : announcements_) {
+    if (announcement.state == BootstrapState::kEmpty || announcement.number == 0 ||
+        announcement.number == record_.number)
+      continue;
+    const bool is_stronger = own == BootstrapState::kBegun &&
+                             (announcement.state == BootstrapState::kLed || announcement.number > record_.number);
+    if (record_.number == 0 || is_stronger) set_number(announcement.number);
   }
 }
 
@@ -114,13 +116,13 @@ bool Generation::on_frame(NodeId from, ByteView frame) {
   const auto number = reader.fixed<uint64_t>();
   const auto state = reader.fixed<uint8_t>();
   if (!reader.finished() || state > static_cast<uint8_t>(BootstrapState::kLed)) return false;
-  const bool was_other = is_other(from);
-  told_[from] = {.number = number, .state = static_cast<BootstrapState>(state)};
-  give_way();
-  return is_other(from) && !was_other;
+  const bool was_other = is_other_generation(from);
+  announcements_[from] = {.number = number, .state = static_cast<BootstrapState>(state)};
+  resolve_conflict();
+  return is_other_generation(from) && !was_other;
 }
 
-bool Generation::is_other(NodeId peer) const {
+bool Generation::is_other_generation(NodeId peer) const {
   const uint64_t number = number_of(peer);
   return number != 0 && record_.number != 0 && number != record_.number;
 }

@@ -35,45 +35,45 @@ struct GenerationRecord {
 
 class Generation {
  public:
-  struct World {
+  struct Callbacks {
     std::function<void(NodeId to, std::string frame)> send;
     std::function<std::vector<NodeId>()> peers;
     std::function<BootstrapState()> state;              // also returns kEmpty if the data was lost
     std::function<void(const GenerationRecord&)> keep;  // must make the record durable before it returns
   };
   // `record.number` must be zero if the server currently has no data.
-  Generation(const GenerationRecord& record, World world) : record_(record), world_(std::move(world)) {}
+  Generation(const GenerationRecord& record, Callbacks callbacks) : record_(record), callbacks_(std::move(callbacks)) {}
 
-  // Called when a new cluster is created. Adopts the number of `told_by`, the server that received `conclave init`. If
-  // `told_by` is unset, this server received it, and uses `random`.
-  void begin(NodeId told_by, uint64_t random);
+  // Called when a new cluster is created. Adopts the number of `coordinator`, the server that received `conclave init`.
+  // If `coordinator` is unset, this server received it, and uses `random`.
+  void begin(NodeId coordinator, uint64_t random);
   // Adopts the leader's generation, because this empty server is about to receive the leader's data.
-  void join(NodeId leader) { set(number_of(leader)); }
-  void note_data();
+  void join(NodeId leader) { set_number(number_of(leader)); }
+  void mark_has_data();
 
   // Must be called before any other frame is sent to the peer.
-  void on_link_up(NodeId peer) { tell(peer); }
+  void on_link_up(NodeId peer) { announce_to(peer); }
   // Called periodically. Notifies the peers when this server first has data, and when it first sees an election.
   void look();
   // Returns true if the frame reveals that the peer's data belongs to another generation.
   bool on_frame(NodeId from, ByteView frame);
-  [[nodiscard]] bool is_other(NodeId peer) const;
+  [[nodiscard]] bool is_other_generation(NodeId peer) const;
   [[nodiscard]] const GenerationRecord& record() const { return record_; }
 
  private:
-  struct Told {
+  struct Announcement {
     uint64_t number = 0;
     BootstrapState state = BootstrapState::kEmpty;
   };
-  void tell(NodeId peer);
-  void set(uint64_t number);
-  void give_way();
+  void announce_to(NodeId peer);
+  void set_number(uint64_t number);
+  void resolve_conflict();
   [[nodiscard]] uint64_t number_of(NodeId peer) const;
 
   GenerationRecord record_;
-  World world_;
-  std::map<NodeId, Told> told_;  // the last announcement of each peer
-  BootstrapState told_state_ = BootstrapState::kEmpty;
+  Callbacks callbacks_;
+  std::map<NodeId, Announcement> announcements_;  // the last announcement of each peer
+  BootstrapState announced_state_ = BootstrapState::kEmpty;
 };
 
 }  // namespace conclave::server

@@ -33,7 +33,7 @@ struct Servers {
     member.kept = record;
     member.generation = std::make_unique<Generation>(
         record,
-        Generation::World{
+        Generation::Callbacks{
             .send = [this, id](NodeId to, std::string frame) { mail.emplace_back(id, to.value(), std::move(frame)); },
             .peers = [this, id] { return others(id); },
             .state = [&member] { return member.state; },
@@ -48,19 +48,19 @@ struct Servers {
   }
   Generation& at(uint64_t id) { return *members.at(id).generation; }
   uint64_t number(uint64_t id) { return at(id).record().number; }
-  void meet(uint64_t id) {
+  void connect_to_all(uint64_t id) {
     for (const NodeId other : others(id)) {
       at(id).on_link_up(other);
       at(other.value()).on_link_up(NodeId(id));
     }
-    settle();
+    deliver_all();
   }
-  void become(uint64_t id, BootstrapState state) {
+  void set_state(uint64_t id, BootstrapState state) {
     members.at(id).state = state;
     at(id).look();
-    settle();
+    deliver_all();
   }
-  void settle() {
+  void deliver_all() {
     while (!mail.empty()) {
       const auto [from, to, frame] = std::move(mail.front());
       mail.pop_front();
@@ -70,10 +70,10 @@ struct Servers {
   // Simulates `conclave init` on server `asked`.
   void begin(uint64_t asked, uint64_t random, const std::vector<uint64_t>& told) {
     at(asked).begin(NodeId(), random);
-    settle();
+    deliver_all();
     for (const uint64_t id : told) at(id).begin(NodeId(asked), 0);
-    become(asked, BootstrapState::kBegun);
-    for (const uint64_t id : told) become(id, BootstrapState::kBegun);
+    set_state(asked, BootstrapState::kBegun);
+    for (const uint64_t id : told) set_state(id, BootstrapState::kBegun);
   }
 };
 
@@ -83,25 +83,25 @@ TEST(GenerationTest, AllBeginWithOneNumberAndKeepIt) {
   for (const uint64_t id : {1, 2, 3}) {
     EXPECT_EQ(servers.number(id), 71U) << id;
     EXPECT_EQ(servers.members[id].kept.number, 71U) << id;
-    for (const NodeId other : servers.others(id)) EXPECT_FALSE(servers.at(id).is_other(other));
+    for (const NodeId other : servers.others(id)) EXPECT_FALSE(servers.at(id).is_other_generation(other));
   }
 }
 
 TEST(GenerationTest, AnOldDiskIsOfAnotherGeneration) {
   Servers servers(3);
   servers.begin(1, 71, {2, 3});
-  for (const uint64_t id : {1, 2, 3}) servers.become(id, BootstrapState::kLed);
+  for (const uint64_t id : {1, 2, 3}) servers.set_state(id, BootstrapState::kLed);
   servers.start(3, {.number = 41, .has_data = true}, BootstrapState::kLed);
-  servers.meet(3);
+  servers.connect_to_all(3);
   for (const uint64_t id : {1, 2}) {
-    EXPECT_TRUE(servers.at(id).is_other(NodeId(3)));
-    EXPECT_TRUE(servers.at(3).is_other(NodeId(id)));
+    EXPECT_TRUE(servers.at(id).is_other_generation(NodeId(3)));
+    EXPECT_TRUE(servers.at(3).is_other_generation(NodeId(id)));
   }
-  EXPECT_FALSE(servers.at(1).is_other(NodeId(2)));
+  EXPECT_FALSE(servers.at(1).is_other_generation(NodeId(2)));
   // After it is wiped, server 3 is accepted and adopts the cluster's generation.
   servers.start(3, {}, BootstrapState::kEmpty);
-  servers.meet(3);
-  EXPECT_FALSE(servers.at(1).is_other(NodeId(3)));
+  servers.connect_to_all(3);
+  EXPECT_FALSE(servers.at(1).is_other_generation(NodeId(3)));
   EXPECT_EQ(servers.number(3), 0U);
   servers.at(3).join(NodeId(1));
   EXPECT_EQ(servers.number(3), 71U);
@@ -112,12 +112,12 @@ TEST(GenerationTest, TwoThatAreAskedAtTheSameTimeAgree) {
     Servers servers(3);
     servers.at(1).begin(NodeId(), 71);
     servers.at(2).begin(NodeId(), 81);
-    servers.settle();
+    servers.deliver_all();
     servers.at(3).begin(NodeId(1), 0);
     // A majority may have a leader before the third hears of it.
-    servers.become(1, is_elected_first ? BootstrapState::kLed : BootstrapState::kBegun);
-    servers.become(3, is_elected_first ? BootstrapState::kLed : BootstrapState::kBegun);
-    servers.become(2, BootstrapState::kBegun);
+    servers.set_state(1, is_elected_first ? BootstrapState::kLed : BootstrapState::kBegun);
+    servers.set_state(3, is_elected_first ? BootstrapState::kLed : BootstrapState::kBegun);
+    servers.set_state(2, BootstrapState::kBegun);
     for (const uint64_t id : {1, 2, 3}) EXPECT_EQ(servers.number(id), is_elected_first ? 71U : 81U) << id;
   }
 }
@@ -134,9 +134,9 @@ TEST(GenerationTest, WhoSaysNothingIsListenedTo) {
   Servers servers(2);
   servers.start(1, {.number = 71, .has_data = true}, BootstrapState::kLed);
   servers.start(2, {.number = 0, .has_data = true}, BootstrapState::kLed);
-  EXPECT_FALSE(servers.at(1).is_other(NodeId(2)));
-  EXPECT_FALSE(servers.at(2).is_other(NodeId(1)));
-  servers.meet(2);
+  EXPECT_FALSE(servers.at(1).is_other_generation(NodeId(2)));
+  EXPECT_FALSE(servers.at(2).is_other_generation(NodeId(1)));
+  servers.connect_to_all(2);
   EXPECT_EQ(servers.number(2), 71U);
 }
 
@@ -146,7 +146,7 @@ TEST(GenerationTest, TheNumberOfDataThatIsGoneIsForgotten) {
   for (const bool joins : {false, true}) {
     servers.start(2, {.number = 0, .has_data = joins}, BootstrapState::kEmpty);
     servers.members[2].kept.number = 41;  // the stale number that is still in the file
-    servers.meet(2);
+    servers.connect_to_all(2);
     joins ? servers.at(2).join(NodeId(1)) : servers.at(2).begin(NodeId(1), 0);
     EXPECT_EQ(servers.members[2].kept.number, 0U);
   }
@@ -163,7 +163,7 @@ TEST(GenerationTest, FramesKeepTheirForm) {
   EXPECT_EQ(sent, "\x45\xef\xcd\xab\x89\x67\x45\x23\x01\x02");
   for (const std::string& odd : {std::string("\x45"), std::string("\x45") + std::string(8, 'x') + "\x03", sent + "x"}) {
     EXPECT_FALSE(generation.on_frame(NodeId(2), odd));
-    EXPECT_FALSE(generation.is_other(NodeId(2)));
+    EXPECT_FALSE(generation.is_other_generation(NodeId(2)));
   }
 }
 

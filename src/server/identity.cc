@@ -10,7 +10,7 @@ namespace conclave::server {
 namespace {
 
 constexpr std::string_view kFile = "identity";
-constexpr std::string_view kFirstWords = "conclave identity ";
+constexpr std::string_view kHeaderPrefix = "conclave identity ";
 constexpr std::string_view kFirstLine = "conclave identity 1\n";
 constexpr std::string_view kRemovedLine = "removed yes";
 constexpr std::string_view kDivergedKey = "diverged";
@@ -45,8 +45,8 @@ Result<Identity> decode(std::string_view whole) {
   uint64_t cluster_number = 0, node_number = 0, boot_number = 0, diverged_number = 0, sum = 0;
   bool good = text.starts_with(kFirstLine);
   // Check the version before the checksum, because a later version may use a different layout.
-  if (uint64_t version = 0; !good && text.starts_with(kFirstWords)) {
-    const std::string_view number = text.substr(kFirstWords.size(), text.find('\n') - kFirstWords.size());
+  if (uint64_t version = 0; !good && text.starts_with(kHeaderPrefix)) {
+    const std::string_view number = text.substr(kHeaderPrefix.size(), text.find('\n') - kHeaderPrefix.size());
     if (parse_number(number, 10, version) && version > 1) {
       return fail(ErrorCode::kVersion, "the file {} is of version {}: a later build wrote it", kFile, version);
     }
@@ -93,7 +93,7 @@ Result<JoinEntry> parse_entry(std::string_view text) {
 
 Result<std::vector<JoinEntry>> parse_join(std::string_view text) {
   std::vector<JoinEntry> entries;
-  for (const std::string_view item : net::items_of(text)) {
+  for (const std::string_view item : net::split_list(text)) {
     ASSIGN_OR_RETURN(JoinEntry entry, parse_entry(item));
     entries.push_back(std::move(entry));
   }

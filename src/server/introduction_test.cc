@@ -7,7 +7,7 @@
 namespace conclave::server {
 namespace {
 
-TEST(IntroductionTest, ComesBackAsItWasAndABrokenOneIsRefused) {
+TEST(MemberAddressesTest, ComesBackAsItWasAndABrokenOneIsRefused) {
   const std::vector<net::PeerAddress> members{{.id = NodeId(7), .host = "127.0.0.1", .port = 2380, .name = "n1"},
                                               {.id = NodeId(9), .host = "localhost", .port = 1, .name = ""}};
   const std::string frame = encode_introduction(members);
@@ -28,7 +28,7 @@ TEST(IntroductionTest, ComesBackAsItWasAndABrokenOneIsRefused) {
   EXPECT_FALSE(decode_introduction(encode_introduction(many)));
 }
 
-TEST(WhereaboutsTest, ComeBackAsTheyWereAndBrokenOnesAreRefused) {
+TEST(OwnAddressTest, ComeBackAsTheyWereAndBrokenOnesAreRefused) {
   for (const net::Address& address :
        {net::Address{.host = "n1.example", .port = 1}, net::Address{.host = "::1", .port = 2}}) {
     const std::string frame = encode_whereabouts(address);

@@ -9,7 +9,7 @@
 
 #include "api/service.h"
 #include "server/data_directory.h"
-#include "server/slow_writes.h"
+#include "server/slow_write_monitor.h"
 #include "server/storage_threads.h"
 
 namespace conclave::server {
@@ -51,7 +51,7 @@ class LocalStorage {
   const std::unique_ptr<env::Disk> disk_;
   std::optional<node::FoundReplica> recovered_;
   bool disk_full_ = false;
-  SlowWrites slow_writes_;
+  SlowWriteMonitor slow_writes_;
   StorageThreads threads_;  // declared last, so that the threads stop before the disk is closed
 };
 

@@ -16,7 +16,7 @@ namespace {
 // The queue holds a few seconds of output from a very busy server.
 constexpr size_t kLinesMax = 8192;
 // At exit, the process waits this long for a blocked log output.
-constexpr std::chrono::milliseconds kFlushPatience{500};
+constexpr std::chrono::milliseconds kFlushTimeout{500};
 
 constexpr const char* kTextPattern = "%Y-%m-%dT%H:%M:%S.%eZ %l %v";
 constexpr const char* kJsonPattern = R"({"time":"%Y-%m-%dT%H:%M:%S.%eZ","level":"%l",%v})";
@@ -49,7 +49,7 @@ spdlog::level::level_enum level_of(LogLevel level) {
 }
 
 void log(LogLevel level, std::string_view event, std::string_view text, const LogFields& fields) {
-  sink().logger->log(level_of(level), log_line(sink().format, event, text, fields));
+  sink().logger->log(level_of(level), format_log_line(sink().format, event, text, fields));
 }
 
 // Bytes above 0x7f are not escaped, so that UTF-8 text stays readable.
@@ -81,8 +81,8 @@ bool is_plain(std::string_view value) {
 
 }  // namespace
 
-std::string log_line(LogFormat format, std::string_view event, std::string_view text,
-                     std::span<const LogField> fields) {
+std::string format_log_line(LogFormat format, std::string_view event, std::string_view text,
+                            std::span<const LogField> fields) {
   std::string line;
   if (format == LogFormat::kJson) {
     line += R"("message":)";
@@ -107,7 +107,7 @@ std::string log_line(LogFormat format, std::string_view event, std::string_view 
   return line;
 }
 
-void set_log(LogFormat format, LogLevel least) {
+void configure_log(LogFormat format, LogLevel least) {
   sink().format = format;
   sink().logger->set_pattern(format == LogFormat::kJson ? kJsonPattern : kTextPattern, spdlog::pattern_time_type::utc);
   set_log_level(least);
@@ -151,7 +151,7 @@ uint64_t log_lines_dropped() {
 void log_flush() {
   // The logging thread handles the flush after all earlier lines.
   sink().logger->flush();
-  const auto give_up = std::chrono::steady_clock::now() + kFlushPatience;
+  const auto give_up = std::chrono::steady_clock::now() + kFlushTimeout;
   while (sink().pool->queue_size() > 0 && std::chrono::steady_clock::now() < give_up) {
     std::this_thread::sleep_for(std::chrono::milliseconds(1));
   }

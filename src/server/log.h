@@ -25,7 +25,7 @@ struct LogField {
 using LogFields = std::vector<LogField>;
 
 // Configures logging for the process; call it before the first line. Lines below level `least` are dropped.
-void set_log(LogFormat format, LogLevel least);
+void configure_log(LogFormat format, LogLevel least);
 // Safe to call from any thread at any time.
 void set_log_level(LogLevel least);
 [[nodiscard]] LogLevel log_level();
@@ -40,7 +40,7 @@ void log_flush();
 
 // Formats a log line without its time and level, escaped so that it stays one line. For JSON, returns the members of
 // the object without the braces.
-[[nodiscard]] std::string log_line(LogFormat format, std::string_view event, std::string_view text,
-                                   std::span<const LogField> fields);
+[[nodiscard]] std::string format_log_line(LogFormat format, std::string_view event, std::string_view text,
+                                          std::span<const LogField> fields);
 
 }  // namespace conclave::server

@@ -11,11 +11,11 @@ namespace {
 
 TEST(LogTest, ALineForPeopleAndForPrograms) {
   const std::array<LogField, 2> fields = {{{"term", "4"}, {"leader", "9f3a"}}};
-  EXPECT_EQ(log_line(LogFormat::kText, "leader_changed", "n2 leads", fields),
+  EXPECT_EQ(format_log_line(LogFormat::kText, "leader_changed", "n2 leads", fields),
             "n2 leads event=leader_changed term=4 leader=9f3a");
-  EXPECT_EQ(log_line(LogFormat::kJson, "leader_changed", "n2 leads", fields),
+  EXPECT_EQ(format_log_line(LogFormat::kJson, "leader_changed", "n2 leads", fields),
             R"("message":"n2 leads","event":"leader_changed","term":"4","leader":"9f3a")");
-  EXPECT_EQ(log_line(LogFormat::kText, "ended", "ended", {}), "ended event=ended");
+  EXPECT_EQ(format_log_line(LogFormat::kText, "ended", "ended", {}), "ended event=ended");
 }
 
 // Log lines contain untrusted text, which must not be able to forge a line or a field.
@@ -23,10 +23,10 @@ TEST(LogTest, WhateverTheWordsItStaysOneLine) {
   const std::array<LogField, 4> fields = {
       {{"name", "a b"}, {"odd", "x\nevent=forged\x7f"}, {"nothing", ""}, {"quotes", R"(say "no" \ = never)"}}};
   EXPECT_EQ(
-      log_line(LogFormat::kText, "e", "two\nlines", fields),
+      format_log_line(LogFormat::kText, "e", "two\nlines", fields),
       R"(two\u000alines event=e name="a b" odd="x\u000aevent=forged\u007f" nothing="" quotes="say \"no\" \\ = never")");
   EXPECT_EQ(
-      log_line(LogFormat::kJson, "e", "two\nlines", fields),
+      format_log_line(LogFormat::kJson, "e", "two\nlines", fields),
       R"("message":"two\u000alines","event":"e","name":"a b","odd":"x\u000aevent=forged\u007f","nothing":"","quotes":"say \"no\" \\ = never")");
 }
 

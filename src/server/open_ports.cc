@@ -6,7 +6,7 @@
 namespace conclave::server {
 
 // A starting server does not know yet whether access control is enabled, so the warnings must be true in both cases.
-void warn_of_open_ports(const ServerOptions& options, const Plan& plan) {
+void warn_of_open_ports(const ServerOptions& options, const StartupPlan& plan) {
   const auto warn = [](const char* port, std::string_view text) { log_warning("open_to_all", text, {{"port", port}}); };
   if (!is_loopback(options.client_listen.host)) {
     if (options.client_tls == net::TlsFiles()) {

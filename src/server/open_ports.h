@@ -7,6 +7,6 @@
 
 namespace conclave::server {
 
-void warn_of_open_ports(const ServerOptions& options, const Plan& plan);
+void warn_of_open_ports(const ServerOptions& options, const StartupPlan& plan);
 
 }  // namespace conclave::server

@@ -8,7 +8,7 @@
 
 namespace conclave::server {
 
-PeerNetwork::PeerNetwork(const Plan& plan, const Identity& identity)
+PeerNetwork::PeerNetwork(const StartupPlan& plan, const Identity& identity)
     : plan_(plan),
       identity_(identity),
       directory_(plan.servers, identity.name),
@@ -25,7 +25,7 @@ Status PeerNetwork::listen(net::Loop& loop, env::NetworkReceiver& receiver, std:
                                                    .features = {.highest = uint16_t{node::kFeatureLevelMax}},
                                                    .address = plan_.peer_listen.host,
                                                    .port = plan_.peer_listen.port,
-                                                   .peers = directory_.wanted(),
+                                                   .peers = directory_.peers_to_link(),
                                                    .tls = std::move(tls),
                                                    .is_known = [this](NodeId id) { return directory_.is_known(id); },
                                                    .on_tls_refused = std::move(on_tls_refused)}));
@@ -39,9 +39,9 @@ void PeerNetwork::on_link_up(Instant now, NodeId peer) {
 
 bool PeerNetwork::on_frame(Instant now, NodeId from, ByteView frame) {
   if (frame.starts_with(kIntroductionFrame)) {
-    if (directory_.on_introduction(frame)) links_->set_peers(directory_.wanted());
+    if (directory_.on_member_addresses(frame)) links_->set_peers(directory_.peers_to_link());
   } else if (frame.starts_with(kWhereaboutsFrame)) {
-    if (directory_.on_whereabouts(from, frame)) links_->set_peers(directory_.wanted());
+    if (directory_.on_peer_address(from, frame)) links_->set_peers(directory_.peers_to_link());
   } else if (frame.starts_with(kPingFrame)) {
     round_trips_.on_frame(now, from, frame);
   } else {
@@ -52,14 +52,14 @@ bool PeerNetwork::on_frame(Instant now, NodeId from, ByteView frame) {
 
 bool PeerNetwork::sync_with_membership(const Membership& newest, uint64_t records_version) {
   const Membership& applied = directory_.applied_membership();
-  const bool settled = directory_.is_settled();
+  const bool settled = directory_.is_member_with_leader();
   if (settled == link_inputs_.settled && link_inputs_.records == records_version && newest == link_inputs_.newest &&
       applied == link_inputs_.applied) {
     return false;
   }
   link_inputs_ = {.newest = newest, .applied = applied, .records = records_version, .settled = settled};
-  if (settled) directory_.settle();
-  links_->set_peers(directory_.wanted());
+  if (settled) directory_.on_leader_known();
+  links_->set_peers(directory_.peers_to_link());
   for (const net::PeerLinkState& link : links_->states()) {
     if (link.connected) announce_addresses(link.id);
   }
@@ -77,27 +77,28 @@ net::Address PeerNetwork::own_address() const {
 }
 
 void PeerNetwork::announce_addresses(NodeId to) {
-  const bool settled = directory_.is_settled();
+  const bool settled = directory_.is_member_with_leader();
   links_->send(to, env::Lane::kConsensus,
-               settled ? encode_introduction(directory_.wanted()) : encode_whereabouts(own_address()));
+               settled ? encode_introduction(directory_.peers_to_link()) : encode_whereabouts(own_address()));
 }
 
 net::PeerAddress PeerNetwork::address_of(NodeId peer) const {
-  const std::vector<net::PeerAddress> peers = directory_.wanted();
+  const std::vector<net::PeerAddress> peers = directory_.peers_to_link();
   const auto found = std::ranges::find(peers, peer, &net::PeerAddress::id);
   return found == peers.end() ? net::PeerAddress{.id = peer} : *found;
 }
 
-Bootstrap::Trouble PeerNetwork::link_problem(NodeId peer) const {
+Bootstrap::LinkProblem PeerNetwork::link_problem(NodeId peer) const {
   const std::vector<net::PeerLinkState> links = links_->states();
   const auto link = std::ranges::find(links, peer, &net::PeerLinkState::id);
   if (link == links.end()) return {};
-  return {.why = why_unmet(*link, address_of(peer)), .refusals = is_refused_for_good(*link) ? link->refusals : 0};
+  return {.why = describe_link_failure(*link, address_of(peer)),
+          .refusals = is_permanently_refused(*link) ? link->refusals : 0};
 }
 
 void PeerNetwork::log_unreachable_peers(Instant now) {
   const std::vector<net::PeerLinkState> links = links_->states();
-  for (const net::PeerLinkState& link : unmet_peers_.look(now, links)) {
+  for (const net::PeerLinkState& link : unreachable_peers_.look(now, links)) {
     const net::PeerAddress address = address_of(link.id);
     // Until a leader is known, a peer is dialled under both its name-based and its address-based id. One working link
     // is enough.
@@ -105,9 +106,9 @@ void PeerNetwork::log_unreachable_peers(Instant now) {
       return other.connected && !address.name.empty() && address_of(other.id).name == address.name;
     });
     if (has_another_id) continue;
-    const std::string why = why_unmet(link, address);
+    const std::string why = describe_link_failure(link, address);
     const LogFields fields = {{"member", fmt::format("{:x}", link.id.value())}, {"name", address.name}, {"why", why}};
-    if (link.is_heard) {
+    if (link.has_incoming_link) {
       log_warning(
           "peer_moved",
           "another server reaches this one and is not found where it is looked for. If it has moved, say where it "
@@ -124,12 +125,12 @@ void PeerNetwork::log_lost_peers(Instant now) {
     const std::string known = address_of(id).name;
     return known.empty() ? fmt::format("{:x}", id.value()) : known;
   };
-  const LostPeers::News news = lost_peers_.look(now, links_->states());
-  for (const NodeId id : news.lost) {
+  const LostPeerTracker::Changes changes = lost_peers_.look(now, links_->states());
+  for (const NodeId id : changes.lost) {
     log_warning("member_lost", "another server is not reached any more",
                 {{"name", name(id)}, {"why", link_problem(id).why}});
   }
-  for (const auto& [id, after] : news.back) {
+  for (const auto& [id, after] : changes.reconnected) {
     log_info("member_back", "another server is reached again",
              {{"name", name(id)}, {"after_ms", fmt::format("{}", to_milliseconds(after))}});
   }
@@ -139,7 +140,7 @@ void PeerNetwork::log_lost_peers(Instant now) {
 // majority of its voters includes one that has that configuration. Such a voter refuses this server only if a later
 // committed configuration removed it.
 bool PeerNetwork::is_refused_by_majority() const {
-  if (directory_.is_settled()) return false;
+  if (directory_.is_member_with_leader()) return false;
   const Membership& membership = directory_.applied_membership();
   if (membership.is_joint() || !membership.contains(identity_.node)) return false;
   size_t voters = 0;
@@ -149,7 +150,8 @@ bool PeerNetwork::is_refused_by_majority() const {
     if (member.role != MemberRole::kVoter) continue;
     ++voters;
     const auto link = std::ranges::find(links, member.id, &net::PeerLinkState::id);
-    if (link != links.end() && !link->connected && link->refusals > 0 && link->refusal == net::PeerVerdict::kStranger) {
+    if (link != links.end() && !link->connected && link->refusals > 0 &&
+        link->refusal == net::PeerVerdict::kUnknownMember) {
       ++refusals;
     }
   }
@@ -166,9 +168,9 @@ void PeerNetwork::log_incompatible_peer() {
 }
 
 void PeerNetwork::log_refusal_as_non_member() {
-  if (directory_.is_settled() || logged_refusal_) return;
+  if (directory_.is_member_with_leader() || logged_refusal_) return;
   for (const net::PeerLinkState& link : links_->states()) {
-    if (link.refusals == 0 || link.refusal != net::PeerVerdict::kStranger) continue;
+    if (link.refusals == 0 || link.refusal != net::PeerVerdict::kUnknownMember) continue;
     logged_refusal_ = true;
     log_warning("unknown_to_others",
                 "other servers do not know this one as a member: it was removed while it was away, or is not added yet "

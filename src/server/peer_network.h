@@ -9,17 +9,17 @@
 
 #include "net/peer_links.h"
 #include "server/bootstrap.h"
-#include "server/peer_book.h"
+#include "server/peer_directory.h"
 #include "server/plan.h"
 #include "server/round_trips.h"
-#include "server/unmet_peers.h"
+#include "server/unreachable_peers.h"
 
 namespace conclave::server {
 
 class PeerNetwork {
  public:
   // `plan` and `identity` must outlive this object.
-  PeerNetwork(const Plan& plan, const Identity& identity);
+  PeerNetwork(const StartupPlan& plan, const Identity& identity);
   PeerNetwork(const PeerNetwork&) = delete;
   PeerNetwork& operator=(const PeerNetwork&) = delete;
 
@@ -27,7 +27,7 @@ class PeerNetwork {
   [[nodiscard]] Status listen(net::Loop& loop, env::NetworkReceiver& receiver,
                               std::shared_ptr<const net::TlsContext> tls, net::OnTlsRefused on_tls_refused);
 
-  [[nodiscard]] PeerBook& directory() { return directory_; }
+  [[nodiscard]] PeerDirectory& directory() { return directory_; }
   [[nodiscard]] net::PeerLinks& links() { return *links_; }
   void send_control_frame(NodeId to, std::string frame) { links_->send(to, env::Lane::kConsensus, std::move(frame)); }
 
@@ -42,7 +42,7 @@ class PeerNetwork {
   // Returns the address at which the other servers reach this one.
   [[nodiscard]] net::Address own_address() const;
   [[nodiscard]] net::PeerAddress address_of(NodeId peer) const;
-  [[nodiscard]] Bootstrap::Trouble link_problem(NodeId peer) const;
+  [[nodiscard]] Bootstrap::LinkProblem link_problem(NodeId peer) const;
   [[nodiscard]] std::vector<api::RoundTripMetrics> round_trip_metrics() const { return round_trips_.metrics(); }
   // Must only be called once the replica runs.
   [[nodiscard]] bool is_refused_by_majority() const;
@@ -63,12 +63,12 @@ class PeerNetwork {
   void log_unreachable_peers(Instant now);
   void log_lost_peers(Instant now);
 
-  const Plan& plan_;
+  const StartupPlan& plan_;
   const Identity& identity_;
-  PeerBook directory_;
+  PeerDirectory directory_;
   LinkInputs link_inputs_;
-  UnmetPeers unmet_peers_;
-  LostPeers lost_peers_;
+  UnreachablePeerTracker unreachable_peers_;
+  LostPeerTracker lost_peers_;
   bool logged_refusal_ = false;
   bool logged_incompatibility_ = false;
   std::unique_ptr<net::PeerLinks> links_;

@@ -43,7 +43,7 @@ Result<Address> parse_address(std::string_view text) {
   return listens;
 }
 
-Result<Plan> plan_start(const ServerOptions& options) {
+Result<StartupPlan> plan_start(const ServerOptions& options) {
   if (options.name.empty() || options.name.find_first_of(" \n,=") != std::string::npos) {
     return fail(ErrorCode::kInvalidArgument, "'{}' cannot be a server's name: it is one word without a comma or '='",
                 options.name);
@@ -55,7 +55,7 @@ Result<Plan> plan_start(const ServerOptions& options) {
       options.watch_progress_interval < kWatchProgressIntervalMin) {
     return fail(ErrorCode::kInvalidArgument, "--watch-progress-notify-interval is at least 100ms, or 0s for no notes");
   }
-  Plan plan;
+  StartupPlan plan;
   if (!options.cluster.empty()) {
     ASSIGN_OR_RETURN(plan.cluster, parse_cluster(options.cluster));
     if (options.join.empty()) {

@@ -11,7 +11,7 @@
 
 namespace conclave::server {
 
-struct Plan {
+struct StartupPlan {
   std::vector<JoinEntry> servers;  // the --join list sorted by name, or only this server
   JoinEntry self;                  // this server's advertised address; port 0 means the port it will listen on
   bool is_guessed = false;         // The advertised address is a guess, because the server listens on a wildcard.
@@ -21,6 +21,6 @@ struct Plan {
 };
 
 // Fails with kInvalidArgument.
-[[nodiscard]] Result<Plan> plan_start(const ServerOptions& options);
+[[nodiscard]] Result<StartupPlan> plan_start(const ServerOptions& options);
 
 }  // namespace conclave::server

@@ -7,7 +7,7 @@ namespace {
 
 TEST(PlanTest, WhereAServerListensAndWhereOthersReachItAreTwoThings) {
   ServerOptions options{.name = "n1", .join = "n1=192.0.2.7:2380,n2=n2.example:2380", .insecure_plaintext = true};
-  Plan plan = plan_start(options).value();
+  StartupPlan plan = plan_start(options).value();
   EXPECT_EQ(plan.peer_listen.text(), "192.0.2.7:2380");
   options.peer_listen = Address{.host = "0.0.0.0", .port = 12380};
   plan = plan_start(options).value();
@@ -23,7 +23,7 @@ TEST(PlanTest, AloneItIsLoopbackUnlessSaid) {
   EXPECT_EQ(plan_start(options)->self.address().text(), "127.0.0.1:2380");
   options.insecure_plaintext = true;
   options.peer_listen = Address{.host = "::", .port = 1};
-  const Plan plan = plan_start(options).value();
+  const StartupPlan plan = plan_start(options).value();
   EXPECT_TRUE(plan.is_guessed);
   EXPECT_NE(plan.self.host, "::") << "nobody could dial that";
 }

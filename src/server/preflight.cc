@@ -16,7 +16,7 @@ Result<TlsContexts> load_tls(const ServerOptions& options, bool has_peers) {
   }
   if (options.peer_tls != net::TlsFiles()) {
     ASSIGN_OR_RETURN(loaded.peer, net::TlsContext::load(net::TlsRole::kPeer, options.peer_tls, {}));
-    if (has_peers && !loaded.peer->names_member(options.name)) {
+    if (has_peers && !loaded.peer->identifies_member(options.name)) {
       return fail(
           ErrorCode::kInvalidArgument,
           "certificate {}: it does not name this server, '{}': the others would refuse it. `conclave cert issue {} "
@@ -27,11 +27,11 @@ Result<TlsContexts> load_tls(const ServerOptions& options, bool has_peers) {
   return loaded;
 }
 
-Result<PortReservations> reserve_ports(net::Loop& loop, const ServerOptions& options, const Plan& plan) {
+Result<PortReservations> reserve_ports(net::Loop& loop, const ServerOptions& options, const StartupPlan& plan) {
   PortReservations ports;
   const auto reserve = [&](const Address& address) -> Status {
     if (address.port == 0) return {};
-    ASSIGN_OR_RETURN(auto held, net::HeldPort::take(loop, address.host, address.port));
+    ASSIGN_OR_RETURN(auto held, net::PortReservation::take(loop, address.host, address.port));
     ports.push_back(std::move(held));
     return {};
   };

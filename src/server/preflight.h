@@ -20,8 +20,9 @@ struct TlsContexts {
 // Reads the certificates. If the server has peers, its peer certificate must name it. Safe to call from any thread.
 [[nodiscard]] Result<TlsContexts> load_tls(const ServerOptions& options, bool has_peers);
 
-using PortReservations = std::vector<std::unique_ptr<net::HeldPort>>;
+using PortReservations = std::vector<std::unique_ptr<net::PortReservation>>;
 // Fails if one of the server's ports is in use. The caller keeps the result until it listens on the ports.
-[[nodiscard]] Result<PortReservations> reserve_ports(net::Loop& loop, const ServerOptions& options, const Plan& plan);
+[[nodiscard]] Result<PortReservations> reserve_ports(net::Loop& loop, const ServerOptions& options,
+                                                     const StartupPlan& plan);
 
 }  // namespace conclave::server

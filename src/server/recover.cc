@@ -14,15 +14,15 @@ namespace {
 constexpr GroupId kGroup{1};
 
 // An open surviving data directory. It stays locked while this object exists.
-struct Opened {
+struct OpenSurvivor {
   std::unique_ptr<env::PosixDisk> disk;
   std::unique_ptr<env::DirectoryLock> lock;
   Identity identity;
   node::FoundReplica found;
 };
 
-Result<Opened> open_survivor(const std::string& directory) {
-  Opened opened;
+Result<OpenSurvivor> open_survivor(const std::string& directory) {
+  OpenSurvivor opened;
   ASSIGN_OR_RETURN(opened.disk, env::PosixDisk::open_directory(directory));
   ASSIGN_OR_RETURN(opened.identity, read_identity(*opened.disk));
   auto lock = opened.disk->lock();
@@ -42,24 +42,24 @@ Result<Opened> open_survivor(const std::string& directory) {
 }
 
 // Returns the index of the last entry before the first damaged one.
-LogIndex readable_of(const Recovered& recovered) {
-  LogIndex readable = recovered.snapshot.last.index;
+LogIndex last_readable_index(const Recovered& recovered) {
+  LogIndex last_readable = recovered.snapshot.last.index;
   for (const Entry& entry : recovered.entries) {
-    if (entry.index <= readable) continue;
-    if (entry.type == EntryType::kHole || entry.index != readable.next()) break;
-    readable = entry.index;
+    if (entry.index <= last_readable) continue;
+    if (entry.type == EntryType::kHole || entry.index != last_readable.next()) break;
+    last_readable = entry.index;
   }
-  return readable;
+  return last_readable;
 }
 
 // Applies all readable entries. Entries not known to be committed are included, because the lost servers may have
 // acknowledged them to clients.
 Result<LogIndex> apply_all(node::FoundReplica& found) {
   keyspace::Keyspace& keyspace = *found.keyspace;
-  const LogIndex readable = readable_of(found.recovered);
+  const LogIndex last_readable = last_readable_index(found.recovered);
   for (const Entry& entry : found.recovered.entries) {
     if (entry.index <= keyspace.applied()) continue;
-    if (entry.index > readable) break;
+    if (entry.index > last_readable) break;
     if (entry.type != EntryType::kCommand) {
       keyspace.skip(entry.index);
       continue;
@@ -82,15 +82,15 @@ Membership membership_of(const Recovered& recovered) {
   return membership;
 }
 
-Result<Survivor> look_at(const std::string& directory) {
-  ASSIGN_OR_RETURN(const Opened opened, open_survivor(directory));
+Result<Survivor> inspect_survivor(const std::string& directory) {
+  ASSIGN_OR_RETURN(const OpenSurvivor opened, open_survivor(directory));
   const Recovered& recovered = opened.found.recovered;
   return Survivor{.directory = directory,
                   .identity = opened.identity,
                   .certainty = recovered.certainty,
                   .term = std::max(recovered.vote.term, recovered.last.term),
                   .last = recovered.last,
-                  .readable = readable_of(recovered),
+                  .last_readable = last_readable_index(recovered),
                   .commit = recovered.commit,
                   .membership = membership_of(recovered)};
 }
@@ -106,11 +106,11 @@ Result<RecoverPlan> plan_recovery(std::vector<Survivor> survivors) {
   // Order the logs as a Raft election does, preferring those that are fully readable. Diverged servers come last.
   std::ranges::sort(survivors, [](const Survivor& a, const Survivor& b) {
     if (a.has_diverged() != b.has_diverged()) return b.has_diverged();
-    const bool a_whole = a.readable == a.last.index;
-    const bool b_whole = b.readable == b.last.index;
+    const bool a_whole = a.last_readable == a.last.index;
+    const bool b_whole = b.last_readable == b.last.index;
     if (a_whole != b_whole) return a_whole;
     if (a.last != b.last) return a.last > b.last;
-    if (a.readable != b.readable) return a.readable > b.readable;
+    if (a.last_readable != b.last_readable) return a.last_readable > b.last_readable;
     return a.directory < b.directory;
   });
   RecoverPlan plan;
@@ -118,11 +118,11 @@ Result<RecoverPlan> plan_recovery(std::vector<Survivor> survivors) {
   for (const bool before : {false, true}) {
     if (before && !best.membership.is_joint()) break;
     size_t voters = 0;
-    size_t here = 0;
+    size_t surviving_voters = 0;
     for (const Member& member : best.membership.members()) {
       if ((before ? member.role_before : member.role) != MemberRole::kVoter) continue;
       ++voters;
-      here +=
+      surviving_voters +=
           std::ranges::any_of(survivors,
                               [&](const Survivor& survivor) {
                                 return survivor.identity.node == member.id && survivor.certainty == Certainty::kCertain;
@@ -132,31 +132,32 @@ Result<RecoverPlan> plan_recovery(std::vector<Survivor> survivors) {
     }
     if (!before) {
       plan.members = voters;
-      plan.here = here;
+      plan.surviving_voters = surviving_voters;
       plan.complete = true;
     }
-    plan.complete = plan.complete && here > voters / 2;
+    plan.complete = plan.complete && surviving_voters > voters / 2;
   }
   // If a damaged log is ahead of the best intact log, its extra entries are lost.
-  plan.complete = plan.complete && best.readable == best.last.index && !best.has_diverged() &&
+  plan.complete = plan.complete && best.last_readable == best.last.index && !best.has_diverged() &&
                   std::ranges::all_of(survivors, [&](const Survivor& each) { return each.last <= best.last; });
   plan.survivors = std::move(survivors);
   return plan;
 }
 
-Result<BegunAnew> recover(const RecoverOptions& options) {
+Result<RebuiltCluster> recover(const RecoverOptions& options) {
   ASSIGN_OR_RETURN(const std::vector<JoinEntry> servers, parse_join(options.join));
   if (std::ranges::find(servers, options.name, &JoinEntry::name) == servers.end()) {
     return fail(ErrorCode::kInvalidArgument, "--join does not name '{}'", options.name);
   }
-  ASSIGN_OR_RETURN(Opened opened, open_survivor(options.from));
+  ASSIGN_OR_RETURN(OpenSurvivor opened, open_survivor(options.from));
   keyspace::Keyspace& keyspace = *opened.found.keyspace;
   ASSIGN_OR_RETURN(const LogIndex index, apply_all(opened.found));
   const Recovered& recovered = opened.found.recovered;
   // Start in a term that no entry of the old cluster has.
   const Term term = std::max(recovered.vote.term, recovered.last.term).next();
-  return begin_anew(keyspace, {.data = options.data, .name = options.name, .servers = servers},
-                    {.cluster = opened.identity.cluster, .last = {.term = recovered.last.term, .index = index}}, term);
+  return rebuild_cluster(keyspace, {.data = options.data, .name = options.name, .servers = servers},
+                         {.cluster = opened.identity.cluster, .last = {.term = recovered.last.term, .index = index}},
+                         term);
 }
 
 }  // namespace conclave::server

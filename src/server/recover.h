@@ -1,6 +1,6 @@
 // Offline disaster recovery after the permanent loss of a quorum. Reads the surviving data directories, reports which
-// is the most advanced and what it may lack, and creates the directories of a new cluster from it (begin_anew.h). The
-// old directories are not modified.
+// is the most advanced and what it may lack, and creates the directories of a new cluster from it (rebuild_cluster.h).
+// The old directories are not modified.
 #pragma once
 
 #include <cstdint>
@@ -10,8 +10,8 @@
 #include "base/entry.h"
 #include "base/error.h"
 #include "base/membership.h"
-#include "server/begin_anew.h"
 #include "server/identity.h"
+#include "server/rebuild_cluster.h"
 
 namespace conclave::server {
 
@@ -20,17 +20,17 @@ struct Survivor {
   std::string directory;
   Identity identity;
   Certainty certainty = Certainty::kEmpty;
-  Term term;              // the highest term that the server has seen
-  Position last;          // the last entry of the log
-  LogIndex readable;      // the end of the readable prefix; below last.index if entries are damaged
-  LogIndex commit;        // a lower bound on the commit index
-  Membership membership;  // the latest configuration in the log
+  Term term;               // the highest term that the server has seen
+  Position last;           // the last entry of the log
+  LogIndex last_readable;  // the end of the readable prefix; below last.index if entries are damaged
+  LogIndex commit;         // a lower bound on the commit index
+  Membership membership;   // the latest configuration in the log
   // A diverged state may be wrong, so it is used only as a last resort.
   [[nodiscard]] bool has_diverged() const { return identity.diverged_at.value() != 0; }
 };
 // Fails with kLocked if the server is running, kNotFound if this is no data directory, or kMalformed, kUnreadable or
 // kIo.
-[[nodiscard]] Result<Survivor> look_at(const std::string& directory);
+[[nodiscard]] Result<Survivor> inspect_survivor(const std::string& directory);
 
 // Returns the latest configuration in the log, whether or not it is committed.
 [[nodiscard]] Membership membership_of(const Recovered& recovered);
@@ -38,7 +38,7 @@ struct Survivor {
 struct RecoverPlan {
   std::vector<Survivor> survivors;  // the most advanced first
   size_t members = 0;               // the number of voters in the latest known configuration
-  size_t here = 0;                  // how many of those voters have an intact directory
+  size_t surviving_voters = 0;      // how many of those voters have an intact directory
   // True if a quorum survived, so the most advanced directory has every acknowledged write. Otherwise, entries after
   // `survivors.front().readable` may be lost.
   bool complete = false;
@@ -54,6 +54,6 @@ struct RecoverOptions {
 };
 // Creates the data directory of one server of the new cluster. Use the same survivor for every server, so that all get
 // the same state and cluster id.
-[[nodiscard]] Result<BegunAnew> recover(const RecoverOptions& options);
+[[nodiscard]] Result<RebuiltCluster> recover(const RecoverOptions& options);
 
 }  // namespace conclave::server

@@ -72,12 +72,12 @@ class RecoverTest : public testing::Test {
 };
 
 TEST_F(RecoverTest, TheMostAdvancedComesFirstAndAQuorumMissesNothing) {
-  std::vector<Survivor> survivors = {look_at(make("n1", 5)).value(), look_at(make("n2", 7)).value()};
+  std::vector<Survivor> survivors = {inspect_survivor(make("n1", 5)).value(), inspect_survivor(make("n2", 7)).value()};
   const RecoverPlan plan = plan_recovery(survivors).value();
   EXPECT_EQ(plan.survivors.front().identity.name, "n2");
-  EXPECT_EQ(plan.survivors.front().readable, LogIndex(8));
+  EXPECT_EQ(plan.survivors.front().last_readable, LogIndex(8));
   EXPECT_EQ(plan.members, 3U);
-  EXPECT_EQ(plan.here, 2U);
+  EXPECT_EQ(plan.surviving_voters, 2U);
   EXPECT_TRUE(plan.complete);
   survivors.pop_back();
   EXPECT_FALSE(plan_recovery(survivors)->complete) << "one of three";
@@ -85,37 +85,38 @@ TEST_F(RecoverTest, TheMostAdvancedComesFirstAndAQuorumMissesNothing) {
 
 TEST_F(RecoverTest, ALaterTermIsMoreAdvancedThanALongerLog) {
   const RecoverPlan plan =
-      plan_recovery({look_at(make("n1", 9, 3)).value(), look_at(make("n2", 2, 4)).value()}).value();
+      plan_recovery({inspect_survivor(make("n1", 9, 3)).value(), inspect_survivor(make("n2", 2, 4)).value()}).value();
   EXPECT_EQ(plan.survivors.front().identity.name, "n2");
 }
 
 TEST_F(RecoverTest, WhoseStateDivergedComesLast) {
-  Survivor longer = look_at(make("n1", 9)).value();
+  Survivor longer = inspect_survivor(make("n1", 9)).value();
   longer.identity.diverged_at = LogIndex(8);
-  const Survivor shorter = look_at(make("n2", 7)).value();
+  const Survivor shorter = inspect_survivor(make("n2", 7)).value();
   EXPECT_EQ(plan_recovery({longer, shorter})->survivors.front().identity.name, "n2");
   EXPECT_FALSE(plan_recovery({longer, shorter})->complete) << "the longer log may hold what was acknowledged";
   longer.last = shorter.last;
-  longer.readable = shorter.readable;
+  longer.last_readable = shorter.last_readable;
   EXPECT_TRUE(plan_recovery({longer, shorter})->complete) << "what it promised it remembers";
   EXPECT_FALSE(plan_recovery({longer})->complete);
 }
 
 TEST_F(RecoverTest, ServersOfTwoClustersAreNotMixed) {
-  const auto plan = plan_recovery({look_at(make("n1", 1)).value(), look_at(make("n2", 1, 3, ClusterId(78))).value()});
+  const auto plan = plan_recovery(
+      {inspect_survivor(make("n1", 1)).value(), inspect_survivor(make("n2", 1, 3, ClusterId(78))).value()});
   ASSERT_FALSE(plan);
   EXPECT_EQ(plan.error().code, ErrorCode::kInvalidArgument);
 }
 
 TEST_F(RecoverTest, ANewClusterHasTheStateFarAboveTheOldRevisions) {
   const std::string from = make("n1", 5);
-  const BegunAnew a = recover(options(from, "a")).value();
-  const BegunAnew b = recover(options(from, "b")).value();
+  const RebuiltCluster a = recover(options(from, "a")).value();
+  const RebuiltCluster b = recover(options(from, "b")).value();
   EXPECT_EQ(a.cluster, b.cluster);
   EXPECT_NE(a.cluster, kOld);
   EXPECT_NE(a.cluster, cluster_id_of(parse_join(options(from, "a").join).value()));
   EXPECT_EQ(a.revision_before, 6);
-  EXPECT_EQ(a.revision, 6 + kAnewMargin);
+  EXPECT_EQ(a.revision, 6 + kRevisionGap);
   std::set<uint64_t> digests;
   for (const std::string name : {"a", "b"}) {
     const auto disk = env::PosixDisk::open_directory(root_ + "/new-" + name).value();
@@ -141,7 +142,7 @@ TEST_F(RecoverTest, ANewClusterHasTheStateFarAboveTheOldRevisions) {
 
 TEST_F(RecoverTest, WhatCannotBeDoneIsSaidAndNothingIsTouched) {
   const std::string from = make("n1", 1);
-  EXPECT_EQ(look_at(root_ + "/none").error().code, ErrorCode::kNotFound);
+  EXPECT_EQ(inspect_survivor(root_ + "/none").error().code, ErrorCode::kNotFound);
   RecoverOptions unnamed = options(from, "c");
   EXPECT_EQ(recover(unnamed).error().code, ErrorCode::kInvalidArgument);
   RecoverOptions onto_itself = options(from, "a");
@@ -149,7 +150,7 @@ TEST_F(RecoverTest, WhatCannotBeDoneIsSaidAndNothingIsTouched) {
   EXPECT_EQ(recover(onto_itself).error().code, ErrorCode::kInvalidArgument);
   const auto disk = env::PosixDisk::open_directory(from).value();
   const auto lock = disk->lock().value();
-  EXPECT_EQ(look_at(from).error().code, ErrorCode::kLocked);
+  EXPECT_EQ(inspect_survivor(from).error().code, ErrorCode::kLocked);
 }
 
 }  // namespace

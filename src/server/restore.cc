@@ -58,16 +58,16 @@ Result<std::string> read_file(const std::string& path, const std::function<Statu
   return piece;
 }
 
-struct Read {
+struct LoadedSnapshot {
   std::unique_ptr<keyspace::Keyspace> keyspace;
   // Derived from the file's hash, so different snapshots yield different clusters.
   ClusterId id;
 };
 
-Result<Read> read_saved(const std::string& path) {
+Result<LoadedSnapshot> load_snapshot_file(const std::string& path) {
   // Check the hash first, because parsing a damaged file would give a confusing error.
-  RETURN_IF_ERROR(check_saved(path));
-  Read saved{.keyspace = std::make_unique<keyspace::Keyspace>()};
+  RETURN_IF_ERROR(check_snapshot_hash(path));
+  LoadedSnapshot saved{.keyspace = std::make_unique<keyspace::Keyspace>()};
   keyspace::SnapshotLoader loader(*saved.keyspace);
   const auto hash = read_file(path, [&](ByteView piece, bool last) {
     // Strip the zero padding. The content ends with a minimal varint, so its last byte is never zero.
@@ -84,31 +84,31 @@ Result<Read> read_saved(const std::string& path) {
 
 }  // namespace
 
-Status check_saved(const std::string& path) {
+Status check_snapshot_hash(const std::string& path) {
   const auto hash = read_file(path, [](ByteView, bool) { return Status(); });
   return hash ? Status() : std::unexpected(hash.error());
 }
 
-Result<SavedState> verify_saved(const std::string& path) {
-  ASSIGN_OR_RETURN(const Read saved, read_saved(path));
+Result<SnapshotSummary> verify_snapshot_file(const std::string& path) {
+  ASSIGN_OR_RETURN(const LoadedSnapshot saved, load_snapshot_file(path));
   const keyspace::Tables& tables = saved.keyspace->tables();
-  return SavedState{.revision = saved.keyspace->revision().value(),
-                    .keys = saved.keyspace->store().tree().totals({.kind = keyspace::KeyRange::Kind::kFrom}).lives,
-                    .leases = tables.leases().size(),
-                    .sessions = tables.sessions().size()};
+  return SnapshotSummary{.revision = saved.keyspace->revision().value(),
+                         .keys = saved.keyspace->store().tree().totals({.kind = keyspace::KeyRange::Kind::kFrom}).lives,
+                         .leases = tables.leases().size(),
+                         .sessions = tables.sessions().size()};
 }
 
-Result<BegunAnew> restore(const RestoreOptions& options) {
+Result<RebuiltCluster> restore(const RestoreOptions& options) {
   ASSIGN_OR_RETURN(std::vector<JoinEntry> servers, parse_join(options.join));
   if (servers.empty()) {
     servers.push_back({.name = options.name});
   } else if (std::ranges::find(servers, options.name, &JoinEntry::name) == servers.end()) {
     return fail(ErrorCode::kInvalidArgument, "--join does not name '{}'", options.name);
   }
-  ASSIGN_OR_RETURN(const Read saved, read_saved(options.file));
+  ASSIGN_OR_RETURN(const LoadedSnapshot saved, load_snapshot_file(options.file));
   // Start in term 2, because servers take term 1 to mean that the cluster is still being created.
-  return begin_anew(*saved.keyspace, {.data = options.data, .name = options.name, .servers = servers},
-                    {.cluster = saved.id, .last = {.term = Term(1), .index = saved.keyspace->applied()}}, Term(2));
+  return rebuild_cluster(*saved.keyspace, {.data = options.data, .name = options.name, .servers = servers},
+                         {.cluster = saved.id, .last = {.term = Term(1), .index = saved.keyspace->applied()}}, Term(2));
 }
 
 }  // namespace conclave::server

@@ -1,16 +1,16 @@
 // Verifies a snapshot file from `conclave snapshot save` or `etcdctl snapshot save`, or restores it into the data
-// directories of a new cluster (begin_anew.h). Both work offline.
+// directories of a new cluster (rebuild_cluster.h). Both work offline.
 #pragma once
 
 #include <cstdint>
 #include <string>
 
 #include "base/error.h"
-#include "server/begin_anew.h"
+#include "server/rebuild_cluster.h"
 
 namespace conclave::server {
 
-struct SavedState {
+struct SnapshotSummary {
   int64_t revision = 0;
   int64_t keys = 0;
   uint64_t leases = 0;
@@ -18,9 +18,9 @@ struct SavedState {
 };
 // Loads the whole snapshot, checking the file's hash and the state's hash. Fails with kMalformed if the file is
 // truncated, damaged or written by etcd, or with kVersion or kIo.
-[[nodiscard]] Result<SavedState> verify_saved(const std::string& path);
+[[nodiscard]] Result<SnapshotSummary> verify_snapshot_file(const std::string& path);
 // Checks only the file's hash, which shows that the download is intact.
-[[nodiscard]] Status check_saved(const std::string& path);
+[[nodiscard]] Status check_snapshot_hash(const std::string& path);
 
 struct RestoreOptions {
   std::string file;
@@ -29,6 +29,6 @@ struct RestoreOptions {
   std::string join;  // the new cluster's --join list; empty for a single server
 };
 // Creates the data directory of one server of the new cluster. Use the same file for every server.
-[[nodiscard]] Result<BegunAnew> restore(const RestoreOptions& options);
+[[nodiscard]] Result<RebuiltCluster> restore(const RestoreOptions& options);
 
 }  // namespace conclave::server

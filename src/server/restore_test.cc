@@ -60,7 +60,7 @@ class RestoreTest : public testing::Test {
 
 TEST_F(RestoreTest, OfAnySizeItIsReadWhole) {
   for (const uint64_t keys : {0, 1, 2, 3, 40, 5000}) {
-    const auto saved = verify_saved(write(snapshot(keys)));
+    const auto saved = verify_snapshot_file(write(snapshot(keys)));
     ASSERT_TRUE(saved) << keys << ": " << saved.error().message;
     EXPECT_EQ(saved->keys, static_cast<int64_t>(keys));
     EXPECT_EQ(saved->revision, static_cast<int64_t>(keys) + 1);
@@ -74,7 +74,7 @@ TEST_F(RestoreTest, ServersOfOneFileAreOneCluster) {
   const auto b = restore({.file = file, .data = root_ + "/b", .name = "b", .join = join});
   ASSERT_TRUE(a && b);
   EXPECT_EQ(a->cluster, b->cluster);
-  EXPECT_EQ(a->revision, 41 + kAnewMargin);
+  EXPECT_EQ(a->revision, 41 + kRevisionGap);
   const auto disk = env::PosixDisk::open_directory(root_ + "/a").value();
   env::PosixClock clock;
   auto opened = node::Storage::open(*disk, clock, {.owner = {.cluster = a->cluster, .node = node_id_of("a")}}).value();

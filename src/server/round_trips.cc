@@ -4,7 +4,7 @@
 
 namespace conclave::server {
 
-void RoundTrips::say(NodeId to, Kind kind, uint64_t number) {
+void RoundTrips::send_frame(NodeId to, Kind kind, uint64_t number) {
   std::string frame(1, kPingFrame);
   ByteWriter writer(frame);
   writer.fixed(static_cast<uint8_t>(kind));
@@ -12,14 +12,14 @@ void RoundTrips::say(NodeId to, Kind kind, uint64_t number) {
   send_(to, std::move(frame));
 }
 
-void RoundTrips::ask(Instant now, NodeId id, Peer& peer) {
-  peer.asked_at = now;
-  peer.number = ++last_;
-  say(id, Kind::kPing, peer.number);
+void RoundTrips::send_ping(Instant now, NodeId id, Peer& peer) {
+  peer.pinged_at = now;
+  peer.number = ++last_ping_number_;
+  send_frame(id, Kind::kPing, peer.number);
 }
 
 void RoundTrips::on_link_up(Instant now, NodeId peer) {
-  ask(now, peer, peers_[peer]);
+  send_ping(now, peer, peers_[peer]);
 }
 
 void RoundTrips::on_frame(Instant now, NodeId from, ByteView frame) {
@@ -29,14 +29,14 @@ void RoundTrips::on_frame(Instant now, NodeId from, ByteView frame) {
   const auto number = reader.fixed<uint64_t>();
   if (!reader.finished() || number == 0) return;
   if (kind == Kind::kPing) {
-    say(from, Kind::kAnswer, number);
+    send_frame(from, Kind::kPong, number);
     return;
   }
   const auto found = peers_.find(from);
-  if (kind != Kind::kAnswer || found == peers_.end() || found->second.number != number) return;
+  if (kind != Kind::kPong || found == peers_.end() || found->second.number != number) return;
   Peer& peer = found->second;
   peer.number = 0;
-  peer.times.count(now - *peer.asked_at);
+  peer.times.count(now - *peer.pinged_at);
 }
 
 void RoundTrips::look(Instant now, std::span<const net::PeerLinkState> links) {
@@ -46,7 +46,7 @@ void RoundTrips::look(Instant now, std::span<const net::PeerLinkState> links) {
   for (const net::PeerLinkState& link : links) {
     if (!link.connected) continue;
     Peer& peer = peers_[link.id];
-    if (!peer.asked_at || now - *peer.asked_at >= kPingInterval) ask(now, link.id, peer);
+    if (!peer.pinged_at || now - *peer.pinged_at >= kPingInterval) send_ping(now, link.id, peer);
   }
 }
 

@@ -30,7 +30,7 @@ class RoundTrips {
  public:
   using Send = std::function<void(NodeId to, std::string frame)>;
   // `nonce` must differ from the ping numbers of earlier runs.
-  RoundTrips(uint64_t nonce, Send send) : last_(nonce), send_(std::move(send)) {}
+  RoundTrips(uint64_t nonce, Send send) : last_ping_number_(nonce), send_(std::move(send)) {}
 
   // Pings the peer immediately.
   void on_link_up(Instant now, NodeId peer);
@@ -40,16 +40,16 @@ class RoundTrips {
   [[nodiscard]] std::vector<api::RoundTripMetrics> metrics() const;
 
  private:
-  enum class Kind : uint8_t { kPing = 1, kAnswer = 2 };
+  enum class Kind : uint8_t { kPing = 1, kPong = 2 };
   struct Peer {
-    std::optional<Instant> asked_at;
+    std::optional<Instant> pinged_at;
     uint64_t number = 0;  // the number of the outstanding ping
     api::RoundTripMetrics times;
   };
-  void ask(Instant now, NodeId id, Peer& peer);
-  void say(NodeId to, Kind kind, uint64_t number);
+  void send_ping(Instant now, NodeId id, Peer& peer);
+  void send_frame(NodeId to, Kind kind, uint64_t number);
 
-  uint64_t last_;
+  uint64_t last_ping_number_;
   Send send_;
   std::map<NodeId, Peer> peers_;
 };

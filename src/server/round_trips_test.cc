@@ -14,31 +14,31 @@ constexpr NodeId kA{1};
 constexpr NodeId kB{2};
 
 // Simulates two servers. The test delivers their frames.
-struct Pair {
-  std::deque<std::pair<NodeId, std::string>> said;  // senders and frames
+struct TwoServers {
+  std::deque<std::pair<NodeId, std::string>> sent_frames;  // senders and frames
   RoundTrips a{uint64_t{7} << 16, [this](NodeId to, std::string frame) {
                  EXPECT_EQ(to, kB);
-                 said.emplace_back(kA, std::move(frame));
+                 sent_frames.emplace_back(kA, std::move(frame));
                }};
   RoundTrips b{uint64_t{9} << 16, [this](NodeId to, std::string frame) {
                  EXPECT_EQ(to, kA);
-                 said.emplace_back(kB, std::move(frame));
+                 sent_frames.emplace_back(kB, std::move(frame));
                }};
   Instant now{seconds(100)};
 
   // Advances the clock by `after` and delivers the next frame.
   void deliver(Duration after) {
-    ASSERT_FALSE(said.empty());
+    ASSERT_FALSE(sent_frames.empty());
     now += after;
-    const auto [from, frame] = said.front();
-    said.pop_front();
+    const auto [from, frame] = sent_frames.front();
+    sent_frames.pop_front();
     (from == kA ? b : a).on_frame(now, from, frame);
   }
   void look() {
     const std::array links = {net::PeerLinkState{.id = kB, .connected = true}};
     a.look(now, links);
   }
-  [[nodiscard]] uint64_t counted() const {
+  [[nodiscard]] uint64_t sample_count() const {
     uint64_t all = 0;
     for (const auto& times : a.metrics()) all += times.count();
     return all;
@@ -46,11 +46,11 @@ struct Pair {
 };
 
 TEST(RoundTripsTest, AnAnswerIsCountedByHowLongItTook) {
-  Pair pair;
+  TwoServers pair;
   pair.a.on_link_up(pair.now, kB);
   pair.deliver(milliseconds(1));
   pair.deliver(milliseconds(2));
-  EXPECT_TRUE(pair.said.empty());
+  EXPECT_TRUE(pair.sent_frames.empty());
   const auto metrics = pair.a.metrics();
   ASSERT_EQ(metrics.size(), 1U);
   EXPECT_EQ(metrics[0].peer, kB);
@@ -62,43 +62,43 @@ TEST(RoundTripsTest, AnAnswerIsCountedByHowLongItTook) {
 }
 
 TEST(RoundTripsTest, APeerIsAskedEveryFewSecondsAndANewLinkAtOnce) {
-  Pair pair;
+  TwoServers pair;
   pair.look();
-  EXPECT_EQ(pair.said.size(), 1U);
+  EXPECT_EQ(pair.sent_frames.size(), 1U);
   pair.now += kPingInterval - milliseconds(1);
   pair.look();
-  EXPECT_EQ(pair.said.size(), 1U);
+  EXPECT_EQ(pair.sent_frames.size(), 1U);
   pair.now += milliseconds(1);
   pair.look();
-  EXPECT_EQ(pair.said.size(), 2U);
+  EXPECT_EQ(pair.sent_frames.size(), 2U);
   pair.a.on_link_up(pair.now, kB);
-  EXPECT_EQ(pair.said.size(), 3U);
+  EXPECT_EQ(pair.sent_frames.size(), 3U);
   const std::array broken = {net::PeerLinkState{.id = kB}};
   pair.now += kPingInterval;
   pair.a.look(pair.now, broken);
-  EXPECT_EQ(pair.said.size(), 3U) << "nothing would arrive";
+  EXPECT_EQ(pair.sent_frames.size(), 3U) << "nothing would arrive";
 }
 
 TEST(RoundTripsTest, OnlyTheNewestPingIsAnsweredAndOnce) {
-  Pair pair;
+  TwoServers pair;
   pair.look();
   pair.now += kPingInterval;
   pair.look();
   pair.deliver(milliseconds(1));  // the first ping, which is late
   pair.deliver(milliseconds(1));  // the second ping
   pair.deliver(milliseconds(1));
-  EXPECT_EQ(pair.counted(), 0U) << "too late to say anything";
-  const std::string answer = pair.said.front().second;
+  EXPECT_EQ(pair.sample_count(), 0U) << "too late to say anything";
+  const std::string answer = pair.sent_frames.front().second;
   pair.deliver(milliseconds(1));
-  EXPECT_EQ(pair.counted(), 1U);
+  EXPECT_EQ(pair.sample_count(), 1U);
   pair.a.on_frame(pair.now, kB, answer);
-  EXPECT_EQ(pair.counted(), 1U);
+  EXPECT_EQ(pair.sample_count(), 1U);
   pair.a.on_frame(pair.now, NodeId(3), answer);
-  EXPECT_EQ(pair.counted(), 1U) << "of somebody else";
+  EXPECT_EQ(pair.sample_count(), 1U) << "of somebody else";
 }
 
 TEST(RoundTripsTest, WhoIsLinkedToNoMoreIsForgotten) {
-  Pair pair;
+  TwoServers pair;
   pair.look();
   EXPECT_EQ(pair.a.metrics().size(), 1U);
   pair.a.look(pair.now, {});
@@ -106,17 +106,17 @@ TEST(RoundTripsTest, WhoIsLinkedToNoMoreIsForgotten) {
 }
 
 TEST(RoundTripsTest, OddFramesAreNothing) {
-  Pair pair;
+  TwoServers pair;
   pair.look();
-  const std::string ping = pair.said.front().second;
-  pair.said.clear();
+  const std::string ping = pair.sent_frames.front().second;
+  pair.sent_frames.clear();
   for (size_t cut = 1; cut < ping.size(); ++cut) pair.b.on_frame(pair.now, kA, ping.substr(0, cut));
   pair.b.on_frame(pair.now, kA, ping + "x");
   std::string odd = ping;
   odd[1] = 3;
   pair.b.on_frame(pair.now, kA, odd);
   pair.b.on_frame(pair.now, kA, ping.substr(0, 2) + std::string(8, '\0'));
-  EXPECT_TRUE(pair.said.empty());
+  EXPECT_TRUE(pair.sent_frames.empty());
 }
 
 }  // namespace

@@ -17,12 +17,11 @@
 #include "server/background_thread.h"
 #include "server/build.h"
 #include "server/certificates.h"
-#include "server/change_log.h"
 #include "server/client_ports.h"
 #include "server/cluster_formation.h"
 #include "server/cluster_view.h"
 #include "server/conditions.h"
-#include "server/crowded_ports.h"
+#include "server/connection_limit_monitor.h"
 #include "server/descriptors.h"
 #include "server/local_storage.h"
 #include "server/log.h"
@@ -32,6 +31,7 @@
 #include "server/preflight.h"
 #include "server/process.h"
 #include "server/startup_calls.h"
+#include "server/state_change_logger.h"
 
 namespace conclave::server {
 namespace {
@@ -42,7 +42,7 @@ constexpr Duration kDrainTimeout = std::chrono::seconds(2);
 constexpr Duration kDisconnectTimeout = std::chrono::seconds(1);
 // A removed server keeps running for this long, so that its last messages are sent. If it is replaying its log and was
 // later added again under the same id, it also reaches that entry within this time.
-constexpr Duration kRemovalGracePeriod = net::kPeerFarewell;
+constexpr Duration kRemovalGracePeriod = net::kRemovedPeerGracePeriod;
 
 constexpr Duration kMonitorInterval = std::chrono::milliseconds(500);
 constexpr Duration kRefusalCheckInterval = std::chrono::seconds(2);
@@ -52,8 +52,9 @@ constexpr Duration kCertificateCheckInterval = std::chrono::hours(24);
 constexpr int kDivergedExit = 70;
 constexpr int kOutdatedExit = 69;
 
-Claim requested_identity(const ServerOptions& options, const Plan& plan, env::Random& random) {
-  Claim claim{.identity = {.node = node_id_of(options.name), .name = options.name}, .cluster = plan.cluster};
+RequestedIdentity requested_identity(const ServerOptions& options, const StartupPlan& plan, env::Random& random) {
+  RequestedIdentity claim{.identity = {.node = node_id_of(options.name), .name = options.name},
+                          .cluster = plan.cluster};
   if (plan.cluster) {
     claim.identity.cluster = *plan.cluster;
     claim.identity.node = address_id_of(plan.self);
@@ -70,7 +71,7 @@ class ServerProcess final : public Server,
                             private node::ReplicaWorld,
                             private net::Service {
  public:
-  ServerProcess(ServerOptions options, Plan plan)
+  ServerProcess(ServerOptions options, StartupPlan plan)
       : options_(std::move(options)), plan_(std::move(plan)), loop_(clock_) {}
 
   Status open();
@@ -125,11 +126,11 @@ class ServerProcess final : public Server,
   const ServerOptions options_;
   env::PosixClock clock_;
   env::PosixRandom random_;
-  const Plan plan_;
+  const StartupPlan plan_;
   const int64_t started_at_ms_ = clock_.wall_milliseconds();
-  CrowdedPorts crowded_ports_;
+  ConnectionLimitMonitor connection_limits_;
   Certificates certificates_;
-  ChangeLog changes_{
+  StateChangeLogger changes_{
       [this](NodeId id) { return id == identity().node ? options_.name : peers_->directory().name_of(id); }};
   DescriptorCount descriptors_;
   bool low_priority_work_posted_ = false;
@@ -166,7 +167,7 @@ Status ServerProcess::open() {
   loop_.add_turn_end([this](Instant now) { end_turn(now); });
   loop_.set_deadline([this] { return next_deadline(); });
   warn_of_open_ports(options_, plan_);
-  certificates_.tell(clock_.wall_milliseconds() / 1000, false);
+  certificates_.log_expiry(clock_.wall_milliseconds() / 1000, false);
   loop_.call_at(loop_.now() + kCertificateCheckInterval, [this] { check_certificate_expiry(); });
   loop_.post([this] {
     poll_monitors();
@@ -199,20 +200,20 @@ Status ServerProcess::open_data() {
 Status ServerProcess::listen(const TlsContexts& tls) {
   if (tls.client) certificates_.set("client", *tls.client);
   if (tls.peer) certificates_.set("peer", *tls.peer);
-  const auto note_refused = [this](std::string_view port) {
+  const auto log_tls_refusal = [this](std::string_view port) {
     return [this, port](std::string_view why, const std::string& from) {
-      certificates_.note_refused(loop_.now(), port, why, from);
+      certificates_.log_tls_refusal(loop_.now(), port, why, from);
     };
   };
   const auto is_member_name = [this](std::string_view name) {
     return options_.peer_tls != net::TlsFiles() && peers_->directory().has_name(name);
   };
-  RETURN_IF_ERROR(peers_->listen(loop_, *this, tls.peer, note_refused("peer")));
-  RETURN_IF_ERROR(ports_.listen(loop_, *this, tls.client, is_member_name, note_refused("client")));
+  RETURN_IF_ERROR(peers_->listen(loop_, *this, tls.peer, log_tls_refusal("peer")));
+  RETURN_IF_ERROR(ports_.listen(loop_, *this, tls.client, is_member_name, log_tls_refusal("client")));
   conditions_ = std::make_unique<Conditions>(
-      Conditions::World{.send = std::bind_front(&PeerNetwork::send_control_frame, peers_.get()),
-                        .own = [this] { return condition(); },
-                        .view = [this] { return view(); }});
+      Conditions::Callbacks{.send = std::bind_front(&PeerNetwork::send_control_frame, peers_.get()),
+                            .own = [this] { return condition(); },
+                            .view = [this] { return view(); }});
   return {};
 }
 
@@ -324,7 +325,7 @@ void ServerProcess::check_peer_refusals() {
 void ServerProcess::poll_monitors() {
   storage_->log_slow_writes(clock_.now());
   if (const auto line =
-          crowded_ports_.look(loop_.now(), ports_.client_port().port_counts(), peers_->links().port_counts())) {
+          connection_limits_.look(loop_.now(), ports_.client_port().port_counts(), peers_->links().port_counts())) {
     log_warning("connections_refused", *line);
   }
   peers_->poll(loop_.now());
@@ -334,13 +335,13 @@ void ServerProcess::poll_monitors() {
 }
 
 void ServerProcess::check_certificate_expiry() {
-  certificates_.tell(clock_.wall_milliseconds() / 1000, true);
+  certificates_.log_expiry(clock_.wall_milliseconds() / 1000, true);
   loop_.call_at(loop_.now() + kCertificateCheckInterval, [this] { check_certificate_expiry(); });
 }
 
 v1::ServerCondition ServerProcess::condition() const {
   v1::ServerCondition condition;
-  condition.set_build(build_text());
+  condition.set_build(build_description());
   storage_->describe(loop_.now(), condition);
   for (const api::CertificateMetrics& each : certificates_.all()) {
     v1::Certificate& certificate = *condition.add_certificates();
@@ -352,17 +353,17 @@ v1::ServerCondition ServerProcess::condition() const {
 
 v1::StatusResponse ServerProcess::view() {
   const std::vector<net::PeerLinkState> links = peers_->links().states();
-  return view_of({.now = loop_.now(),
-                  .wall_seconds = clock_.wall_milliseconds() / 1000,
-                  .identity = identity(),
-                  .replica = replica_.get(),
-                  .waits_for = formation_->waits_for(),
-                  .peers = peers_->directory(),
-                  .links = links,
-                  .conditions = *conditions_,
-                  .generation = formation_->generation(),
-                  .own = condition(),
-                  .alarms = service_ ? service_->alarms().standing() : std::span<const api::Alarm>()});
+  return build_cluster_view({.now = loop_.now(),
+                             .wall_seconds = clock_.wall_milliseconds() / 1000,
+                             .identity = identity(),
+                             .replica = replica_.get(),
+                             .waits_for = formation_->waits_for(),
+                             .peers = peers_->directory(),
+                             .links = links,
+                             .conditions = *conditions_,
+                             .generation = formation_->generation(),
+                             .own = condition(),
+                             .alarms = service_ ? service_->alarms().standing() : std::span<const api::Alarm>()});
 }
 
 void ServerProcess::fetch_status(std::function<void(const v1::StatusResponse&)> answer) {
@@ -417,7 +418,7 @@ void ServerProcess::end_turn(Instant now) {
 void ServerProcess::post_low_priority_work() {
   if (low_priority_work_posted_ || !service_->has_leisure_work()) return;
   low_priority_work_posted_ = true;
-  loop_.at_leisure([this] {
+  loop_.post_low_priority([this] {
     low_priority_work_posted_ = false;
     service_->work_at_leisure();
     post_low_priority_work();
@@ -442,12 +443,12 @@ void ServerProcess::on_frame(NodeId from, ByteView frame) {
     return;
   }
   // Ignore peers of another generation, except for their bootstrap frames.
-  if (formation_->generation().is_other(from) && !frame.empty() && frame.front() != kBootstrapFrame) return;
+  if (formation_->generation().is_other_generation(from) && !frame.empty() && frame.front() != kBootstrapFrame) return;
   if (frame.starts_with(kConditionFrame)) {
     conditions_->on_frame(loop_.now(), from, frame);
     return;
   }
-  conditions_->note_heard(loop_.now(), from);
+  conditions_->record_contact(loop_.now(), from);
   if (frame.starts_with(kBootstrapFrame)) {
     formation_->bootstrap().on_frame(from, frame);
     return;
@@ -557,10 +558,10 @@ void ServerProcess::reload(const Reload& reload) {
       peers_->links().set_tls(tls.peer);
       certificates_.set("peer", *tls.peer);
     }
-    certificates_.tell(clock_.wall_milliseconds() / 1000, false);
+    certificates_.log_expiry(clock_.wall_milliseconds() / 1000, false);
     LogFields fields = {{"log_level", std::string(to_string(reload.log_level))}};
-    if (!reload.for_next_start.empty()) {
-      fields.push_back({"for_next_start", fmt::format("{}", fmt::join(reload.for_next_start, ","))});
+    if (!reload.needs_restart.empty()) {
+      fields.push_back({"for_next_start", fmt::format("{}", fmt::join(reload.needs_restart, ","))});
     }
     // Log the reload at the more verbose of the two levels, so that the operator sees the confirmation.
     const bool is_quieter = reload.log_level > log_level();
@@ -597,7 +598,7 @@ void ServerProcess::stop_when_disconnected(Instant deadline) {
 }  // namespace
 
 Result<std::unique_ptr<Server>> Server::start(const ServerOptions& options) {
-  ASSIGN_OR_RETURN(Plan plan, plan_start(options));
+  ASSIGN_OR_RETURN(StartupPlan plan, plan_start(options));
   auto server = std::make_unique<ServerProcess>(options, std::move(plan));
   const Status opened = server->open();
   // The lines logged so far may explain the failure.

@@ -82,7 +82,7 @@ struct ReadyInfo {
 struct Reload {
   LogLevel log_level = LogLevel::kInfo;
   // The names of changed settings that need a restart. They are only logged.
-  std::vector<std::string> for_next_start;
+  std::vector<std::string> needs_restart;
 };
 
 class Server {

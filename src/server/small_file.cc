@@ -7,7 +7,7 @@ namespace {
 
 constexpr uint64_t kBytesMax = 4096;
 
-std::string beside(std::string_view name) {
+std::string spare_name(std::string_view name) {
   return std::string(name) + ".new";
 }
 
@@ -18,9 +18,9 @@ Status fill(env::File& file, std::string_view text) {
 }
 
 // Reserves disk space for the next write of the file. A failure is ignored, because it only loses the reservation.
-void leave_spare(env::Disk& disk, std::string_view name, std::string_view text) {
-  const auto file = disk.open(beside(name), {.mode = env::OpenMode::kCreate});
-  if (file && !fill(**file, text)) (void)disk.remove(beside(name));
+void create_spare_file(env::Disk& disk, std::string_view name, std::string_view text) {
+  const auto file = disk.open(spare_name(name), {.mode = env::OpenMode::kCreate});
+  if (file && !fill(**file, text)) (void)disk.remove(spare_name(name));
 }
 
 }  // namespace
@@ -35,16 +35,16 @@ Result<std::string> read_small_file(env::Disk& disk, std::string_view name) {
 }
 
 Status write_small_file(env::Disk& disk, std::string_view name, std::string_view text) {
-  auto file = disk.open(beside(name), {.mode = env::OpenMode::kWrite});
+  auto file = disk.open(spare_name(name), {.mode = env::OpenMode::kWrite});
   if (!file && file.error().code == ErrorCode::kNotFound) {
-    file = disk.open(beside(name), {.mode = env::OpenMode::kCreate});
+    file = disk.open(spare_name(name), {.mode = env::OpenMode::kCreate});
   }
   if (!file) return std::unexpected(std::move(file).error());
   RETURN_IF_ERROR(fill(**file, text));
   file->reset();
-  RETURN_IF_ERROR(disk.rename(beside(name), name));
+  RETURN_IF_ERROR(disk.rename(spare_name(name), name));
   RETURN_IF_ERROR(disk.sync_directory(""));
-  leave_spare(disk, name, text);
+  create_spare_file(disk, name, text);
   return {};
 }
 

@@ -91,7 +91,7 @@ std::unique_ptr<net::CallHandler> make_init_call(net::ServerCall& call, net::Loo
 }
 
 std::unique_ptr<net::CallHandler> make_not_ready_call(net::ServerCall& call, WaitsFor waits_for) {
-  // Clients recognize these texts by their first words (client/calls.cc).
+  // Clients recognize these texts by their first words (client/unary_caller.cc).
   const std::string why =
       waits_for == WaitsFor::kAddition ? "this server waits for a leader to reach it: add it with `conclave member add`"
       : waits_for == WaitsFor::kReadmission ? "this server lost its data and waits to be re-admitted"

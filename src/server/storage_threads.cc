@@ -11,13 +11,13 @@ namespace conclave::server {
 namespace {
 
 // When the journal has been idle for this long, a mark is written after the last batch (wal/log.h).
-constexpr Duration kQuiet = std::chrono::milliseconds(20);
+constexpr Duration kIdleMarkDelay = std::chrono::milliseconds(20);
 constexpr int kHousekeepingNiceness = 10;
 // How often writes are retried while the disk is full.
-constexpr Duration kSpaceRetry = std::chrono::milliseconds(100);
+constexpr Duration kDiskFullRetryInterval = std::chrono::milliseconds(100);
 
 // Nothing may be acknowledged after a disk failure, so exit without running destructors or flushing.
-[[noreturn]] void end_process(const Error& error) {
+[[noreturn]] void exit_on_disk_failure(const Error& error) {
   std::fputs(fmt::format("conclave: the disk failed, ending: {}\n", error.message).c_str(), stderr);
   std::_Exit(74);
 }
@@ -79,12 +79,12 @@ StorageThreads::~StorageThreads() {
 }
 
 void StorageThreads::add(node::StorageJob job) {
-  (node::is_for_journal(job) ? for_journal_ : for_housekeeping_).push_back(std::move(job));
+  (node::is_for_journal(job) ? journal_jobs_ : housekeeping_jobs_).push_back(std::move(job));
 }
 
 void StorageThreads::submit() {
-  journal_inbox_.put(for_journal_);
-  housekeeping_inbox_.put(for_housekeeping_);
+  journal_inbox_.put(journal_jobs_);
+  housekeeping_inbox_.put(housekeeping_jobs_);
 }
 
 // ---- The threads ----
@@ -94,7 +94,7 @@ void StorageThreads::run_journal() noexcept {
   std::vector<node::StorageJob> jobs;
   std::vector<node::StorageJob> orders;
   std::vector<node::StorageResult> results;
-  std::optional<Duration> pause = kQuiet;
+  std::optional<Duration> pause = kIdleMarkDelay;
   while (journal_inbox_.take(jobs, pause)) {
     const bool was_quiet = jobs.empty();
     for (node::StorageJob& job : jobs) journal.add(std::move(job));
@@ -103,15 +103,15 @@ void StorageThreads::run_journal() noexcept {
     if (journal.has_work()) {
       done = journal.work(results);
       journal.order_spare();
-      pause = done ? kQuiet : kSpaceRetry;
+      pause = done ? kIdleMarkDelay : kDiskFullRetryInterval;
     } else {
       done = journal.upkeep(was_quiet, results);
-      pause = was_quiet ? journal.space_retry() : kQuiet;
+      pause = was_quiet ? journal.space_retry() : kIdleMarkDelay;
     }
-    if (!done && done.error().code != ErrorCode::kNoSpace) end_process(done.error());
+    if (!done && done.error().code != ErrorCode::kNoSpace) exit_on_disk_failure(done.error());
     orders = journal.take_orders();
     housekeeping_inbox_.put(orders);
-    hand_back(results);
+    post_results(results);
   }
 }
 
@@ -120,26 +120,26 @@ void StorageThreads::run_housekeeping() noexcept {
   std::vector<node::StorageJob> jobs;
   std::vector<node::StorageJob> orders;
   std::vector<node::StorageResult> results;
-  bool gives_way = false;
+  bool has_low_priority = false;
   while (housekeeping_inbox_.take(jobs, housekeeping.has_work() ? std::optional(Duration(0)) : std::nullopt)) {
     for (node::StorageJob& job : jobs) {
       // Compressing a snapshot takes seconds of CPU, so the thread drops to a tenth of a contended core. It does so
       // only at the first snapshot, because a new server needs its spare segments quickly.
-      if (!gives_way && std::holds_alternative<node::SnapshotBeginJob>(job)) {
+      if (!has_low_priority && std::holds_alternative<node::SnapshotBeginJob>(job)) {
         ::setpriority(PRIO_PROCESS, static_cast<id_t>(::gettid()), kHousekeepingNiceness);
-        gives_way = true;
+        has_low_priority = true;
       }
       housekeeping.add(std::move(job));
     }
     jobs.clear();
-    if (const Status worked = housekeeping.work(results); !worked) end_process(worked.error());
+    if (const Status worked = housekeeping.work(results); !worked) exit_on_disk_failure(worked.error());
     orders = housekeeping.take_orders();
     journal_inbox_.put(orders);
-    hand_back(results);
+    post_results(results);
   }
 }
 
-void StorageThreads::hand_back(std::vector<node::StorageResult>& results) {
+void StorageThreads::post_results(std::vector<node::StorageResult>& results) {
   if (results.empty()) return;
   bool post = false;
   {

@@ -53,14 +53,14 @@ class StorageThreads {
 
   void run_journal() noexcept;
   void run_housekeeping() noexcept;
-  void hand_back(std::vector<node::StorageResult>& results);
+  void post_results(std::vector<node::StorageResult>& results);
 
   std::unique_ptr<node::Storage> storage_;
   net::Loop& loop_;
   std::function<void(std::vector<node::StorageResult>)> deliver_;
   // The jobs collected during the current turn of the loop.
-  std::vector<node::StorageJob> for_journal_;
-  std::vector<node::StorageJob> for_housekeeping_;
+  std::vector<node::StorageJob> journal_jobs_;
+  std::vector<node::StorageJob> housekeeping_jobs_;
 
   Inbox journal_inbox_;
   Inbox housekeeping_inbox_;

@@ -39,7 +39,9 @@ class AccessOnAServerTest : public testing::Test {
 
   void administer(std::string_view path, const google::protobuf::MessageLite& request) {
     // Any answer can be read as a message without fields.
-    EXPECT_EQ(refusal_of(ask_unary<v1::AuthInitialised>(*root_, path, request, Calls::Repeat::kChange)), "allowed");
+    EXPECT_EQ(
+        refusal_of(call_unary<v1::AuthInitialised>(*root_, path, request, UnaryCaller::RetryPolicy::kNonIdempotent)),
+        "allowed");
   }
   void enable() {
     v1::InitAuth request;

@@ -14,7 +14,7 @@
 
 #include <gtest/gtest.h>
 
-#include "client/testing/told.h"
+#include "client/testing/recorder.h"
 #include "conclave/client.h"
 #include "tests/client/real_server.h"
 
@@ -39,7 +39,7 @@ uint16_t free_port() {
 // A lock or a term that is waited for without a thread. What else is in it may be looked at once it was granted.
 template <class T>
 struct Waited {
-  Told<bool> told;
+  Recorder<bool> told;
   std::optional<T> got;
   BootClock::time_point at{};
   void give(std::expected<T, Error> answer) {
@@ -57,7 +57,7 @@ class AdministrationOnAServerTest : public testing::Test {
   static void SetUpTestSuite() { server_ = std::make_unique<RealServer>(); }
   static void TearDownTestSuite() { server_.reset(); }
 
-  static Client connect(std::chrono::milliseconds request_timeout = kLimit) {
+  static Client connect(std::chrono::milliseconds request_timeout = kWaitTimeout) {
     return std::move(*Client::open({.endpoints = server_->endpoint(), .request_timeout = request_timeout}));
   }
   Session open(const std::string& description, std::chrono::milliseconds ttl = 60s) {
@@ -105,8 +105,8 @@ class AdministrationOnAServerTest : public testing::Test {
   }
 
   const std::string name = testing::UnitTest::GetInstance()->current_test_info()->name();
-  Told<State> states;
-  Told<std::string> wanted;
+  Recorder<State> states;
+  Recorder<std::string> wanted;
   Client client = connect();
 
  private:
@@ -236,7 +236,7 @@ TEST_F(AdministrationOnAServerTest, AForcedReleaseAtOnce) {
   EXPECT_TRUE(hold->is_held());
 
   EXPECT_EQ(client.force_release(name, hold->token(), {.reason = "it hangs", .now = true}), true);
-  EXPECT_TRUE(fires(hold->stop_token()));
+  EXPECT_TRUE(wait_for_stop(hold->stop_token()));
   EXPECT_FALSE(hold->is_held());
   const auto lost = hold->wait_held(1ms);
   EXPECT_EQ(reason_of(lost), "lost FORCED");
@@ -279,9 +279,9 @@ TEST_F(AdministrationOnAServerTest, AnOwnerThatDoesNothingIsForcedWhenItsTimeIsO
   EXPECT_EQ(impatient.force_release(name, hold->token()), true) << "its time is not that of other calls";
   EXPECT_GE(BootClock::now() - begin, kTtl);
   EXPECT_TRUE(wanted.wait_for(name + ": "));
-  EXPECT_TRUE(fires(hold->stop_token()));
+  EXPECT_TRUE(wait_for_stop(hold->stop_token()));
   EXPECT_EQ(reason_of(hold->wait_held(1ms)), "lost FORCED");
-  EXPECT_TRUE(session.wait_safe(kLimit));
+  EXPECT_TRUE(session.wait_safe(kWaitTimeout));
 }
 
 TEST_F(AdministrationOnAServerTest, AfterItsTimeoutNothingIsForced) {
@@ -358,7 +358,7 @@ TEST_F(AdministrationOnAServerTest, ASessionIsKilled) {
   EXPECT_TRUE(killed) << killed.error().message;
   EXPECT_TRUE(states.wait_for(State::kExpired));
   EXPECT_EQ(victim.state(), State::kExpired);
-  EXPECT_TRUE(fires(hold->stop_token()));
+  EXPECT_TRUE(wait_for_stop(hold->stop_token()));
   EXPECT_EQ(reason_of(hold->wait_held(1ms)), "lost SESSION_EXPIRED");
   EXPECT_TRUE(next->is_granted()) << "without the lock's delay";
   EXPECT_EQ(reason_of(victim.close()), "lost SESSION_EXPIRED");
@@ -456,7 +456,7 @@ TEST_F(AdministrationOnAServerTest, AnElectionIsDescribedAndTransferred) {
   ASSERT_TRUE(leader);
   EXPECT_EQ(leader->lease, sessions[0].id());
 
-  Told<int64_t> seen;
+  Recorder<int64_t> seen;
   const Observation observation = first.observe(name, [&](const Leader& each) { seen.add(each.lease); });
   EXPECT_TRUE(seen.wait_for(sessions[0].id()));
 }
@@ -554,7 +554,7 @@ TEST_F(AdministrationOnAServerTest, AReleaseHasNoDelay) {
   auto hold = session.lock(name, {.lock_delay = 60s});
   ASSERT_TRUE(hold);
   EXPECT_EQ(hold->release(), HeldEnd::kReleased);
-  const auto next = other.lock(name, {.timeout = kLimit});
+  const auto next = other.lock(name, {.timeout = kWaitTimeout});
   EXPECT_TRUE(next) << next.error().message;
 }
 
@@ -581,8 +581,8 @@ TEST_F(AdministrationOnAServerTest, SeveralLocksWhileOthersAreHeldOnlyWhereThatI
 TEST_F(AdministrationOnAServerTest, CandidatesAreObservedOnRequest) {
   Session session = open("leads");
   Session other = open("waits");
-  Told<std::string> leaders;
-  Told<std::string> waiting;
+  Recorder<std::string> leaders;
+  Recorder<std::string> waiting;
   const Observation plain = session.observe("observed", [&](const Leader& leader) {
     leaders.add(leader.value + "/" + std::to_string(leader.waiting + static_cast<int64_t>(leader.candidates.size())));
   });

@@ -5,7 +5,7 @@
 #include <map>
 #include <thread>
 
-#include "client/testing/told.h"
+#include "client/testing/recorder.h"
 #include "conclave/client.h"
 #include "tests/client/real_server.h"
 
@@ -71,14 +71,14 @@ TEST_F(GroupOnAServerTest, WhoIsReplacedIsToldAndWaitsForTheName) {
     ASSERT_TRUE(joined);
     newer.emplace(std::move(*joined));
   }
-  Told<bool> over;
+  Recorder<bool> over;
   const std::stop_callback on_end(older->stop_token(), [&over] { over.add(true); });
   EXPECT_TRUE(over.wait_for(true));
   EXPECT_EQ(older->wait_member(0ms).error().reason, "REPLACED");
   EXPECT_EQ(older->update("late").error().kind, ErrorKind::kLost);
   EXPECT_EQ(older->leave(), HeldEnd::kAlreadyLost);
   EXPECT_EQ(members(), "w1=b ");
-  Told<bool> told;
+  Recorder<bool> told;
   first.join(group, "w1", "again", {.if_free = true},
              [&](std::expected<Membership, Error> joined) { told.add(joined.has_value()); });
   EXPECT_TRUE(told.all().empty());
@@ -89,7 +89,7 @@ TEST_F(GroupOnAServerTest, WhoIsReplacedIsToldAndWaitsForTheName) {
 TEST_F(GroupOnAServerTest, WatchersAreToldTheWholeAndThenEachChange) {
   Session session = open();
   const auto first = session.join(group, "w1", "a");
-  Told<std::string> told;
+  Recorder<std::string> told;
   std::atomic<int64_t> number{0};
   {
     const GroupWatch watch = client.watch_group(group, [&](const GroupChange& change) {
@@ -109,7 +109,7 @@ TEST_F(GroupOnAServerTest, WatchersAreToldTheWholeAndThenEachChange) {
       group, [&](const GroupChange& change) { told.add(fmt::format("then {}", change.left.size())); },
       {.number = number});
   EXPECT_TRUE(told.wait_for("then 1"));
-  Told<std::string> wrong;
+  Recorder<std::string> wrong;
   const GroupWatch none = client.watch_group("", [](const GroupChange&) {},
                                              {.on_error = [&](const Error& error) { wrong.add(error.reason); }});
   EXPECT_TRUE(wrong.wait_for("INVALID_NAME"));

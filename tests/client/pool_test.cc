@@ -4,7 +4,7 @@
 #include <map>
 #include <thread>
 
-#include "client/testing/told.h"
+#include "client/testing/recorder.h"
 #include "conclave/client.h"
 #include "tests/client/real_server.h"
 
@@ -18,7 +18,7 @@ class PoolOnAServerTest : public testing::Test {
   static void SetUpTestSuite() { server_ = std::make_unique<RealServer>(); }
   static void TearDownTestSuite() { server_.reset(); }
   // What it is told, as "+a", "?a", "!a".
-  WorkerOptions options(const std::string& name, Told<std::string>& told) {
+  WorkerOptions options(const std::string& name, Recorder<std::string>& told) {
     return {.name = name,
             .address = "at " + name,
             .ttl = 60s,
@@ -41,7 +41,7 @@ class PoolOnAServerTest : public testing::Test {
 TEST_F(PoolOnAServerTest, ItemsAreAssignedHandedOverAndRouted) {
   ASSERT_TRUE(client.create_pool(pool, {.shards = 2}));
   EXPECT_FALSE(*client.create_pool(pool, {.shards = 2})) << "it was there";
-  Told<std::string> first;
+  Recorder<std::string> first;
   auto worker = client.serve(pool, options("w1", first));
   ASSERT_TRUE(worker) << worker.error().message;
   EXPECT_TRUE(first.wait_for("+0"));
@@ -50,7 +50,7 @@ TEST_F(PoolOnAServerTest, ItemsAreAssignedHandedOverAndRouted) {
   EXPECT_FALSE(worker->token_of("2"));
 
   const Router router = client.route(pool);
-  const auto owner = router.wait_owner("0", kLimit);
+  const auto owner = router.wait_owner("0", kWaitTimeout);
   ASSERT_TRUE(owner);
   EXPECT_EQ(owner->worker, "w1");
   EXPECT_EQ(owner->address, "at w1");
@@ -61,13 +61,13 @@ TEST_F(PoolOnAServerTest, ItemsAreAssignedHandedOverAndRouted) {
   ASSERT_TRUE(guarded);
   EXPECT_TRUE(guarded->succeeded);
 
-  Told<std::string> second;
+  Recorder<std::string> second;
   auto other = client.serve(pool, options("w2", second));
   ASSERT_TRUE(other);
   EXPECT_TRUE(second.wait([](const auto& all) { return all.size() == 1; }));
-  EXPECT_TRUE(worker->drain(kLimit));
+  EXPECT_TRUE(worker->drain(kWaitTimeout));
   EXPECT_TRUE(second.wait([](const auto& all) { return all.size() == 2; }));
-  const auto next = router.wait_owner("0", kLimit, owner->token);
+  const auto next = router.wait_owner("0", kWaitTimeout, owner->token);
   ASSERT_TRUE(next);
   EXPECT_EQ(next->worker, "w2");
   const auto described = client.describe_pool(pool);
@@ -78,7 +78,7 @@ TEST_F(PoolOnAServerTest, ItemsAreAssignedHandedOverAndRouted) {
 
 TEST_F(PoolOnAServerTest, WhatIsNotGivenBackAtOnceIsGivenBackLater) {
   ASSERT_TRUE(client.create_pool(pool, {.shards = 1}));
-  Told<std::string> told;
+  Recorder<std::string> told;
   WorkerOptions patient = options("w1", told);
   patient.wanted = [&told](const WorkItem& item) {
     told.add("?" + item.name);
@@ -96,7 +96,7 @@ TEST_F(PoolOnAServerTest, WhatIsNotGivenBackAtOnceIsGivenBackLater) {
 
 TEST_F(PoolOnAServerTest, ALostSessionIsFollowedByAnother) {
   ASSERT_TRUE(client.create_pool(pool, {.shards = 1}));
-  Told<std::string> told;
+  Recorder<std::string> told;
   const auto worker = client.serve(pool, options("w1", told));
   ASSERT_TRUE(worker);
   EXPECT_TRUE(told.wait_for("+0"));
@@ -106,8 +106,8 @@ TEST_F(PoolOnAServerTest, ALostSessionIsFollowedByAnother) {
 
 TEST_F(PoolOnAServerTest, WhoIsReplacedGivesBackAndWaitsForItsName) {
   ASSERT_TRUE(client.create_pool(pool, {.shards = 1}));
-  Told<std::string> first;
-  Told<std::string> second;
+  Recorder<std::string> first;
+  Recorder<std::string> second;
   const auto older = client.serve(pool, options("w1", first));
   ASSERT_TRUE(older);
   EXPECT_TRUE(first.wait_for("+0"));
@@ -123,7 +123,7 @@ TEST_F(PoolOnAServerTest, WhoIsReplacedGivesBackAndWaitsForItsName) {
 }
 
 TEST_F(PoolOnAServerTest, ErrorsAreTold) {
-  Told<std::string> told;
+  Recorder<std::string> told;
   EXPECT_EQ(client.serve(pool, options("w1", told)).error().reason, "NO_POOL");
   EXPECT_EQ(client.describe_pool(pool).error().reason, "NO_POOL");
   ASSERT_TRUE(client.create_pool(pool));

@@ -18,7 +18,7 @@ namespace conclave::client {
 class RealServer {
  public:
   explicit RealServer(const std::string& join = {}) {
-    server::set_log(server::LogFormat::kText, server::LogLevel::kError);
+    server::configure_log(server::LogFormat::kText, server::LogLevel::kError);
     directory_ = testing::TempDir() + "conclave-administration-XXXXXX";
     EXPECT_NE(mkdtemp(directory_.data()), nullptr);
     auto started = server::Server::start({.name = "n1",

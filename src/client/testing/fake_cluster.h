@@ -52,13 +52,13 @@ class FakeCluster {
   }
 
   // ---- Fault injection. Each function returns once the fault is in effect. ----
-  // Makes all servers stop responding. silence_used() affects only those with an open stream.
+  // Makes all servers stop responding. silence_connected_servers() affects only those with an open stream.
   void set_silent(bool silent) {
     on_loop([&] {
       for (const auto& server : servers_) server->silent = silent;
     });
   }
-  void silence_used() {
+  void silence_connected_servers() {
     on_loop([&] {
       for (const auto& server : servers_) server->silent = !server->streams.empty();
     });
@@ -76,7 +76,7 @@ class FakeCluster {
   }
   void lose(const std::string& name, v1::Lost::Reason reason) {
     on_loop([&] {
-      const Claim owner = lines_.at(name).front();
+      const Claim owner = claim_queues_.at(name).front();
       v1::SessionResponse lost;
       lost.mutable_lost()->set_name(name);
       lost.mutable_lost()->set_token(owner.token);
@@ -110,9 +110,9 @@ class FakeCluster {
     });
     return all;
   }
-  void want_release(const std::string& name, const std::string& note) {
+  void send_release_request(const std::string& name, const std::string& note) {
     on_loop([&] {
-      const Claim owner = lines_.at(name).front();
+      const Claim owner = claim_queues_.at(name).front();
       v1::SessionResponse wanted;
       wanted.mutable_release_requested()->set_name(name);
       wanted.mutable_release_requested()->set_token(owner.token);
@@ -123,21 +123,21 @@ class FakeCluster {
 
   // Applies transactions but delays their responses until answer_transactions(). `seen` is called for each, on the
   // cluster's thread.
-  void hold_transactions_back(std::function<void()> seen = [] {}) {
+  void delay_transaction_responses(std::function<void()> seen = [] {}) {
     on_loop([&] {
-      holding_back_ = true;
-      on_held_back_ = std::move(seen);
+      delays_transactions_ = true;
+      on_transaction_delayed_ = std::move(seen);
     });
   }
   void answer_transactions() {
     on_loop([&] {
-      holding_back_ = false;
-      for (Unary* const each : std::exchange(held_back_, {})) each->answer();
+      delays_transactions_ = false;
+      for (Unary* const each : std::exchange(delayed_transactions_, {})) each->answer();
     });
   }
 
   // Delays the responses to keep-alives until answer_keep_alives().
-  void hold_keep_alives_back() {
+  void delay_keep_alive_responses() {
     on_loop([&] { holding_keep_alives_ = true; });
   }
   void answer_keep_alives() {
@@ -153,9 +153,9 @@ class FakeCluster {
     on_loop([&] { count = sessions_.size(); });
     return count;
   }
-  [[nodiscard]] size_t in_line(const std::string& name) {
+  [[nodiscard]] size_t claim_count(const std::string& name) {
     size_t count = 0;
-    on_loop([&] { count = lines_.contains(name) ? lines_.at(name).size() : 0; });
+    on_loop([&] { count = claim_queues_.contains(name) ? claim_queues_.at(name).size() : 0; });
     return count;
   }
   struct Counts {
@@ -258,21 +258,21 @@ class FakeCluster {
     Unary(FakeServer& server, net::ServerCall& call) : server_(server), call_(call), path_(call.path()) {}
     Unary(const Unary&) = delete;
     Unary& operator=(const Unary&) = delete;
-    ~Unary() override { server_.cluster.held_back_.erase(this); }
+    ~Unary() override { server_.cluster.delayed_transactions_.erase(this); }
     void on_message(ByteView message) override { request_ = message; }
     void on_half_close() override {
       ++server_.cluster.counts_.unary[path_];
       if (server_.silent) return;
       const bool is_transaction = path_ == "/etcdserverpb.KV/Txn";
       answer_ = is_transaction ? server_.cluster.transact(request_) : server_.cluster.answers_[path_];
-      if (is_transaction && server_.cluster.holding_back_) {
-        server_.cluster.held_back_.insert(this);
-        server_.cluster.on_held_back_();
+      if (is_transaction && server_.cluster.delays_transactions_) {
+        server_.cluster.delayed_transactions_.insert(this);
+        server_.cluster.on_transaction_delayed_();
       } else {
         answer();
       }
     }
-    void on_cancel() override { server_.cluster.held_back_.erase(this); }
+    void on_cancel() override { server_.cluster.delayed_transactions_.erase(this); }
     void answer() {
       call_.send(std::move(answer_));
       call_.finish({});
@@ -299,10 +299,10 @@ class FakeCluster {
     const auto found = sessions_.find(session);
     if (found == sessions_.end() || found->second.stream == nullptr) return;
     response.set_session(session);
-    stamp(response);
+    set_revision_of(response);
     found->second.stream->send(response);
   }
-  void stamp(v1::SessionResponse& response) {
+  void set_revision_of(v1::SessionResponse& response) {
     response.mutable_place()->set_index(static_cast<uint64_t>(revision_));
     response.mutable_place()->set_revision(revision_);
   }
@@ -336,7 +336,7 @@ class FakeCluster {
       session.ttl_ms = request.open().ttl_ms();
       session.stream = &stream;
       response.mutable_opened()->set_ttl_ms(session.ttl_ms);
-      stamp(response);
+      set_revision_of(response);
       return stream.send(response);
     }
     const auto found = sessions_.find(request.session());
@@ -349,7 +349,7 @@ class FakeCluster {
       ++counts_.attached;
       session.stream = &stream;
       response.mutable_attached()->set_ttl_ms(session.ttl_ms);
-      for (const auto& [name, line] : lines_) {
+      for (const auto& [name, line] : claim_queues_) {
         for (const Claim& claim : line) {
           if (claim.session != request.session()) continue;
           v1::Claim& listed = *response.mutable_attached()->add_claims();
@@ -361,7 +361,7 @@ class FakeCluster {
       }
     } else if (request.has_close()) {
       response.mutable_closed();
-      stamp(response);
+      set_revision_of(response);
       stream.send(response);
       return forget(request.session());
     } else if (const auto before = session.answered.find(request.sequence()); before != session.answered.end()) {
@@ -370,22 +370,22 @@ class FakeCluster {
       operate(request, response);
       if (request.sequence() != 0) session.answered[request.sequence()] = response;
     }
-    stamp(response);
+    set_revision_of(response);
     stream.send(response);
   }
 
   void operate(const v1::SessionRequest& request, v1::SessionResponse& response) {
     if (request.has_acquire()) {
       const v1::Acquire& acquire = request.acquire();
-      const bool blocked =
-          std::ranges::any_of(acquire.names(), [this](const std::string& name) { return !lines_[name].empty(); });
+      const bool blocked = std::ranges::any_of(
+          acquire.names(), [this](const std::string& name) { return !claim_queues_[name].empty(); });
       if (acquire.try_() && blocked) return refuse(response, 10, "WOULD_BLOCK");
       ++revision_;
       for (const std::string& name : acquire.names()) enter(request, name, {}, false, response);
     } else if (request.has_campaign()) {
       ++revision_;
       enter(request, request.campaign().name(), request.campaign().value(), true, response);
-      tell_leader(request.campaign().name());
+      notify_observers(request.campaign().name());
     } else if (request.has_cancel()) {
       response.mutable_cancelled();
       for (const std::string& name : request.cancel().names()) remove(name, request.session());
@@ -396,9 +396,9 @@ class FakeCluster {
     } else if (request.has_transfer()) {
       transfer(request, response);
     } else if (request.has_proclaim()) {
-      lines_[request.proclaim().name()].front().value = request.proclaim().value();
+      claim_queues_[request.proclaim().name()].front().value = request.proclaim().value();
       response.mutable_proclaimed()->set_revision(++revision_);
-      tell_leader(request.proclaim().name());
+      notify_observers(request.proclaim().name());
     } else if (request.has_observe()) {
       observers_[request.observe().name()].insert(request.session());
       *response.mutable_leadership() = leadership(request.observe().name());
@@ -410,7 +410,7 @@ class FakeCluster {
 
   void enter(const v1::SessionRequest& request, const std::string& name, const std::string& value, bool is_campaign,
              v1::SessionResponse& response) {
-    std::deque<Claim>& line = lines_[name];
+    std::deque<Claim>& line = claim_queues_[name];
     line.push_back({.session = request.session(),
                     .token = revision_,
                     .sequence = request.sequence(),
@@ -424,7 +424,7 @@ class FakeCluster {
 
   void transfer(const v1::SessionRequest& request, v1::SessionResponse& response) {
     const std::string& name = request.transfer().name();
-    std::deque<Claim>& line = lines_[name];
+    std::deque<Claim>& line = claim_queues_[name];
     const auto found = std::ranges::find(line, request.transfer().to(), &Claim::session);
     if (found == line.end()) return refuse(response, 5, "NO_CANDIDATE");
     Claim next = std::move(*found);
@@ -435,7 +435,7 @@ class FakeCluster {
 
   // Returns whether the claim existed.
   bool remove(const std::string& name, int64_t session) {
-    std::deque<Claim>& line = lines_[name];
+    std::deque<Claim>& line = claim_queues_[name];
     const auto found = std::ranges::find(line, session, &Claim::session);
     if (found == line.end()) return false;
     const bool owned = found == line.begin();
@@ -448,14 +448,14 @@ class FakeCluster {
       granted.mutable_granted()->set_token(line.front().token);
       push(line.front().session, std::move(granted));
     }
-    if (was_campaign) tell_leader(name);
+    if (was_campaign) notify_observers(name);
     return true;
   }
 
   void forget(int64_t session) {
     std::vector<std::string> names;
-    names.reserve(lines_.size());
-    for (const auto& [name, line] : lines_) names.push_back(name);
+    names.reserve(claim_queues_.size());
+    for (const auto& [name, line] : claim_queues_) names.push_back(name);
     for (const std::string& name : names) remove(name, session);
     sessions_.erase(session);
   }
@@ -464,13 +464,13 @@ class FakeCluster {
     v1::Leadership leadership;
     leadership.set_name(name);
     leadership.set_mod_revision(revision_);
-    const std::deque<Claim>& line = lines_[name];
+    const std::deque<Claim>& line = claim_queues_[name];
     if (line.empty()) return leadership;
     leadership.set_token(line.front().token);
     leadership.set_value(line.front().value);
     return leadership;
   }
-  void tell_leader(const std::string& name) {
+  void notify_observers(const std::string& name) {
     for (const int64_t session : observers_[name]) {
       v1::SessionResponse seen;
       *seen.mutable_leadership() = leadership(name);
@@ -506,7 +506,7 @@ class FakeCluster {
   // Returns the token of the claim with this key, or zero.
   int64_t create_revision(const std::string& key) {
     const size_t slash = key.rfind('/');
-    for (const Claim& claim : lines_[key.substr(0, slash)]) {
+    for (const Claim& claim : claim_queues_[key.substr(0, slash)]) {
       if (fmt::format("{:x}", claim.session) == key.substr(slash + 1)) return claim.token;
     }
     return 0;
@@ -515,15 +515,15 @@ class FakeCluster {
   env::PosixClock clock_;
   net::Loop loop_{clock_};
   std::map<int64_t, SessionState> sessions_;
-  std::map<std::string, std::deque<Claim>> lines_;
+  std::map<std::string, std::deque<Claim>> claim_queues_;
   std::map<std::string, std::set<int64_t>> observers_;
   int64_t revision_ = 1;
   bool renewing_ = true;
   bool holding_keep_alives_ = false;
   std::vector<std::pair<Stream*, v1::SessionResponse>> held_keep_alives_;
-  bool holding_back_ = false;
-  std::set<Unary*> held_back_;
-  std::function<void()> on_held_back_;
+  bool delays_transactions_ = false;
+  std::set<Unary*> delayed_transactions_;
+  std::function<void()> on_transaction_delayed_;
   std::map<std::string, std::string> answers_;  // by path
   Counts counts_;
   std::function<void(const v1::SessionRequest&)> on_request_;

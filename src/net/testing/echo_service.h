@@ -44,7 +44,7 @@ class EchoHandler final : public CallHandler {
       text_ = message;
       return;
     }
-    go_on();
+    send_pending();
   }
   void on_half_close() override {
     ++counts_.half_closed;
@@ -63,17 +63,17 @@ class EchoHandler final : public CallHandler {
       call_.send(std::string(call_.header("x-test")));
       call_.finish({});
     } else if (path_ != "/test.Echo/Never") {
-      go_on();
+      send_pending();
     }
   }
   void on_cancel() override { ++counts_.cancelled; }
   void on_drained() override {
     ++counts_.drained;
-    go_on();
+    send_pending();
   }
 
  private:
-  void go_on() {
+  void send_pending() {
     while (next_ < waiting_.size() && call_.queued_bytes() < (size_t{128} << 10)) {
       call_.send(std::move(waiting_[next_++]));
       counts_.queued_max = std::max(counts_.queued_max, call_.queued_bytes());
@@ -90,12 +90,12 @@ class EchoHandler final : public CallHandler {
   bool half_closed_ = false;
 };
 
-class PiecesHandler final : public HttpHandler {
+class StreamedResponseHandler final : public HttpHandler {
  public:
-  explicit PiecesHandler(EchoCounts& counts) : counts_(counts) {}
-  PiecesHandler(const PiecesHandler&) = delete;
-  PiecesHandler& operator=(const PiecesHandler&) = delete;
-  ~PiecesHandler() override { ++counts_.destroyed; }
+  explicit StreamedResponseHandler(EchoCounts& counts) : counts_(counts) {}
+  StreamedResponseHandler(const StreamedResponseHandler&) = delete;
+  StreamedResponseHandler& operator=(const StreamedResponseHandler&) = delete;
+  ~StreamedResponseHandler() override { ++counts_.destroyed; }
   void on_cancel() override { ++counts_.cancelled; }
   void on_drained() override { ++counts_.drained; }
 
@@ -112,7 +112,7 @@ class EchoService final : public Service {
   std::unique_ptr<HttpHandler> open_http(const HttpRequest& request, HttpAnswer& answer) override {
     if (request.target != "/pieces") return nullptr;
     pieces = &answer;
-    return std::make_unique<PiecesHandler>(counts);
+    return std::make_unique<StreamedResponseHandler>(counts);
   }
   void on_http(const HttpRequest& request, std::function<void(HttpResponse)> answer) override {
     ++http_requests;

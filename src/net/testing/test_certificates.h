@@ -71,7 +71,7 @@ class TestAuthority {
  private:
   TestDirectory& directory_;
   const std::string name_;
-  KeyedCertificate own_;
+  CertificateAndKey own_;
   std::string ca_;
   int issued_ = 0;
 };

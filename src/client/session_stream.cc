@@ -1,0 +1,223 @@
+#include "client/session_stream.h"
+
+#include <algorithm>
+#include <unordered_set>
+#include <utility>
+
+#include <fmt/format.h>
+
+namespace conclave::client {
+namespace {
+
+using namespace std::chrono_literals;
+
+constexpr std::string_view kSessionPath = "/conclave.v1.Sessions/Session";
+// This cap ensures that a dead server is noticed quickly even with a long TTL.
+constexpr Duration kResponseTimeoutMax = 5s;
+// This allows an intercontinental round trip. A shorter timeout would abandon healthy servers.
+constexpr Duration kResponseTimeoutMin = 200ms;
+// Checking a password is slow on purpose, however short the TTL is.
+constexpr Duration kLoginTimeoutMin = 4s;
+constexpr Duration kProbeInterval = 10s;
+// The reconnect backoff. Even the first failover waits briefly, so that the clients of a dead server do not all
+// reconnect at once.
+constexpr Duration kBackoffMin = 20ms;
+constexpr Duration kBackoffMax = 1s;
+// The stream queues a few thousand requests. Further requests wait in their sessions, which have their own limits.
+constexpr size_t kQueuedBytesMax = size_t{4} << 20;
+// A safety limit on unanswered keep-alives. The stream normally times out long before it is reached.
+constexpr size_t kUnansweredMax = 1024;
+
+}  // namespace
+
+SessionStream::SessionStream(net::Loop& loop, UnaryCaller& calls, std::vector<net::Endpoint> endpoints, uint64_t seed,
+                             SessionStreamEvents& events)
+    : loop_(loop),
+      calls_(calls),
+      endpoints_(std::move(endpoints)),
+      events_(events),
+      random_(seed),
+      response_timeout_(kResponseTimeoutMax),
+      endpoint_(static_cast<size_t>(random_.below(endpoints_.size()))) {}
+
+SessionStream::~SessionStream() = default;
+
+void SessionStream::set_needed(bool wanted) {
+  needed_ = wanted;
+}
+
+void SessionStream::set_response_timeout(Duration patience) {
+  response_timeout_ = std::clamp(patience, kResponseTimeoutMin, kResponseTimeoutMax);
+}
+
+bool SessionStream::is_congested() const {
+  return call_ && (call_->queued_bytes() >= kQueuedBytesMax || pending_keep_alives_.size() >= kUnansweredMax);
+}
+
+void SessionStream::send(const v1::SessionRequest& request) {
+  if (call_) call_->send(request.SerializeAsString());
+}
+
+void SessionStream::keep_alive(Instant now, std::vector<int64_t> sessions) {
+  if (!call_) return;
+  v1::SessionRequest request;
+  v1::KeepSessions& keep = *request.mutable_keep_alive();
+  keep.set_id(next_keep_alive_);
+  keep.mutable_sessions()->Add(sessions.begin(), sessions.end());
+  pending_keep_alives_.push_back({.id = next_keep_alive_++, .sent = now, .sessions = std::move(sessions)});
+  send(request);
+}
+
+Instant SessionStream::probe_at() const {
+  if (!call_ || last_response_at_ == kNever || !pending_keep_alives_.empty()) return kNever;
+  return std::max(last_response_at_, idle_since_) + kProbeInterval;
+}
+
+Instant SessionStream::failover_deadline() const {
+  Instant since = unrenewed_since_;
+  if (last_response_at_ == kNever) since = std::min(since, opened_at_);
+  if (!pending_keep_alives_.empty()) since = std::min(since, pending_keep_alives_.front().sent);
+  return since == kNever ? kNever : since + response_timeout_;
+}
+
+Instant SessionStream::next_deadline() const {
+  if (!needed_) return call_ ? Instant{} : kNever;
+  if (!call_) return connect_at_;
+  if (broken_) return Instant{};
+  return failover_deadline();
+}
+
+void SessionStream::tick(Instant now) {
+  if (!needed_) {
+    if (call_) disconnect(now);
+    return;
+  }
+  if (call_ && broken_) disconnect(now);
+  if (call_ && now >= failover_deadline()) {
+    last_failure_ = fmt::format("{}: {} for {} ms", endpoints_[endpoint_].text(),
+                                unrenewed_since_ == kNever ? "no answer" : "no session was renewed",
+                                to_milliseconds(response_timeout_));
+    disconnect(now);
+  }
+  if (!call_ && now >= connect_at_) connect(now);
+}
+
+void SessionStream::log_in() {
+  if (std::exchange(is_logging_in_, true)) return;
+  last_failure_ = fmt::format("{}: the login was not answered", endpoints_[endpoint_].text());
+  calls_.log_in(endpoint_, std::max(2 * response_timeout_, kLoginTimeoutMin),
+                [this](const UnaryCaller::Answer& answer) { on_login(answer); });
+}
+
+void SessionStream::on_login(const UnaryCaller::Answer& answer) {
+  is_logging_in_ = false;
+  last_failure_ =
+      answer.status.ok() ? "" : fmt::format("{}: {}", endpoints_[answer.endpoint].text(), answer.status.message);
+  login_refusal_ = is_wrong_password(answer.status) ? last_failure_ : "";
+  if (!needed_) return;
+  // A stream keeps the identity that it began with, so a new token needs a new stream.
+  if (call_ && !awaits_login_ && token_ == calls_.token()) return;
+  is_login_conclusive_ = !login_refusal_.empty() || (awaits_login_ && !calls_.token().empty());
+  has_tried_login_ = true;
+  broken_ = true;
+  connect_at_ = loop_.now();
+}
+
+bool SessionStream::repeats_after_login(Instant now, v1::SessionResponse& response) {
+  if (!calls_.may_login_help({.code = 0, .message = response.error().reason()}, token_)) return false;
+  if (!login_refusal_.empty()) response.mutable_error()->set_message(login_refusal_);
+  if (now < refusals_final_until_) return false;
+  calls_.forget_token(token_);
+  log_in();
+  // The refusal of an operation is final for its sequence; the login helps the next one.
+  if (response.sequence() != 0) return false;
+  awaits_login_ = true;
+  return true;
+}
+
+void SessionStream::connect(Instant now) {
+  if (calls_.can_log_in() && calls_.token().empty() && !has_tried_login_ && !is_logging_in_) {
+    // The wait is short, because a session from before access control was enabled can attach without a token.
+    connect_at_ = now + response_timeout_ / 2;
+    return log_in();
+  }
+  has_tried_login_ = false;
+  awaits_login_ = false;
+  refusals_final_until_ = std::exchange(is_login_conclusive_, false) ? now + response_timeout_ : Instant{};
+  token_ = calls_.token();
+  const net::Endpoint& endpoint = endpoints_[endpoint_];
+  channel_ = net::Channel::make(loop_, endpoint.host, endpoint.port, endpoint.tls);
+  channel_->set_metadata("token", token_);
+  opened_at_ = now;
+  last_response_at_ = kNever;
+  unrenewed_since_ = kNever;
+  broken_ = false;
+  call_ = channel_->open(kSessionPath, {.on_message = [this](ByteView message) { on_message(message); },
+                                        .on_finished =
+                                            [this](const net::GrpcStatus& status) {
+                                              broken_ = true;
+                                              last_failure_ =
+                                                  fmt::format("{}: {}", endpoints_[endpoint_].text(), status.message);
+                                            }});
+  events_.on_connected(now);
+}
+
+void SessionStream::disconnect(Instant now) {
+  call_.reset();
+  channel_.reset();  // The connection may be dead too, so do not reuse it.
+  pending_keep_alives_.clear();
+  ++failures_;  // reset when a stream works
+  endpoint_ = (endpoint_ + 1) % endpoints_.size();
+  const size_t rounds = std::min<size_t>(failures_ / endpoints_.size(), 16);
+  const Duration pause = std::min(kBackoffMin * (int64_t{1} << rounds), std::min(kBackoffMax, response_timeout_));
+  connect_at_ = now + random_.between(pause / 2, pause);
+  events_.on_disconnected(now);
+}
+
+void SessionStream::on_message(ByteView message) {
+  const Instant now = loop_.now();
+  v1::SessionResponse response;
+  if (!response.ParseFromArray(message.data(), static_cast<int>(message.size()))) {
+    broken_ = true;
+    last_failure_ = fmt::format("{}: an answer that cannot be read", endpoints_[endpoint_].text());
+    return;
+  }
+  if (broken_) return;
+  last_response_at_ = now;
+  if (response.has_error() && repeats_after_login(now, response)) return;
+  if (response.has_opened() || response.has_attached()) failures_ = 0;
+  if (response.has_kept()) {
+    on_kept(now, response.kept());
+  } else {
+    events_.on_response(now, response);
+  }
+  if (asks_to_move(response)) {
+    broken_ = true;
+    last_failure_ = fmt::format("{}: it lags, and asked to go to another server", endpoints_[endpoint_].text());
+  }
+}
+
+void SessionStream::on_kept(Instant now, const v1::SessionsKept& kept) {
+  const auto found = std::ranges::find(pending_keep_alives_, kept.id(), &SentKeepAlive::id);
+  if (found == pending_keep_alives_.end()) return;
+  const SentKeepAlive sent = std::move(*found);
+  pending_keep_alives_.erase(found);
+  const std::unordered_set<int64_t> gone(kept.gone().begin(), kept.gone().end());
+  const std::unordered_set<int64_t> failed(kept.failed().begin(), kept.failed().end());
+  bool renewed = false;
+  for (const int64_t session : sent.sessions) {
+    const auto became = gone.contains(session)     ? SessionCore::Kept::kGone
+                        : failed.contains(session) ? SessionCore::Kept::kFailed
+                                                   : SessionCore::Kept::kRenewed;
+    renewed |= became != SessionCore::Kept::kFailed;
+    events_.on_kept(now, session, sent.sent, became);
+  }
+  if (renewed) {
+    failures_ = 0;
+    unrenewed_since_ = kNever;
+  } else if (unrenewed_since_ == kNever) {
+    unrenewed_since_ = sent.sent;
+  }
+}
+
+}  // namespace conclave::client

@@ -1,0 +1,35 @@
+#include "server/connection_limit_monitor.h"
+
+#include <string_view>
+
+#include <fmt/format.h>
+
+namespace conclave::server {
+namespace {
+
+void add(std::string_view port, const net::PortCounts& before, const net::PortCounts& counts, std::string& line) {
+  const uint64_t refused = counts.refused - before.refused;
+  const uint64_t evicted = counts.evicted - before.evicted;
+  const uint64_t failures = counts.failures - before.failures;
+  if (refused + evicted + failures == 0) return;
+  line += line.empty() ? "more connections than there may be: " : "; ";
+  line += fmt::format("{} port: {} refused, {} silent ones closed for new ones", port, refused, evicted);
+  if (failures > 0) line += fmt::format(", {} times no descriptor was to be had", failures);
+}
+
+}  // namespace
+
+std::optional<std::string> ConnectionLimitMonitor::look(Instant now, const net::PortCounts& client,
+                                                        const net::PortCounts& peer) {
+  if (last_logged_at_ && now < *last_logged_at_ + kLogInterval) return std::nullopt;
+  std::string line;
+  add("client", client_, client, line);
+  add("peer", peer_, peer, line);
+  if (line.empty()) return std::nullopt;
+  client_ = client;
+  peer_ = peer;
+  last_logged_at_ = now;
+  return line;
+}
+
+}  // namespace conclave::server
