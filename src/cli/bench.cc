@@ -158,18 +158,17 @@ void BenchContext::for_each(size_t count, std::function<void(size_t index, std::
 }
 
 void add_bench(CLI::App& app, int& exit_code) {
-  CLI::App* bench = app.add_subcommand("bench", "measure a cluster; it is written to under bench/");
+  CLI::App* bench = app.add_subcommand("bench", "benchmark a cluster; writes keys under bench/");
   bench->require_subcommand(1);
   const auto arguments = std::make_shared<Arguments>();
   BenchOptions& options = arguments->options;
   const auto verb = [&](const char* name, const char* text, std::unique_ptr<BenchLoad> (*make)(BenchContext&)) {
     CLI::App* added = bench->add_subcommand(name, text);
     add_connection_flags(*added, arguments->common);
-    add_duration(*added, "--for", options.length,
-                 "how long it is measured, after a tenth of it to warm up (default 10s)");
+    add_duration(*added, "--for", options.length, "how long to measure, after a short warm-up (default 10s)");
     added->add_option("--connections", options.connections, "connections, spread over the endpoints (default 16)")
         ->check(CLI::Range(1, 10'000));
-    added->add_flag("--json", arguments->json, "figures as one line of JSON at the end");
+    added->add_flag("--json", arguments->json, "print the results as one line of JSON");
     added->callback([arguments, make, name, &exit_code] {
       auto parsed = load_endpoints(arguments->common);
       if (!parsed) {
@@ -180,7 +179,7 @@ void add_bench(CLI::App& app, int& exit_code) {
       given.endpoints = std::move(*parsed);
       if (given.workload.empty()) given.workload = name;
       if (given.length <= Duration::zero()) {
-        exit_code = report({kUsage, "--for must be more than nothing", ""});
+        exit_code = report({kUsage, "--for must be positive", ""});
         return;
       }
       const auto token = token_for(given.endpoints, arguments->common.timeout);
@@ -194,35 +193,34 @@ void add_bench(CLI::App& app, int& exit_code) {
     return added;
   };
   const auto clients = [&](CLI::App* added) {
-    added->add_option("--clients", options.clients, "clients in a closed loop each (default 16)")
+    added->add_option("--clients", options.clients, "the number of closed-loop clients (default 16)")
         ->check(CLI::Range(1, 100'000));
   };
   CLI::App* kv = verb("kv", "puts, linearizable gets, or leases with a key each", make_kv_load);
   clients(kv);
   kv->add_option("--workload", options.workload, "put, get or lease")->check(CLI::IsMember({"put", "get", "lease"}));
   kv->add_option("--keys", options.keys, "how many keys are used (default 100000)")->check(CLI::Range(1, 100'000'000));
-  kv->add_option("--value-bytes", options.value_bytes, "bytes of a value (default 64)")->check(CLI::Range(0, 1 << 20));
-  CLI::App* lock = verb("lock", "locks by etcd's lock service: each client its own, or all the same", make_lock_load);
+  kv->add_option("--value-bytes", options.value_bytes, "the value size in bytes (default 64)")
+      ->check(CLI::Range(0, 1 << 20));
+  CLI::App* lock =
+      verb("lock", "locks through etcd's lock service: one per client, or one contended lock", make_lock_load);
   clients(lock);
   lock->add_option("--workload", options.workload, "own or contended")->check(CLI::IsMember({"own", "contended"}));
   CLI::App* locks =
-      verb("locks", "locks by sessions of Conclave's own, many on a connection: each its own, or all the same",
-           make_session_lock_load);
-  locks->add_option("--clients", options.clients, "sessions in a closed loop each (default 16)")
+      verb("locks", "locks through native sessions: one per session, or one contended lock", make_session_lock_load);
+  locks->add_option("--clients", options.clients, "the number of closed-loop sessions (default 16)")
       ->check(CLI::Range(1, 100'000));
   locks->add_option("--workload", options.workload, "own or contended")->check(CLI::IsMember({"own", "contended"}));
-  CLI::App* queue =
-      verb("queue", "tasks that are put, handed out and done, by workers with 64 at a time", make_queue_load);
+  CLI::App* queue = verb("queue", "put and complete tasks, with 64 in flight per worker", make_queue_load);
   queue->add_option("--clients", options.clients, "workers (default 16)")->check(CLI::Range(1, 10'000));
-  queue->add_option("--waiting", options.waiting, "how many tasks wait all the time (default 1000)")
+  queue->add_option("--waiting", options.waiting, "the number of tasks kept waiting (default 1000)")
       ->check(CLI::Range(0, 10'000'000));
-  queue->add_option("--value-bytes", options.value_bytes, "bytes of a task (default 64)")
+  queue->add_option("--value-bytes", options.value_bytes, "the task size in bytes (default 64)")
       ->check(CLI::Range(0, 1 << 16));
   CLI::App* watch = verb("watch", "one key, many watchers: from the put to the last delivery", make_watch_load);
-  watch->add_option("--watchers", options.watchers, "watchers, a stream each (default 1000)")
+  watch->add_option("--watchers", options.watchers, "the number of watchers, each with its own stream (default 1000)")
       ->check(CLI::Range(1, 100'000));
-  verb("failover", "writes through any endpoint without pause; the longest wait between two is `max`",
-       make_failover_load);
+  verb("failover", "write continuously through all endpoints; `max` is the longest outage", make_failover_load);
 }
 
 }  // namespace conclave::cli

@@ -67,7 +67,7 @@ int write_pair(const std::string& base, const net::CertificateAndKey& made, bool
   const std::string key = base + ".key";
   for (const std::string& path : {certificate, key}) {
     if (!force && exists(path))
-      return report({kNegativeResult, fmt::format("{} is there already", path), "--force replaces it"});
+      return report({kNegativeResult, fmt::format("{} already exists", path), "--force replaces it"});
   }
   if (const Status wrote = write_file(key, made.key, 0600); !wrote)
     return report({kLocalIo, wrote.error().message, ""});
@@ -128,16 +128,17 @@ int issue(const Arguments& arguments) {
 }
 
 void add_files(CLI::App& verb, Arguments& arguments) {
-  verb.add_option("--dir", arguments.directory, "where the CA and what it issues lie (default .)");
-  verb.add_option("--days", arguments.days, fmt::format("how long it is good (default {})", arguments.days))
+  verb.add_option("--dir", arguments.directory, "the directory for the CA and its certificates (default .)");
+  verb.add_option("--days", arguments.days,
+                  fmt::format("how long the certificate is valid (default {})", arguments.days))
       ->check(CLI::Range(1, 36'500));
-  verb.add_flag("--force", arguments.force, "replace files that are there");
+  verb.add_flag("--force", arguments.force, "overwrite existing files");
 }
 
 }  // namespace
 
 void add_cert(CLI::App& app, int& exit_code) {
-  CLI::App* cert = app.add_subcommand("cert", "a CA and certificates for TLS");
+  CLI::App* cert = app.add_subcommand("cert", "create a CA and certificates for TLS");
   cert->require_subcommand(1);
 
   const auto authority = std::make_shared<Arguments>();
@@ -152,14 +153,12 @@ void add_cert(CLI::App& app, int& exit_code) {
   leaf->days = 365;
   CLI::App* replay_flags =
       cert->add_subcommand("issue", "issue a certificate: server-NAME.pem, peer-NAME.pem or client-NAME.pem");
-  replay_flags
-      ->add_option("NAME", leaf->name, "of a server or peer: the member's name in --join; of a client: the user's")
+  replay_flags->add_option("NAME", leaf->name, "the member's name in --join, or for a client the user's name")
       ->required();
   CLI::Option* const peer = replay_flags->add_flag_callback(
-      "--peer", [leaf] { leaf->use = net::CertificateUse::kPeer; },
-      "between servers, for --peer-cert: names the member");
+      "--peer", [leaf] { leaf->use = net::CertificateUse::kPeer; }, "issue a peer certificate, for --peer-cert");
   CLI::Option* const client = replay_flags->add_flag_callback(
-      "--client", [leaf] { leaf->use = net::CertificateUse::kClient; }, "for a client, for --cert");
+      "--client", [leaf] { leaf->use = net::CertificateUse::kClient; }, "issue a client certificate, for --cert");
   peer->excludes(client);
   replay_flags->add_option("--host", leaf->hosts,
                            "DNS names or addresses under which clients reach the server: HOST,HOST");

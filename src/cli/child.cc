@@ -131,7 +131,7 @@ Result<Child> Child::start(const ChildOptions& options) {
                       .files = files,
                       .has_all_files = !options.files};
   const pid_t pid = fork();
-  if (pid < 0) return fail(ErrorCode::kIo, "no process can be started: {}", std::generic_category().message(errno));
+  if (pid < 0) return fail(ErrorCode::kIo, "cannot start a process: {}", std::generic_category().message(errno));
   if (pid == 0) exec_child(what);
   setpgid(pid, pid);  // Parent and child both set the group, to avoid a race.
   return Child(pid, terminal, parent_group, has_terminal);

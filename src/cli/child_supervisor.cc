@@ -90,7 +90,7 @@ Instant ChildSupervisor::enforce_deadlines(Instant now, Instant deadline) {
   if (now < terminate_at) return std::min(terminate_at, signal_overdue(now));
   for (auto& [name, running] : running_) {
     if (!running.is_terminated) {
-      print_progress(fmt::format("'{}' is asked to end: the session could not be renewed in time", name));
+      print_progress(fmt::format("terminating '{}': the session could not be renewed in time", name));
     }
     end(running, SIGTERM);
     if (now >= kill_at) end(running, SIGKILL);

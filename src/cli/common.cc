@@ -68,9 +68,9 @@ void add_connection_flags(CLI::App& verb, ConnectionFlags& common) {
   add_duration(verb, "--timeout", common.timeout, "how long one request may take (default 5s)");
   verb.add_option("--cacert", common.tls.ca, "TLS: the CA of the servers (default CONCLAVE_CACERT, or the system's)")
       ->type_name("FILE");
-  verb.add_option("--cert", common.tls.certificate, "TLS: the certificate to show (default CONCLAVE_CERT)")
+  verb.add_option("--cert", common.tls.certificate, "TLS: the client certificate (default CONCLAVE_CERT)")
       ->type_name("FILE");
-  verb.add_option("--key", common.tls.key, "TLS: its key (default CONCLAVE_KEY)")->type_name("FILE");
+  verb.add_option("--key", common.tls.key, "TLS: the client key (default CONCLAVE_KEY)")->type_name("FILE");
   verb.add_option_function<std::string>(
           "--user",
           [&common](const std::string& value) {

@@ -97,7 +97,7 @@ Result<ConfigFile> parse_config(std::string_view toml) {
     } else if (const auto* boolean = node.as_boolean()) {
       text = boolean->get() ? "true" : "false";
     } else {
-      return fail(ErrorCode::kInvalidArgument, "line {}: '{}' is neither text nor an integer nor true or false", line,
+      return fail(ErrorCode::kInvalidArgument, "line {}: '{}' must be a string, an integer or a boolean", line,
                   std::string_view(key));
     }
     file.emplace(std::string(std::string_view(key)), ConfigValue{.text = std::move(text), .line = line});
@@ -110,8 +110,8 @@ void add_config(CLI::App& verb) {
                   "TOML file with flags' values, dashes as underscores: client_listen = \"...\"")
       ->type_name("FILE");
   verb.footer(
-      "Each flag may also be set in the environment: CONCLAVE_CLIENT_LISTEN for --client-listen. A flag wins over "
-      "the environment,\nthat over the file of --config, that over the default.");
+      "Each flag may also be set in the environment: CONCLAVE_CLIENT_LISTEN for --client-listen. Flags override the "
+      "environment,\nwhich overrides the --config file.");
 }
 
 std::optional<std::string> process_environment(const std::string& name) {
@@ -136,7 +136,7 @@ std::vector<std::string> misspelt_variables(CLI::App& verb) {
     for (const std::string& each : known) {
       if (name.starts_with(each + "_")) meant = each;
     }
-    if (!meant.empty()) lines.push_back(fmt::format("{} is no setting: is {} meant?", name, meant));
+    if (!meant.empty()) lines.push_back(fmt::format("{} is not a setting: did you mean {}?", name, meant));
   }
   return lines;
 }

@@ -81,8 +81,7 @@ TEST_F(ConfigTest, WhatCannotBeIsSaidWithItsPlace) {
   EXPECT_NE(parse("snapshot_log_mib = 5000").find(path_ + ":1: "), std::string::npos);
   EXPECT_EQ(mib_, 64U);
   EXPECT_NE(parse("snapshot_log_mib = ").find("line 1: "), std::string::npos);
-  EXPECT_EQ(parse("[client]\nlisten = 1"),
-            path_ + ": line 1: 'client' is neither text nor an integer nor true or false");
+  EXPECT_EQ(parse("[client]\nlisten = 1"), path_ + ": line 1: 'client' must be a string, an integer or a boolean");
   environment_["CONCLAVE_CONFIG"] = "/nowhere/to/be/found";
   try {
     verb_.parse("");

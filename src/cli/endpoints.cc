@@ -41,7 +41,7 @@ constexpr Duration kElectionPause = 200ms;
 
 Failure outcome_unknown(const std::string& why) {
   return {kOutcomeUnknown, fmt::format("the outcome is unknown: {}", why),
-          "It may have been done, or may yet be: look before you do it again."};
+          "The request may have been applied, or may still be. Check before you retry it."};
 }
 
 }  // namespace
@@ -152,14 +152,15 @@ Failure Endpoints::failure_from_status(const Answer& answer) const {
     return {kUnavailable, text, "That port speaks plain HTTP: leave out https://, --cacert and --cert."};
   }
   if (answer.status.message.find("speaks TLS only") != std::string::npos) {
-    return {kUnavailable, text, "Write https:// before it; --cacert names the CA to believe."};
+    return {kUnavailable, text, "Write https:// before it; --cacert names the CA to trust."};
   }
   if (answer.status.message.starts_with("TLS:")) {
-    return {kUnavailable, text, "A server is there. --cacert names the CA to believe, --cert and --key who asks."};
+    return {kUnavailable, text,
+            "The server is reachable. --cacert names the CA to trust, and --cert and --key identify the client."};
   }
   if (answer.status.message.ends_with("unhealthy cluster")) {
     return {kNegativeResult, text,
-            "Too few members would be left that are there. `conclave status` says who is to be started first."};
+            "Too few running members would remain. `conclave status` shows which to start first."};
   }
   switch (answer.status.code) {
     case kInvalidArgument:
@@ -176,14 +177,14 @@ Failure Endpoints::failure_from_status(const Answer& answer) const {
     case kResourceExhausted:
       return {kUnavailable, text, "The server is at one of its limits; nothing was done."};
     case kUnimplemented:
-      return {kUnavailable, text, "This server does not know the call."};
+      return {kUnavailable, text, "This server does not support the call."};
     case kCancelled:
     case kDeadlineExceeded:
     case kUnavailableNow:
       if (answer.status.message.starts_with(client::kPeersMissingPrefix)) return {kUnavailable, text, ""};
       return {kUnavailable, text,
               size() == 1 ? "Is a server running there? --endpoints or CONCLAVE_ENDPOINTS name the servers to ask."
-                          : "No server could do it; nothing was changed."};
+                          : "No server could handle the request; nothing was changed."};
     default:
       return {kInternal, fmt::format("{} (gRPC code {})", text, answer.status.code), ""};
   }

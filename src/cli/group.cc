@@ -57,7 +57,7 @@ constexpr Duration kRetryDelay = 500ms;
 
 template <class Use>
 int with_group(const Arguments& arguments, Duration request_timeout, Use use) {
-  if (!is_utf8(arguments.group) || !is_utf8(arguments.member)) return report({kUsage, "names are text in UTF-8", ""});
+  if (!is_utf8(arguments.group) || !is_utf8(arguments.member)) return report({kUsage, "names must be valid UTF-8", ""});
   return with_client(arguments.common, request_timeout, use);
 }
 
@@ -193,10 +193,10 @@ class JoinCommand {
   void on_membership_lost() {
     const auto why = membership_->wait_member(0ms);
     const std::string reason = why ? "" : why.error().reason;
-    print_progress(fmt::format("'{}' is no member any more{}{}", arguments_.member, why ? "" : ": ",
+    print_progress(fmt::format("'{}' is no longer a member{}{}", arguments_.member, why ? "" : ": ",
                                why ? "" : why.error().message));
     if (reason == client::reason::kDeleted) {
-      print_progress("somebody took it out: it stays out until it is started again");
+      print_progress("the member was removed, and will not rejoin until it is restarted");
       has_left_permanently_ = true;
     }
     membership_.reset();
@@ -315,8 +315,9 @@ class JoinCommand {
 };
 
 int run_join(const Arguments& arguments) {
-  if (arguments.ttl < kTtlMin || arguments.ttl > kTtlMax) return report({kUsage, "--ttl is 2s to 24h", ""});
-  if (arguments.check_every < kCheckMin) return report({kUsage, "--check-every is at least 100ms", ""});
+  if (arguments.ttl < kTtlMin || arguments.ttl > kTtlMax)
+    return report({kUsage, "--ttl must be between 2s and 24h", ""});
+  if (arguments.check_every < kCheckMin) return report({kUsage, "--check-every must be at least 100ms", ""});
   const EventWaiter waiter;
   return with_group(arguments, std::min(arguments.common.timeout, kOpenAttemptTimeout),
                     [&](client::Client& client) { return JoinCommand(arguments, client, waiter).run(); });
@@ -331,7 +332,8 @@ int run_leave(const Arguments& arguments) {
     if (!view) return report_error(view.error());
     const auto member = std::ranges::find(view->members, arguments.member, &client::Member::name);
     if (member == view->members.end()) {
-      return report({kNegativeResult, fmt::format("'{}' is no member of '{}'", arguments.member, arguments.group), ""});
+      return report(
+          {kNegativeResult, fmt::format("'{}' is not a member of '{}'", arguments.member, arguments.group), ""});
     }
     const std::string key = arguments.group + "/" + arguments.member;
     const auto left = client.kv().commit({.when = {{.key = key, .create_revision = member->since}}, .erasures = {key}});
@@ -449,13 +451,13 @@ int run_wait(const Arguments& arguments) {
 }  // namespace
 
 void add_group(CLI::App& app, int& exit_code, std::vector<std::string> after_dashes) {
-  CLI::App* group = app.add_subcommand("group", "who is there: members that join, and who looks for them");
+  CLI::App* group = app.add_subcommand("group", "join groups and discover their members");
   group->require_subcommand(1);
   const auto arguments = std::make_shared<Arguments>();
   const auto add = [&](const char* name, const char* text, int (*run)(const Arguments&)) {
     CLI::App* verb = group->add_subcommand(name, text);
     add_connection_flags(*verb, arguments->common);
-    verb->add_option("GROUP", arguments->group, "the keys directly below it that hang on a lease are its members")
+    verb->add_option("GROUP", arguments->group, "the group; its members are the leased keys directly under this name")
         ->required();
     verb->callback([arguments, run, &exit_code] {
       arguments->group = strip_trailing_slashes(arguments->group);
@@ -463,13 +465,14 @@ void add_group(CLI::App& app, int& exit_code, std::vector<std::string> after_das
     });
     return verb;
   };
-  CLI::App* join = add("join", "a member, for as long as this runs", &run_join);
-  join->add_option("MEMBER", arguments->member, "its name; who had it is a member no more")->required();
-  join->add_option("--value", arguments->value, "what others read of it, an address for example");
-  add_duration(*join, "--ttl", arguments->ttl,
-               "how long it stays a member when it is gone without a word (default 15s)");
-  join->add_option("--check", arguments->check, "a shell command: it is a member only while this succeeds");
-  add_duration(*join, "--check-every", arguments->check_every, "how often, and how long it may take (default 2s)");
+  CLI::App* join = add("join", "stay a member of a group while this command runs", &run_join);
+  join->add_option("MEMBER", arguments->member, "the member's name; an existing member of that name is replaced")
+      ->required();
+  join->add_option("--value", arguments->value, "the value to publish, such as an address");
+  add_duration(*join, "--ttl", arguments->ttl, "how long the membership outlives a crash (default 15s)");
+  join->add_option("--check", arguments->check, "a health check for the shell; the member leaves while it fails");
+  add_duration(*join, "--check-every", arguments->check_every,
+               "the interval and the timeout of the check (default 2s)");
   join->add_option("CMD", arguments->command,
                    "after --: the command; without one, until a signal or the end of standard input");
   join->callback([arguments, command = std::move(after_dashes), &exit_code] {
@@ -477,15 +480,16 @@ void add_group(CLI::App& app, int& exit_code, std::vector<std::string> after_das
     arguments->command.insert(arguments->command.end(), command.begin(), command.end());
     exit_code = run_join(*arguments);
   });
-  CLI::App* leave = add("leave", "take a member out; what it runs goes on", &run_leave);
+  CLI::App* leave = add("leave", "remove a member; its command keeps running", &run_leave);
   leave->add_option("MEMBER", arguments->member, "its name")->required();
-  add_output(*add("view", "the members as they are now", &run_view), arguments->json);
-  add_output(*add("watch", "the members, and then each change: + who joined, - who left, = who changed", &run_watch),
+  add_output(*add("view", "list the current members", &run_view), arguments->json);
+  add_output(*add("watch", "list the members and then each change: + joined, - left, = changed", &run_watch),
              arguments->json);
-  CLI::App* wait = add("wait", "until so many members are there", &run_wait);
+  CLI::App* wait = add("wait", "wait until the group has enough members", &run_wait);
   add_output(*wait, arguments->json);
-  wait->add_option("--members", arguments->members, "so many or more; 0: until nobody is")->required();
-  add_duration(*wait, "--wait", arguments->wait, "give up after so long, with exit code 75 (default: never)");
+  wait->add_option("--members", arguments->members, "the minimum number of members; 0 waits until the group is empty")
+      ->required();
+  add_duration(*wait, "--wait", arguments->wait, "give up after this time, with exit code 75 (default: never)");
 }
 
 }  // namespace conclave::cli

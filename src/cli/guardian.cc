@@ -76,7 +76,7 @@ Result<Guardian> Guardian::start() {
   if (wrapper < 0) {
     close(ends[0]);
     close(ends[1]);
-    return fail(ErrorCode::kIo, "no process can be started: {}", std::generic_category().message(errno));
+    return fail(ErrorCode::kIo, "cannot start a process: {}", std::generic_category().message(errno));
   }
   if (wrapper > 0) {
     close(ends[1]);

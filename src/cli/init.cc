@@ -32,7 +32,7 @@ void wait_for_servers(Endpoints& endpoints) {
         endpoints.call("/conclave.v1.Cluster/Status", {}, RetryPolicy::kIdempotent, kServerStartTimeout);
     if (answer.status.message != to_string(net::TcpEnd::kRefused)) return;
     if (!std::exchange(is_told, true)) {
-      print_progress(fmt::format("waits for a server at {}", endpoints.at(answer.endpoint).text()));
+      print_progress(fmt::format("waiting for a server at {}", endpoints.at(answer.endpoint).text()));
     }
     std::this_thread::sleep_for(std::chrono::milliseconds(100));
   }
@@ -61,7 +61,7 @@ int run(const Arguments& arguments) {
 }  // namespace
 
 void add_init(CLI::App& app, int& exit_code) {
-  CLI::App* verb = app.add_subcommand("init", "begin a new cluster of running, empty servers; once");
+  CLI::App* verb = app.add_subcommand("init", "create a cluster from running, empty servers");
   const auto arguments = std::make_shared<Arguments>();
   add_connection_flags(*verb, arguments->common);
   add_output(*verb, arguments->json);

@@ -251,7 +251,7 @@ int inspect_snapshot(const Arguments& arguments) {
 
 void add_inspect(CLI::App& app, int& exit_code) {
   CLI::App* inspect =
-      app.add_subcommand("inspect", "look into the files of a server that is stopped; exit code 1: damaged");
+      app.add_subcommand("inspect", "inspect the files of a stopped server; exit code 1 if they are damaged");
   inspect->require_subcommand(1);
   const auto arguments = std::make_shared<Arguments>();
   const auto options = [&](CLI::App* verb, const char* what) {
@@ -261,7 +261,7 @@ void add_inspect(CLI::App& app, int& exit_code) {
   CLI::App* wal = inspect->add_subcommand("wal", "segments, batches, groups and damage of a log");
   options(wal, "the data directory");
   wal->callback([arguments, &exit_code] { exit_code = inspect_wal(*arguments); });
-  CLI::App* snapshot = inspect->add_subcommand("snapshot", "what snapshot files hold, each block checked");
+  CLI::App* snapshot = inspect->add_subcommand("snapshot", "verify snapshot files and show their contents");
   options(snapshot, "a snapshot file, or the data directory");
   snapshot->callback([arguments, &exit_code] { exit_code = inspect_snapshot(*arguments); });
 }

@@ -221,54 +221,53 @@ int watch(const Arguments& arguments) {
 }  // namespace
 
 void add_kv(CLI::App& app, int& exit_code) {
-  CLI::App* kv = app.add_subcommand("kv", "keys and values");
+  CLI::App* kv = app.add_subcommand("kv", "read and write keys");
   kv->require_subcommand(1);
   const auto arguments = std::make_shared<Arguments>();
   const auto verb = [&](const char* name, const char* text, const std::vector<std::string>& outputs) {
     CLI::App* added = kv->add_subcommand(name, text);
     add_connection_flags(*added, arguments->common);
-    added->add_option("-o,--output", arguments->output, "the form of the output")->check(CLI::IsMember(outputs));
+    added->add_option("-o,--output", arguments->output, "the output format")->check(CLI::IsMember(outputs));
     return added;
   };
-  CLI::App* putting = verb("put", "writes a value; exit code 79: it may have been written", {"table", "json", "value"});
+  CLI::App* putting = verb("put", "write a value; exit code 79 if the outcome is unknown", {"table", "json", "value"});
   putting->add_option("KEY", arguments->key)->required();
   putting->add_option("VALUE", arguments->value, "-: read from standard input")->required();
-  putting->add_option("--lease", arguments->lease, "the key ends with this lease (hexadecimal)");
+  putting->add_option("--lease", arguments->lease, "attach the key to this lease (hexadecimal)");
   putting->callback([arguments, &exit_code] { exit_code = put(*arguments); });
 
-  CLI::App* getting = verb("get", "prints values; exit code 1: there is none", {"table", "json", "value", "raw"});
+  CLI::App* getting = verb("get", "print values; exit code 1 if there are none", {"table", "json", "value", "raw"});
   getting->add_option("KEY", arguments->key)->required();
-  getting->get_option("--output")->description("the form of the output; raw: values as they are, without line ends");
+  getting->get_option("--output")->description("the output format; raw prints the values without line endings");
   getting->add_flag("--prefix", arguments->prefix, "all keys that begin with KEY");
   getting->add_option("--revision", arguments->revision, "as of this revision")->check(kNotNegative);
-  getting->add_option("--limit", arguments->limit, "at most so many keys")->check(kNotNegative);
-  getting->add_flag("--serializable", arguments->serializable, "what the server has, be it behind the others");
+  getting->add_option("--limit", arguments->limit, "the maximum number of keys")->check(kNotNegative);
+  getting->add_flag("--serializable", arguments->serializable, "read the server's local state, which may be stale");
   getting->callback([arguments, &exit_code] {
     if (arguments->output.empty()) arguments->output = "value";
     exit_code = get(*arguments);
   });
 
-  CLI::App* listing = verb("ls", "lists keys; exit code 1: there are none", {"table", "json", "value"});
-  listing->add_option("PREFIX", arguments->key, "only keys that begin with it");
+  CLI::App* listing = verb("ls", "list keys; exit code 1 if there are none", {"table", "json", "value"});
+  listing->add_option("PREFIX", arguments->key, "list only keys with this prefix");
   listing->add_option("--revision", arguments->revision, "as of this revision")->check(kNotNegative);
-  listing->add_option("--limit", arguments->limit, "at most so many keys")->check(kNotNegative);
+  listing->add_option("--limit", arguments->limit, "the maximum number of keys")->check(kNotNegative);
   listing->callback([arguments, &exit_code] {
     arguments->prefix = arguments->keys_only = true;
     exit_code = get(*arguments);
   });
 
-  CLI::App* deleting = verb("del", "deletes; exit code 1: there was nothing", {"table", "json", "value"});
+  CLI::App* deleting = verb("del", "delete keys; exit code 1 if there were none", {"table", "json", "value"});
   deleting->add_option("KEY", arguments->key)->required();
   deleting->add_flag("--prefix", arguments->prefix, "all keys that begin with KEY");
   deleting->callback([arguments, &exit_code] { exit_code = del(*arguments); });
 
   CLI::App* watching =
-      verb("watch", "prints changes as they come; json: one line for each", {"table", "json", "value"});
+      verb("watch", "print changes as they happen; JSON has one line for each", {"table", "json", "value"});
   watching->add_option("KEY", arguments->key)->required();
   watching->add_flag("--prefix", arguments->prefix, "all keys that begin with KEY");
-  watching->add_option("--revision", arguments->revision, "from this revision on, itself included")
-      ->check(kNotNegative);
-  watching->add_option("--count", arguments->count, "end after so many events")->check(kNotNegative);
+  watching->add_option("--revision", arguments->revision, "start at this revision, inclusive")->check(kNotNegative);
+  watching->add_option("--count", arguments->count, "exit after this many events")->check(kNotNegative);
   watching->callback([arguments, &exit_code] { exit_code = watch(*arguments); });
 }
 

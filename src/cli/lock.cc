@@ -187,7 +187,8 @@ std::expected<void, Failure> LockCommand::open_session() {
         {.ttl = milliseconds_of(arguments_.ttl),
          .description = describe_holder(arguments_.command, guardian_ == nullptr ? ::getpid() : guardian_->pid()),
          .on_release_wanted = [](const std::string& name, int64_t, const std::string& note) {
-           print_progress(fmt::format("somebody asks for '{}'{}{}", name, note.empty() ? "" : ": ", note));
+           print_progress(
+               fmt::format("another client requests the release of '{}'{}{}", name, note.empty() ? "" : ": ", note));
          }});
     if (opened) {
       session_.emplace(std::move(*opened));
@@ -330,7 +331,7 @@ int LockCommand::run_command(const client::Hold& hold) {
              .kill_at = kill_at + times_.margin / 4};
     if (guardian_ != nullptr) guardian_->set_schedule(order);
     if (!terminated && now() >= terminate_at) {
-      print_progress(fmt::format("'{}' {}: the command is asked to end", arguments_.name,
+      print_progress(fmt::format("'{}' {}: terminating the command", arguments_.name,
                                  lost ? "is lost" : "could not be renewed in time"));
       lost = terminated = true;
       child.signal(SIGTERM);
@@ -374,8 +375,7 @@ void LockCommand::release(client::Hold& hold) {
   const Instant end = deadline_of(hold);
   if (hold.release() == client::HeldEnd::kUnknown) {
     if (const Duration left = end - now(); left > Duration::zero()) {
-      print_progress(
-          fmt::format("'{}' could not be released; it ends by itself in {}", arguments_.name, describe(left)));
+      print_progress(fmt::format("'{}' could not be released; it expires in {}", arguments_.name, describe(left)));
     }
     return;
   }
@@ -397,10 +397,10 @@ int run(const Arguments& arguments) {
     return report({kUsage, fmt::format("--grace must be at least {}", describe(2 * times.margin)), ""});
   }
   if (arguments.lock_delay > kLockDelayMax) {
-    return report({kUsage, fmt::format("--lock-delay is {} at most", describe(kLockDelayMax)), ""});
+    return report({kUsage, fmt::format("--lock-delay must be at most {}", describe(kLockDelayMax)), ""});
   }
   if (arguments.note.size() > kNoteBytesMax || !is_utf8(arguments.note)) {
-    return report({kUsage, "--note is text of 256 bytes at most", ""});
+    return report({kUsage, "--note must be text of at most 256 bytes", ""});
   }
   auto endpoints = load_endpoints(arguments.common);
   if (!endpoints) return report(usage_failure(endpoints.error()));
@@ -428,22 +428,22 @@ void add_lock(CLI::App& app, int& exit_code, std::vector<std::string> after_dash
   CLI::App* verb = app.add_subcommand("lock", "run a command, or wait, while holding a lock");
   const auto arguments = std::make_shared<Arguments>();
   add_connection_flags(*verb, arguments->common);
-  verb->add_option("NAME", arguments->name, "the lock; etcd's own clients exclude each other with the same name")
+  verb->add_option("NAME", arguments->name, "the lock's name; it also excludes etcd clients that lock the same name")
       ->required();
   add_duration(*verb, "--ttl", arguments->ttl, "how long the lock outlives a holder that is gone (default 15s)");
-  CLI::Option* wait = add_duration(*verb, "--wait", arguments->wait, "give up after so long (default: never)");
+  CLI::Option* wait = add_duration(*verb, "--wait", arguments->wait, "give up after this time (default: never)");
   verb->add_flag("--try", arguments->try_once, "give up at once if somebody holds it")->excludes(wait);
   CLI::Option* at_once =
-      verb->add_option("--at-once", arguments->at_once, "so many may hold it at the same time (default 1)");
+      verb->add_option("--at-once", arguments->at_once, "the maximum number of simultaneous holders (default 1)");
   at_once->check(CLI::Range(1U, kAtOnceMax));
-  verb->add_flag("--shared", arguments->is_shared, "any number of those that say so may hold it at the same time")
+  verb->add_flag("--shared", arguments->is_shared, "share the lock with any number of other --shared holders")
       ->excludes(at_once);
   add_duration(
       *verb, "--grace", arguments->grace,
-      "how long before the lease's end the command gets SIGTERM (default 5s, of a short or long --ttl a part)");
+      "how long before the lease expires the command gets SIGTERM (default 5s, scaled for a very short or long --ttl)");
   add_duration(*verb, "--lock-delay", arguments->lock_delay,
-               "nobody gets the lock for so long after a holder whose session expired (default 0s)");
-  verb->add_option("--note", arguments->note, "what it is held for, for those who look");
+               "keep the lock unavailable for this long if the holder's session expires (default 0s)");
+  verb->add_option("--note", arguments->note, "tells operators why the lock is held");
   verb->add_option("-E", arguments->not_acquired_code, "the exit code for 'not acquired' instead of 75")
       ->check(CLI::Range(0, 255));
   verb->add_option("CMD", arguments->command,

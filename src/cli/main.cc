@@ -75,7 +75,7 @@ void suggest_subcommand(const CLI::App& top, std::span<char*> words) {
     const std::string meant = guess_subcommand(*app, written);
     conclave::cli::print_progress(
         meant.empty() ? fmt::format("there is no '{}{}', but {}", before, written, fmt::join(verbs, ", "))
-                      : fmt::format("there is no '{}{}': is '{}{}' meant?", before, written, before, meant));
+                      : fmt::format("there is no '{}{}': did you mean '{}{}'?", before, written, before, meant));
     return;
   }
 }
@@ -148,8 +148,7 @@ int main(int argc, char** argv) {
   } catch (const CLI::ParseError& error) {
     const int code = app.exit(error);
     if (code != 0 && argc > 1 && std::string_view(argv[1]) == "lock" && !has_dashes) {
-      conclave::cli::print_progress(
-          "a command with flags of its own stands behind --: conclave lock NAME -- COMMAND ...");
+      conclave::cli::print_progress("put a command that has its own flags after --: conclave lock NAME -- COMMAND ...");
     }
     if (code != 0 && argc > 1) suggest_subcommand(app, std::span(argv + 1, static_cast<size_t>(argc - 1)));
     return code == 0 ? flush_output(conclave::cli::kOk) : conclave::cli::kUsage;

@@ -91,7 +91,7 @@ int list_members(Endpoints& endpoints, const Arguments& arguments) {
         endpoints.ask<MemberListResponse>("/etcdserverpb.Cluster/MemberList", etcdserverpb::MemberListRequest(),
                                           RetryPolicy::kIdempotent, arguments.common.timeout);
     if (!known) return report(members.error());
-    print_progress(fmt::format("as one server has it, and maybe not the newest: {}", members.error().message));
+    print_progress(fmt::format("this is one server's list, which may be stale: {}", members.error().message));
     members = *known;
   }
   if (arguments.json) {
@@ -271,7 +271,7 @@ int transfer(Endpoints& endpoints, const Arguments& arguments) {
   const auto members = list(endpoints, timeout);
   if (!members) return report(members.error());
   const Leader leader = find_leader(endpoints, timeout);
-  if (leader.id == 0) return report({kUnavailable, "no server that was asked knows a leader", ""});
+  if (leader.id == 0) return report({kUnavailable, "none of the endpoints knows a leader", ""});
   std::vector<Member> targets;
   if (!arguments.member.empty()) {
     const auto target = find(*members, arguments.member);
@@ -293,7 +293,7 @@ int transfer(Endpoints& endpoints, const Arguments& arguments) {
     Endpoints at_leader(std::move(*found));
     return transfer_to_any(at_leader, 0, targets, arguments);
   }
-  return report({kUnavailable, "the leader is none of the servers to ask, and its address is not known", ""});
+  return report({kUnavailable, "the leader is not among the endpoints, and its address is unknown", ""});
 }
 
 using Run = int (*)(Endpoints&, const Arguments&);
@@ -318,44 +318,44 @@ CLI::App* add_member_subcommand(CLI::App& parent, const char* name, const char* 
 }  // namespace
 
 void add_member(CLI::App& app, int& exit_code) {
-  CLI::App* member = app.add_subcommand("member", "who is in the cluster: look, add, update, remove, replace, promote");
+  CLI::App* member = app.add_subcommand("member", "list and change the cluster's members");
   member->require_subcommand(1);
   const auto arguments = std::make_shared<Arguments>();
-  add_member_subcommand(*member, "ls", "the members, as the newest state has them", arguments, exit_code, list_members);
+  add_member_subcommand(*member, "ls", "list the members", arguments, exit_code, list_members);
   CLI::App* verb =
-      add_member_subcommand(*member, "add", "a new server joins; prints the line that starts it", arguments, exit_code,
+      add_member_subcommand(*member, "add", "add a server, and print the command that starts it", arguments, exit_code,
                             [](Endpoints& endpoints, const Arguments& given) { return add(endpoints, given, false); });
   verb->add_option("SERVER", arguments->added, "NAME=HOST:PORT, where the other servers reach it")->required();
-  verb->add_flag("--learner", arguments->learner, "it gets the log and does not vote until it is promoted");
-  verb = add_member_subcommand(*member, "update", "a server has moved: where the others reach it now", arguments,
+  verb->add_flag("--learner", arguments->learner, "add it as a learner, which does not vote until it is promoted");
+  verb = add_member_subcommand(*member, "update", "change the peer address of a server that has moved", arguments,
                                exit_code, update);
   verb->add_option("SERVER", arguments->added, "NAME=HOST:PORT; NAME may be its id")->required();
-  verb = add_member_subcommand(*member, "rm", "a server leaves, and ends", arguments, exit_code,
+  verb = add_member_subcommand(*member, "rm", "remove a server, which then shuts down", arguments, exit_code,
                                [](Endpoints& endpoints, const Arguments& given) {
                                  return change<etcdserverpb::MemberRemoveRequest, etcdserverpb::MemberRemoveResponse>(
                                      endpoints, given, "/etcdserverpb.Cluster/MemberRemove", "is out");
                                });
-  verb->add_option("MEMBER", arguments->member, "its name, or its id")->required();
-  verb = add_member_subcommand(*member, "promote", "a learner becomes a voter", arguments, exit_code,
+  verb->add_option("MEMBER", arguments->member, "the member's name or id")->required();
+  verb = add_member_subcommand(*member, "promote", "promote a learner to a voter", arguments, exit_code,
                                [](Endpoints& endpoints, const Arguments& given) {
                                  return change<etcdserverpb::MemberPromoteRequest, etcdserverpb::MemberPromoteResponse>(
                                      endpoints, given, "/etcdserverpb.Cluster/MemberPromote", "is a voter");
                                });
-  verb->add_option("MEMBER", arguments->member, "its name, or its id")->required();
-  verb =
-      add_member_subcommand(*member, "replace", "one leaves and a new one joins, in one change", arguments, exit_code,
-                            [](Endpoints& endpoints, const Arguments& given) { return add(endpoints, given, true); });
-  verb->add_option("OLD", arguments->member, "name or id of the one that leaves")->required();
-  verb->add_option("SERVER", arguments->added, "NAME=HOST:PORT of the new one")->required();
+  verb->add_option("MEMBER", arguments->member, "the member's name or id")->required();
+  verb = add_member_subcommand(
+      *member, "replace", "remove one server and add another in a single change", arguments, exit_code,
+      [](Endpoints& endpoints, const Arguments& given) { return add(endpoints, given, true); });
+  verb->add_option("OLD", arguments->member, "the name or id of the server to remove")->required();
+  verb->add_option("SERVER", arguments->added, "NAME=HOST:PORT of the server to add")->required();
 }
 
 void add_leader(CLI::App& app, int& exit_code) {
-  CLI::App* leader = app.add_subcommand("leader", "who leads the cluster");
+  CLI::App* leader = app.add_subcommand("leader", "manage the cluster's leader");
   leader->require_subcommand(1);
   const auto arguments = std::make_shared<Arguments>();
-  CLI::App* verb = add_member_subcommand(*leader, "transfer", "another voter leads, by name or whichever can",
+  CLI::App* verb = add_member_subcommand(*leader, "transfer", "transfer leadership to the named voter, or to any other",
                                          arguments, exit_code, transfer);
-  verb->add_option("MEMBER", arguments->member, "its name, or its id");
+  verb->add_option("MEMBER", arguments->member, "the member's name or id");
 }
 
 }  // namespace conclave::cli

@@ -59,7 +59,7 @@ int report_pool_error(const client::Error& error) {
 template <class Use>
 int with_pool(const Arguments& arguments, Use use) {
   if (!is_utf8(arguments.pool) || !is_utf8(arguments.item) || !is_utf8(arguments.worker)) {
-    return report({kUsage, "names are text in UTF-8", ""});
+    return report({kUsage, "names must be valid UTF-8", ""});
   }
   return with_client(arguments.common, arguments.common.timeout, use);
 }
@@ -162,8 +162,7 @@ class ServeCommand {
   // Gives back the items whose processes have exited.
   void reap(client::Worker& worker) {
     for (const ChildSupervisor::ExitedChild& ended : children_.reap_exited()) {
-      if (!ended.was_terminated)
-        print_progress(fmt::format("'{}' has ended by itself with {}", ended.name, ended.code));
+      if (!ended.was_terminated) print_progress(fmt::format("'{}' exited with code {}", ended.name, ended.code));
       const auto next = waiting_.extract(ended.name);
       if (!next.empty()) {
         start(worker, next.mapped());
@@ -195,8 +194,9 @@ class ServeCommand {
 };
 
 int run_serve(const Arguments& arguments) {
-  if (arguments.command.empty()) return report({kUsage, "say what is to run for each item, after --", ""});
-  if (arguments.ttl < kTtlMin || arguments.ttl > kTtlMax) return report({kUsage, "--ttl is 2s to 24h", ""});
+  if (arguments.command.empty()) return report({kUsage, "give the command to run for each item after --", ""});
+  if (arguments.ttl < kTtlMin || arguments.ttl > kTtlMax)
+    return report({kUsage, "--ttl must be between 2s and 24h", ""});
   // The guardian kills the item processes if this process hangs or dies.
   auto guardian = Guardian::start();
   if (!guardian) return report({kLocalIo, guardian.error().message, ""});
@@ -392,14 +392,14 @@ int run_status(const Arguments& arguments) {
 }  // namespace
 
 void add_pool(CLI::App& app, int& exit_code, std::vector<std::string> after_dashes) {
-  CLI::App* pool = app.add_subcommand("pool", "work that is spread over workers, each item with one at a time");
+  CLI::App* pool = app.add_subcommand("pool", "distribute items over workers, with one owner per item");
   pool->require_subcommand(1);
   const auto arguments = std::make_shared<Arguments>();
   const auto add = [&](const char* name, const char* text, int (*run)(const Arguments&), bool needs_pool = true) {
     CLI::App* verb = pool->add_subcommand(name, text);
     add_connection_flags(*verb, arguments->common);
-    CLI::Option* option =
-        verb->add_option("POOL", arguments->pool, "its items are the keys directly below it that hang on no lease");
+    CLI::Option* option = verb->add_option("POOL", arguments->pool,
+                                           "the pool; its items are the keys without a lease directly under this name");
     if (needs_pool) option->required();
     verb->callback([arguments, run, &exit_code] {
       arguments->pool = strip_trailing_slashes(arguments->pool);
@@ -408,18 +408,18 @@ void add_pool(CLI::App& app, int& exit_code, std::vector<std::string> after_dash
     return verb;
   };
   CLI::App* create = add("create", "declare a pool", &run_create);
-  create->add_option("--shards", arguments->options.shards, "make so many items, POOL/0 and so on")
+  create->add_option("--shards", arguments->options.shards, "create this many items, named POOL/0 and so on")
       ->check(CLI::Range(0U, 100'000U));
   add_duration(*create, "--delay", arguments->delay,
-               "an item stays free for so long after its worker was lost, for what cannot check tokens (default 0s)");
+               "how long a lost worker's items stay unassigned, for resources that cannot check tokens (default 0s)");
   add_duration(*create, "--rejoin", arguments->rejoin,
-               "an item is kept so long for a worker of the same name that was lost (default 0s)");
+               "how long a lost worker's items are reserved for a worker of the same name (default 0s)");
   CLI::App* serve = add("serve", "run a command for each item that this worker is given", &run_serve);
   serve->add_option("--name", arguments->worker, "the worker's name (default: host, pid and four letters)");
-  serve->add_option("--address", arguments->address, "where the owner of an item is found, for who looks for it");
-  serve->add_option("--capacity", arguments->capacity, "so many items at most (default 100)")
+  serve->add_option("--address", arguments->address, "the address to publish to routers");
+  serve->add_option("--capacity", arguments->capacity, "the maximum number of items (default 100)")
       ->check(CLI::Range(0U, 4000U));
-  serve->add_option("--weight", arguments->weight, "so many times as many items as others (default 1)")
+  serve->add_option("--weight", arguments->weight, "this worker's relative share of the items (default 1)")
       ->check(CLI::Range(1U, 1000U));
   add_duration(*serve, "--ttl", arguments->ttl, "how long items stay with a worker that is gone (default 10s)");
   serve->add_option("CMD", arguments->command,
@@ -430,16 +430,16 @@ void add_pool(CLI::App& app, int& exit_code, std::vector<std::string> after_dash
     arguments->command.insert(arguments->command.end(), command.begin(), command.end());
     exit_code = run_serve(*arguments);
   });
-  add_output(*add("status", "workers, and every item without one, with the reason; without POOL: all pools",
-                  &run_status, false),
-             arguments->json);
-  CLI::App* move = add("move", "give an item to a certain worker", &run_move);
-  move->add_option("ITEM", arguments->item, "its name, without the pool's")->required();
-  move->add_option("WORKER", arguments->worker, "who is to have it")->required();
-  CLI::App* drain = add("drain", "ask a worker for all it has, and give it nothing more", &run_drain);
+  add_output(
+      *add("status", "show the workers and explain unassigned items; without POOL, list all pools", &run_status, false),
+      arguments->json);
+  CLI::App* move = add("move", "move an item to a specific worker", &run_move);
+  move->add_option("ITEM", arguments->item, "the item's name, without the pool prefix")->required();
+  move->add_option("WORKER", arguments->worker, "the worker that gets the item")->required();
+  CLI::App* drain = add("drain", "recall all items of a worker, and assign it no more", &run_drain);
   drain->add_option("WORKER", arguments->worker, "its name")->required();
-  drain->add_flag("--undo", arguments->undo, "it is given items again");
-  add("delete", "ask for all items back, and forget the pool; the items stay, as keys", &run_delete);
+  drain->add_flag("--undo", arguments->undo, "assign items to the worker again");
+  add("delete", "recall all items and delete the pool; the items' keys are kept", &run_delete);
 }
 
 }  // namespace conclave::cli

@@ -62,8 +62,8 @@ constexpr uint32_t kDeadTasksShownMax = 20;
 
 int report_queue_error(const client::Error& error) {
   const bool is_none = error.reason == client::reason::kNoQueue;
-  return report_error(error,
-                      is_none ? "its tasks are keys below its name; `conclave queue work` begins to do them" : "");
+  return report_error(
+      error, is_none ? "tasks are keys under the queue's name; `conclave queue work` starts processing them" : "");
 }
 
 template <class Use>
@@ -71,7 +71,7 @@ int with_queues(const Arguments& arguments, Use use) {
   const auto is_text = [](const std::string& name) { return is_utf8(name); };
   if (!std::ranges::all_of(arguments.queues, is_text) || !is_text(arguments.queue) || !is_text(arguments.task) ||
       !is_text(arguments.worker)) {
-    return report({kUsage, "names are text in UTF-8", ""});
+    return report({kUsage, "names must be valid UTF-8", ""});
   }
   return with_client(arguments.common, arguments.common.timeout, use);
 }
@@ -217,8 +217,9 @@ class WorkCommand {
 };
 
 int run_work(const Arguments& arguments) {
-  if (arguments.command.empty()) return report({kUsage, "say what is to run for each task, after --", ""});
-  if (arguments.ttl < kTtlMin || arguments.ttl > kTtlMax) return report({kUsage, "--ttl is 2s to 24h", ""});
+  if (arguments.command.empty()) return report({kUsage, "give the command to run for each task after --", ""});
+  if (arguments.ttl < kTtlMin || arguments.ttl > kTtlMax)
+    return report({kUsage, "--ttl must be between 2s and 24h", ""});
   // The guardian kills the task processes if this process hangs or dies.
   auto guardian = Guardian::start();
   if (!guardian) return report({kLocalIo, guardian.error().message, ""});
@@ -273,7 +274,8 @@ v1::SessionIdentity identity_of(const TaskReceipt& receipt, uint64_t sequence) {
 }
 
 int run_take(const Arguments& arguments) {
-  if (arguments.hold < kTtlMin || arguments.hold > kHoldMax) return report({kUsage, "--for is 2s to 30 days", ""});
+  if (arguments.hold < kTtlMin || arguments.hold > kHoldMax)
+    return report({kUsage, "--for must be between 2s and 30 days", ""});
   auto found = load_endpoints(arguments.common);
   if (!found) return report(usage_failure(found.error()));
   Endpoints endpoints(std::move(*found));
@@ -330,7 +332,7 @@ int run_take(const Arguments& arguments) {
 template <class Request, class Fill>
 int finish_taken_task(const Arguments& arguments, std::string_view path, uint64_t sequence, Fill fill) {
   const std::optional<TaskReceipt> receipt = decode(arguments.task);
-  if (!receipt) return report({kUsage, "that is no ticket: `conclave queue take` prints one", ""});
+  if (!receipt) return report({kUsage, "invalid ticket: use one that `conclave queue take` printed", ""});
   auto found = load_endpoints(arguments.common);
   if (!found) return report(usage_failure(found.error()));
   Endpoints endpoints(std::move(*found));
@@ -344,8 +346,8 @@ int finish_taken_task(const Arguments& arguments, std::string_view path, uint64_
       endpoints.call(path, request.SerializeAsString(), RetryPolicy::kIdempotent, arguments.common.timeout);
   const std::string_view why = ended.status.message;
   if (why.starts_with(client::reason::kSessionExpired) || why.starts_with(client::reason::kNotOwner)) {
-    return report(
-        {kNegativeResult, "the ticket is over: the task has ended, or others got it after the time of --for", ""});
+    return report({kNegativeResult,
+                   "the ticket is no longer valid: the task has ended, or was reassigned after --for expired", ""});
   }
   if (!ended.status.ok()) return report(endpoints.failure_of(ended));
   (void)endpoints.ask<v1::SessionResponse>("/conclave.v1.Sessions/Close", identity_of(*receipt, 0),
@@ -449,7 +451,7 @@ int run_status(const Arguments& arguments) {
 }
 
 int run_retry(const Arguments& arguments) {
-  if (arguments.task.empty() != arguments.all) return report({kUsage, "name a task, or say --all", ""});
+  if (arguments.task.empty() != arguments.all) return report({kUsage, "name a task, or pass --all", ""});
   return with_queues(arguments, [&](client::Client& client) {
     const auto retried = client.retry_tasks(arguments.queue, arguments.task);
     if (!retried) return report_queue_error(retried.error());
@@ -469,7 +471,7 @@ int run_delete(const Arguments& arguments) {
 }  // namespace
 
 void add_queue(CLI::App& app, int& exit_code, std::vector<std::string> after_dashes) {
-  CLI::App* queue = app.add_subcommand("queue", "tasks that are each done once");
+  CLI::App* queue = app.add_subcommand("queue", "put tasks into queues and process them");
   queue->require_subcommand(1);
   const auto arguments = std::make_shared<Arguments>();
   const auto add = [&](const char* name, const char* text, int (*run)(const Arguments&)) {
@@ -484,7 +486,7 @@ void add_queue(CLI::App& app, int& exit_code, std::vector<std::string> after_das
   };
   const auto add_queue_name = [&](CLI::App* verb) {
     return verb->add_option("QUEUE", arguments->queue,
-                            "its tasks are the keys directly below it that hang on no lease");
+                            "the queue; its tasks are the keys without a lease directly under this name");
   };
   CLI::App* put = add("put", "put a task, and print its name", &run_put);
   add_queue_name(put)->required();
@@ -494,15 +496,15 @@ void add_queue(CLI::App& app, int& exit_code, std::vector<std::string> after_das
         arguments->value = value;
         arguments->has_value = true;
       },
-      "what is to be done (default: standard input)");
+      "the task's value (default: standard input)");
   put->add_option("--task", arguments->task,
-                  "its name: while a task of that name stands, there is one (default: random)");
-  add_duration(*put, "--delay", arguments->delay, "nobody is given the task before that time is over (default 0s)");
+                  "the task's name; an existing task of that name is overwritten (default: random)");
+  add_duration(*put, "--delay", arguments->delay, "do not hand out the task before this delay has passed (default 0s)");
 
   CLI::App* work = add("work", "run a command for each task that this worker is given", &run_work);
   work->add_option("QUEUE", arguments->queues, "tasks come from the first queue that has any")->required();
   work->add_option("--name", arguments->worker, "the worker's name (default: host, pid and four letters)");
-  work->add_option("--capacity", arguments->capacity, "so many tasks at a time (default 1)")
+  work->add_option("--capacity", arguments->capacity, "the number of tasks to run in parallel (default 1)")
       ->check(CLI::Range(1U, 1000U));
   add_duration(*work, "--ttl", arguments->ttl, "how long tasks stay with a worker that is gone (default 10s)");
   add_duration(*work, "--run-max", arguments->run_max,
@@ -518,24 +520,26 @@ void add_queue(CLI::App& app, int& exit_code, std::vector<std::string> after_das
 
   CLI::App* take = add("take", "take one task, and print a ticket for it and its value", &run_take);
   take->add_option("QUEUE", arguments->queues, "the task comes from the first queue that has any")->required();
-  add_duration(*take, "--for", arguments->hold, "others get the task if it has not ended after that time (default 1m)");
-  add_duration(*take, "--wait", arguments->wait, "for a task, at most (default: half of --for)");
-  take->add_option("--name", arguments->worker, "who has it, for people");
+  add_duration(*take, "--for", arguments->hold,
+               "reassign the task if it is not finished within this time (default 1m)");
+  add_duration(*take, "--wait", arguments->wait, "how long to wait for a task (default: half of --for)");
+  take->add_option("--name", arguments->worker, "the worker's name, shown to operators");
   add_output(*take, arguments->json);
-  const char* const receipt = "as `conclave queue take` has printed it";
-  add("done", "end a task that was taken", &run_done)->add_option("TICKET", arguments->task, receipt)->required();
-  CLI::App* failed = add("failed", "say that a task that was taken has failed", &run_failed);
+  const char* const receipt = "the ticket that `conclave queue take` printed";
+  add("done", "mark a taken task as done", &run_done)->add_option("TICKET", arguments->task, receipt)->required();
+  CLI::App* failed = add("failed", "mark a taken task as failed", &run_failed);
   failed->add_option("TICKET", arguments->task, receipt)->required();
   failed->add_option("--error", arguments->error, "why, for people");
 
-  CLI::App* status = add("status", "how many tasks wait, run and are dead; without QUEUE: of all queues", &run_status);
+  CLI::App* status =
+      add("status", "count the waiting, running and dead tasks; without QUEUE, list all queues", &run_status);
   add_queue_name(status);
   add_output(*status, arguments->json);
-  CLI::App* retry = add("retry", "tasks that failed or are dead are due at once", &run_retry);
+  CLI::App* retry = add("retry", "retry failed or dead tasks now", &run_retry);
   add_queue_name(retry)->required();
-  retry->add_option("TASK", arguments->task, "its name, without the queue's");
-  retry->add_flag("--all", arguments->all, "all of them");
-  add_queue_name(add("delete", "forget a queue that nobody works for; its tasks stay, as keys", &run_delete))
+  retry->add_option("TASK", arguments->task, "the task's name, without the queue prefix");
+  retry->add_flag("--all", arguments->all, "retry all failed and dead tasks");
+  add_queue_name(add("delete", "delete a queue that has no workers; the tasks' keys are kept", &run_delete))
       ->required();
 }
 

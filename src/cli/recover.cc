@@ -121,7 +121,7 @@ int run_apply(const server::RecoverOptions& options) {
 }  // namespace
 
 void add_recover(CLI::App& app, int& exit_code) {
-  CLI::App* recover = app.add_subcommand("recover", "a new cluster from what is left of one that lost its quorum");
+  CLI::App* recover = app.add_subcommand("recover", "rebuild a cluster that has permanently lost its quorum");
   recover->require_subcommand(1);
 
   CLI::App* plan = recover->add_subcommand("plan", "say which data directory is the most advanced, and what is lost");
@@ -132,9 +132,9 @@ void add_recover(CLI::App& app, int& exit_code) {
 
   CLI::App* apply = recover->add_subcommand("apply", "make the data directory of one server of a new cluster");
   const auto options = std::make_shared<server::RecoverOptions>();
-  apply->add_option("--from", options->from, "the directory that `recover plan` named; only read")->required();
+  apply->add_option("--from", options->from, "the directory that `recover plan` named; it is not modified")->required();
   apply->add_option("--data", options->data, "the new directory; must not exist, or be empty")->required();
-  apply->add_option("--name", options->name, "of the server that it will be")->required();
+  apply->add_option("--name", options->name, "the name of the server that will use the directory")->required();
   apply->add_option("--join", options->join, "the new cluster's servers, NAME=HOST:PORT,...: the same for all of them")
       ->required();
   apply->callback([options, &exit_code] { exit_code = run_apply(*options); });

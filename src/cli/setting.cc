@@ -82,16 +82,16 @@ void add_shared(CLI::App& verb, const std::shared_ptr<Arguments>& arguments) {
 
 void add_setting(CLI::App& app, int& exit_code) {
   const auto arguments = std::make_shared<Arguments>();
-  CLI::App* scan_descendants = app.add_subcommand("settings", "how the cluster is set");
+  CLI::App* scan_descendants = app.add_subcommand("settings", "show the cluster-wide settings");
   add_shared(*scan_descendants, arguments);
   scan_descendants->callback([arguments, &exit_code] {
     exit_code = ask(*arguments, "/conclave.v1.Cluster/GetSettings", v1::GetSettingsRequest());
   });
-  CLI::App* setting = app.add_subcommand("setting", "set something for the whole cluster");
+  CLI::App* setting = app.add_subcommand("setting", "change a cluster-wide setting");
   setting->require_subcommand(1);
   CLI::App* verb = setting->add_subcommand(
       "clock-lease-reads",
-      "reads without a round to the other servers; rests on clocks that are within 1 % of true rate");
+      "serve reads without contacting the other servers; requires clock rates that are accurate to 1%");
   add_shared(*verb, arguments);
   verb->add_option("VALUE", arguments->value, "on or off")->required()->check(CLI::IsMember({"on", "off"}));
   verb->callback([arguments, &exit_code] {
@@ -99,7 +99,7 @@ void add_setting(CLI::App& app, int& exit_code) {
     request.mutable_settings()->set_clock_lease_reads(arguments->value == "on");
     exit_code = ask(*arguments, "/conclave.v1.Cluster/ChangeSettings", request);
   });
-  CLI::App* quota = setting->add_subcommand("quota", "memory on a server for the keys and values that live");
+  CLI::App* quota = setting->add_subcommand("quota", "the memory limit for live keys and values on each server");
   add_shared(*quota, arguments);
   quota->add_option("SIZE", arguments->bytes, "such as 4GiB; 0 for none")
       ->required()
@@ -110,7 +110,7 @@ void add_setting(CLI::App& app, int& exit_code) {
     exit_code = ask(*arguments, "/conclave.v1.Cluster/ChangeSettings", request);
   });
   CLI::App* level = setting->add_subcommand(
-      "feature-level", "hold it before an upgrade, so that the way back stays open; raise lets it rise again");
+      "feature-level", "hold the level before an upgrade to allow a rollback; raise lets it rise again");
   add_shared(*level, arguments);
   level->add_option("VALUE", arguments->value, "hold or raise")->required()->check(CLI::IsMember({"hold", "raise"}));
   level->callback([arguments, &exit_code] {

@@ -119,7 +119,7 @@ bool knows_leader(const Answer& answer) {
 // Downloads to a temporary file and renames it, so that the target file is always complete.
 int save(const Arguments& arguments) {
   if (arguments.file == "-") {
-    return report({kUsage, "name a file: a snapshot counts only once all of it was read again and found good", ""});
+    return report({kUsage, "name a file: a snapshot must be read back and verified after it is saved", ""});
   }
   const auto place = resolve_target_path(arguments.file);
   if (!place) return report({kLocalIo, place.error().message, ""});
@@ -160,7 +160,8 @@ int save(const Arguments& arguments) {
     return report(failure);
   };
   if (!ended)
-    return give_up({kUnavailable, "the server has fallen silent", "Ask again, or another one by --endpoints."});
+    return give_up(
+        {kUnavailable, "the server stopped responding", "Try again, or choose another server with --endpoints."});
   if (!ended->ok())
     return give_up(endpoints.failure_of({.status = *ended, .message = {}, .endpoint = reached.endpoint}));
   if (!download.is_written()) return give_up({kLocalIo, fmt::format("{}: {}", part, ended->message), ""});
@@ -208,26 +209,29 @@ int make_directory(const server::RestoreOptions& options) {
 }  // namespace
 
 void add_snapshot(CLI::App& app, int& exit_code) {
-  CLI::App* snapshot = app.add_subcommand("snapshot", "the state as a file: save it, verify it, restore it");
+  CLI::App* snapshot = app.add_subcommand("snapshot", "save, verify and restore backups");
   snapshot->require_subcommand(1);
   const auto arguments = std::make_shared<Arguments>();
-  CLI::App* verb = snapshot->add_subcommand("save", "the state of a running cluster into a file");
+  CLI::App* verb = snapshot->add_subcommand("save", "save the state of a running cluster to a file");
   add_connection_flags(*verb, arguments->common);
   verb->add_option("FILE", arguments->file, "where to")->required();
   verb->callback([arguments, &exit_code] { exit_code = save(*arguments); });
 
-  verb = snapshot->add_subcommand("verify", "reads all of a saved file, and says what it holds");
-  verb->add_option("FILE", arguments->file, "of `conclave snapshot save` or `etcdctl snapshot save`")->required();
+  verb = snapshot->add_subcommand("verify", "verify a snapshot file and summarize its contents");
+  verb->add_option("FILE", arguments->file, "a file from `conclave snapshot save` or `etcdctl snapshot save`")
+      ->required();
   add_output(*verb, arguments->json);
   verb->callback([arguments, &exit_code] { exit_code = verify(*arguments); });
 
   const auto options = std::make_shared<server::RestoreOptions>(server::RestoreOptions{.name = "default"});
-  verb = snapshot->add_subcommand("restore", "makes the data directory of one server of a new cluster");
-  verb->add_option("FILE", options->file, "the same for all servers")->required();
+  verb = snapshot->add_subcommand("restore", "create the data directory of one server of a new cluster");
+  verb->add_option("FILE", options->file, "the snapshot file; use the same one for all servers")->required();
   verb->add_option("--data", options->data, "the new directory; must not exist, or be empty")->required();
-  verb->add_option("--name", options->name, "of the server that it will be")->capture_default_str();
-  verb->add_option("--join", options->join,
-                   "the new cluster's servers, NAME=HOST:PORT,...: the same for all of them; without it one alone");
+  verb->add_option("--name", options->name, "the name of the server that will use the directory")
+      ->capture_default_str();
+  verb->add_option(
+      "--join", options->join,
+      "the new cluster's servers, NAME=HOST:PORT,...: the same on all of them; omit it for a single server");
   verb->callback([options, &exit_code] { exit_code = make_directory(*options); });
 }
 

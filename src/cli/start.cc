@@ -48,7 +48,7 @@ Result<std::unique_ptr<server::Server>> start_when_host_resolves(const server::S
     auto server = server::Server::start(options);
     if (server || server.error().code != ErrorCode::kNotFound || second == kResolveTimeoutSeconds) return server;
     if (second == 0) {
-      server::log_warning("own_name_unknown", "a name at which this server is to listen is not known yet: tries again",
+      server::log_warning("own_name_unknown", "a listen address does not resolve yet; retrying",
                           {{"error", server.error().message}});
     }
     constexpr timespec kPause{.tv_sec = 1};
@@ -119,7 +119,7 @@ class Configuration {
 
  private:
   static void refuse(const std::string& why) {
-    server::log_error("reload_refused", "reload refused, what was loaded stays", {{"error", why}});
+    server::log_error("reload_refused", "reload refused; keeping the current configuration", {{"error", why}});
   }
 
   std::vector<GivenFlag> given_flags_;
@@ -189,46 +189,49 @@ void add_options(CLI::App& verb, StartOptions& options) {
   text("--name", server.name, "this server's name in --join");
   text("--join", server.join,
        "every server of the cluster and where the others reach it: NAME=HOST:PORT,...; the same line on each", "LIST");
-  text("--cluster", server.cluster,
-       "an empty directory joins this running cluster, to which the server was added (conclave member add)");
+  text("--cluster", server.cluster, "the id of the running cluster to join, after `conclave member add`");
   text("--data", server.data, "directory", "DIR");
-  text("--client-listen", options.client_listen, "port 0 takes a free one", "HOST:PORT");
+  text("--client-listen", options.client_listen, "the address of the client port; port 0 picks a free one",
+       "HOST:PORT");
   text("--client-advertise", server.client_advertise,
        "where clients are told to reach this server, if not at --client-listen: http://HOST:PORT,...", "URL,...");
   text("--allowed-hosts", options.allowed_hosts,
-       "names by which browsers reach this server, such as a proxy's in front; programs may use any", "HOST,...");
+       "host names that browsers may use for this server, such as a proxy's; other clients may use any", "HOST,...");
   text("--peer-listen", options.peer_listen,
-       "for the other servers, where it is not what --join says of --name (alone 127.0.0.1:2380)", "HOST:PORT");
+       "the address of the peer port (default: this server's entry in --join, or 127.0.0.1:2380)", "HOST:PORT");
   text("--ops-listen", options.ops_listen,
-       "health and metrics in plain HTTP, and nothing else: for probes that have no certificate", "HOST:PORT");
-  verb.add_option("--snapshot-log-mib", options.snapshot_log_mib, "log behind a snapshot before the next is taken")
+       "an extra plain HTTP port for health checks and metrics, for probes without a certificate", "HOST:PORT");
+  verb.add_option("--snapshot-log-mib", options.snapshot_log_mib, "take a snapshot after this many MiB of log")
       ->check(CLI::Range(1, 1 << 20))
       ->capture_default_str();
-  duration("--history-age", server.history.age_max, "replaced and deleted values are kept no longer; 0s: for ever");
-  verb.add_option("--history-mib", options.history_mib, "nor more of them than this many MiB; 0: no bound")
+  duration("--history-age", server.history.age_max,
+           "how long replaced and deleted values are kept; 0s keeps them forever");
+  verb.add_option("--history-mib", options.history_mib,
+                  "the limit on replaced and deleted values, in MiB; 0 means no limit")
       ->check(CLI::Range(0, 1 << 20))
       ->capture_default_str();
   text("--client-cert", server.client_tls.certificate,
        "TLS for clients: certificate and chain, PEM; SIGHUP reads it and all these files again", "FILE");
   text("--client-key", server.client_tls.key, "its key", "FILE");
-  text("--client-ca", server.client_tls.ca, "clients must show a certificate of this CA", "FILE");
+  text("--client-ca", server.client_tls.ca, "require client certificates from this CA", "FILE");
   text("--peer-cert", server.peer_tls.certificate,
        "TLS between servers, both ways: a certificate that names this member (conclave cert issue --peer)", "FILE");
   text("--peer-key", server.peer_tls.key, "its key", "FILE");
   text("--peer-ca", server.peer_tls.ca, "the CA of all servers", "FILE");
-  text("--etcd-version", server.etcd_version, "what clients of etcd are told they talk to");
-  text("--log-format", options.log_format, "of the lines on stderr: text or json")
+  text("--etcd-version", server.etcd_version, "the etcd version to report to etcd clients");
+  text("--log-format", options.log_format, "the format of the log on stderr: text or json")
       ->check(CLI::IsMember({"text", "json"}));
-  text("--log-level", options.log_level, "the least that is told: info, warning or error; SIGHUP reads it again")
+  text("--log-level", options.log_level, "the lowest level to log: info, warning or error; reloaded on SIGHUP")
       ->check(CLI::IsMember({"info", "warning", "error"}));
   // These flags have etcd's names and defaults.
-  duration("--grpc-keepalive-min-time", server.keep_alive.min_time, "clients that ping more often are sent away");
+  duration("--grpc-keepalive-min-time", server.keep_alive.min_time,
+           "disconnect clients that ping more often than this");
   duration("--grpc-keepalive-interval", server.keep_alive.interval,
-           "a client that was silent for so long with calls open is pinged; 0s: never");
+           "ping a client with open calls after this much silence; 0s disables pings");
   duration("--grpc-keepalive-timeout", server.keep_alive.timeout,
-           "and its connection closed, with no answer for so long");
+           "close the connection if a ping is not answered within this time");
   duration("--watch-progress-notify-interval", server.watch_progress_interval,
-           "how often watches that ask for it are told how far they are; Kubernetes wants 5s; 0s: never");
+           "the interval of watch progress notifications; Kubernetes needs 5s; 0s disables them");
   verb.add_flag("--insecure-plaintext", server.insecure_plaintext,
                 "listen beyond loopback without TLS: anybody who reaches the port may read and write everything unless "
                 "access control is enabled, and passwords are not encrypted");
@@ -275,7 +278,7 @@ void print(const std::vector<Setting>& settings, const ShowOptions& options) {
 
 void add_start(CLI::App& app, int& exit_code) {
   const auto options = std::make_shared<StartOptions>();
-  CLI::App* start = app.add_subcommand("start", "a server of a cluster; without --join, a cluster of its own");
+  CLI::App* start = app.add_subcommand("start", "run a server; without --join it forms a single-server cluster");
   add_options(*start, *options);
   start->callback([start, options, &exit_code] {
     std::vector<GivenFlag> said = given_flags(*start);
@@ -284,12 +287,13 @@ void add_start(CLI::App& app, int& exit_code) {
     exit_code = run(*options, configuration);
   });
 
-  CLI::App* config = app.add_subcommand("config", "how a server would be set");
+  CLI::App* config = app.add_subcommand("config", "inspect a server's configuration");
   config->require_subcommand(1);
   const auto display_value = std::make_shared<ShowOptions>();
-  CLI::App* show = config->add_subcommand("show", "what `conclave start` with the same flags would take");
+  CLI::App* show =
+      config->add_subcommand("show", "show the configuration that `conclave start` would use with the same flags");
   add_options(*show, display_value->start);
-  show->add_flag("--effective", display_value->effective, "values left at their default too");
+  show->add_flag("--effective", display_value->effective, "also show default values");
   add_output(*show, display_value->json);
   show->callback([show, display_value, &exit_code] {
     print(resolve_settings(*show, process_environment), *display_value);

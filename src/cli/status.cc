@@ -238,7 +238,7 @@ int run(const Arguments& arguments) {
 
 void add_status(CLI::App& app, int& exit_code) {
   CLI::App* verb =
-      app.add_subcommand("status", "how the cluster stands, and what to do about it; exit code 69: no quorum");
+      app.add_subcommand("status", "show the cluster's health and how to fix problems; exit code 69 without a quorum");
   const auto arguments = std::make_shared<Arguments>();
   add_connection_flags(*verb, arguments->common);
   add_output(*verb, arguments->json);

@@ -72,7 +72,7 @@ suggests() {
   "$conclave" "$@" 2>&1 | grep -qF "$words" || { echo "usage_test: conclave $* does not say: $words" >&2; exit 1; }
 }
 suggests "is 'status' meant?" stauts
-suggests "stands behind --" lock l sh -c 'echo hi'
+suggests "flags after --" lock l sh -c 'echo hi'
 suggests "a flag within the command was taken" lock l --endpoints 127.0.0.1:1 echo --timeout 1s there
 suggests "must not be negative" kv get k --limit -1
 suggests "is 'kv get' meant?" get k

@@ -80,7 +80,7 @@ std::expected<std::optional<After>, Error> next_page_cursor(bool more, const Aft
   if (!more) return std::nullopt;
   if (last == nullptr || *last <= after) {
     return std::unexpected(
-        Error{ErrorKind::kNotApplied, reason::kUnreadable, "a page that says there are more, and has none"});
+        Error{ErrorKind::kNotApplied, reason::kUnreadable, "the server announced another page but did not advance"});
   }
   return *last;
 }
@@ -122,8 +122,7 @@ std::expected<LockPage, Error> Client::list_locks(const ListOptions& options) {
 std::expected<bool, Error> Client::force_release(const std::string& name, int64_t token,
                                                  const ForceReleaseOptions& options) {
   if (options.timeout < 0ms) {
-    return std::unexpected(
-        Error{ErrorKind::kRejected, reason::kInvalidOptions, "timeout must not be less than nothing"});
+    return std::unexpected(Error{ErrorKind::kRejected, reason::kInvalidOptions, "timeout must not be negative"});
   }
   v1::ForceReleaseLock request;
   request.set_name(name);

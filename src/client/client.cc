@@ -58,8 +58,7 @@ std::expected<Client, Error> Client::open(const ClientOptions& options) {
   if (!endpoints)
     return std::unexpected(Error{ErrorKind::kRejected, reason::kInvalidOptions, endpoints.error().message});
   if (options.request_timeout <= 0ms) {
-    return std::unexpected(
-        Error{ErrorKind::kRejected, reason::kInvalidOptions, "request_timeout must be more than nothing"});
+    return std::unexpected(Error{ErrorKind::kRejected, reason::kInvalidOptions, "request_timeout must be positive"});
   }
   if (options.user.empty() != options.password.empty()) {
     return std::unexpected(
@@ -87,7 +86,7 @@ std::expected<Session, Error> Client::open_session(SessionOptions options) {
 std::expected<Session, Error> Client::open_session(const std::shared_ptr<Io>& io, SessionOptions options) {
   if (options.ttl < kTtlMin || options.ttl > kTtlMax || options.jeopardy_max < 0ms) {
     return std::unexpected(
-        Error{ErrorKind::kRejected, reason::kInvalidTtl, "a TTL is a second at least and 30 days at most"});
+        Error{ErrorKind::kRejected, reason::kInvalidTtl, "the TTL must be between one second and 30 days"});
   }
   env::PosixRandom random;
   SessionCoreOptions core{.id = static_cast<int64_t>(random.next() >> 1 | 1),
@@ -115,7 +114,7 @@ Kv Client::kv() {
 std::expected<void, Error> Client::elect(const std::string& name, const std::string& value, const ElectOptions& options,
                                          const std::function<Next(Term& term)>& body) {
   const auto stopped = [] {
-    return std::unexpected(Error{ErrorKind::kCancelled, reason::kCancelled, "the election was left by its caller"});
+    return std::unexpected(Error{ErrorKind::kCancelled, reason::kCancelled, "the caller stopped the election loop"});
   };
   std::optional<Session> session;
   std::chrono::milliseconds length = kElectBackoffMin;

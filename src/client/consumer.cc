@@ -190,8 +190,8 @@ class Consumer::State final : public WorkingSession {
     }
     if (!is_owned) {
       if (promise) {
-        promise->set_value(std::unexpected(Error{ErrorKind::kRejected, reason::kNotOwner,
-                                                 fmt::format("'{}' is not this worker's any more", task.name)}));
+        promise->set_value(std::unexpected(
+            Error{ErrorKind::kRejected, reason::kNotOwner, fmt::format("this worker no longer owns '{}'", task.name)}));
       }
       return;
     }
@@ -271,8 +271,8 @@ bool Consumer::stop(std::chrono::milliseconds timeout) {
 
 std::expected<Consumer, Error> Client::consume(std::vector<std::string> queues, ConsumerOptions options) {
   if (queues.empty() || options.capacity == 0) {
-    return std::unexpected(
-        Error{ErrorKind::kRejected, reason::kInvalidRequest, "name a queue, and take a task at a time at least"});
+    return std::unexpected(Error{ErrorKind::kRejected, reason::kInvalidRequest,
+                                 "a consumer needs at least one queue and a capacity of at least 1"});
   }
   if (options.name.empty()) options.name = name_of_this_process();
   auto state = std::make_shared<Consumer::State>(io_, std::move(queues), std::move(options));

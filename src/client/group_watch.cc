@@ -191,10 +191,9 @@ std::expected<void, Error> Gathering::wait(const WaitOptions& options,
   if (is_there) return {};
   if (state_->error) return std::unexpected(*state_->error);
   if (options.cancel.stop_requested()) {
-    return std::unexpected(Error{ErrorKind::kCancelled, reason::kCancelled, "the wait was ended by its caller"});
+    return std::unexpected(Error{ErrorKind::kCancelled, reason::kCancelled, "the caller cancelled the wait"});
   }
-  return std::unexpected(
-      Error{ErrorKind::kNotApplied, reason::kTimedOut, "the members were not as wanted in the time given"});
+  return std::unexpected(Error{ErrorKind::kNotApplied, reason::kTimedOut, "timed out waiting for the group's members"});
 }
 
 }  // namespace conclave::client

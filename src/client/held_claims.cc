@@ -35,7 +35,7 @@ void HeldClaims::on_lost(const ClaimLost& lost) {
   }
   const bool forced = lost.reason == v1::Lost::FORCED;
   held->lose(HeldState::EndCause::kLost, forced ? reason::kForced : reason::kDeleted,
-             fmt::format("the claim on {} was {}{}{}", lost.name, forced ? "ended by decision" : "deleted",
+             fmt::format("the claim on {} was {}{}{}", lost.name, forced ? "revoked" : "deleted",
                          lost.note.empty() ? "" : ": ", lost.note));
 }
 

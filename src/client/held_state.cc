@@ -41,8 +41,8 @@ std::expected<void, Error> HeldState::wait_held(std::chrono::milliseconds at_mos
   }
   if (is_over()) return std::unexpected(loss());
   if (is_held()) return {};
-  return std::unexpected(Error{ErrorKind::kNotApplied, reason::kInJeopardy,
-                               "the session was not renewed in its time: whether it still stands is not known yet"});
+  return std::unexpected(
+      Error{ErrorKind::kNotApplied, reason::kInJeopardy, "the session was not renewed in time and may have expired"});
 }
 
 Error HeldState::loss() const {

@@ -50,7 +50,7 @@ void Io::post(std::move_only_function<void(Io&)> work) {
 }
 
 Error Io::on_client_thread() {
-  return {ErrorKind::kRejected, reason::kOnClientThread, "a call that waits was made on the client's own thread"};
+  return {ErrorKind::kRejected, reason::kOnClientThread, "a blocking function was called on the client's own thread"};
 }
 
 void Io::close() {

@@ -124,16 +124,17 @@ std::expected<Committed, Error> Kv::commit(const Held& held, Transaction transac
   for (size_t i = 0; i < guards.size() && !answered->committed.succeeded; ++i) {
     if (!answered->guard_results[i]) {
       return std::unexpected(
-          Error{ErrorKind::kLost, reason::kDeleted, "the claim does not stand any more; nothing was changed"});
+          Error{ErrorKind::kLost, reason::kDeleted, "the claim is no longer held; nothing was changed"});
     }
   }
   // Check again, because the process may have been paused past its deadline during the call.
   if (const auto after = held.wait_held(patience); !after) {
     if (!answered->committed.succeeded) return std::unexpected(after.error());
     const bool lost = after.error().kind == ErrorKind::kLost;
-    return std::unexpected(Error{lost ? ErrorKind::kLost : ErrorKind::kOutcomeUnknown,
-                                 lost ? reason::kAppliedThenLost : reason::kAppliedInJeopardy,
-                                 "it was applied while it was held; since then: " + after.error().message});
+    return std::unexpected(
+        Error{lost ? ErrorKind::kLost : ErrorKind::kOutcomeUnknown,
+              lost ? reason::kAppliedThenLost : reason::kAppliedInJeopardy,
+              "the transaction was applied while the claim was held; since then: " + after.error().message});
   }
   return std::move(answered->committed);
 }

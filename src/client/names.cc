@@ -75,7 +75,7 @@ Error error_of(const OperationEnded& ended) {
     error.reason = error.kind == ErrorKind::kCancelled ? reason::kCancelled : reason::kUnknownOutcome;
   if (error.message.empty()) {
     error.message = error.reason == reason::kTimedOut && error.kind == ErrorKind::kNotApplied
-                        ? "it was not granted in the time given; nothing of it is left"
+                        ? "the claim was not granted in time and has been withdrawn"
                         : error.reason;
   }
   return error;

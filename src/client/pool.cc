@@ -140,7 +140,7 @@ Router Client::route(const std::string& pool) {
 std::expected<bool, Error> Client::create_pool(const std::string& pool, const PoolOptions& options) {
   if (options.shards > kShardsMax || options.delay.count() < 0 || options.rejoin.count() < 0) {
     return std::unexpected(Error{ErrorKind::kRejected, reason::kInvalidRequest,
-                                 "a pool has at most 100,000 items, and its times are not negative"});
+                                 "a pool may have at most 100,000 items, and its delays must not be negative"});
   }
   v1::CreatePool request;
   request.set_name(pool);

@@ -13,7 +13,7 @@
 namespace conclave::client {
 
 [[nodiscard]] inline Error client_closed() {
-  return {ErrorKind::kOutcomeUnknown, reason::kClientClosed, "the client has ended, and with it what was under way"};
+  return {ErrorKind::kOutcomeUnknown, reason::kClientClosed, "the client was closed while the operation was pending"};
 }
 
 template <class T>

@@ -31,12 +31,12 @@ class OnceCallback {
 };
 
 Error missing_name_error() {
-  return {ErrorKind::kRejected, reason::kInvalidName, "a lock has a name"};
+  return {ErrorKind::kRejected, reason::kInvalidName, "a lock needs a name"};
 }
 
 Error unconfirmed_close_error() {
   return {ErrorKind::kOutcomeUnknown, reason::kUnknownOutcome,
-          "no server has said that the session is closed; it ends by itself"};
+          "no server confirmed the close; the session will expire after its TTL"};
 }
 
 // Adapts `done` to receive a HeldState, which `make` wraps in the public type.
@@ -96,8 +96,8 @@ std::expected<void, Error> Session::wait_safe(std::chrono::milliseconds at_most)
   }
   if (view.now() == State::kSafe) return {};
   if (is_final()) return std::unexpected(Error{ErrorKind::kLost, reason::kSessionExpired, view.why()});
-  return std::unexpected(Error{ErrorKind::kNotApplied, reason::kInJeopardy,
-                               "the session was not renewed in its time: whether it still stands is not known yet"});
+  return std::unexpected(
+      Error{ErrorKind::kNotApplied, reason::kInJeopardy, "the session was not renewed in time and may have expired"});
 }
 
 std::expected<void, Error> Session::close() {

@@ -238,7 +238,7 @@ void SessionCore::Impl::on_opened(Instant now) {
   extend_deadline(now, open_sent_at_);
   // The response took longer than the TTL, so only a keep-alive can show whether the session is alive.
   if (session_.state == SessionState::kOpening)
-    set_state(SessionState::kJeopardy, "the answer to its opening came too late");
+    set_state(SessionState::kJeopardy, "the response to the open request arrived after the TTL");
   elections_.resubscribe();
   operations_.flush(now);
 }

@@ -99,7 +99,7 @@ void SessionManager::open(SessionCoreOptions core, const SessionOptions& options
   if (sessions_.size() >= kSessionsMax) {
     return opened(
         std::unexpected(Error{ErrorKind::kNotApplied, reason::kTooManySessions,
-                              fmt::format("this client has {} sessions, the most there may be", kSessionsMax)}));
+                              fmt::format("this client has reached its limit of {} sessions", kSessionsMax)}));
   }
   const Instant now = loop_.now();
   const int64_t id = core.id;
@@ -193,7 +193,7 @@ OperationId SessionManager::submit(int64_t session, StartOperation start, Outcom
   if (managed->pending.size() >= kOperationsMax) {
     ended({.outcome = Outcome::kNotApplied,
            .reason = reason::kOverloaded,
-           .message = fmt::format("the session has {} operations under way, the most there may be", kOperationsMax)});
+           .message = fmt::format("the session has reached its limit of {} pending operations", kOperationsMax)});
     return 0;
   }
   const OperationId operation = start(managed->core, loop_.now());

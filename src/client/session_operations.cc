@@ -61,7 +61,7 @@ OperationId SessionOperations::add(Instant now, Operation operation) {
   }
   if (added.claims && !is_free(added, id)) {
     if (added.request.acquire().try_()) {
-      end(now, id, Outcome::kRejected, reason::kWouldBlock, "the session itself has the lock");
+      end(now, id, Outcome::kRejected, reason::kWouldBlock, "this session already holds or waits for the lock");
       return id;
     }
     added.stage = Stage::kBlocked;
@@ -103,7 +103,8 @@ OperationId SessionOperations::join(Instant now, v1::SessionRequest request, con
   if (!session_.has_ended() && (held_.contains(name) || is_wanted)) {
     const OperationId id = ++last_operation_;
     operations_.emplace(id, std::move(operation));
-    end(now, id, Outcome::kRejected, reason::kAlreadyMember, "the session is a member under that name, or wants to be");
+    end(now, id, Outcome::kRejected, reason::kAlreadyMember,
+        "the session has already joined under that name, or is waiting to join");
     return id;
   }
   operation.claims = true;
@@ -452,7 +453,7 @@ void SessionOperations::lose_operation(Instant now, OperationId id) {
   if (operation.names.size() > 1) {
     begin_cancel(now, id, Outcome::kLost, reason::kClaimLost);
   } else {
-    end(now, id, Outcome::kLost, reason::kClaimLost, "what it had in line is gone");
+    end(now, id, Outcome::kLost, reason::kClaimLost, "the claim was removed while it was waiting");
   }
 }
 
@@ -613,11 +614,12 @@ void SessionOperations::tick(Instant now) {
     if (operation.cancel == 0 || operation.cancel_deadline > now || operation.silent) continue;
     REACHED(client_cancel_unanswered);
     operation.cancel_deadline = kNever;
-    report_outcome(operation,
-                   {.operation = id,
-                    .outcome = Outcome::kUnknown,
-                    .reason = operation.cancelled_reason,
-                    .message = "no server answered; it is taken back as soon as one does, or the session ends"});
+    report_outcome(
+        operation,
+        {.operation = id,
+         .outcome = Outcome::kUnknown,
+         .reason = operation.cancelled_reason,
+         .message = "no server responded; the claim is withdrawn as soon as one does, or when the session ends"});
   }
   flush(now);
 }

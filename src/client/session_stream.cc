@@ -179,7 +179,7 @@ void SessionStream::on_message(ByteView message) {
   v1::SessionResponse response;
   if (!response.ParseFromArray(message.data(), static_cast<int>(message.size()))) {
     broken_ = true;
-    last_failure_ = fmt::format("{}: an answer that cannot be read", endpoints_[endpoint_].text());
+    last_failure_ = fmt::format("{}: malformed response", endpoints_[endpoint_].text());
     return;
   }
   if (broken_) return;
@@ -193,7 +193,7 @@ void SessionStream::on_message(ByteView message) {
   }
   if (asks_to_move(response)) {
     broken_ = true;
-    last_failure_ = fmt::format("{}: it lags, and asked to go to another server", endpoints_[endpoint_].text());
+    last_failure_ = fmt::format("{}: the server is lagging and redirected the client", endpoints_[endpoint_].text());
   }
 }
 

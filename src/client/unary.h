@@ -26,7 +26,7 @@ template <class Response, class Request>
   if (!response.ParseFromString(*answer)) {
     return std::unexpected(Error{
         retry_policy == UnaryCaller::RetryPolicy::kIdempotent ? ErrorKind::kNotApplied : ErrorKind::kOutcomeUnknown,
-        reason::kUnreadable, "an answer that cannot be read"});
+        reason::kUnreadable, "malformed response"});
   }
   return response;
 }

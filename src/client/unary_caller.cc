@@ -150,7 +150,7 @@ void UnaryCaller::begin(std::string_view path, std::string request, RetryPolicy 
       .end = loop_.now() + timeout,
       .attempt_timeout = endpoints_.size() == 1 ? timeout : std::max(kAttemptTimeoutMin, timeout / 2),
       .endpoint = endpoint,
-      .last = {.status = {kUnavailable, "the time given was over before a server was asked"},
+      .last = {.status = {kUnavailable, "the timeout expired before the request was sent"},
                .message = {},
                .endpoint = endpoint},
       .on_result = std::move(on_result),

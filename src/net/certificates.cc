@@ -78,7 +78,8 @@ Result<Certificate> begin(const std::string& name, Validity validity, EVP_PKEY* 
     return fail(ErrorCode::kInvalidArgument, "'{}' cannot be a certificate's name: 1 to {} printable ASCII characters",
                 name, kNameBytesMax);
   }
-  if (validity.from >= validity.until) return fail(ErrorCode::kInvalidArgument, "a certificate that is never valid");
+  if (validity.from >= validity.until)
+    return fail(ErrorCode::kInvalidArgument, "the certificate's validity period is empty");
   Certificate certificate(X509_new());
   const BigNumber serial(BN_new());
   X509_NAME* const subject = X509_get_subject_name(certificate.get());
@@ -172,10 +173,10 @@ Result<CertificateAndKey> issue_certificate(const CertificateAndKey& authority, 
   const Key issuer_key(PEM_read_bio_PrivateKey(issuer_key_pem.get(), nullptr, nullptr, no_passphrase));
   if (!issuer_key) return std::unexpected(openssl_error("the CA's key"));
   if (X509_check_ca(issuer.get()) != 1) {
-    return fail(ErrorCode::kInvalidArgument, "the certificate to issue with is not a CA's");
+    return fail(ErrorCode::kInvalidArgument, "the issuer's certificate is not a CA certificate");
   }
   if (X509_check_private_key(issuer.get(), issuer_key.get()) != 1) {
-    return fail(ErrorCode::kInvalidArgument, "the CA's key is not of its certificate");
+    return fail(ErrorCode::kInvalidArgument, "the CA's key does not match its certificate");
   }
   const Key key(EVP_EC_gen("P-256"));
   if (!key) return std::unexpected(openssl_error("key"));

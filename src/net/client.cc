@@ -12,7 +12,7 @@ namespace {
 constexpr uint32_t kResourceExhausted = 8;
 
 GrpcStatus refusal() {
-  return {.code = kResourceExhausted, .message = "too many calls under way"};
+  return {.code = kResourceExhausted, .message = "too many calls in flight"};
 }
 
 // A call that fails without being sent.

@@ -490,7 +490,7 @@ void Session::connect(const std::string& host, uint16_t port, const std::shared_
     const std::shared_ptr<Session> session = at.lock();
     if (!session) return;
     session->connect_timer_ = 0;
-    session->fail_connection({.code = kUnavailable, .message = "no answer to the attempt to connect"});
+    session->fail_connection({.code = kUnavailable, .message = "the connection attempt timed out"});
   });
 }
 

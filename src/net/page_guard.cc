@@ -140,7 +140,7 @@ Result<std::vector<std::string>> parse_hosts(std::string_view list) {
     Authority known;
     if (!read_host(host, known)) {
       return fail(ErrorCode::kInvalidArgument,
-                  "--allowed-hosts: '{}' is not the name of a host: say it without scheme, port and path", host);
+                  "--allowed-hosts: '{}' is not the name of a host: omit the scheme, port and path", host);
     }
     hosts.push_back(std::move(known.host));
   }

@@ -98,7 +98,7 @@ TEST(PageGuard, HostsAreListedAsPeopleWriteThem) {
     ASSERT_FALSE(parsed) << odd;
     EXPECT_EQ(parsed.error().code, ErrorCode::kInvalidArgument);
     EXPECT_EQ(parsed.error().message,
-              "--allowed-hosts: '" + odd + "' is not the name of a host: say it without scheme, port and path");
+              "--allowed-hosts: '" + odd + "' is not the name of a host: omit the scheme, port and path");
   }
 }
 

@@ -180,7 +180,7 @@ std::string common_name_of(const X509* certificate) {
 Result<std::shared_ptr<const TlsContext>> TlsContext::load(TlsRole role, const TlsFiles& files,
                                                            const std::vector<std::string>& protocols) {
   if (files.certificate.empty() != files.key.empty()) {
-    return fail(ErrorCode::kInvalidArgument, "a certificate and its key go together");
+    return fail(ErrorCode::kInvalidArgument, "a certificate and its key must be given together");
   }
   if (role != TlsRole::kClient && files.certificate.empty()) {
     return fail(ErrorCode::kInvalidArgument, "TLS needs a certificate and its key");

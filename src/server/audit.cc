@@ -50,7 +50,7 @@ void log_audit(const api::AuditEvent& event) {
 }
 
 void log_decision(const api::Decision& decision) {
-  log_warning(decision.event, "somebody has ended what was another's",
+  log_warning(decision.event, "a lock or session was ended by force",
               {{"name", decision.name},
                {"token", decision.token == 0 ? "" : fmt::format("{}", decision.token)},
                {"reason", decision.reason},

@@ -26,7 +26,7 @@ void Certificates::log_expiry(int64_t wall_seconds, bool only_expiring) const {
     if (left <= 0) {
       log_error("certificate_expired", "a certificate has expired: others will refuse it", fields);
     } else if (left < kCertificateWarningSeconds) {
-      log_warning("certificate_ends", "a certificate ends soon; SIGHUP has this server read a new one", fields);
+      log_warning("certificate_ends", "a certificate expires soon; replace it and send SIGHUP", fields);
     } else if (!only_expiring) {
       log_info("certificate", "a certificate was read", fields);
     }
@@ -38,7 +38,7 @@ void Certificates::log_tls_refusal(Instant now, std::string_view port, std::stri
   if (refusal_logged_at_.size() >= kReasonsMax ||
       !refusal_logged_at_.emplace(fmt::format("{} {}", port, why), now).second)
     return;
-  log_warning("tls_refused", "a connection was not made for want of an agreement on TLS",
+  log_warning("tls_refused", "a connection was refused because TLS negotiation failed",
               {{"port", std::string(port)}, {"why", std::string(why)}, {"from", from}});
 }
 

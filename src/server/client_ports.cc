@@ -78,8 +78,8 @@ std::vector<std::string> ClientPorts::advertised_urls() const {
                                               .machine_name = machine});
   if (found.is_guessed) {
     log_warning("client_url_guessed",
-                "--client-listen names every address of this machine, which no client can dial: members' lists tell "
-                "clients a guess. Say where they reach this server by --client-advertise",
+                "--client-listen is a wildcard address, so the advertised client URL is a guess. Set it with "
+                "--client-advertise",
                 {{"url", found.url}});
   }
   return {found.url};

@@ -38,18 +38,19 @@ Result<std::vector<std::string>> parse_client_urls(std::string_view text) {
     }
     const std::string url = fmt::format("{}{}", item.substr(0, item.find("//") + 2), *address);
     if (is_wildcard(address->substr(0, address->rfind(':')))) {
-      return fail(ErrorCode::kInvalidArgument,
-                  "--client-advertise: '{}' names no machine that a client could dial; say a name or an address of it",
-                  url);
+      return fail(
+          ErrorCode::kInvalidArgument,
+          "--client-advertise: '{}' is a wildcard that clients cannot dial; use a host name or a specific address",
+          url);
     }
     if (std::ranges::find(urls, url) != urls.end()) {
-      return fail(ErrorCode::kInvalidArgument, "--client-advertise: '{}' is there twice", url);
+      return fail(ErrorCode::kInvalidArgument, "--client-advertise: '{}' is listed twice", url);
     }
     urls.push_back(url);
   }
   if (urls.size() > kClientUrlsMax) {
-    return fail(ErrorCode::kInvalidArgument, "--client-advertise: {} URLs are more than the {} there may be",
-                urls.size(), kClientUrlsMax);
+    return fail(ErrorCode::kInvalidArgument, "--client-advertise: {} URLs exceed the limit of {}", urls.size(),
+                kClientUrlsMax);
   }
   return urls;
 }

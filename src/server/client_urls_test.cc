@@ -31,13 +31,13 @@ TEST(ClientUrlsTest, WhatCannotBeDialledIsRefusedWithTheReason) {
     EXPECT_EQ(why(odd), "--client-advertise: '" + odd + "' is not http://HOST:PORT or https://HOST:PORT");
   }
   EXPECT_EQ(why("http://n1:2379,http://0.0.0.0:2379"),
-            "--client-advertise: 'http://0.0.0.0:2379' names no machine that a client could dial; say a name or an "
-            "address of it");
-  EXPECT_NE(why("http://[::]:2379").find("names no machine"), std::string::npos);
+            "--client-advertise: 'http://0.0.0.0:2379' is a wildcard that clients cannot dial; use a host name or a "
+            "specific address");
+  EXPECT_NE(why("http://[::]:2379").find("is a wildcard"), std::string::npos);
   EXPECT_EQ(why("http://n1:1,http://n1:1"), "--client-advertise: 'http://n1:1' is there twice");
   std::string many = "http://n0:1";
   for (size_t i = 1; i <= kClientUrlsMax; ++i) many += ",http://n" + std::to_string(i) + ":1";
-  EXPECT_EQ(why(many), "--client-advertise: 17 URLs are more than the 16 there may be");
+  EXPECT_EQ(why(many), "--client-advertise: 17 URLs exceed the limit of 16");
 }
 
 TEST(ClientUrlsTest, WhereNobodySaysItIsTheAddressListenedOn) {

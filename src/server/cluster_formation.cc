@@ -74,19 +74,20 @@ void ClusterFormation::start() {
     generation_.mark_has_data();
     start_replica(*std::exchange(recovered_, std::nullopt));
     if (is_standalone_despite_join()) {
-      log_warning("alone_beside_join",
-                  "this server is a cluster of its own, which began without --join: the servers that --join names now "
-                  "are no members. Add them by `conclave member add`, or start this one with an empty directory");
+      log_warning(
+          "alone_beside_join",
+          "this server is a cluster of its own, which was created without --join, so the other servers in --join are "
+          "not members. Add them with `conclave member add`, or start this server with an empty directory");
     }
   } else if (is_added_) {
-    log_info("waits_to_join", "waits for a leader to reach it: it must have been added (`conclave member add`)",
+    log_info("waits_to_join", "waiting for the leader; this server must have been added with `conclave member add`",
              {{"cluster", fmt::format("{:016x}", identity_.cluster.value())}});
   } else if (options_.join.empty() && !data_lost_) {
     create_cluster(NodeId());
   } else if (data_lost_) {
-    log_info("waits_for_readmission", "waits for a leader to re-admit it");
+    log_info("waits_for_readmission", "waiting for a leader to re-admit this server");
   } else {
-    log_info("waits_for_init", "waits for `conclave init`, asked once of any server");
+    log_info("waits_for_init", "waiting for `conclave init`; run it once against any server");
   }
 }
 
@@ -108,7 +109,7 @@ void ClusterFormation::create_cluster(NodeId coordinator) {
 
 void ClusterFormation::on_storage_result(const node::StorageResult& result) {
   if (!creating_ || !std::holds_alternative<node::Persisted>(result)) return;
-  log_info("cluster_begun", options_.join.empty() ? "a new cluster of this server alone" : "a new cluster begins");
+  log_info("cluster_begun", options_.join.empty() ? "created a single-server cluster" : "created a new cluster");
   generation_.mark_has_data();
   start_replica({.recovered = node::Storage::bootstrap_state(kRaftGroup, identity_.node, initial_membership(plan_)),
                  .keyspace = std::make_unique<keyspace::Keyspace>()});
@@ -123,10 +124,10 @@ void ClusterFormation::on_leader_contact(NodeId leader) {
   loop_.call_at(is_added_ ? loop_.now() : loop_.now() + kJoinDelay, [this, leader] {
     if (replica_ != nullptr || creating_) return;
     if (is_added_) {
-      log_info("joined", "a leader reaches this server: it joins the cluster");
+      log_info("joined", "contacted by the leader; joining the cluster");
     } else {
       log_warning("disk_lost",
-                  "a leader knows this server as a member, but its directory is empty: asks to be re-admitted");
+                  "the leader knows this server as a member, but its directory is empty; requesting re-admission");
       data_lost_ = true;
     }
     peers_.directory().expect_added_members();
@@ -172,10 +173,9 @@ std::optional<std::string> ClusterFormation::init_failure(const Bootstrap::Outco
   if (replica_ == nullptr && !joining_) {
     if (is_added_) return "this server waits for the leader of a running cluster: add it with `conclave member add`";
     return fmt::format(
-        "no cluster has begun, and none can: {} has data of a cluster, or had data that is lost, and no leader is "
-        "there. "
-        "`conclave recover plan` says what its directory still holds. Where nobody needs that, start it with an empty "
-        "directory, then ask again",
+        "no cluster has begun, and none can be created: {} has or has lost the data of an earlier cluster, and there "
+        "is no leader. `conclave recover plan` shows what its directory holds. If that data is not needed, start it "
+        "with an empty directory and try again",
         outcome.reported_by.empty() ? options_.name : outcome.reported_by);
   }
   if (!is_standalone_despite_join()) return std::nullopt;

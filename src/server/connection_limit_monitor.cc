@@ -12,9 +12,9 @@ void add(std::string_view port, const net::PortCounts& before, const net::PortCo
   const uint64_t evicted = counts.evicted - before.evicted;
   const uint64_t failures = counts.failures - before.failures;
   if (refused + evicted + failures == 0) return;
-  line += line.empty() ? "more connections than there may be: " : "; ";
+  line += line.empty() ? "the connection limit was reached: " : "; ";
   line += fmt::format("{} port: {} refused, {} silent ones closed for new ones", port, refused, evicted);
-  if (failures > 0) line += fmt::format(", {} times no descriptor was to be had", failures);
+  if (failures > 0) line += fmt::format(", {} accepts failed for lack of descriptors", failures);
 }
 
 }  // namespace

@@ -56,7 +56,8 @@ Result<DataDirectory> open_data_directory(const std::string& path, env::Clock& c
   // The log takes this lock later. Checking it now keeps a second process from touching the files of a running server.
   if (const auto lock = disk.lock(); !lock) {
     if (lock.error().code != ErrorCode::kLocked) return std::unexpected(lock.error());
-    return fail(ErrorCode::kLocked, "another server runs on the directory {}: end it, or name another by --data", path);
+    return fail(ErrorCode::kLocked, "another server runs on the directory {}: stop it, or choose a different --data",
+                path);
   }
   ASSIGN_OR_RETURN(directory.generation, read_generation(disk));
   ASSIGN_OR_RETURN(const bool has_nothing, is_blank(disk));

@@ -40,7 +40,7 @@ class Diagnosis {
       } else if (server.entries_behind() >= kFarBehindEntries) {
         add(kWarning, "behind",
             fmt::format("{} is {} entries behind the leader", server.name(), server.entries_behind()),
-            "It catches up by itself. Where the number does not fall, its disk is slow or has no space.");
+            "It catches up automatically. If the number does not fall, its disk is slow or full.");
       }
       check_server_health(server);
     }
@@ -50,7 +50,7 @@ class Diagnosis {
       add(kNote, "feature_level_held",
           fmt::format("the feature level is held at {}: nothing is written that the build before does not know",
                       *inputs_.held_feature_level),
-          "Once that build is not wanted back: `conclave setting feature-level raise`.");
+          "Once a rollback is no longer needed: `conclave setting feature-level raise`.");
     }
     for (const std::string_view severity : {kCritical, kWarning, kNote}) {
       for (const v1::Finding& finding : findings_) {
@@ -71,7 +71,8 @@ class Diagnosis {
   void check_startup() {
     if (inputs_.waits_for == WaitsFor::kReadmission) {
       add(kCritical, "data_lost", fmt::format("{} lost its data and waits to be re-admitted", view_.seen_by()),
-          "A majority of its cluster takes it back by itself. One that was alone: `conclave snapshot restore`.");
+          "A majority of its cluster re-admits it automatically. For a single server, use `conclave snapshot "
+          "restore`.");
     } else if (inputs_.waits_for == WaitsFor::kAddition) {
       add(kCritical, "not_added", fmt::format("{} waits for a leader to reach it", view_.seen_by()),
           "Add it with `conclave member add`, if that was not done yet.");
@@ -103,9 +104,9 @@ class Diagnosis {
           "Start them again. If their disks are lost for good: `conclave recover plan`.");
     } else if (!inputs_.has_leader) {
       add(kCritical, "no_leader", "a majority of the members is there, and none of them leads",
-          "An election takes a second or two. If this lasts, the members' logs say who refuses whom.");
+          "An election takes a second or two. If this lasts, check the members' logs for refused connections.");
     } else if (view_.voters() > 2 && view_.failures_tolerated() == 0) {
-      add(kWarning, "no_spare", "one more failure stops the cluster", "Bring back who is down, or replace it.");
+      add(kWarning, "no_spare", "one more failure stops the cluster", "Restart or replace the servers that are down.");
     }
   }
 
@@ -124,16 +125,16 @@ class Diagnosis {
     const v1::ServerCondition& condition = server.condition();
     if (condition.disk_full()) {
       add(kWarning, "disk_full", fmt::format("the disk of {} is full", server.name()),
-          "Make room there: it takes part again by itself. The others go on meanwhile.");
+          "Free some space, and it resumes automatically. The other servers continue meanwhile.");
     }
     if (condition.disk_us() >= kSlowDiskUs && !server.is_down()) {
       add(kWarning, "disk_slow",
           fmt::format("the disk of {} takes {} ms for a write", server.name(), condition.disk_us() / 1000),
-          "Each write of the cluster waits for a majority's disks: look what else uses this one.");
+          "Every write waits for a majority of the disks. Check what else uses this disk.");
     }
     for (const v1::Certificate& certificate : condition.certificates()) {
       const int64_t left = certificate.ends() - inputs_.wall_seconds;
-      constexpr std::string_view kWhatToDo = "`conclave cert issue` makes a new one; SIGHUP has the server read it.";
+      constexpr std::string_view kWhatToDo = "Create a new one with `conclave cert issue`, and send the server SIGHUP.";
       if (left <= 0) {
         add(kCritical, "certificate_expired",
             fmt::format("{}: the certificate in {} has expired", server.name(), certificate.file()), kWhatToDo);
@@ -149,8 +150,8 @@ class Diagnosis {
     for (const api::Alarm& alarm : inputs_.alarms) {
       if (alarm.kind == api::AlarmKind::kCorrupt) {
         add(kCritical, "state_differs", "an alarm says that members have different states: nothing is written",
-            "`etcdctl endpoint hashkv --cluster` compares them. Start who differs with an empty directory, then "
-            "`etcdctl alarm disarm`.");
+            "`etcdctl endpoint hashkv --cluster` compares them. Restart the server that differs with an empty "
+            "directory, then run `etcdctl alarm disarm`.");
       } else {
         add(kCritical, "quota_used_up", "the quota is used up: what would need more memory is refused",
             "Delete something, or raise it: `conclave setting quota SIZE`.");
@@ -167,7 +168,7 @@ class Diagnosis {
     std::vector<std::string> parts;
     for (const auto& [build, names] : builds) parts.push_back(fmt::format("{} on {}", build, fmt::join(names, ", ")));
     add(kNote, "builds_differ", fmt::format("the servers run different builds: {}", fmt::join(parts, "; ")),
-        "Finish the upgrade: what is new counts once every member knows it.");
+        "Finish the upgrade. New features are enabled once every member supports them.");
   }
 
   const DiagnosisInputs& inputs_;

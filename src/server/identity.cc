@@ -154,11 +154,10 @@ Status check_identity(const Identity& identity, const std::string& name, std::op
                 identity.cluster.value());
   }
   if (identity.diverged_at.value() != 0) {
-    return fail(
-        ErrorCode::kUnreadable,
-        "this server's state differed from that of a majority after entry {}, so what the directory holds is not to "
-        "be believed; to have it copied from the others, start it with an empty directory",
-        identity.diverged_at);
+    return fail(ErrorCode::kUnreadable,
+                "this server's state differed from that of a majority after entry {}, so its data cannot be trusted; "
+                "start it with an empty directory to copy the state from the others",
+                identity.diverged_at);
   }
   return {};
 }

@@ -10,7 +10,7 @@ namespace conclave::server {
 namespace {
 
 void log_recovery(const node::Storage::Opened& opened) {
-  log_info("log_opened", "the log is read",
+  log_info("log_opened", "recovered the log",
            {{"segments", fmt::to_string(opened.recovery.segments)},
             {"records", fmt::to_string(opened.recovery.records)},
             {"writes_by", fmt::format("{}", opened.recovery.write_path)}});
@@ -21,7 +21,7 @@ void log_recovery(const node::Storage::Opened& opened) {
                  {"sectors", fmt::format("{}-{}", finding.from_sector, finding.to_sector)}});
   }
   if (opened.discarded) {
-    log_error("data_discarded", "the data is beyond use: this server begins empty and asks to be re-admitted",
+    log_error("data_discarded", "the data is unusable; starting empty and requesting re-admission",
               {{"reason", opened.discard_reason}});
   }
 }
@@ -60,14 +60,15 @@ void LocalStorage::deliver(std::vector<node::StorageResult> results) {
 void LocalStorage::mark_removed() {
   identity_.removed = true;
   if (const Status written = write_identity(*disk_, identity_); !written) {
-    log_error("identity_not_written", "cannot note that this server was removed", {{"error", written.error().message}});
+    log_error("identity_not_written", "cannot record that this server was removed",
+              {{"error", written.error().message}});
   }
 }
 
 void LocalStorage::mark_diverged(LogIndex index) {
   identity_.diverged_at = index;
   if (const Status written = write_identity(*disk_, identity_); !written) {
-    log_error("identity_not_written", "cannot note that this server's state differs",
+    log_error("identity_not_written", "cannot record that this server's state differs",
               {{"error", written.error().message}});
   }
 }
@@ -75,8 +76,7 @@ void LocalStorage::mark_diverged(LogIndex index) {
 void LocalStorage::save_generation(const GenerationRecord& record) {
   const Status written = write_generation(*disk_, record);
   if (!written) {
-    log_error("generation_not_written", "cannot note which cluster the data is of",
-              {{"error", written.error().message}});
+    log_error("generation_not_written", "cannot record the cluster's generation", {{"error", written.error().message}});
   }
 }
 

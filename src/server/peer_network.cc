@@ -109,13 +109,12 @@ void PeerNetwork::log_unreachable_peers(Instant now) {
     const std::string why = describe_link_failure(link, address);
     const LogFields fields = {{"member", fmt::format("{:x}", link.id.value())}, {"name", address.name}, {"why", why}};
     if (link.has_incoming_link) {
-      log_warning(
-          "peer_moved",
-          "another server reaches this one and is not found where it is looked for. If it has moved, say where it "
-          "is now: in its own --join, or by `conclave member update NAME=HOST:PORT`",
-          fields);
+      log_warning("peer_moved",
+                  "a peer connects to this server but is unreachable at its known address. If it has moved, correct "
+                  "its own --join or run `conclave member update NAME=HOST:PORT`",
+                  fields);
     } else {
-      log_warning("peer_not_reached", "another server is not reached", fields);
+      log_warning("peer_not_reached", "a peer is unreachable", fields);
     }
   }
 }
@@ -127,11 +126,10 @@ void PeerNetwork::log_lost_peers(Instant now) {
   };
   const LostPeerTracker::Changes changes = lost_peers_.look(now, links_->states());
   for (const NodeId id : changes.lost) {
-    log_warning("member_lost", "another server is not reached any more",
-                {{"name", name(id)}, {"why", link_problem(id).why}});
+    log_warning("member_lost", "lost the connection to a peer", {{"name", name(id)}, {"why", link_problem(id).why}});
   }
   for (const auto& [id, after] : changes.reconnected) {
-    log_info("member_back", "another server is reached again",
+    log_info("member_back", "reconnected to a peer",
              {{"name", name(id)}, {"after_ms", fmt::format("{}", to_milliseconds(after))}});
   }
 }
@@ -162,7 +160,7 @@ void PeerNetwork::log_incompatible_peer() {
   for (const net::PeerLinkState& link : links_->states()) {
     if (logged_incompatibility_ || link.refusals == 0 || link.refusal != net::PeerVerdict::kFeatures) continue;
     logged_incompatibility_ = true;
-    log_error("builds_apart", "this build and another server's know no feature level in common",
+    log_error("builds_apart", "this build and a peer's build have no feature level in common",
               {{"member", fmt::format("{:x}", link.id.value())}});
   }
 }

@@ -19,8 +19,8 @@ Result<ClusterId> parse_cluster(std::string_view text) {
   const char* const end = text.data() + text.size();
   const auto parsed = std::from_chars(text.data(), end, number, 16);
   if (parsed.ec == std::errc() && parsed.ptr == end && number != 0) return ClusterId(number);
-  return fail(ErrorCode::kInvalidArgument, "'{}' is no cluster's id: 16 hex digits as `conclave init` prints them",
-              text);
+  return fail(ErrorCode::kInvalidArgument,
+              "'{}' is not a cluster id: expected 16 hex digits, as printed by `conclave init`", text);
 }
 
 }  // namespace
@@ -45,21 +45,22 @@ Result<Address> parse_address(std::string_view text) {
 
 Result<StartupPlan> plan_start(const ServerOptions& options) {
   if (options.name.empty() || options.name.find_first_of(" \n,=") != std::string::npos) {
-    return fail(ErrorCode::kInvalidArgument, "'{}' cannot be a server's name: it is one word without a comma or '='",
-                options.name);
+    return fail(ErrorCode::kInvalidArgument,
+                "'{}' cannot be a server's name: it must be one word without a comma or '='", options.name);
   }
   if (!is_version(options.etcd_version)) {
-    return fail(ErrorCode::kInvalidArgument, "'{}' is no version like 3.6.0", options.etcd_version);
+    return fail(ErrorCode::kInvalidArgument, "'{}' is not a version such as 3.6.0", options.etcd_version);
   }
   if (options.watch_progress_interval > Duration::zero() &&
       options.watch_progress_interval < kWatchProgressIntervalMin) {
-    return fail(ErrorCode::kInvalidArgument, "--watch-progress-notify-interval is at least 100ms, or 0s for no notes");
+    return fail(ErrorCode::kInvalidArgument,
+                "--watch-progress-notify-interval must be at least 100ms, or 0s to disable it");
   }
   StartupPlan plan;
   if (!options.cluster.empty()) {
     ASSIGN_OR_RETURN(plan.cluster, parse_cluster(options.cluster));
     if (options.join.empty()) {
-      return fail(ErrorCode::kInvalidArgument, "--cluster needs --join: where its servers are, and this one");
+      return fail(ErrorCode::kInvalidArgument, "--cluster needs --join, listing the cluster's servers and this one");
     }
   }
   ASSIGN_OR_RETURN(plan.client_urls, parse_client_urls(options.client_advertise));

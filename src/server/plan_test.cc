@@ -36,7 +36,7 @@ TEST(PlanTest, WhatIsWrongIsNamed) {
   };
   EXPECT_EQ(why({.name = "n3", .join = "n1=h:1,n2=h:2"}), "--join does not name this server, 'n3'");
   EXPECT_EQ(why({.name = "n1", .join = " , "}), "' , ' names no server");
-  EXPECT_EQ(why({.name = "a b"}), "'a b' cannot be a server's name: it is one word without a comma or '='");
+  EXPECT_EQ(why({.name = "a b"}), "'a b' cannot be a server's name: it must be one word without a comma or '='");
   EXPECT_NE(why({.name = "n1", .peer_listen = Address{.host = "0.0.0.0", .port = 1}, .join = "n1=127.0.0.1:1"})
                 .find("--insecure-plaintext"),
             std::string::npos);

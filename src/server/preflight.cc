@@ -39,18 +39,16 @@ Result<PortReservations> reserve_ports(net::Loop& loop, const ServerOptions& opt
   if (options.ops_listen) RETURN_IF_ERROR(reserve(*options.ops_listen));
   if (const Status held = reserve(plan.peer_listen); !held) {
     if (options.join.empty() || options.peer_listen) return std::unexpected(held.error());
-    return fail(held.error().code, "{}; --peer-listen says where to listen, where that is not what --join says",
+    return fail(held.error().code, "{}; use --peer-listen to listen on a different address than the one in --join",
                 held.error().message);
   }
   // Debian resolves a machine's own name to 127.0.1.1, which other machines cannot reach.
   const bool is_loopback_by_name = plan.peer_listen.port != 0 && ports.back()->is_loopback() &&
                                    !is_loopback(plan.peer_listen.host) && plan.servers.size() > 1;
   if (is_loopback_by_name) {
-    log_warning(
-        "peer_port_is_local",
-        "the name at which this server listens for the others is this machine's loopback here: no other machine "
-        "reaches it. --peer-listen says where to listen",
-        {{"name", plan.peer_listen.host}});
+    log_warning("peer_port_is_local",
+                "the peer address resolves to loopback, so other machines cannot reach this server. Set --peer-listen",
+                {{"name", plan.peer_listen.host}});
   }
   return ports;
 }

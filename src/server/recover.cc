@@ -67,7 +67,7 @@ Result<LogIndex> apply_all(node::FoundReplica& found) {
     bool done = keyspace.apply(entry.index, entry.term, entry.payload);
     while (!done) done = keyspace.run_slice();
   }
-  if (keyspace.applied().value() == 0) return fail(ErrorCode::kNotFound, "there is nothing to go on with");
+  if (keyspace.applied().value() == 0) return fail(ErrorCode::kNotFound, "there is no data to recover");
   return keyspace.applied();
 }
 
@@ -99,7 +99,7 @@ Result<RecoverPlan> plan_recovery(std::vector<Survivor> survivors) {
   if (survivors.empty()) return fail(ErrorCode::kInvalidArgument, "no directory was given");
   for (const Survivor& survivor : survivors) {
     if (survivor.identity.cluster != survivors.front().identity.cluster) {
-      return fail(ErrorCode::kInvalidArgument, "{} and {} are of different clusters", survivors.front().directory,
+      return fail(ErrorCode::kInvalidArgument, "{} and {} belong to different clusters", survivors.front().directory,
                   survivor.directory);
     }
   }

@@ -45,8 +45,7 @@ Result<std::string> read_file(const std::string& path, const std::function<Statu
     const bool is_last = left == api::kSnapshotBlockBytes;
     RETURN_IF_ERROR(read(is_last ? left : std::min<uint64_t>(kReadBytes, left - api::kSnapshotBlockBytes)));
     if (std::exchange(is_first, false) && ByteView(piece).substr(kEtcdMagicAt).starts_with(kEtcdMagic)) {
-      return fail(ErrorCode::kMalformed,
-                  "{} is a snapshot of etcd's own, whose format is another one: it can be restored by etcd only", path);
+      return fail(ErrorCode::kMalformed, "{} is a snapshot of etcd's own format, which only etcd can restore", path);
     }
     left -= piece.size();
     hash.add(piece);
@@ -54,7 +53,7 @@ Result<std::string> read_file(const std::string& path, const std::function<Statu
   }
   RETURN_IF_ERROR(read(api::kSnapshotHashBytes));
   if (piece != hash.finish())
-    return fail(ErrorCode::kMalformed, "{} is damaged: its hash is not that of its content", path);
+    return fail(ErrorCode::kMalformed, "{} is damaged: its hash does not match its content", path);
   return piece;
 }
 

@@ -160,8 +160,8 @@ Status ServerProcess::open() {
   RETURN_IF_ERROR(listen(tls));
   if (plan_.is_guessed) {
     log_warning("peer_url_guessed",
-                "--peer-listen names every address of this machine: servers that are added later are told a guess. Say "
-                "where they reach this one by --join NAME=HOST:PORT",
+                "--peer-listen is a wildcard address, so the advertised peer address is a guess. Set it with --join "
+                "NAME=HOST:PORT",
                 {{"host", plan_.self.host}});
   }
   loop_.add_turn_end([this](Instant now) { end_turn(now); });
@@ -304,7 +304,7 @@ void ServerProcess::track_membership(Instant now) {
 
 void ServerProcess::stop_if_removed() {
   if (loop_.now() < removal_deadline_) return;
-  log_warning("removed", "this server was removed from the cluster: it ends");
+  log_warning("removed", "this server was removed from the cluster; shutting down");
   storage_->mark_removed();
   stop();
 }
@@ -436,8 +436,8 @@ void ServerProcess::on_frame(NodeId from, ByteView frame) {
   if (frame.starts_with(kGenerationFrame)) {
     if (formation_->generation().on_frame(from, frame)) {
       log_error("data_of_another_cluster",
-                "another server's data and this one's are of two clusters that began with the same --join: they do not "
-                "listen to each other. Start the one whose data is older with an empty directory",
+                "this server and a peer have data from different clusters that were created with the same --join, so "
+                "they ignore each other. Start the one with the older data with an empty directory",
                 {{"member", fmt::format("{:x}", from.value())}, {"name", peers_->address_of(from).name}});
     }
     return;
@@ -475,8 +475,8 @@ void ServerProcess::on_link_broken(NodeId peer) {
 // The state cannot be trusted, so the server exits without transferring leadership or finishing requests.
 void ServerProcess::on_diverged(LogIndex index) {
   log_error("state_differs",
-            "this server's state is not what a majority of the servers has: its memory or disk is at fault, or it runs "
-            "another version. It ends. To have it copied from the others, start it with an empty data directory",
+            "this server's state differs from the majority's, because of faulty memory, a faulty disk or a different "
+            "version; exiting. Start it with an empty data directory to copy the state from the others",
             {{"after_entry", fmt::format("{}", index)}});
   storage_->mark_diverged(index);
   log_flush();
@@ -485,12 +485,11 @@ void ServerProcess::on_diverged(LogIndex index) {
 
 // No data is lost by exiting. A newer build can continue from the same directory.
 void ServerProcess::on_outdated(uint64_t level) {
-  log_error(
-      "outdated",
-      "this build does not know the cluster's feature level: it cannot follow what the others write, and ends. Start "
-      "this server with the version that the others run",
-      {{"level", level == 0 ? "unknown" : fmt::format("{}", level)},
-       {"known", fmt::format("{}", node::kFeatureLevelMax)}});
+  log_error("outdated",
+            "this build does not know the cluster's feature level; exiting. Start this server with the version that "
+            "the others run",
+            {{"level", level == 0 ? "unknown" : fmt::format("{}", level)},
+             {"known", fmt::format("{}", node::kFeatureLevelMax)}});
   log_flush();
   std::_Exit(kOutdatedExit);
 }
@@ -535,7 +534,7 @@ void ServerProcess::stop() {
     return;
   }
   loop_.post([this] {
-    log_info("ending", "hands leadership over, finishes what is in flight");
+    log_info("ending", "shutting down: transferring leadership and finishing requests in flight");
     ports_.drain();
     if (replica_ != nullptr) replica_->retire(loop_.now());
     wait_until_drained(loop_.now() + kDrainTimeout);
@@ -546,7 +545,8 @@ void ServerProcess::reload(const Reload& reload) {
   // Read the files on the caller's thread, so that the event loop never blocks on them.
   Result<TlsContexts> loaded = load_tls(options_, plan_.servers.size() > 1 || formation_->has_recorded_peers());
   if (!loaded) {
-    log_error("reload_refused", "reload refused, what was loaded stays", {{"error", loaded.error().message}});
+    log_error("reload_refused", "reload refused; keeping the current configuration",
+              {{"error", loaded.error().message}});
     return;
   }
   loop_.post([this, tls = std::move(*loaded), reload] {
@@ -567,7 +567,9 @@ void ServerProcess::reload(const Reload& reload) {
     const bool is_quieter = reload.log_level > log_level();
     if (!is_quieter) set_log_level(reload.log_level);
     log_info("reloaded",
-             tls.client || tls.peer ? "the log's level; certificates, for new connections" : "the log's level", fields);
+             tls.client || tls.peer ? "reloaded the log level, and the certificates for new connections"
+                                    : "reloaded the log level",
+             fields);
     set_log_level(reload.log_level);
   });
 }

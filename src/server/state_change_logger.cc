@@ -30,9 +30,9 @@ void StateChangeLogger::log_alarm_changes(const std::vector<api::Alarm>& alarms)
       const LogFields fields = {{"kind", std::string(to_string(alarm.kind))},
                                 {"member", fmt::format("{:x}", alarm.member.value())}};
       if (raised) {
-        log_warning("alarm_raised", "an alarm stands", fields);
+        log_warning("alarm_raised", "an alarm was raised", fields);
       } else {
-        log_info("alarm_cleared", "an alarm is over", fields);
+        log_info("alarm_cleared", "an alarm was cleared", fields);
       }
     }
   };
@@ -47,7 +47,7 @@ void StateChangeLogger::look(Instant now, const node::Replica& replica, const ra
   log_alarm_changes(alarms);
   const uint64_t installed = replica.counters().snapshots_installed;
   if (std::exchange(snapshots_installed_, installed) != installed) {
-    log_info("snapshot_installed", "this server's state was replaced by a snapshot of another's",
+    log_info("snapshot_installed", "installed a snapshot from another server",
              {{"index", fmt::format("{}", replica.raft().snapshot().last.index)}});
   }
   const bool lags = replica.is_lagging(now);
@@ -55,8 +55,8 @@ void StateChangeLogger::look(Instant now, const node::Replica& replica, const ra
   const LogFields at = {{"applied", fmt::format("{}", replica.applied())},
                         {"commit", fmt::format("{}", replica.raft().status().commit)}};
   if (lags) {
-    log_warning("lag_began", "what the leader had applied a second ago is not applied here: sessions are handed over",
-                at);
+    log_warning("lag_began",
+                "this server lags more than a second behind the leader; moving its sessions to other servers", at);
   } else {
     log_info("lag_ended", "this server has caught up with its leader", at);
   }

@@ -84,7 +84,7 @@ class ClientUrls(Operated):
 
     def test_what_cannot_be_dialled_is_refused(self):
         for url, why in (("n1:2379", "is not http://HOST:PORT or https://HOST:PORT"),
-                         ("http://0.0.0.0:2379", "names no machine that a client could dial")):
+                         ("http://0.0.0.0:2379", "is a wildcard that clients cannot dial")):
             done = subprocess.run([OPTIONS.conclave, "start", "--data", str(self.server.data), "--client-advertise", url],
                                   capture_output=True, text=True, timeout=LIMIT, check=False)
             self.assertEqual(done.returncode, USAGE)
@@ -117,7 +117,7 @@ class Reload(Operated):
                           ("log_level = \n", "line 1: ")):
             self.file.write_text(text)
             told = self.signal_and_wait("event=reload_refused")
-            self.assertIn("error reload refused, what was loaded stays", told)
+            self.assertIn("error reload refused; keeping the current configuration", told)
             self.assertIn(why, told)
         # Still at the level warning: 'error' was taken from none of them, and a warning is told.
         self.file.unlink()

@@ -86,7 +86,7 @@ class Queues(conclave_cli.Cli):
         self.assertEqual(value, "x")
         self.assertIn("no task", self.cli("queue", "take", self.queue, "--wait", "100ms", code=FALSE).stderr)
         self.out("queue", "failed", ticket, "--error", "no such address")
-        self.assertIn("is over", self.cli("queue", "done", ticket, code=FALSE).stderr)
+        self.assertIn("no longer valid", self.cli("queue", "done", ticket, code=FALSE).stderr)
         self.assertIn("1 tasks are due again", self.out("queue", "retry", self.queue, "a"))
         task = json.loads(self.out("queue", "take", self.queue, "-o", "json"))
         self.assertEqual((task["task"], task["value"], task["attempt"]), ("a", "x", "1"))
@@ -140,7 +140,7 @@ class Queues(conclave_cli.Cli):
 
     def test_what_cannot_be(self):
         self.assertIn("after --", self.cli("queue", "work", self.queue, code=USAGE).stderr)
-        self.assertIn("no ticket", self.cli("queue", "done", "what", code=USAGE).stderr)
+        self.assertIn("invalid ticket", self.cli("queue", "done", "what", code=USAGE).stderr)
         self.assertIn("--all", self.cli("queue", "retry", self.queue, code=USAGE).stderr)
         self.cli("queue", "put", self.queue, "x", "--task", "a/b", code=USAGE)
         self.out("pool", "create", self.queue)
