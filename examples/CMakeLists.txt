@@ -1,4 +1,4 @@
-# Programs against the installed library, as a project of their own:
+# A standalone project that builds the examples against the installed library:
 #   cmake -S examples -B build/examples -DCMAKE_PREFIX_PATH=PREFIX && cmake --build build/examples
 cmake_minimum_required(VERSION 3.25)
 project(conclave_examples LANGUAGES CXX)

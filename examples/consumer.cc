@@ -1,4 +1,4 @@
-// Puts some tasks into a queue, and does them: two threads take from one consumer.
+// Puts some tasks into a queue, and processes them with two threads that share one consumer.
 //
 //   consumer ENDPOINTS TASKS
 #include <conclave/client.h>
@@ -26,7 +26,7 @@ int main(int argc, char** argv) {
     while (auto task = consumer->take()) {
       std::printf("task %s: %s\n", task->name.c_str(), task->value.c_str());
       if (auto done = consumer->done(*task); !done) std::printf("others do it: %s\n", done.error().message.c_str());
-      // Ends both threads.
+      // stop() makes take() return in both threads.
       if (--left == 0) (void)consumer->stop(std::chrono::seconds(10));
     }
   };

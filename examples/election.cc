@@ -1,7 +1,7 @@
-// An election: candidates wait their turn, the leader tells of its work, observers see each leader.
+// Runs a candidate or an observer of an election.
 //
-//   election ENDPOINTS NAME TERMS   leads so many terms, each until a line comes on standard input or it is lost
-//   election ENDPOINTS NAME         observes, until standard input ends
+//   election ENDPOINTS NAME TERMS   leads TERMS times; a line on standard input ends a term
+//   election ENDPOINTS NAME         prints each leader until standard input ends
 #include <conclave/client.h>
 
 #include <poll.h>
@@ -15,7 +15,7 @@ using namespace conclave::client;
 
 namespace {
 
-// False: standard input has ended.
+// Returns false at the end of standard input.
 bool read_line() {
   char byte = 0;
   while (read(STDIN_FILENO, &byte, 1) == 1) {
@@ -24,7 +24,7 @@ bool read_line() {
   return false;
 }
 
-// Until there is a line, or stop is asked for.
+// Works until a line arrives or a stop is requested.
 void work(const std::stop_token& stop) {
   while (!stop.stop_requested()) {
     pollfd input = {.fd = STDIN_FILENO, .events = POLLIN, .revents = 0};

@@ -1,4 +1,4 @@
-// Processes that begin together and end together, and tell who was lost on the way.
+// Uses a barrier to start and finish several processes together, and reports those that were lost.
 //
 //   group ENDPOINTS MEMBER MEMBERS
 #include <conclave/client.h>

@@ -1,4 +1,4 @@
-// A lock: one process at a time adds to a counter that lies in the cluster, each time under the lock's guard.
+// Increments a counter in the cluster under a lock, with a guard on each write.
 //
 //   lock ENDPOINTS TIMES
 #include <conclave/client.h>
@@ -26,7 +26,7 @@ int main(int argc, char** argv) {
       const auto found = kv.get("examples/count");
       if (!found) return std::fprintf(stderr, "not read: %s\n", found.error().message.c_str()), void();
       const long before = found->has_value() ? std::atol((*found)->value.c_str()) : 0;
-      // Written only while the claim stands, whatever happened to this process since it read.
+      // The write is applied only if the lock is still held, even if this process was paused after the read.
       const auto written = kv.commit(hold, {.puts = {{.key = "examples/count", .value = std::to_string(before + 1)}}});
       if (!written) return std::fprintf(stderr, "not written: %s\n", written.error().message.c_str()), void();
       std::printf("token %lld: %ld\n", static_cast<long long>(hold.token()), before + 1);

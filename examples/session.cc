@@ -1,4 +1,4 @@
-// A session: opened, watched, and closed. Keys put on its lease end with it.
+// Opens a session, prints its state changes and closes it. Keys on its lease are deleted with it.
 //
 //   session ENDPOINTS
 #include <conclave/client.h>
@@ -26,7 +26,7 @@ int main(int argc, char** argv) {
   }
   std::printf("session %llx\n", static_cast<unsigned long long>(session->id()));
 
-  // Present while the session is: what others find under hosts/ is alive, or was until a TTL ago.
+  // The key lives as long as the session, so every host under hosts/ was alive within the last TTL.
   const auto put = client->kv().commit(Transaction{
       .puts = {{.key = "hosts/example", .value = "here", .lease = session->id()}}, .reads = {"hosts/example"}});
   if (!put) {

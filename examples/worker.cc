@@ -1,4 +1,4 @@
-// A worker of a pool: it is given items, works on them as long as it owns them, and hands them over when it ends.
+// A pool worker that processes its items, and hands them over before it exits.
 //
 //   worker ENDPOINTS NAME SECONDS
 #include <conclave/client.h>
@@ -25,12 +25,12 @@ int main(int argc, char** argv) {
                                      .wanted =
                                          [](const WorkItem& item) {
                                            std::printf("%s goes to another\n", item.name.c_str());
-                                           return true;  // the work on it has ended
+                                           return true;  // Work on the item has stopped.
                                          }});
   if (!worker) return std::fprintf(stderr, "not serving: %s\n", worker.error().message.c_str()), 1;
   std::this_thread::sleep_for(std::chrono::seconds(argc > 3 ? std::atoi(argv[3]) : 1));
   const size_t had = worker->items();
-  // Nobody has to wait for the end of a session.
+  // Draining lets other workers take over without waiting for the session to end.
   if (!worker->drain(std::chrono::seconds(10))) return std::fprintf(stderr, "not drained in time\n"), 1;
   std::printf("handed over %zu items\n", had);
   return 0;

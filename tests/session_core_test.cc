@@ -17,7 +17,7 @@ using std::chrono::seconds;
 
 constexpr Duration kTtl = seconds(9);
 
-// One client, and the server's own sessions at the other end of a stream that may break.
+// Connects SessionCore to the real server-side session logic, over a stream that the test can break.
 class SessionCoreTest : public testing::Test {
  protected:
   SessionCoreTest() { world_.sessions().set_leading(Term(1)); }
@@ -38,7 +38,7 @@ class SessionCoreTest : public testing::Test {
     peer.stream = 0;
     peer.core.on_disconnected(world_.now);
   }
-  // What the client wants to say arrives.
+  // Delivers the client's pending requests.
   void deliver(Peer& peer) {
     for (const v1::SessionRequest& request : peer.core.take_requests()) {
       sent_.push_back(request);
@@ -50,7 +50,7 @@ class SessionCoreTest : public testing::Test {
       peer.core.on_response(world_.now, response);
     }
   }
-  // Until nothing moves.
+  // Exchanges messages until none are pending.
   void settle(std::initializer_list<Peer*> peers) {
     for (int round = 0; round < 10; ++round) {
       for (Peer* peer : peers) deliver(*peer);
@@ -66,7 +66,7 @@ class SessionCoreTest : public testing::Test {
     for (Peer* peer : peers) peer->core.tick(world_.now);
     world_.sessions().tick(world_.now);
   }
-  // "safe; done 1 orders@2; lost orders@2"
+  // Returns the client's new events as text, such as "safe; done 1 orders@2; lost orders@2".
   static std::string told(Peer& peer) {
     std::string out;
     for (const SessionEvent& event : peer.core.take_events()) {
@@ -127,13 +127,13 @@ TEST_F(SessionCoreTest, LocksAndLetsGo) {
   EXPECT_TRUE(one_.core.holds("orders", 2));
   EXPECT_EQ(told(two_), "");
   (void)one_.core.release(world_.now, "orders", 2);
-  EXPECT_FALSE(one_.core.holds("orders", 2));  // at once, before anybody knows
+  EXPECT_FALSE(one_.core.holds("orders", 2));  // even before the server has responded
   settle({&one_, &two_});
   EXPECT_EQ(told(one_), "2 done held");
   EXPECT_EQ(told(two_), "1 done orders@3");
 }
 
-// The session is believed for its time from when the keep-alive was sent, not from when the answer came.
+// The TTL counts from when the keep-alive was sent, not from when its response arrived.
 TEST_F(SessionCoreTest, TrustCountsFromTheSending) {
   connect(one_);
   deliver(one_);
@@ -151,9 +151,9 @@ TEST_F(SessionCoreTest, TrustCountsFromTheSending) {
   EXPECT_EQ(one_.core.safe_until(), sent + kTtl);
 }
 
-// 1. It is asked to be opened, and the answer is lost. 2. It asks again, elsewhere: for another number, since the first
-// asking may be done at any time. 3. What that opened is nobody's, and ends by itself.
-TEST_F(SessionCoreTest, AnOpeningAskedAgainIsOfAnotherSession) {
+// The response to an open is lost. The retry must use a new id, because the first attempt may still be applied. The
+// unused session then expires.
+TEST_F(SessionCoreTest, ARetriedOpenUsesANewId) {
   connect(one_);
   (void)acquire(one_, "before");
   deliver(one_);
@@ -168,7 +168,7 @@ TEST_F(SessionCoreTest, AnOpeningAskedAgainIsOfAnotherSession) {
   EXPECT_EQ(one_.core.safe_until(), world_.now + kTtl);
   EXPECT_EQ(told(), "safe; 1 done before@2");
   EXPECT_TRUE(world_.view().session(SessionId(static_cast<uint64_t>(one_.core.id()))));
-  // Opened, it stays that one.
+  // Once the session is open, its id stays the same.
   const int64_t id = one_.core.id();
   disconnect(one_);
   connect(one_);
@@ -182,7 +182,7 @@ TEST_F(SessionCoreTest, JeopardyThenSafeAgainThenTheEnd) {
   settle();
   (void)told();
   EXPECT_EQ(one_.core.next_deadline(), one_.core.safe_until());
-  EXPECT_FALSE(one_.core.is_safe(world_.now + kTtl));  // before anybody ticks
+  EXPECT_FALSE(one_.core.is_safe(world_.now + kTtl));  // even without a tick
   pass(kTtl, {&one_});
   EXPECT_EQ(told(), "jeopardy");
   EXPECT_TRUE(one_.core.holds("orders", 2));
@@ -205,9 +205,8 @@ TEST_F(SessionCoreTest, JeopardyForTooLongIsTheEnd) {
   EXPECT_EQ(told(), "jeopardy; expired JEOPARDY; 1 lost JEOPARDY");
 }
 
-// The answer to an acquire is lost with the stream. It is asked again on the next, under the same sequence, and stands
-// in line once.
-TEST_F(SessionCoreTest, AnUnansweredOperationIsAskedAgain) {
+// An acquire whose response is lost is resent with the same sequence number, and is queued only once.
+TEST_F(SessionCoreTest, AnUnansweredOperationIsResent) {
   open(one_);
   (void)acquire(one_, "orders");
   deliver(one_);
@@ -224,7 +223,7 @@ TEST_F(SessionCoreTest, AnUnansweredOperationIsAskedAgain) {
   EXPECT_TRUE(sent_[1].again());
 }
 
-TEST_F(SessionCoreTest, WhoStandsInLineIsTakenUpElsewhere) {
+TEST_F(SessionCoreTest, AWaiterSurvivesAFailover) {
   open(one_);
   open(two_);
   (void)acquire(one_, "orders");
@@ -240,7 +239,7 @@ TEST_F(SessionCoreTest, WhoStandsInLineIsTakenUpElsewhere) {
   EXPECT_EQ(told(two_), "1 done orders@3");
 }
 
-TEST_F(SessionCoreTest, WhatWasLostWhileAwayIsTold) {
+TEST_F(SessionCoreTest, ClaimsLostWhileDisconnectedAreReported) {
   open(one_);
   open(two_);
   (void)acquire(one_, "a");
@@ -263,19 +262,19 @@ TEST_F(SessionCoreTest, WhatWasLostWhileAwayIsTold) {
   EXPECT_EQ(told(one_), "2 done a@6");
 }
 
-TEST_F(SessionCoreTest, AnUnknownOutcomeIsAskedAgainUnderAHigherIncarnation) {
+TEST_F(SessionCoreTest, AnUnknownOutcomeIsRetriedAfterReattaching) {
   open(one_);
   (void)acquire(one_, "orders");
   deliver(one_);
   world_.delay_write();
   settle();
   EXPECT_EQ(told(), "1 done orders@2");
-  world_.apply_late();  // of an older incarnation
+  world_.apply_late();  // The delayed request has an older incarnation.
   EXPECT_EQ(create_of("orders/1"), 2);
   EXPECT_EQ(sent_[2].attach().incarnation(), 2U);
 }
 
-TEST_F(SessionCoreTest, WhatIsNotDoneForNowIsAskedLater) {
+TEST_F(SessionCoreTest, TransientErrorsAreRetried) {
   open(one_);
   world_.refuses_writes = true;
   (void)acquire(one_, "orders");
@@ -310,7 +309,7 @@ TEST_F(SessionCoreTest, CancelAndTimeLimitTakeBack) {
   EXPECT_EQ(create_of("orders/2"), 0);
 }
 
-// Cut off, it is told at its own bound that nobody knows; and what may stand is taken back afterwards.
+// A timeout during a partition reports an unknown outcome, and the claim is withdrawn after reconnecting.
 TEST_F(SessionCoreTest, ATimeLimitWhileCutOff) {
   open(one_);
   (void)acquire(one_, "orders", seconds(1));
@@ -331,7 +330,7 @@ TEST_F(SessionCoreTest, ATimeLimitWhileCutOff) {
   EXPECT_EQ(told(), "4 done orders@4");
 }
 
-TEST_F(SessionCoreTest, ANameIsAskedForOnceAtATime) {
+TEST_F(SessionCoreTest, OperationsOnANameAreSerialized) {
   open(one_);
   const OperationId first = acquire(one_, "orders");
   const OperationId second = acquire(one_, "orders");
@@ -381,7 +380,7 @@ TEST_F(SessionCoreTest, ElectionsEndToEnd) {
   EXPECT_FALSE(one_.core.holds("boss", 2));
   settle({&one_, &two_});
   EXPECT_EQ(told(one_), "2 rejected NO_CANDIDATE");
-  EXPECT_TRUE(one_.core.holds("boss", 2));  // it leads on
+  EXPECT_TRUE(one_.core.holds("boss", 2));  // The term continues.
   (void)one_.core.proclaim(world_.now, "boss", 2, "c");
   settle({&one_, &two_});
   EXPECT_EQ(told(one_), "3 done held; leads boss@2 c");
@@ -397,7 +396,7 @@ TEST_F(SessionCoreTest, ElectionsEndToEnd) {
   EXPECT_EQ(told(one_), "leads boss@0  skipped");
 }
 
-TEST_F(SessionCoreTest, CandidatesAreToldBesideTheLeaderThatWasTold) {
+TEST_F(SessionCoreTest, CandidatesAreReportedForAKnownLeader) {
   open(one_);
   open(two_);
   one_.core.observe(world_.now, "boss", true);
@@ -418,9 +417,9 @@ TEST_F(SessionCoreTest, CandidatesAreToldBesideTheLeaderThatWasTold) {
   EXPECT_EQ(told(one_), "");
 }
 
-// 1. Its term is ended by decision while it is away. 2. It asks for a transfer, which is refused when it is back.
-// Before that it was told why; and the list of what it owns, which follows, does not say it again.
-TEST_F(SessionCoreTest, WhatWasForcedWhileItWasGivenUpIsToldAsForced) {
+// A term is revoked while the client is disconnected and requests a transfer. The loss must keep the reason FORCED,
+// although the attach response does not repeat it.
+TEST_F(SessionCoreTest, ATermRevokedDuringATransferReportsForced) {
   open(one_);
   (void)one_.core.campaign(world_.now, "boss", "a", 0);
   settle();
@@ -435,16 +434,16 @@ TEST_F(SessionCoreTest, WhatWasForcedWhileItWasGivenUpIsToldAsForced) {
   EXPECT_EQ(told(), "2 rejected NOT_OWNER; lost boss@2 FORCED");
 }
 
-// 1. It stops observing, and begins again at once; what was pushed before is under way. 2. That is of the earlier
-// observation: taken for the beginning of the new one, what happened between would be missed without a word.
-TEST_F(SessionCoreTest, WhatWasPushedToAnEarlierObservationIsNotTold) {
+// The client resubscribes while an old notification is in flight. Treating that as the new subscription's first
+// response would silently skip changes.
+TEST_F(SessionCoreTest, NotificationsOfAnOldSubscriptionAreDropped) {
   open(one_);
   open(two_);
   one_.core.observe(world_.now, "boss");
   settle();
   EXPECT_EQ(told(), "leads boss@0 ");
   (void)two_.core.campaign(world_.now, "boss", "a", 0);
-  settle({&two_});  // the push waits on the way to the first
+  settle({&two_});  // The notification to the first client is still in flight.
   one_.core.stop_observing(world_.now, "boss");
   one_.core.observe(world_.now, "boss");
   hear(one_);
@@ -454,7 +453,7 @@ TEST_F(SessionCoreTest, WhatWasPushedToAnEarlierObservationIsNotTold) {
   EXPECT_EQ(told(), "leads boss@0 ");
 }
 
-TEST_F(SessionCoreTest, ClosingIsSaidWhenThereIsSomebodyToSayItTo) {
+TEST_F(SessionCoreTest, ACloseIsSentAfterReconnecting) {
   open(one_);
   (void)acquire(one_, "orders");
   settle();
@@ -490,8 +489,8 @@ TEST_F(SessionCoreTest, AMovedSessionIsAttachedAgain) {
   EXPECT_TRUE(one_.core.holds("orders", 2));
 }
 
-// What was asked and not answered is asked again under its sequence, and so done once.
-TEST_F(SessionCoreTest, WhatWasUnderWayWhenItMovedIsDoneOnce) {
+// An unanswered request is resent with the same sequence number, so it is applied once.
+TEST_F(SessionCoreTest, ARequestInFlightDuringAMoveIsAppliedOnce) {
   open(one_);
   (void)acquire(one_, "orders");
   deliver(one_);
@@ -506,7 +505,7 @@ TEST_F(SessionCoreTest, WhatWasUnderWayWhenItMovedIsDoneOnce) {
   EXPECT_EQ(told(), "1 done orders@2");
 }
 
-// A server took the candidacy back, of an earlier asking by a call that had ended.
+// The server withdraws the candidacy while cleaning up after an earlier call.
 TEST_F(SessionCoreTest, ACandidacyThatIsLostEnds) {
   Peer two(2, world_.now);
   open(one_);
@@ -523,7 +522,7 @@ TEST_F(SessionCoreTest, ACandidacyThatIsLostEnds) {
   EXPECT_EQ(told(two), fmt::format("{} lost CLAIM_LOST", waits));
 }
 
-// Whether the release or the session's end was first, nobody can tell.
+// The client cannot know whether the release or the session's end came first.
 TEST_F(SessionCoreTest, AReleaseWithoutAnAnswerIsUnknownWhenTheSessionEnds) {
   open(one_);
   (void)acquire(one_, "orders");

@@ -1,6 +1,5 @@
-// A file that is guarded by tokens, from the side of the file: it keeps the highest token that wrote to it, and refuses
-// whoever comes with a lower one. All writers must come this way, and by the same host: flock and rename are of one
-// machine's file system.
+// A file protected by fencing tokens. It stores the highest token that has written to it, and rejects lower ones. All
+// writers must use these functions on the same host, because flock and rename are local.
 #pragma once
 
 #include <fcntl.h>
@@ -15,7 +14,7 @@
 
 enum class Write { kWritten, kStaleToken, kFailed };
 
-// The first line of the file is the token of who wrote it.
+// The first line of the file is the token of the last writer.
 inline int64_t token_of(const std::string& path) {
   std::ifstream file(path);
   std::string line;
@@ -23,7 +22,7 @@ inline int64_t token_of(const std::string& path) {
 }
 
 inline Write write_guarded(const std::string& path, int64_t token, const std::string& text) {
-  // The look and the write are one step: nobody comes in between. A lock of this host alone, and short.
+  // A short local lock makes the check and the write atomic.
   const int lock = open((path + ".lock").c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0666);
   if (lock < 0) return Write::kFailed;
   Write result = Write::kFailed;

@@ -7,7 +7,7 @@ import sys
 import threading
 
 state = {"token": 0, "text": ""}
-lock = threading.Lock()  # the look and the write are one step
+lock = threading.Lock()  # makes the check and the write atomic
 
 
 class Resource(http.server.BaseHTTPRequestHandler):

@@ -1,12 +1,12 @@
-// A writer whose resource checks the token. It takes the lock, and writes with the lock's token; in between it may be
-// slow, or stopped for longer than its session lasts, and believe that it holds the lock still. That cannot be helped
-// here: between any look at the clock and the write that follows, a process may stop. The resource refuses it.
+// Acquires a lock and writes to a resource with the lock's fencing token. If the process is paused for longer than its
+// session lasts, it still believes that it holds the lock. No check in the writer can prevent that, so the resource
+// rejects the stale token.
 //
 //   writer ENDPOINTS file PATH TEXT
-//   writer ENDPOINTS sql DATABASE TEXT       by the command sqlite3; the table is made by row.sql
-//   writer ENDPOINTS http PORT TEXT          to resource.py on this host
+//   writer ENDPOINTS sql DATABASE TEXT   uses sqlite3 and the table from row.sql
+//   writer ENDPOINTS http PORT TEXT      writes to resource.py on this host
 //
-// Waits for a line on standard input before it writes. Ends with 0 where it was written, 3 where it was refused.
+// It waits for a line on standard input before writing, and exits with 0 on success or 3 if it was rejected.
 #include <conclave/client.h>
 
 #include <arpa/inet.h>
@@ -30,7 +30,7 @@ std::string quoted(const std::string& text) {
   return quoted + "'";
 }
 
-// One statement that looks and writes: it changes one row, or none.
+// A single statement checks the token and writes, so it changes one row or none.
 Write write_row(const std::string& database, int64_t token, const std::string& text) {
   const std::string number = std::to_string(token);
   const std::string sql = ".timeout 5000\nUPDATE report SET text = " + quoted(text) + ", token = " + number +

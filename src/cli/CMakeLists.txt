@@ -1,4 +1,4 @@
-# What the verbs are made of, apart from the binary so that it can be tested.
+# The helpers of the commands are a separate library, so that they can be tested.
 conclave_library(conclave_cli
   SOURCES child.cc child_supervisor.cc common.cc config.cc durations.cc endpoints.cc failure.cc descendants.cc files.cc guardian.cc histogram.cc json.cc closest_match.cc password.cc prefix.cc
           table.cc event_waiter.cc watch_feed.cc with_client.cc
@@ -7,7 +7,7 @@ conclave_test(cli_test
   SOURCES child_test.cc cli_test.cc config_test.cc histogram_test.cc
   DEPENDS conclave_cli)
 if(CONCLAVE_TESTS)
-  # As somebody types it: the command gets the terminal, and gives it back.
+  # Runs the tests in a terminal, which the child command must take and give back.
   add_test(NAME cli_test.in_a_terminal
     COMMAND script --quiet --return --command "$<TARGET_FILE:cli_test> --gtest_filter=Children*:Guardians*" /dev/null)
   set_tests_properties(cli_test.in_a_terminal PROPERTIES TIMEOUT 60)

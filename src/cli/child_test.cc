@@ -130,7 +130,7 @@ TEST(Children, ThatAreStoppedCanEnd) {
 }
 
 // nohup relies on this behaviour.
-TEST(Children, IgnoreWhatWasIgnoredBefore) {
+TEST(Children, InheritIgnoredSignals) {
   const auto before = ::signal(SIGHUP, SIG_IGN);
   Child child = start({"sh", "-c", "kill -HUP $$; exit 5"});
   ::signal(SIGHUP, before);

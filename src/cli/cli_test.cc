@@ -141,7 +141,7 @@ class DeadPort {
   uint16_t port_ = 0;
 };
 
-TEST(UnaryCaller, ToNobodyAreKnownNotToHaveHappened) {
+TEST(UnaryCaller, ToADeadPortAreNotApplied) {
   const DeadPort one;
   const DeadPort two;
   Endpoints endpoints({{"127.0.0.1", one.port()}, {"127.0.0.1", two.port()}});

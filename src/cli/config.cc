@@ -67,7 +67,7 @@ void refuse_unknown(const ConfigFile& file, const std::vector<CLI::Option*>& opt
     const std::string meant = closest_match(key, known);
     throw CLI::ValidationError(
         fmt::format("{}:{}", path, value.line),
-        fmt::format("there is no '{}'{}", key, meant.empty() ? "" : "; is '" + meant + "' meant?"));
+        fmt::format("there is no '{}'{}", key, meant.empty() ? "" : "; did you mean '" + meant + "'?"));
   }
 }
 

@@ -75,8 +75,8 @@ TEST_F(ConfigTest, AFlagMayBeSwitchedOffInTheEnvironment) {
   EXPECT_EQ(where("snapshot_log_mib"), "64 from default");
 }
 
-TEST_F(ConfigTest, WhatCannotBeIsSaidWithItsPlace) {
-  EXPECT_EQ(parse("\nclient_lisen = 'a:1'"), path_ + ":2: there is no 'client_lisen'; is 'client_listen' meant?");
+TEST_F(ConfigTest, ErrorsNameTheirLine) {
+  EXPECT_EQ(parse("\nclient_lisen = 'a:1'"), path_ + ":2: there is no 'client_lisen'; did you mean 'client_listen'?");
   EXPECT_EQ(parse("something_else = 1"), path_ + ":1: there is no 'something_else'");
   EXPECT_NE(parse("snapshot_log_mib = 5000").find(path_ + ":1: "), std::string::npos);
   EXPECT_EQ(mib_, 64U);
@@ -92,7 +92,7 @@ TEST_F(ConfigTest, WhatCannotBeIsSaidWithItsPlace) {
 }
 
 // A reload on SIGHUP keeps the original flags and rereads the file.
-TEST_F(ConfigTest, TheCommandLineIsSaidAgainToAVerbMadeAnew) {
+TEST_F(ConfigTest, FlagsAreReplayedOnReload) {
   std::vector<GivenFlag> said;
   verb_.callback([&] {
     said = given_flags(verb_);

@@ -1,6 +1,6 @@
 #!/bin/sh
-# `conclave inspect` on the golden files: what is in them is told, damage is named, and the exit code says which it was.
-# inspect_test.sh CONCLAVE GOLDEN_DIRECTORY SCRATCH_DIRECTORY
+# Tests the output and exit code of `conclave inspect` on intact and damaged golden files.
+#   inspect_test.sh CONCLAVE GOLDEN_DIRECTORY SCRATCH_DIRECTORY
 set -eu
 conclave=$1
 golden=$2
@@ -25,7 +25,7 @@ grep -q '"last_index":"70"' "$scratch/json" || fail "the JSON does not show a gr
 grep -q '"index":"3"' "$scratch/json" || fail "the JSON does not show the snapshot's index"
 "$conclave" inspect snapshot "$scratch/snapshots/$snapshot" | grep -q good || fail "the snapshot file was not called good"
 
-# Some bytes in the body of the first batch, and in the snapshot's block.
+# Corrupt the body of the first batch and the snapshot's block.
 printf 'rotten' | dd of="$scratch/wal/segment-00000001" bs=1 seek=1200 conv=notrunc 2> /dev/null
 printf 'rotten' | dd of="$scratch/snapshots/$snapshot" bs=1 seek=110 conv=notrunc 2> /dev/null
 code=0

@@ -1,6 +1,6 @@
 #!/bin/sh
-# Wrong command lines are told apart from everything else (exit code 64), and a server that is not there gives 69.
-# usage_test.sh CONCLAVE
+# Tests that usage errors exit with 64 and an unreachable server with 69.
+#   usage_test.sh CONCLAVE
 set -eu
 conclave=$1
 for name in ENDPOINTS CACERT CERT KEY; do unset "CONCLAVE_$name"; done
@@ -39,7 +39,7 @@ expect 64 member rm
 expect 64 member replace n1
 expect 69 member ls --endpoints 127.0.0.1:1
 expect 64 leader
-# Plaintext beyond loopback, of either port, only where it was said.
+# Neither port may use plaintext beyond loopback without --insecure-plaintext.
 expect 64 start --data /nowhere --client-listen 0.0.0.0:0
 expect 64 start --data /nowhere --peer-listen 0.0.0.0:0
 expect 64 start --data /nowhere --join default=192.0.2.1:1
@@ -71,20 +71,20 @@ suggests() {
   shift
   "$conclave" "$@" 2>&1 | grep -qF "$words" || { echo "usage_test: conclave $* does not say: $words" >&2; exit 1; }
 }
-suggests "is 'status' meant?" stauts
+suggests "did you mean 'status'?" stauts
 suggests "flags after --" lock l sh -c 'echo hi'
 suggests "a flag within the command was taken" lock l --endpoints 127.0.0.1:1 echo --timeout 1s there
 suggests "must not be negative" kv get k --limit -1
-suggests "is 'kv get' meant?" get k
-suggests "there is no 'member list': is 'member ls' meant?" member list
-suggests "is 'member rm' meant?" member remove n1
+suggests "did you mean 'kv get'?" get k
+suggests "there is no 'member list': did you mean 'member ls'?" member list
+suggests "did you mean 'member rm'?" member remove n1
 suggests "there is no 'leader xyz', but transfer" leader xyz
 expect 64 bench
 expect 64 bench kv --clients 0
 expect 64 bench kv --workload nonsense
 expect 64 bench lock --workload put
 expect 64 bench kv --for 0s
-# Port 1 is nobody's.
+# Nothing listens on port 1.
 nobody=127.0.0.1:1
 expect 69 kv put k v --endpoints $nobody
 expect 69 kv get k --endpoints $nobody,$nobody
@@ -116,17 +116,17 @@ expect 64 setting feature-level
 expect 64 setting feature-level 2
 expect 69 setting feature-level hold --endpoints $nobody
 
-# Configuration: what cannot be is refused before anything is begun; a server starts on a file alone.
+# An invalid configuration is rejected before the server starts, and a file alone is enough to start it.
 work=$(mktemp -d)
 server=
 trap '[ -z "$server" ] || kill "$server" 2> /dev/null || true; rm -rf "$work"' EXIT
-# Certificates: keys are their owner's alone, and nothing that is there is replaced unless it is said.
+# Keys are readable only by their owner, and existing files are replaced only with --force.
 expect 0 cert init --dir "$work/tls"
 expect 0 cert issue n1 --host 127.0.0.1 --dir "$work/tls"
 expect 0 cert issue n1 --peer --dir "$work/tls"
 expect 0 cert issue n2 --host '127.0.0.1, localhost, *.example.org' --dir "$work/tls"
 expect 64 cert issue n3 --host https://n3:2379 --dir "$work/tls"
-# The other servers would refuse a certificate that names another one.
+# Peers would refuse a certificate that names a different member.
 expect 64 start --data "$work/nowhere" --name n2 --join n1=127.0.0.1:1,n2=127.0.0.1:2 --client-listen 127.0.0.1:0 \
   --peer-cert "$work/tls/peer-n1.pem" --peer-key "$work/tls/peer-n1.key" --peer-ca "$work/tls/ca.pem"
 openssl x509 -in "$work/tls/server-n2.pem" -noout -ext subjectAltName | grep -q 'DNS:localhost, DNS:\*.example.org' ||
@@ -182,7 +182,7 @@ expect 0 setting quota 3GiB --endpoints "$endpoint"
 expect 64 setting quota 1000 --endpoints "$endpoint"
 expect 0 setting quota 0 --endpoints "$endpoint"
 "$conclave" settings --endpoints "$endpoint" | grep -q '^quota *off '
-# What was typed wins over the environment in each verb that talks to a cluster.
+# Flags override the environment in every command that talks to a cluster.
 export CONCLAVE_ENDPOINTS=127.0.0.1:1
 for verb in 'kv put k v' 'kv get k' 'kv ls k' 'kv del k' 'member ls' settings 'setting quota 0' status init lock \
   "snapshot save $work/saved"; do
@@ -195,8 +195,7 @@ for verb in 'kv put k v' 'kv get k' 'kv ls k' 'kv del k' 'member ls' settings 's
   esac
 done
 unset CONCLAVE_ENDPOINTS
-# A snapshot holds every key and value: nobody else may read it. What stands in its place and is no file stays: as root,
-# a device would be gone.
+# A snapshot must be readable only by its owner, and must never replace a device or a pipe.
 [ "$(stat -c %a "$work/saved")" = 600 ]
 mkfifo "$work/pipe"
 ln -s saved "$work/link"
@@ -208,7 +207,7 @@ if [ ! -p "$work/pipe" ] || [ ! -L "$work/link" ]; then
   echo "usage_test: a pipe or a link was replaced" >&2
   exit 1
 fi
-# Input that cannot be read is not stored as an empty value, and output that could not be written is no success.
+# Unreadable input is not stored as an empty value, and a failed write to the output is an error.
 expect 0 kv put k v --endpoints "$endpoint"
 code=0
 "$conclave" kv put k - --endpoints "$endpoint" < "$work" 2> /dev/null || code=$?
@@ -221,7 +220,7 @@ code=0
 [ $code = 74 ] || { echo "usage_test: kv get onto a full disk: $code" >&2; exit 1; }
 expect 0 kv del '' --prefix --endpoints "$endpoint"
 expect 1 kv get '' --prefix --endpoints "$endpoint"
-# The same of the certificates' variables.
+# Flags also override the TLS variables.
 "$conclave" start --data "$work/secure" --client-listen 127.0.0.1:0 --peer-listen 127.0.0.1:0 --client-cert "$work/tls/server-n1.pem" \
   --client-key "$work/tls/server-n1.key" --client-ca "$work/tls/ca.pem" > "$work/secure.out" 2> /dev/null &
 secure=$!
@@ -244,7 +243,7 @@ expect 0 lock l --ttl 10m --endpoints "$endpoint" -- true
 kill "$server"
 wait "$server"
 server=
-# A variable that is set and empty is not set; what was typed wins, whatever the variable says, in each verb.
+# In every command, an empty variable counts as unset, and a flag overrides a variable.
 export CONCLAVE_ENDPOINTS='' CONCLAVE_CACERT='' CONCLAVE_CERT='' CONCLAVE_KEY=''
 expect 69 kv get k --endpoints 127.0.0.1:1
 export CONCLAVE_ENDPOINTS=nowhere CONCLAVE_CACERT=/nowhere

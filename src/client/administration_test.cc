@@ -36,7 +36,7 @@ TEST_F(AdministrationTest, AChangeWithoutAnAnswerIsUnknownAndNeverRepeated) {
   EXPECT_EQ(asked("Locks/ForceRelease"), 2U);
 }
 
-TEST_F(AdministrationTest, AReadWithoutAnAnswerIsAskedElsewhereAndChangesNothing) {
+TEST_F(AdministrationTest, AnUnansweredReadFailsOver) {
   ASSERT_TRUE(client.describe_lock("a"));
   cluster.set_silent(true);
   const auto lock = client.describe_lock("a");
@@ -50,7 +50,7 @@ TEST_F(AdministrationTest, AReadWithoutAnAnswerIsAskedElsewhereAndChangesNothing
   }
 }
 
-TEST_F(AdministrationTest, AChangeThatNoServerCouldBeAskedIsNotApplied) {
+TEST_F(AdministrationTest, AnUnsentChangeIsNotApplied) {
   cluster.set_silent(true);
   const auto killed = client.kill_session(1);
   ASSERT_FALSE(killed);
@@ -65,7 +65,7 @@ TEST_F(AdministrationTest, ATimeoutBelowNothingIsRejected) {
   EXPECT_EQ(asked("Locks/ForceRelease"), 0U);
 }
 
-TEST_F(AdministrationTest, AnAnswerThatCannotBeReadIsTold) {
+TEST_F(AdministrationTest, AMalformedResponseIsReported) {
   cluster.set_answer("/conclave.v1.Locks/ForceRelease", "\xff");
   const auto forced = client.force_release("a", 7, {.now = true});
   ASSERT_FALSE(forced);
@@ -93,7 +93,7 @@ TEST_F(AdministrationTest, APageThatComesNoFurtherIsNone) {
   EXPECT_FALSE(client.list_locks({.after = "b"})->next);
 }
 
-TEST_F(AdministrationTest, NobodyWaitsOnTheClientsThread) {
+TEST_F(AdministrationTest, BlockingCallsFailOnTheClientThread) {
   Recorder<std::string> told;
   auto session = client.open_session();
   ASSERT_TRUE(session);

@@ -211,7 +211,7 @@ TEST_F(ClientTest, AServerThatHandsASessionOverIsLeftForTheNext) {
   EXPECT_EQ(std::ranges::count(states.all(), State::kJeopardy), 0);
 }
 
-TEST_F(ClientTest, NoServerIsToldInTime) {
+TEST_F(ClientTest, AnUnreachableClusterTimesOut) {
   cluster.set_silent(true);
   auto impatient = Client::open({.endpoints = cluster.endpoints(), .request_timeout = 100ms});
   const auto session = impatient->open_session();
@@ -220,7 +220,7 @@ TEST_F(ClientTest, NoServerIsToldInTime) {
   EXPECT_EQ(session.error().reason, "NO_SERVER");
 }
 
-TEST(ClientOptionsTest, WhatIsWrongIsRejected) {
+TEST(ClientOptionsTest, InvalidArgumentsAreRejected) {
   EXPECT_EQ(Client::open({.endpoints = "nowhere"}).error().kind, ErrorKind::kRejected);
   EXPECT_EQ(Client::open({.endpoints = "a:1", .ca = "/nowhere"}).error().kind, ErrorKind::kRejected);
   EXPECT_EQ(Client::open({.request_timeout = 0ms}).error().kind, ErrorKind::kRejected);
@@ -228,6 +228,18 @@ TEST(ClientOptionsTest, WhatIsWrongIsRejected) {
   ASSERT_TRUE(client);
   EXPECT_EQ(client->open_session({.ttl = 999ms}).error().reason, "INVALID_TTL");
   EXPECT_EQ(client->open_session({.ttl = 31 * 24h}).error().reason, "INVALID_TTL");
+}
+
+TEST_F(ClientTest, ACorruptAlarmRejectsASessionButDoesNotEndAnElectionLoop) {
+  cluster.set_corrupt(true);
+  const auto session = client.open_session();
+  ASSERT_FALSE(session);
+  EXPECT_EQ(session.error().kind, ErrorKind::kRejected);
+  EXPECT_EQ(session.error().reason, reason::kCorrupt);
+  EXPECT_TRUE(session.error().message.contains("CORRUPT alarm")) << session.error().message;
+
+  const auto clear_alarm = [this](const Error&) { cluster.set_corrupt(false); };
+  EXPECT_TRUE(client.elect("e", "v", {.on_error = clear_alarm}, [](Term&) { return Next::kEnd; }));
 }
 
 // ---- Locks ----
@@ -376,7 +388,7 @@ TEST_F(ClientTest, AReleaseWithoutAnAnswerIsUnknown) {
   EXPECT_TRUE(asked.wait_for(v1::SessionRequest::kRelease)) << "it is asked for again";
 }
 
-TEST_F(ClientTest, WhatIsClosedWithTheSessionWasReleased) {
+TEST_F(ClientTest, ClosingASessionReleasesItsLocks) {
   Session session = open();
   auto hold = session.lock("a");
   EXPECT_TRUE(session.close());
@@ -393,7 +405,7 @@ TEST_F(ClientTest, TheHolderHearsThatSomebodyWantsTheLock) {
   EXPECT_TRUE(hold->is_held());
 }
 
-TEST_F(ClientTest, CallbacksMayAskForMoreAndNotWait) {
+TEST_F(ClientTest, CallbacksMayStartOperationsButNotBlock) {
   Session session = open();
   Recorder<std::string> told;
   session.lock("a", {}, [&](std::expected<Hold, Error> first) {

@@ -17,7 +17,7 @@ TEST(AddressTest, IsReadAndWrittenAsInAUrl) {
   EXPECT_EQ(parse_address(" n1:2380\n")->text(), "n1:2380");
 }
 
-TEST(AddressTest, WhatIsNoneIsNamed) {
+TEST(AddressTest, InvalidInputIsExplained) {
   for (const std::string bad : {"", "n1", "n1:", ":2380", "n1:0", "n1:65536", "n1:x", "n1:-1", "http://n1:2380",
                                 "n 1:1", "a@n1:1", "[n1]:1", "[::1]", "[::1:1", "[]:1", "n1/:1", "1::2::3:4"}) {
     const auto address = parse_address(bad);

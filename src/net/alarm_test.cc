@@ -23,7 +23,7 @@ TEST_F(AlarmTest, RingsOnceForEachTimeItIsSet) {
   EXPECT_TRUE(run_until([&] { return rings == 2; })) << "what is over already rings at once";
 }
 
-TEST_F(AlarmTest, WhatIsSetLaterCounts) {
+TEST_F(AlarmTest, TheLatestSetWins) {
   const Instant begin = clock.now();
   alarm.set(begin + hours(1));
   alarm.set(begin + milliseconds(5));

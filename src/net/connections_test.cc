@@ -81,7 +81,7 @@ TEST_F(ConnectionsTest, AStreamWithoutAMessageIsSilence) {
   EXPECT_EQ(service.counts.cancelled, 1U);
 }
 
-TEST_F(ConnectionsTest, AStreamThatSpokeOnceIsNone) {
+TEST_F(ConnectionsTest, AStreamWithAMessageCountsAsBusy) {
   restart({.connections_max = 1});
   auto peer = connect();
   peer->send(frame(kHeaders, kEndHeaders, 1, request_headers("/test.Echo/Stream")) + frame(kData, 0, 1, message("x")));
@@ -104,7 +104,7 @@ TEST_F(ConnectionsTest, Http1MakesRoomBetweenItsRequests) {
   EXPECT_TRUE(waiting.is_closed());
 }
 
-TEST_F(ConnectionsTest, AFloodOfTheSilentKeepsNobodyOut) {
+TEST_F(ConnectionsTest, SilentConnectionsCannotLockClientsOut) {
   restart({.connections_max = 20});
   const auto busy = connect_busy();
   const auto idle = connect_idle();
@@ -147,7 +147,7 @@ TEST_F(ConnectionsTest, WithoutDescriptorsTheBacklogWaitsAndTheLoopRests) {
   expect_alive();
 }
 
-TEST_F(ConnectionsTest, HeadersThatAreNeverWholeAreNotWaitedFor) {
+TEST_F(ConnectionsTest, IncompleteHeadersTimeOut) {
   auto peer = connect_idle();
   auto other = connect_idle();
   // Send an incomplete header block.

@@ -45,7 +45,7 @@ TEST_F(DialTest, AListenerTakesEveryAddressOfItsName) {
   EXPECT_EQ(call("127.0.0.1", listener->port()), std::nullopt);
 }
 
-TEST_F(DialTest, WhyThereIsNoConnectionIsTold) {
+TEST_F(DialTest, ConnectErrorsAreReported) {
   EXPECT_EQ(call("no..name", 1), TcpEnd::kNameNotFound);
   EXPECT_EQ(call("127.0.0.1", 1), TcpEnd::kRefused);
   EXPECT_EQ(call("localhost", 1), TcpEnd::kRefused);

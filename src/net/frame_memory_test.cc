@@ -39,7 +39,7 @@ TEST_F(FrameMemoryTest, FramesHavePagesOfTheirOwnAndAreUsedAgain) {
   release(second);
 }
 
-TEST_F(FrameMemoryTest, WhatIsBeyondItIsMallocs) {
+TEST_F(FrameMemoryTest, FallsBackToMalloc) {
   void* const first = allocate(kFrame);
   void* const second = allocate(kFrame);
   void* const third = allocate(kFrame);

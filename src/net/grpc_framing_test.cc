@@ -120,7 +120,7 @@ TEST(GrpcTimeout, ReadsEveryUnitAndNothingElse) {
   }
 }
 
-TEST(GrpcTimeout, WhatIsWrittenIsReadAsNoLess) {
+TEST(GrpcTimeout, FormattingNeverShortensIt) {
   Random random(5);
   for (int i = 0; i < 2000; ++i) {
     const Duration timeout(static_cast<int64_t>(random.next() >> (10 + random.below(50))));

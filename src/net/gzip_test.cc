@@ -28,7 +28,7 @@ TEST(Gunzip, GivesBackWhatWasCompressed) {
   }
 }
 
-TEST(Gunzip, NeverMakesMoreThanItWasTold) {
+TEST(Gunzip, RespectsTheOutputLimit) {
   const std::string bomb = gzip_bytes(std::string(8'000'000, '\0'));
   EXPECT_LT(bomb.size(), 50'000U);
   std::string out;
@@ -39,7 +39,7 @@ TEST(Gunzip, NeverMakesMoreThanItWasTold) {
   EXPECT_EQ(gunzip(gzip_bytes("four"), 4, out), Gunzip::kDone);
 }
 
-TEST(Gunzip, WhatIsCutDamagedOrLongerIsRefused) {
+TEST(Gunzip, RejectsTruncatedDamagedOrTrailingInput) {
   Random random(2);
   const std::string whole = gzip_bytes(some_text(random, 3000));
   std::string out;
@@ -151,7 +151,7 @@ TEST_F(GzipTest, ManyThatBecomeMuchLongerAreAFlood) {
   EXPECT_TRUE(run_until([&] { return ended(*other) == 60; }));
 }
 
-TEST_F(GzipTest, AnotherEncodingIsUnimplementedAndToldWhichThereAre) {
+TEST_F(GzipTest, AnUnknownEncodingGetsTheSupportedList) {
   const std::string body = compressed_message(gzip_bytes("x"));
   for (const std::string& bytes : {call_with("snappy", body), call_with("snappy", message("x"))}) {
     auto found = answer(bytes);

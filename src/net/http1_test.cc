@@ -47,7 +47,7 @@ TEST(Http1Parser, KnowsWhenTheConnectionEnds) {
   EXPECT_TRUE(keeps("GET / HTTP/1.0\r\nConnection: Keep-Alive\r\n\r\n"));
 }
 
-TEST(Http1Parser, RefusesWhatIsOdd) {
+TEST(Http1Parser, RejectsMalformedRequests) {
   for (const std::string& bytes : {
            std::string("GET / HTTP/1.1\r\n\r\n"),                           // no host
            std::string("GET / HTTP/1.1\r\nHost: x\r\nHost: y\r\n\r\n"),     // two hosts
@@ -141,7 +141,7 @@ TEST(Http1Chunks, ABodyIsPutTogether) {
   }
 }
 
-TEST(Http1Chunks, WhatIsOddIsRefused) {
+TEST(Http1Chunks, MalformedInputIsRejected) {
   for (const std::string bytes :
        {"\r\n", "x\r\n", "0x3\r\nabc\r\n", "-1\r\n", "+3\r\nabc", " 3\r\nabc", "3 \r\nabc", "3\nabc\r\n0\r\n\r\n",
         "3\r\nabcd\r\n", "3\r\nabc\n0\r\n\r\n", "3\r\nabc0\r\n\r\n", "3;\x01\r\nabc", "3;a\nb\r\nabc",
@@ -170,7 +170,7 @@ TEST(Http1Format, NoValueBeginsAnotherHeader) {
             "close\r\n\r\nb");
 }
 
-TEST(Http1Format, SaysInSecondsWhenToAskAgain) {
+TEST(Http1Format, SendsRetryAfterInSeconds) {
   std::string out;
   format_http1({.status = 429, .content_type = "text/plain", .retry_after = std::chrono::milliseconds(1200)}, true,
                false, out);
@@ -241,7 +241,7 @@ TEST_F(Http1ServerTest, OddBytesAreAnsweredWith400AndClosed) {
   EXPECT_EQ(service.http_requests, 0U);
 }
 
-TEST_F(Http1ServerTest, WhatIsSentAheadIsBounded) {
+TEST_F(Http1ServerTest, PipelinedInputIsBounded) {
   RawPeer peer(loop, server->port());
   peer.send("GET /later HTTP/1.1\r\nHost: x\r\n\r\n" + std::string(1 << 20, 'x'));
   EXPECT_TRUE(run_until([&] { return peer.is_closed(); }));
@@ -284,7 +284,7 @@ TEST_F(Http1ServerTest, AClientThatLeavesCancels) {
   EXPECT_TRUE(run_until([&] { return service.counts.cancelled == 1 && service.counts.destroyed == 1; }));
 }
 
-TEST_F(Http1ServerTest, ASlowReaderIsToldToTheHandler) {
+TEST_F(Http1ServerTest, TheHandlerSeesBackpressure) {
   RawPeer peer(loop, server->port());
   peer.set_reading(false);
   peer.send("POST /pieces HTTP/1.1\r\nHost: x\r\n\r\n");
@@ -304,7 +304,7 @@ TEST_F(Http1ServerTest, ASlowReaderIsToldToTheHandler) {
   EXPECT_EQ(std::ranges::count(peer.received(), 'f'), static_cast<ptrdiff_t>(sent << 16) + 2) << "two in the head";
 }
 
-TEST_F(Http1ServerTest, ABodyIsAskedForOnce) {
+TEST_F(Http1ServerTest, ContinueIsSentOnce) {
   RawPeer peer(loop, server->port());
   peer.send("POST /b HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\nContent-Length: 4\r\n\r\n");
   EXPECT_TRUE(run_until([&] { return peer.received() == kHttp1Continue; }));
@@ -327,7 +327,7 @@ TEST_F(Http1ServerTest, ABodyMayComeInChunks) {
   EXPECT_EQ(count(peer.received(), "100 Continue"), 1U);
 }
 
-TEST_F(Http1ServerTest, ABodyThatIsTooLargeIsToldSo) {
+TEST_F(Http1ServerTest, AnOversizedBodyIsRejected) {
   for (const std::string said : {"Content-Length: 4194305\r\n\r\n", "Transfer-Encoding: chunked\r\n\r\n400001\r\n"}) {
     RawPeer peer(loop, server->port());
     peer.send("POST /b HTTP/1.1\r\nHost: x\r\n" + said);

@@ -102,7 +102,7 @@ TEST_F(Http2HostileTest, HeadersOfACallAreReadAndChecked) {
   EXPECT_NE(peer->received().find(message("its value")), std::string::npos);
 }
 
-TEST_F(Http2HostileTest, AHintWhenToAskAgainIsInTheTrailersAndNowhereElse) {
+TEST_F(Http2HostileTest, TheRetryHintIsOnlyInTheTrailers) {
   auto headers = answer(request(1, "/test.Echo/Busy", message("")));
   EXPECT_EQ(headers["grpc-status"], "8");
   EXPECT_EQ(headers["grpc-retry-pushback-ms"], "130");
@@ -216,7 +216,7 @@ TEST_F(Http2HostileTest, DataOfPaddingOnlyIsEmpty) {
   EXPECT_EQ(goaway(*peer), kEnhanceYourCalm);
 }
 
-TEST_F(Http2HostileTest, WindowUpdatesAreCountedButForWhatWasSent) {
+TEST_F(Http2HostileTest, WindowUpdatesAreLimitedUnlessDataWasSent) {
   // Each update adds one byte to the connection's window.
   const auto updates = [](int count) {
     std::string bytes;

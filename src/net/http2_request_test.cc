@@ -117,7 +117,7 @@ TEST_F(Http2RequestTest, AClientThatTakesItBackCancels) {
   EXPECT_EQ(service.http_requests, 2U);
 }
 
-TEST_F(Http2RequestTest, ASlowReaderIsToldToTheHandler) {
+TEST_F(Http2RequestTest, TheHandlerSeesBackpressure) {
   auto peer = connect(std::string("\0\4\0\0\0\0", 6));  // an initial window of zero
   peer->send(post(1, "/pieces", ""));
   EXPECT_TRUE(run_until([&] { return service.pieces != nullptr; }));
@@ -133,7 +133,7 @@ TEST_F(Http2RequestTest, ASlowReaderIsToldToTheHandler) {
   EXPECT_EQ(body(*peer).size(), 160'000U);
 }
 
-TEST_F(Http2RequestTest, ABodyIsAskedFor) {
+TEST_F(Http2RequestTest, ContinueIsSent) {
   auto peer = connect();
   peer->send(frame(kHeaders, kEndHeaders, 1, head("POST", "/b", {{"expect", "100-continue"}})));
   EXPECT_TRUE(run_until([&] {
@@ -145,7 +145,7 @@ TEST_F(Http2RequestTest, ABodyIsAskedFor) {
   EXPECT_EQ(body(*peer), "POST /b body");
 }
 
-TEST_F(Http2RequestTest, WhatCannotBeIsRefused) {
+TEST_F(Http2RequestTest, InvalidRequestsAreRejected) {
   EXPECT_TRUE(ask(get(1, "*")).starts_with("400 "));
   EXPECT_TRUE(ask(get(1, "http://x/")).starts_with("400 "));
   EXPECT_TRUE(ask(post(1, "/b", "body", {{"content-length", "5"}})).starts_with("400 "));

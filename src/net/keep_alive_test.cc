@@ -20,7 +20,7 @@ Instant at(int64_t s) {
   return Instant(seconds(s));
 }
 
-TEST(PingStrikes, TwoAreForgivenAndWhatIsSentWipesThemOut) {
+TEST(PingStrikes, TwoAreAllowedAndAResponseClearsThem) {
   PingStrikes strikes(seconds(5));
   EXPECT_TRUE(strikes.allows(at(100), true)) << "the first is never too soon";
   EXPECT_TRUE(strikes.allows(at(104), true));
@@ -31,7 +31,7 @@ TEST(PingStrikes, TwoAreForgivenAndWhatIsSentWipesThemOut) {
   for (int64_t s = 117; s < 1000; s += 5) EXPECT_TRUE(strikes.allows(at(s), true)) << s;
 }
 
-TEST(PingStrikes, WithoutStreamsNobodyNeedsToAsk) {
+TEST(PingStrikes, PingsWithoutStreamsAreStrikes) {
   PingStrikes strikes(seconds(5));
   for (int64_t i = 0; i < 10; ++i) EXPECT_TRUE(strikes.allows(at(i * 7200), false)) << i;
   EXPECT_TRUE(strikes.allows(at(72'000), false));
@@ -60,7 +60,7 @@ class KeepAliveTest : public Http2Test {
   }
 };
 
-TEST_F(KeepAliveTest, WhoIsSilentIsAskedAndClosedWithoutAnAnswer) {
+TEST_F(KeepAliveTest, ASilentClientIsPingedAndThenClosed) {
   auto peer = connect_with_call();
   pass(hours(2) - seconds(5));
   expect_alive();
@@ -76,7 +76,7 @@ TEST_F(KeepAliveTest, WhoIsSilentIsAskedAndClosedWithoutAnAnswer) {
   EXPECT_EQ(server->port_counts().timeouts, 1U);
 }
 
-TEST_F(KeepAliveTest, WhoAnswersIsAskedAgainMuchLater) {
+TEST_F(KeepAliveTest, AnAckRestartsThePingInterval) {
   auto peer = connect_with_call();
   for (size_t i = 1; i <= 3; ++i) {
     pass(hours(2) + seconds(1));
@@ -93,7 +93,7 @@ TEST_F(KeepAliveTest, WhoAnswersIsAskedAgainMuchLater) {
   EXPECT_EQ(service.counts.cancelled, 0U);
 }
 
-TEST_F(KeepAliveTest, WithoutACallNobodyIsAsked) {
+TEST_F(KeepAliveTest, NoPingsWithoutACall) {
   auto peer = connect();
   peer->send(request(1, "/test.Echo/Unary", message("x")));
   EXPECT_TRUE(run_until([&] { return ended(*peer) == 1; }));
@@ -191,7 +191,7 @@ TEST_F(SilentServerTest, AfterAnIdleHourItHasItsTimeToAnswer) {
   EXPECT_EQ(status->message, "the server does not answer any more");
 }
 
-TEST_F(KeepAliveTest, ClientsThatAskTooOftenAreSentAway) {
+TEST_F(KeepAliveTest, TooManyPingsCauseGoaway) {
   auto peer = connect_with_call();
   const std::string ping = frame(kPing, 0, 0, "12345678");
   peer->send(ping + ping + ping);
@@ -208,7 +208,7 @@ TEST_F(KeepAliveTest, ClientsThatAskTooOftenAreSentAway) {
   expect_alive();
 }
 
-TEST_F(KeepAliveTest, ClientsThatAskAtTheirTimeAreAnswered) {
+TEST_F(KeepAliveTest, PingsAtTheAllowedRateAreAnswered) {
   auto peer = connect_with_call();
   for (size_t i = 1; i <= 10; ++i) {
     pass(seconds(5));

@@ -215,7 +215,7 @@ struct LowPriorityTest : LoopTest {
   }
 };
 
-TEST_F(LowPriorityTest, HasAQuarterWhileOthersAsk) {
+TEST_F(LowPriorityTest, GetsAQuarterOfABusyLoop) {
   EXPECT_NEAR(part(true, seconds(10)), 0.25, 0.05);
 }
 

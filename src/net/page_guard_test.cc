@@ -69,7 +69,7 @@ TEST(PageGuard, OtherPagesMayNot) {
   EXPECT_NE(refusal("127.0.0.1:1", {{"origin", "http://evil.example"}}, "OPTIONS"), "");
 }
 
-TEST(PageGuard, ANameThatIsNotOursIsNeverAsked) {
+TEST(PageGuard, UnknownHostNamesAreRefused) {
   for (const std::string authority : {"evil.example:2379", "evil.example", "localhost.evil.example", "xdb.example.org",
                                       "127.0.0.1.evil.example", "db.example.org..", "", ":2379", "a b:1", "[::1:1"}) {
     EXPECT_FALSE(passes(authority, "http://" + authority)) << authority;
@@ -78,7 +78,7 @@ TEST(PageGuard, ANameThatIsNotOursIsNeverAsked) {
   }
 }
 
-TEST(PageGuard, SaysWhatToDo) {
+TEST(PageGuard, RefusalsExplainTheFix) {
   EXPECT_EQ(
       refusal("Ui.example:80", {{"sec-fetch-site", "none"}}, "GET"),
       "a web page asked for 'ui.example', which is not known as a name of this server: if it is one, or a proxy's "

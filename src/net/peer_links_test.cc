@@ -105,7 +105,7 @@ TEST_F(PeerLinksTest, EachSendsOnTheLinkItMade) {
   EXPECT_TRUE(machines[1].heard.breaks.empty());
 }
 
-TEST_F(PeerLinksTest, WhatIsSentWhileTheFirstAttemptRunsArrives) {
+TEST_F(PeerLinksTest, FramesSentWhileConnectingArrive) {
   start(1);
   start(2);
   configure_peers(1, {2});
@@ -186,7 +186,7 @@ TEST_F(PeerLinksTest, QueuesAreBoundedEachByItself) {
   EXPECT_EQ(state(1, 2).frames_dropped, 7U);
 }
 
-TEST_F(PeerLinksTest, ALinkThatBreaksIsToldAtOnceAndMadeAgain) {
+TEST_F(PeerLinksTest, ABrokenLinkIsReportedAndReconnected) {
   start(1);
   start(2);
   configure_peers(1, {2});
@@ -212,7 +212,7 @@ TEST_F(PeerLinksTest, ALinkThatBreaksIsToldAtOnceAndMadeAgain) {
   EXPECT_TRUE(run_until([&] { return machines[2].heard.frames.size() == 1; }));
 }
 
-TEST_F(PeerLinksTest, APeerThatIsHeardIsConnectedToAtOnce) {
+TEST_F(PeerLinksTest, AnIncomingLinkSkipsTheBackoff) {
   start(1);
   start(2);
   const uint16_t port = machines[2].links->port();
@@ -293,7 +293,7 @@ TEST_F(PeerLinksTest, APeerIsFoundElsewhere) {
   EXPECT_EQ(machines[1].heard.ups[NodeId(2)], 1);
 }
 
-TEST_F(PeerLinksTest, WhyAPeerIsNotMetIsTold) {
+TEST_F(PeerLinksTest, ConnectErrorsAreRecorded) {
   start(1);
   machines[1].links->set_peers(
       {{.id = NodeId(2), .host = "127.0.0.1", .port = 1}, {.id = NodeId(3), .host = "no..name", .port = 1}});
@@ -353,7 +353,7 @@ TEST_F(PeerLinksTest, ADamagedFrameEndsTheLink) {
   EXPECT_EQ(state(1, 2).corruptions, static_cast<uint64_t>(broken) + 1);
 }
 
-TEST_F(PeerLinksTest, ALaneThatIsNoneEndsTheLink) {
+TEST_F(PeerLinksTest, AnInvalidLaneClosesTheLink) {
   Machine& one = start(1);
   RawPeer peer(loop, one.links->port());
   peer.send(hello(2, 1) + frame(static_cast<Lane>(3), "x"));
@@ -384,7 +384,7 @@ TEST_F(PeerLinksTest, ANewerBootReplacesALinkAndAnOlderIsRefused) {
   EXPECT_TRUE(run_until([&] { return one.heard.frames.size() == 2; }));
 }
 
-TEST_F(PeerLinksTest, WhatIsNoHelloIsClosed) {
+TEST_F(PeerLinksTest, AnInvalidHelloClosesTheLink) {
   Machine& one = start(1);
   std::string damaged = hello(2, 1);
   damaged[20] = static_cast<char>(damaged[20] ^ 1);
@@ -431,7 +431,7 @@ TEST_F(PeerLinksTest, SetPeersKeepsWhatIsTheSameAndStopsTheRest) {
   EXPECT_EQ(machines[1].heard.ups[NodeId(2)], 1);
 }
 
-TEST_F(PeerLinksTest, WhoComesBackBeforeItIsGoneKeepsItsLink) {
+TEST_F(PeerLinksTest, APeerAddedBackInTimeKeepsItsLink) {
   start(1);
   start(2);
   configure_peers(1, {2});
@@ -460,7 +460,7 @@ TEST_F(PeerLinksTest, AStrangerIsRefusedUntilItIsKnown) {
   EXPECT_TRUE(run_until([&] { return is_established(2, 1); }));
 }
 
-TEST_F(PeerLinksTest, APeerMayBeRemovedWhileItIsHeard) {
+TEST_F(PeerLinksTest, APeerMayBeRemovedFromACallback) {
   struct Remover final : env::NetworkReceiver {
     void on_frame(NodeId, ByteView) override {
       ++frames;
@@ -496,7 +496,7 @@ TEST_F(PeerLinksTest, APeerMayBeRemovedWhileItIsHeard) {
   links.reset();
 }
 
-TEST_F(PeerLinksTest, WhoConnectsAndSaysNothingKeepsNoMemberOut) {
+TEST_F(PeerLinksTest, SilentConnectionsCannotLockMembersOut) {
   Machine& one = start(1);
   start(2);
   std::vector<std::unique_ptr<RawPeer>> silent;

@@ -71,7 +71,7 @@ TEST(RequestFields, EveryByteOfALongValueIsChecked) {
   }
 }
 
-TEST(RequestFields, WhatSpeaksOfAConnectionIsRefused) {
+TEST(RequestFields, ConnectionHeadersAreRejected) {
   for (const std::string_view name : {"connection", "keep-alive", "proxy-connection", "transfer-encoding", "upgrade"}) {
     EXPECT_FALSE(is_good(name, "x")) << name;
   }

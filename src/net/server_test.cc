@@ -92,7 +92,7 @@ TEST_F(ServerTest, AStatusAndItsMessageArrive) {
   EXPECT_EQ(answer.response, "");
 }
 
-TEST_F(ServerTest, AHintWhenToAskAgainArrivesWithTheStatus) {
+TEST_F(ServerTest, TheRetryHintArrivesWithTheStatus) {
   for (const char* request : {"", "an answer before it"}) {
     const Answer answer = call("/test.Echo/Busy", request);
     EXPECT_EQ(answer.status.code, 8U);
@@ -175,7 +175,7 @@ TEST_F(ServerTest, TenMebibytesEachWayKeepTheirBoundsAndOrder) {
   EXPECT_LE(service.counts.queued_max, (size_t{128} << 10) + kMessage + kMessage);
 }
 
-TEST_F(ServerTest, ACancelledCallIsToldToItsHandlerAndNobodyElse) {
+TEST_F(ServerTest, CancellingNotifiesOnlyTheHandler) {
   bool told = false;
   auto stream = channel->open("/test.Echo/Never", {.on_message = [&](ByteView) { told = true; },
                                                    .on_finished = [&](const GrpcStatus&) { told = true; }});
@@ -188,7 +188,7 @@ TEST_F(ServerTest, ACancelledCallIsToldToItsHandlerAndNobodyElse) {
   EXPECT_TRUE(call("/test.Echo/Unary", "still there").status.ok());
 }
 
-TEST_F(ServerTest, ACallCancelledBeforeItsConnectionStandsLeavesNothing) {
+TEST_F(ServerTest, ACallCancelledWhileConnectingLeavesNothing) {
   auto stream = channel->open("/test.Echo/Never", {});
   stream->send("x");
   stream.reset();

@@ -88,7 +88,7 @@ TEST_F(TlsServerTest, CallsAndStreamsGoBothWays) {
   EXPECT_EQ(heard, kMebibytes << 20);
 }
 
-TEST_F(TlsServerTest, AHandshakeThatNobodyGoesOnWithMakesRoom) {
+TEST_F(TlsServerTest, AStalledHandshakeIsEvicted) {
   start({.connections_max = 1, .tls = server_tls(certificate)});
   RawPeer silent(loop, server->port());
   EXPECT_TRUE(run_until([&] { return server->connections() == 1; }));
@@ -235,7 +235,7 @@ TEST_F(TlsServerTest, AReloadIsForNewConnectionsAndTouchesNoStream) {
   EXPECT_TRUE(call(*before, "x").status.ok());
 }
 
-TEST_F(TlsServerTest, AServerThatEndsCancelsWhatIsUnderWay) {
+TEST_F(TlsServerTest, ShutdownCancelsCallsInFlight) {
   const auto channel = dial();
   Answer answer;
   channel->call("/test.Echo/Never", "x", seconds(10),
@@ -318,7 +318,7 @@ TEST_F(TlsPeersTest, MembersLinkAndFramesArrive) {
   EXPECT_EQ(machines[1].heard.breaks + machines[2].heard.breaks, 0);
 }
 
-TEST_F(TlsPeersTest, AnEndIsToldAtOnce) {
+TEST_F(TlsPeersTest, ACloseIsReportedAtOnce) {
   start(1, issue(1));
   start(2, issue(2));
   configure_both_peers();
@@ -327,7 +327,7 @@ TEST_F(TlsPeersTest, AnEndIsToldAtOnce) {
   EXPECT_TRUE(run_until([&] { return machines[1].heard.breaks > 0; }, seconds(1)));
 }
 
-TEST_F(TlsPeersTest, WhoCannotShowThatItIsTheMemberIsRefused) {
+TEST_F(TlsPeersTest, AnotherMembersCertificateIsRefused) {
   start(1, issue(1));
   start(2, issue(3));  // Server 2 uses the certificate of server 3.
   configure_both_peers();

@@ -89,7 +89,7 @@ TEST_F(TlsTest, BytesMayArriveOneByOne) {
   EXPECT_EQ(server.plain, "one by one!");
 }
 
-TEST_F(TlsTest, TheEndIsTold) {
+TEST_F(TlsTest, ACloseIsReported) {
   run_handshake(without_ca(authority.issue(CertificateUse::kServer, "one", {"one.example"})), trust(authority),
                 "one.example");
   ASSERT_TRUE(client.session->send("last", client.wire));
@@ -154,7 +154,7 @@ TEST_F(TlsTest, AServerWithAnAuthorityDemandsCertificatesOfClients) {
   EXPECT_NE(server.session->failure().find("certificate is refused"), std::string::npos) << server.session->failure();
 }
 
-TEST_F(TlsTest, WhoOffersOnlyOtherProtocolsIsRefused) {
+TEST_F(TlsTest, AnAlpnMismatchIsRefused) {
   make(load_tls(TlsRole::kServer, without_ca(authority.issue(CertificateUse::kServer, "one", {"one.example"})), {"h2"}),
        load_tls(TlsRole::kClient, trust(authority), {"spdy/1"}), "one.example");
   exchange_bytes();
@@ -162,7 +162,7 @@ TEST_F(TlsTest, WhoOffersOnlyOtherProtocolsIsRefused) {
   EXPECT_EQ(client.session->phase(), Phase::kFailed);
 }
 
-TEST_F(TlsTest, WhatIsNotTlsIsToldSo) {
+TEST_F(TlsTest, PlaintextIsDiagnosed) {
   const auto context =
       load_tls(TlsRole::kServer, without_ca(authority.issue(CertificateUse::kServer, "one", {"one.example"})));
   for (const std::string text : {"GET / HTTP/1.1\r\n\r\n", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"}) {

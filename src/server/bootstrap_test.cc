@@ -98,7 +98,7 @@ TEST(BootstrapTest, ASilentServerIsNamedAndNothingBegins) {
 }
 
 // A peer with a different --join fails the init at once. Refusals from before the init are ignored.
-TEST(BootstrapTest, ARefusalIsToldAtOnceWithItsCause) {
+TEST(BootstrapTest, APermanentRefusalFailsAtOnce) {
   Cluster cluster(3);
   cluster.members[3].up = false;
   cluster.members[1].link_problems[NodeId(2)] = {.why = "once", .refusals = 7};
@@ -129,7 +129,7 @@ TEST(BootstrapTest, ABeginningCutShortIsFinishedByTheNextInit) {
 }
 
 // A server that lost its disk looks new, but must not initialize, because its peers have seen an election.
-TEST(BootstrapTest, AfterAnElectionNobodyBegins) {
+TEST(BootstrapTest, NoServerInitializesAfterAnElection) {
   Cluster cluster(3);
   cluster.members[1].state = BootstrapState::kLed;
   for (const uint64_t at : {1, 2, 3}) {
@@ -142,7 +142,7 @@ TEST(BootstrapTest, AfterAnElectionNobodyBegins) {
 
 // A server ignores an order to initialize that refers to a query from before its restart, since it may have lost its
 // disk in between.
-TEST(BootstrapTest, ABeginOfAnEarlierLifeIsIgnored) {
+TEST(BootstrapTest, ARequestFromBeforeARestartIsIgnored) {
   Cluster cluster(2);
   std::optional<Bootstrap::Outcome> outcome;
   cluster.members[1].bootstrap->init(cluster.now, kNever, [&](const Bootstrap::Outcome& result) { outcome = result; });

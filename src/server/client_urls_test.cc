@@ -13,12 +13,12 @@ TEST(ClientUrlsTest, AreParsed) {
             (std::vector<std::string>{"https://[2001:db8::7]:2379", "http://192.0.2.7:80"}));
 }
 
-TEST(ClientUrlsTest, AreTakenAsPeopleTypeThemAndToldAsUrls) {
+TEST(ClientUrlsTest, AreNormalized) {
   EXPECT_EQ(parse_client_urls(" http://n1:1, ,http://::1:0002,").value(),
             (std::vector<std::string>{"http://n1:1", "http://[::1]:2"}));
 }
 
-TEST(ClientUrlsTest, WhatCannotBeDialledIsRefusedWithTheReason) {
+TEST(ClientUrlsTest, UndialableUrlsAreRejected) {
   const auto why = [](std::string_view text) {
     const auto parsed = parse_client_urls(text);
     EXPECT_FALSE(parsed) << text;
@@ -34,13 +34,13 @@ TEST(ClientUrlsTest, WhatCannotBeDialledIsRefusedWithTheReason) {
             "--client-advertise: 'http://0.0.0.0:2379' is a wildcard that clients cannot dial; use a host name or a "
             "specific address");
   EXPECT_NE(why("http://[::]:2379").find("is a wildcard"), std::string::npos);
-  EXPECT_EQ(why("http://n1:1,http://n1:1"), "--client-advertise: 'http://n1:1' is there twice");
+  EXPECT_EQ(why("http://n1:1,http://n1:1"), "--client-advertise: 'http://n1:1' is listed twice");
   std::string many = "http://n0:1";
   for (size_t i = 1; i <= kClientUrlsMax; ++i) many += ",http://n" + std::to_string(i) + ":1";
   EXPECT_EQ(why(many), "--client-advertise: 17 URLs exceed the limit of 16");
 }
 
-TEST(ClientUrlsTest, WhereNobodySaysItIsTheAddressListenedOn) {
+TEST(ClientUrlsTest, DefaultToTheListenAddress) {
   const ClientUrl plain =
       default_client_url({.host = "192.0.2.7", .port = 2379, .peer_host = "10.0.0.1", .machine_name = "m"});
   EXPECT_EQ(plain.url, "http://192.0.2.7:2379");

@@ -51,7 +51,7 @@ struct TwoServers {
   }
 };
 
-TEST(ConditionsTest, EachTellsTheOthersEverySecond) {
+TEST(ConditionsTest, BroadcastsEverySecond) {
   TwoServers pair;
   pair.b.on_link_up(kA);
   pair.deliver();
@@ -73,7 +73,7 @@ TEST(ConditionsTest, EachTellsTheOthersEverySecond) {
   EXPECT_EQ(pair.a.condition_of(kB), nullptr) << "not a member any more";
 }
 
-TEST(ConditionsTest, ALeadersViewIsAskedFor) {
+TEST(ConditionsTest, FetchesTheLeadersView) {
   TwoServers pair;
   std::string seen_by;
   pair.a.ask(pair.now, kB,
@@ -83,7 +83,7 @@ TEST(ConditionsTest, ALeadersViewIsAskedFor) {
   EXPECT_EQ(seen_by, "b");
 }
 
-TEST(ConditionsTest, WhoDoesNotAnswerIsNotWaitedForLong) {
+TEST(ConditionsTest, AViewRequestTimesOut) {
   TwoServers pair;
   int answers = 0;
   const auto none = [&](const std::optional<v1::StatusResponse>& view) {
@@ -104,7 +104,7 @@ TEST(ConditionsTest, WhoDoesNotAnswerIsNotWaitedForLong) {
   EXPECT_EQ(answers, 2) << "one too many";
 }
 
-TEST(ConditionsTest, WhatIsNoSuchFrameIsPassedOver) {
+TEST(ConditionsTest, MalformedFramesAreIgnored) {
   TwoServers pair;
   for (const std::string& odd : {std::string(1, kConditionFrame), std::string("\x44\x01"), std::string(40, '\xff')}) {
     pair.a.on_frame(pair.now, kB, odd);

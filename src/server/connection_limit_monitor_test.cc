@@ -11,7 +11,7 @@ Instant at(int64_t s) {
   return Instant(seconds(s));
 }
 
-TEST(ConnectionLimitMonitor, AreToldWithTheNumbersSinceTheLastLine) {
+TEST(ConnectionLimitMonitor, ReportsCountsSinceTheLastLine) {
   ConnectionLimitMonitor crowded;
   net::PortCounts client{.accepted = 100, .timeouts = 7};
   net::PortCounts peer;

@@ -64,7 +64,7 @@ TEST_F(DataDirectoryTest, WithoutARecordTheNewestCommandLineHolds) {
   }
 }
 
-TEST_F(DataDirectoryTest, WithARecordWhatIsWrittenDownHolds) {
+TEST_F(DataDirectoryTest, TheStoredIdentityWinsOnceThereIsARecord) {
   {
     auto data = open(claim("n1", 7));
     ASSERT_TRUE(data);
@@ -97,7 +97,7 @@ TEST_F(DataDirectoryTest, ASecondServerOnItIsRefusedAndChangesNothing) {
 }
 
 // A crash at any point before the first record is complete leaves a directory that counts as empty.
-TEST_F(DataDirectoryTest, AStartThatEndedEarlyCountsAsNone) {
+TEST_F(DataDirectoryTest, AnInterruptedStartCountsAsEmpty) {
   ASSERT_TRUE(open(claim("n1", 7)));
   // Only the identity file exists.
   std::filesystem::remove_all(path("wal"));
@@ -110,7 +110,7 @@ TEST_F(DataDirectoryTest, AStartThatEndedEarlyCountsAsNone) {
   EXPECT_EQ(unlisted->identity.cluster, ClusterId(9));
 }
 
-TEST_F(DataDirectoryTest, AFirstRecordCutShortCountsAsNone) {
+TEST_F(DataDirectoryTest, ATornFirstRecordCountsAsEmpty) {
   {
     auto data = open(claim("n1", 7));
     record(*data);
@@ -132,7 +132,7 @@ TEST_F(DataDirectoryTest, AFirstRecordCutShortCountsAsNone) {
   EXPECT_EQ(again->identity.cluster, ClusterId(8));
 }
 
-TEST_F(DataDirectoryTest, WhatIsLostIsNotTakenForNothing) {
+TEST_F(DataDirectoryTest, LostDataDoesNotCountAsEmpty) {
   {
     auto data = open(claim("n1", 7));
     record(*data);

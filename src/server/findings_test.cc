@@ -33,7 +33,7 @@ std::string findings_text(v1::StatusResponse& view, const DiagnosisInputs& input
   return lines;
 }
 
-TEST(FindingsTest, NothingIsSaidOfAClusterThatIsWell) {
+TEST(FindingsTest, AHealthyClusterHasNoFindings) {
   v1::StatusResponse view = cluster_of(3);
   EXPECT_EQ(findings_text(view, {.has_leader = true, .wall_seconds = kNow}), "");
   EXPECT_TRUE(view.has_quorum());
@@ -89,7 +89,7 @@ TEST(FindingsTest, WhatAServerWithoutAStateWaitsFor) {
             "critical not_added: n1 waits for a leader to reach it\n");
 }
 
-TEST(FindingsTest, WhatAServerSaysOfItself) {
+TEST(FindingsTest, ReportsEachServersHealth) {
   v1::StatusResponse view = cluster_of(3);
   view.mutable_servers(0)->mutable_condition()->set_build("1.0.0");
   v1::ServerCondition& condition = *view.mutable_servers(1)->mutable_condition();

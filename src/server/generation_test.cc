@@ -107,7 +107,7 @@ TEST(GenerationTest, AnOldDiskIsOfAnotherGeneration) {
   EXPECT_EQ(servers.number(3), 71U);
 }
 
-TEST(GenerationTest, TwoThatAreAskedAtTheSameTimeAgree) {
+TEST(GenerationTest, ConcurrentInitsAgree) {
   for (const bool is_elected_first : {false, true}) {
     Servers servers(3);
     servers.at(1).begin(NodeId(), 71);
@@ -130,7 +130,7 @@ TEST(GenerationTest, ABeginningCutShortIsFinishedWithItsNumber) {
 }
 
 // A cluster created by an older build has no generation number, and may run mixed builds.
-TEST(GenerationTest, WhoSaysNothingIsListenedTo) {
+TEST(GenerationTest, APeerWithoutAGenerationIsAccepted) {
   Servers servers(2);
   servers.start(1, {.number = 71, .has_data = true}, BootstrapState::kLed);
   servers.start(2, {.number = 0, .has_data = true}, BootstrapState::kLed);

@@ -26,7 +26,7 @@ class IdentityTest : public testing::Test {
   std::unique_ptr<env::PosixDisk> disk_;
 };
 
-TEST(BootTest, EachLifeHasOneOfItsOwn) {
+TEST(BootTest, GrowsWithEachStart) {
   EXPECT_EQ(next_boot(Boot(), 1000), Boot(1000));
   // The wall clock stood still, or went back.
   EXPECT_EQ(next_boot(Boot(1000), 1000), Boot(1001));
@@ -42,7 +42,7 @@ TEST_F(IdentityTest, AnotherServersOrClustersIsRefused) {
   EXPECT_EQ(check_identity(identity, "n1", ClusterId(8)).error().code, ErrorCode::kForeign);
 }
 
-TEST_F(IdentityTest, WhoWasRemovedDoesNotStartAgain) {
+TEST_F(IdentityTest, ARemovedServerCannotRestart) {
   Identity identity = expected("n1");
   identity.removed = true;
   ASSERT_TRUE(write_identity(*disk_, identity));
@@ -54,7 +54,7 @@ TEST_F(IdentityTest, WhoWasRemovedDoesNotStartAgain) {
   EXPECT_NE(refused.error().message.find("was removed from the cluster"), std::string::npos);
 }
 
-TEST_F(IdentityTest, WhoseStateDivergedDoesNotStartAgain) {
+TEST_F(IdentityTest, ADivergedServerCannotRestart) {
   Identity identity = expected("n1");
   identity.diverged_at = LogIndex(4096);
   ASSERT_TRUE(write_identity(*disk_, identity));
@@ -79,7 +79,7 @@ TEST_F(IdentityTest, EveryDamagedByteIsSeen) {
   }
 }
 
-TEST_F(IdentityTest, ALaterVersionIsToldAndLeftAsItIs) {
+TEST_F(IdentityTest, ANewerVersionIsRejectedAndKept) {
   const std::string later = "conclave identity 2\nsomething else\n";
   std::ofstream(path_ + "/identity", std::ios::binary) << later;
   const auto refused = read_identity(*disk_);

@@ -19,7 +19,7 @@ TEST(LogTest, ALineForPeopleAndForPrograms) {
 }
 
 // Log lines contain untrusted text, which must not be able to forge a line or a field.
-TEST(LogTest, WhateverTheWordsItStaysOneLine) {
+TEST(LogTest, UntrustedTextStaysOnOneLine) {
   const std::array<LogField, 4> fields = {
       {{"name", "a b"}, {"odd", "x\nevent=forged\x7f"}, {"nothing", ""}, {"quotes", R"(say "no" \ = never)"}}};
   EXPECT_EQ(
@@ -31,7 +31,7 @@ TEST(LogTest, WhateverTheWordsItStaysOneLine) {
 }
 
 // Logging must not block when the output pipe is full.
-TEST(LogTest, WhoeverReadsItNobodyWaits) {
+TEST(LogTest, LoggingNeverBlocks) {
   GTEST_FLAG_SET(death_test_style, "threadsafe");
   constexpr int kLines = 30'000;
   const auto tell = [] {

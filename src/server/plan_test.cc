@@ -17,7 +17,7 @@ TEST(PlanTest, WhereAServerListensAndWhereOthersReachItAreTwoThings) {
   EXPECT_FALSE(plan.is_guessed);
 }
 
-TEST(PlanTest, AloneItIsLoopbackUnlessSaid) {
+TEST(PlanTest, ASingleServerDefaultsToLoopback) {
   ServerOptions options{.name = "n1"};
   EXPECT_EQ(plan_start(options)->peer_listen.text(), "127.0.0.1:2380");
   EXPECT_EQ(plan_start(options)->self.address().text(), "127.0.0.1:2380");
@@ -28,7 +28,7 @@ TEST(PlanTest, AloneItIsLoopbackUnlessSaid) {
   EXPECT_NE(plan.self.host, "::") << "nobody could dial that";
 }
 
-TEST(PlanTest, WhatIsWrongIsNamed) {
+TEST(PlanTest, InvalidOptionsAreExplained) {
   const auto why = [](const ServerOptions& options) {
     const auto plan = plan_start(options);
     EXPECT_FALSE(plan);

@@ -89,7 +89,7 @@ TEST_F(RecoverTest, ALaterTermIsMoreAdvancedThanALongerLog) {
   EXPECT_EQ(plan.survivors.front().identity.name, "n2");
 }
 
-TEST_F(RecoverTest, WhoseStateDivergedComesLast) {
+TEST_F(RecoverTest, ADivergedServerComesLast) {
   Survivor longer = inspect_survivor(make("n1", 9)).value();
   longer.identity.diverged_at = LogIndex(8);
   const Survivor shorter = inspect_survivor(make("n2", 7)).value();
@@ -140,7 +140,7 @@ TEST_F(RecoverTest, ANewClusterHasTheStateFarAboveTheOldRevisions) {
   EXPECT_EQ(digests.size(), 1U) << "every server of the new cluster begins with the same state";
 }
 
-TEST_F(RecoverTest, WhatCannotBeDoneIsSaidAndNothingIsTouched) {
+TEST_F(RecoverTest, ErrorsLeaveTheDirectoriesUntouched) {
   const std::string from = make("n1", 1);
   EXPECT_EQ(inspect_survivor(root_ + "/none").error().code, ErrorCode::kNotFound);
   RecoverOptions unnamed = options(from, "c");

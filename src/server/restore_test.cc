@@ -58,7 +58,7 @@ class RestoreTest : public testing::Test {
   std::string root_;
 };
 
-TEST_F(RestoreTest, OfAnySizeItIsReadWhole) {
+TEST_F(RestoreTest, SnapshotsOfAnySizeAreRead) {
   for (const uint64_t keys : {0, 1, 2, 3, 40, 5000}) {
     const auto saved = verify_snapshot_file(write(snapshot(keys)));
     ASSERT_TRUE(saved) << keys << ": " << saved.error().message;
@@ -87,7 +87,7 @@ TEST_F(RestoreTest, ServersOfOneFileAreOneCluster) {
   EXPECT_NE(other->cluster, a->cluster);
 }
 
-TEST_F(RestoreTest, WhatIsNotGoodIsRefusedAndSaysWhy) {
+TEST_F(RestoreTest, BadFilesAreRejectedWithAReason) {
   const std::string good = snapshot(40);
   const auto why = [&](const std::string& bytes) {
     const auto begun = restore({.file = write(bytes), .data = root_ + "/new", .name = "a"});

@@ -61,7 +61,7 @@ TEST(RoundTripsTest, AnAnswerIsCountedByHowLongItTook) {
   EXPECT_TRUE(pair.b.metrics().empty()) << "who is asked learns nothing";
 }
 
-TEST(RoundTripsTest, APeerIsAskedEveryFewSecondsAndANewLinkAtOnce) {
+TEST(RoundTripsTest, PingsPeriodicallyAndOnANewLink) {
   TwoServers pair;
   pair.look();
   EXPECT_EQ(pair.sent_frames.size(), 1U);
@@ -97,7 +97,7 @@ TEST(RoundTripsTest, OnlyTheNewestPingIsAnsweredAndOnce) {
   EXPECT_EQ(pair.sample_count(), 1U) << "of somebody else";
 }
 
-TEST(RoundTripsTest, WhoIsLinkedToNoMoreIsForgotten) {
+TEST(RoundTripsTest, RemovedPeersAreForgotten) {
   TwoServers pair;
   pair.look();
   EXPECT_EQ(pair.a.metrics().size(), 1U);

@@ -11,7 +11,7 @@ Instant at(int64_t ms) {
   return Instant(milliseconds(ms));
 }
 
-TEST(SlowWriteMonitor, AreToldOnceAndOnceMoreWhenTheyHaveEnded) {
+TEST(SlowWriteMonitor, ReportsTheStartAndTheEndOnce) {
   wal::WriteGauge gauge;
   SlowWriteMonitor slow;
   EXPECT_FALSE(slow.look(at(0), gauge));

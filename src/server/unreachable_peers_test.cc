@@ -28,7 +28,7 @@ TEST(UnreachablePeersTest, EachOutageIsReportedOnce) {
   EXPECT_EQ(told(42), "12");
 }
 
-TEST(LostPeersTest, ALossIsToldOnceAndTheReturnToo) {
+TEST(LostPeersTest, ReportsALossAndAReconnectOnce) {
   LostPeerTracker peers;
   const Instant begin{seconds(100)};
   std::vector<net::PeerLinkState> links{{.id = NodeId(1)}, {.id = NodeId(2), .connected = true}};
@@ -49,7 +49,7 @@ TEST(LostPeersTest, ALossIsToldOnceAndTheReturnToo) {
   EXPECT_TRUE(changes(80).lost.empty()) << "the first was never there";
 }
 
-TEST(LostPeersTest, OneThatCameAndWentBetweenTwoLooksIsLost) {
+TEST(LostPeersTest, NoticesALinkThatBrokeBetweenPolls) {
   LostPeerTracker peers;
   const std::vector<net::PeerLinkState> links{{.id = NodeId(2), .breaks = 1}};
   EXPECT_TRUE(peers.look(Instant{seconds(1)}, links).lost.empty());

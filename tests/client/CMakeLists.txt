@@ -12,7 +12,7 @@ foreach(suite OneServer OneServerTls ThreeServers)
             --holder $<TARGET_FILE:client_holder> ${suite})
   list(APPEND client_tests client.${suite})
 endforeach()
-# A program that is linked with a library under a sanitizer must be built so too, which is not what is tested here.
+# The install tests are skipped under sanitizers, because the external programs would need the same flags.
 if(NOT CONCLAVE_SANITIZE AND NOT CONCLAVE_FUZZ)
   foreach(suite ByCMake ByPkgConfig)
     add_test(NAME client.install.${suite}

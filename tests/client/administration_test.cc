@@ -1,5 +1,4 @@
-// What operators ask and decide, and what the client library promises beside it, on a real server: one process with it,
-// its clients as they are.
+// Tests the administrative calls, and some other guarantees of the library, against a real in-process server.
 
 #include <netinet/in.h>
 #include <sys/socket.h>
@@ -23,7 +22,7 @@ namespace {
 
 using namespace std::chrono_literals;
 
-// A port of loopback that nobody listens on.
+// Returns an unused loopback port.
 uint16_t free_port() {
   const int socket = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
   sockaddr_in address{};
@@ -36,7 +35,7 @@ uint16_t free_port() {
   return ntohs(address.sin_port);
 }
 
-// A lock or a term that is waited for without a thread. What else is in it may be looked at once it was granted.
+// The result of an asynchronous lock or campaign. Read it only after it was granted.
 template <class T>
 struct Waited {
   Recorder<bool> told;
@@ -51,7 +50,7 @@ struct Waited {
   [[nodiscard]] bool is_waiting() { return told.all().empty(); }
 };
 
-// One server for all; each test has names of its own.
+// All tests share one server, and use distinct names.
 class AdministrationOnAServerTest : public testing::Test {
  protected:
   static void SetUpTestSuite() { server_ = std::make_unique<RealServer>(); }
@@ -84,7 +83,7 @@ class AdministrationOnAServerTest : public testing::Test {
                      [waited](std::expected<Term, Error> answer) { waited->give(std::move(answer)); });
     return waited;
   }
-  // As a client of etcd's recipe: a key below the name on a lease that it does not name, the session's here.
+  // Creates a claim as etcd's lock recipe does, with a key that does not name the session whose lease it uses.
   int64_t put_foreign_claim(const std::string& line, const Session& session) {
     const auto put = client.kv().commit({.puts = {{.key = line + "/abc", .value = "foreign", .lease = session.id()}}});
     EXPECT_TRUE(put) << put.error().message;
@@ -314,7 +313,7 @@ TEST_F(AdministrationOnAServerTest, AReleaseIsRequested) {
   EXPECT_EQ(reason_of(client.request_release(name)), "rejected NOT_A_SESSION");
 }
 
-TEST_F(AdministrationOnAServerTest, WhatIsNoName) {
+TEST_F(AdministrationOnAServerTest, InvalidNamesAreRejected) {
   for (const std::string& bad : {std::string(), std::string(513, 'n'), std::string("/.conclave/x")}) {
     EXPECT_EQ(reason_of(client.describe_lock(bad)), "rejected INVALID_NAME") << bad;
     EXPECT_EQ(reason_of(client.describe_election(bad)), "rejected INVALID_NAME") << bad;
@@ -326,7 +325,7 @@ TEST_F(AdministrationOnAServerTest, WhatIsNoName) {
   EXPECT_EQ(client.force_release(name, 1), false) << "nobody owns it";
 }
 
-// What a server refuses that serves nobody yet has certainly not been done.
+// A request that an uninitialized server refuses is reported as not applied.
 TEST(AdministrationTest, AServerThatHasNotBegunHasDoneNothing) {
   const RealServer server("n1=127.0.0.1:" + std::to_string(free_port()) +
                           ",n2=127.0.0.1:" + std::to_string(free_port()));
@@ -338,7 +337,7 @@ TEST(AdministrationTest, AServerThatHasNotBegunHasDoneNothing) {
   const auto killed = client->kill_session(7);
   ASSERT_FALSE(killed);
   EXPECT_EQ(killed.error().kind, ErrorKind::kNotApplied) << killed.error().message;
-  // On a connection that stands, too; in etcd's service the refusal has no word of its own.
+  // The same holds on an established connection and for etcd's API, whose errors have no reason.
   const auto put = client->kv().put("key", "value");
   ASSERT_FALSE(put);
   EXPECT_EQ(put.error().kind, ErrorKind::kNotApplied) << put.error().message;
@@ -517,7 +516,7 @@ TEST_F(AdministrationOnAServerTest, ATermIsNotTransferredPastOthersInLine) {
   EXPECT_TRUE(waited->is_granted());
 }
 
-// ---- What the library promises besides ----
+// ---- Other guarantees ----
 
 TEST_F(AdministrationOnAServerTest, AfterAnExpiryALockIsHeldBackForItsDelay) {
   constexpr auto kDelay = 3s;
@@ -531,7 +530,7 @@ TEST_F(AdministrationOnAServerTest, AfterAnExpiryALockIsHeldBackForItsDelay) {
   ASSERT_TRUE(has_waiting(name, 1));
   const int64_t id = session->id();
   const auto stands_until = session->deadline();
-  ending.reset();  // without a word
+  ending.reset();  // The session is not closed, so it has to expire.
   LockDescription held_back;
   ASSERT_TRUE(eventually([&] {
     held_back = described(name);
@@ -571,13 +570,13 @@ TEST_F(AdministrationOnAServerTest, SeveralLocksWhileOthersAreHeldOnlyWhereThatI
   EXPECT_TRUE(both->is_held());
   EXPECT_TRUE(held->is_held());
   EXPECT_EQ(client.owns(names[1], both->token(names[1])), true);
-  // Of what the session itself has, the library waits for the first to let go.
+  // If the session already holds one of the names, the library waits for its release.
   const auto again = session.lock_all({held_name, name + "/c"}, {.timeout = 50ms, .while_holding = true});
   EXPECT_EQ(reason_of(again), "not applied TIMED_OUT");
   EXPECT_FALSE(described(name + "/c").owner);
 }
 
-// Who asked for them is told; another observer of the same session hears of leaders only.
+// Only an observer that requested the candidates receives them, even within one session.
 TEST_F(AdministrationOnAServerTest, CandidatesAreObservedOnRequest) {
   Session session = open("leads");
   Session other = open("waits");

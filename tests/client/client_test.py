@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""The client library against real servers: processes that are stopped, killed, and whose servers are.
+"""Tests the client library against real servers, while clients and servers are paused or killed.
 
 client_test.py --holder BINARY [--conclave BINARY] [unittest's arguments]
 """
@@ -25,7 +25,7 @@ class Holders(suite.Clustered, unittest.TestCase):
 
     @staticmethod
     def writes(holder):
-        """(when it began, what was believed, what came of it)"""
+        """Returns the start time, the result of is_held() and the outcome of each write."""
         found = [line.split() for line in holder.lines if line.startswith("write ")]
         return [(int(began), held, became) for _, began, held, became in found]
 

@@ -1,4 +1,4 @@
-// Groups, barriers and shared locks by the client library, on a real server.
+// Tests groups, barriers and shared locks against a real server.
 #include <gtest/gtest.h>
 
 #include <atomic>
@@ -57,7 +57,7 @@ TEST_F(GroupOnAServerTest, AMemberJoinsChangesItsValueAndLeaves) {
   EXPECT_EQ(members(), "") << "at the end of its scope it leaves";
 }
 
-TEST_F(GroupOnAServerTest, WhoIsReplacedIsToldAndWaitsForTheName) {
+TEST_F(GroupOnAServerTest, AReplacedMemberIsNotifiedAndWaits) {
   Session first = open();
   Session second = open();
   auto older = first.join(group, "w1", "a");
@@ -86,7 +86,7 @@ TEST_F(GroupOnAServerTest, WhoIsReplacedIsToldAndWaitsForTheName) {
   EXPECT_TRUE(told.wait_for(true)) << "the name is free";
 }
 
-TEST_F(GroupOnAServerTest, WatchersAreToldTheWholeAndThenEachChange) {
+TEST_F(GroupOnAServerTest, WatchersGetAllMembersAndThenChanges) {
   Session session = open();
   const auto first = session.join(group, "w1", "a");
   Recorder<std::string> told;
@@ -104,7 +104,7 @@ TEST_F(GroupOnAServerTest, WatchersAreToldTheWholeAndThenEachChange) {
     const auto second = session.join(group, "w2", "b");
     EXPECT_TRUE(told.wait_for(" +w2"));
   }
-  // From where it was: it has missed that w2 left.
+  // A watch that resumes at an earlier view learns that w2 has left.
   const GroupWatch again = client.watch_group(
       group, [&](const GroupChange& change) { told.add(fmt::format("then {}", change.left.size())); },
       {.number = number});
@@ -127,7 +127,7 @@ TEST_F(GroupOnAServerTest, ABarrierSaysWhoWasLost) {
       ASSERT_TRUE(barrier) << barrier.error().message;
       EXPECT_EQ(barrier->members().size(), kProcesses);
       ++inside;
-      if (i == 0) return (void)session.close();  // without a word
+      if (i == 0) return (void)session.close();  // This member never finishes.
       auto finished = barrier->finish();
       ASSERT_TRUE(finished) << finished.error().message;
       EXPECT_EQ(inside, static_cast<int>(kProcesses));
@@ -151,7 +151,7 @@ TEST_F(GroupOnAServerTest, ABarrierOpensIfAllWereInForOnlyAMoment) {
     EXPECT_EQ(barrier->members(), (std::vector<std::string>{"first", "last", "waiter"}));
   });
   ASSERT_TRUE(client.wait_members(group, 2, {.timeout = 20s}));
-  // The server tells changes that follow each other closely in one message.
+  // The server batches changes that follow each other closely.
   ASSERT_TRUE(first->update("soon gone"));
   const auto last = others.join(group, "last", "");
   EXPECT_TRUE(last);

@@ -1,6 +1,5 @@
-// A process that holds a lock and writes under its guard as often as it can, for client_test.py. Prints the token, then
-// for each write when it began (CLOCK_BOOTTIME, nanoseconds), whether it believed that it holds the lock and what came
-// of it, and at last how the hold ended.
+// Holds a lock and makes guarded writes in a loop, for client_test.py. It prints the token; then each write's start
+// time (CLOCK_BOOTTIME, in nanoseconds), is_held() and outcome; and finally how the hold ended.
 //
 //   holder ENDPOINTS NAME TTL_MS [CA CERTIFICATE KEY]
 #include <condition_variable>

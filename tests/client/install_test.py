@@ -1,6 +1,5 @@
 #!/usr/bin/python3
-"""The client library as others get it: installed into a directory of its own, found by CMake and by pkg-config, its
-headers without anything beside the standard library, and the examples built against it and run against real servers.
+"""Installs the client library, finds it with CMake and pkg-config, and builds and runs the examples against it.
 
 install_test.py --build DIRECTORY [--conclave BINARY] [unittest's arguments]
 """
@@ -32,7 +31,7 @@ def run(*command, **more):
 
 
 class Installed(unittest.TestCase):
-    """What is installed, and one server that the programs meet."""
+    """Provides the installed library and one server."""
 
     @classmethod
     def setUpClass(cls):
@@ -90,7 +89,7 @@ class ByCMake(Installed):
         self.assertEqual(observer.process.wait(timeout=programs.LIMIT), 0)
 
     def check_fencing(self, kind, where):
-        """A writer that stands still until another has written comes too late; the one before it did not."""
+        """A writer that is paused until a later holder has written must be rejected."""
         first = self.start("fencing_writer", self.cluster.endpoints, kind, where, "first")
         first.wait_line("token")
         first.signal(signal.SIGSTOP)
@@ -135,7 +134,7 @@ class ByPkgConfig(Installed):
     @classmethod
     def build_programs(cls):
         cls.programs.mkdir()
-        # Wherever the prefix's library directory is.
+        # The name of the library directory depends on the platform.
         found = next(cls.prefix.rglob("conclave-client.pc")).parent
         environment = {"PATH": "/usr/bin:/bin", "PKG_CONFIG_PATH": str(found)}
         flags = run("pkg-config", "--cflags", "conclave-client", env=environment).split()
@@ -150,7 +149,7 @@ class ByPkgConfig(Installed):
         self.assertGreater(len(headers), 5)
         for header in headers:
             with self.subTest(header=header.name):
-                # The standard library and each other are all they need.
+                # The public headers need only each other and the standard library.
                 done = subprocess.run([OPTIONS.compiler, "-std=c++23", "-Wall", "-Wextra", "-Wpedantic", "-Werror", "-M",
                                        f"-I{include}", "-x", "c++", str(header)], capture_output=True, text=True,
                                       timeout=120, check=False)

@@ -1,8 +1,8 @@
-// A reference service on a pool, for tests/client/pool_service.py: workers that write an item's state when they are
-// asked to, each under its token, and a client that sends requests to whoever owns the item.
+// A reference service for pool_service.py. Workers write an item's state under its token, and a load generator sends
+// requests to each item's owner.
 //
-//   client_pool_service worker ENDPOINTS POOL NAME TTL_MS   until SIGTERM, then drained
-//   client_pool_service load ENDPOINTS POOL ITEMS TRIES     until SIGTERM; each request is tried so often
+//   client_pool_service worker ENDPOINTS POOL NAME TTL_MS   drains on SIGTERM
+//   client_pool_service load ENDPOINTS POOL ITEMS TRIES     tries each request up to TRIES times, until SIGTERM
 #include <arpa/inet.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -44,7 +44,7 @@ bool send_line(int socket, const std::string& line) {
   return ::send(socket, whole.data(), whole.size(), MSG_NOSIGNAL) == static_cast<ssize_t>(whole.size());
 }
 
-// Empty: the other end is gone, or silent.
+// Returns an empty string on a disconnect or a timeout.
 std::string read_line(int socket) {
   std::string line;
   for (char letter = 0; ::recv(socket, &letter, 1, 0) == 1;) {
@@ -56,7 +56,7 @@ std::string read_line(int socket) {
 
 // ---- A worker ----
 
-// Requests of an item hold its lock shared, and who gives it back exclusively: so its work has ended.
+// Requests take an item's lock in shared mode. Giving the item back takes it exclusively, which waits for them.
 class Service {
  public:
   Service(const char* endpoints, std::string pool, const std::string& name, std::chrono::milliseconds ttl)
@@ -82,7 +82,7 @@ class Service {
       std::exit(1);
     }
     worker_.emplace(std::move(*worker));
-    // Requests that came before wait in the backlog of the port.
+    // Earlier requests have been waiting in the port's backlog.
     std::thread([this] { accept_all(); }).detach();
     std::puts("serving");
     std::fflush(stdout);
@@ -106,7 +106,7 @@ class Service {
     const std::lock_guard lock(mutex_);
     return locks_[item];
   }
-  // Of "ITEM TOKEN", by what the client has heard: "ok TOKEN REVISION", or "no".
+  // Answers the request "ITEM TOKEN" with "ok TOKEN REVISION" or "no".
   std::string answer(const std::string& request) {
     const std::string item = request.substr(0, request.find(' '));
     const int64_t heard = std::atoll(request.c_str() + item.size());
@@ -152,7 +152,7 @@ class Load {
       });
     }
   }
-  // Once all have been asked for a while: threads may have waited for a worker that was killed.
+  // Stops after a minimum number of requests, because the threads may have been stalled by a killed worker.
   void end() {
     while (requests_ < kRequestsMin) std::this_thread::sleep_for(2ms);
     for (std::jthread& thread : threads_) thread.request_stop();
@@ -170,7 +170,7 @@ class Load {
     int64_t last = 0;
     for (int i = 0; i < tries_; ++i) {
       if (i > 0) ++again_;
-      // The owner after the one that refused it.
+      // Wait for a newer owner than the one that refused the request.
       const auto owner = router_.wait_owner(item, 30s, last);
       if (owner && try_one(*owner, number, item)) return;
       if (owner) last = owner->token;
@@ -178,7 +178,7 @@ class Load {
     ++failed_;
   }
 
-  // A connection of before may have ended with the worker's process; then another one is made.
+  // A cached connection may belong to a worker that has exited, so reconnect if it fails.
   bool try_one(const Router::Owner& owner, size_t number, const std::string& item) {
     thread_local std::map<std::string, int> sockets;
     const bool is_old = sockets.contains(owner.address);
@@ -186,7 +186,7 @@ class Load {
     return done ? *done : is_old && ask_one(owner, number, item, sockets).value_or(false);
   }
 
-  // Nothing: there was no answer.
+  // Returns nullopt if there is no response.
   std::optional<bool> ask_one(const Router::Owner& owner, size_t number, const std::string& item,
                               std::map<std::string, int>& sockets) {
     auto found = sockets.find(owner.address);
@@ -218,7 +218,7 @@ class Load {
     return std::nullopt;
   }
 
-  // In the order of the history no token is lower than one before it.
+  // Checks that tokens never decrease in revision order.
   void note(size_t number, int64_t token, int64_t revision) {
     const std::lock_guard lock(mutex_);
     std::map<int64_t, int64_t>& writes = last_[number];
@@ -233,7 +233,7 @@ class Load {
   const size_t items_;
   const int tries_;
   std::mutex mutex_;
-  std::vector<std::map<int64_t, int64_t>> last_;  // of each item the newest writes: token by revision
+  std::vector<std::map<int64_t, int64_t>> last_;  // for each item, the tokens of recent writes by revision
   std::atomic<uint64_t> requests_{0};
   std::atomic<uint64_t> again_{0};
   std::atomic<uint64_t> failed_{0};
@@ -245,7 +245,7 @@ class Load {
 
 int main(int argc, char** argv) {
   const std::string what = argc > 1 ? argv[1] : "";
-  // Before there are threads.
+  // Block the signal before any thread starts.
   sigset_t ending;
   sigemptyset(&ending);
   sigaddset(&ending, SIGTERM);
@@ -255,7 +255,7 @@ int main(int argc, char** argv) {
     Service service(argv[2], argv[3], argv[4], std::chrono::milliseconds(std::atoi(argv[5])));
     sigwait(&ending, &signal);
     const bool drained = service.drain();
-    // Requests that came too late are refused by nobody: their client asks the next owner.
+    // Late requests get no response, and their client retries at the next owner.
     std::fflush(stdout);
     std::_Exit(drained ? 0 : 1);
   }

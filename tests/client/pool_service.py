@@ -1,8 +1,8 @@
 #!/usr/bin/python3
-"""A service on a pool under steady requests, while every worker is exchanged in turn and some are killed.
+"""Tests a pool-based service under load while its workers are replaced in turn or killed.
 
-Requests go to the owner of their item and write under its token. None fails that is asked once more, no write under an old
-token gets through, and no item is without an owner for long: how long is told, and of killed workers it is checked.
+Requests go to the item's owner, which writes under its token. Every request must succeed after a retry, and no
+write with a stale token may succeed. The time without an owner is reported, and checked for killed workers.
 
 pool_service.py [--conclave BINARY] [--service BINARY] [--workers N] [--items N] [--kills N] [--rounds N]
 """
@@ -31,7 +31,7 @@ def encoded(text):
 
 
 class Owners(threading.Thread):
-    """Watches who owns what, as any client of etcd can, and how long items were without an owner."""
+    """Watches the owner keys through etcd's API, and measures how long items have no owner."""
 
     def __init__(self, endpoint):
         super().__init__(daemon=True)
@@ -108,8 +108,7 @@ def is_even(options, endpoints):
 
 
 class Load:
-    """Steady requests. Where workers are drained one more try must do; of one that was killed its successor may be the next to
-    be asked for the item."""
+    """Sends steady requests. One retry must suffice for a drain; after a kill the item may move twice."""
 
     def __init__(self, options, endpoints, tries):
         self.process = subprocess.Popen([options.service, "load", endpoints, POOL, str(options.items), str(tries)],

@@ -1,4 +1,4 @@
-// Workers and routers of pools by the client library, on a real server.
+// Tests pool workers and routers against a real server.
 #include <gtest/gtest.h>
 
 #include <map>
@@ -17,7 +17,7 @@ class PoolOnAServerTest : public testing::Test {
  protected:
   static void SetUpTestSuite() { server_ = std::make_unique<RealServer>(); }
   static void TearDownTestSuite() { server_.reset(); }
-  // What it is told, as "+a", "?a", "!a".
+  // Records the worker's callbacks as "+a" (assigned), "?a" (wanted) and "!a" (lost).
   WorkerOptions options(const std::string& name, Recorder<std::string>& told) {
     return {.name = name,
             .address = "at " + name,
@@ -104,7 +104,7 @@ TEST_F(PoolOnAServerTest, ALostSessionIsFollowedByAnother) {
   EXPECT_TRUE(told.wait([](const auto& all) { return all == std::vector<std::string>{"+0", "!0", "+0"}; }));
 }
 
-TEST_F(PoolOnAServerTest, WhoIsReplacedGivesBackAndWaitsForItsName) {
+TEST_F(PoolOnAServerTest, AReplacedWorkerReturnsItsItemsAndWaits) {
   ASSERT_TRUE(client.create_pool(pool, {.shards = 1}));
   Recorder<std::string> first;
   Recorder<std::string> second;
@@ -122,7 +122,7 @@ TEST_F(PoolOnAServerTest, WhoIsReplacedGivesBackAndWaitsForItsName) {
       << "the name is free again";
 }
 
-TEST_F(PoolOnAServerTest, ErrorsAreTold) {
+TEST_F(PoolOnAServerTest, ErrorsAreReported) {
   Recorder<std::string> told;
   EXPECT_EQ(client.serve(pool, options("w1", told)).error().reason, "NO_POOL");
   EXPECT_EQ(client.describe_pool(pool).error().reason, "NO_POOL");

@@ -1,4 +1,4 @@
-"""Programs that a test drives: what they print is waited for, with a limit; each is ended by its own process."""
+"""Runs programs for a test, and waits for their output with a timeout."""
 import os
 import pathlib
 import signal
@@ -32,7 +32,7 @@ class Program:
                 self._more.notify_all()
 
     def wait_line(self, start, count=1):
-        """The `count`th line that begins so."""
+        """Waits for the `count`th line with this prefix."""
         end = time.monotonic() + self.limit
         with self._more:
             while True:
@@ -52,7 +52,7 @@ class Program:
         os.kill(self.process.pid, number)
 
     def end(self):
-        """Its exit code, when it has ended by itself."""
+        """Waits for the program to exit, and returns its exit code."""
         code = self.process.wait(timeout=self.limit)
         self._reader.join(self.limit)
         return code

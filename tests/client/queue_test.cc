@@ -1,4 +1,4 @@
-// Consumers of queues by the client library, on a real server.
+// Tests queue consumers against a real server.
 #include <gtest/gtest.h>
 
 #include <condition_variable>
@@ -79,7 +79,7 @@ TEST_F(QueueOnAServerTest, TasksAreTakenByManyThreadsAndEachIsDoneOnce) {
   EXPECT_EQ(client.describe_queue(queue)->waiting, 0);
 }
 
-TEST_F(QueueOnAServerTest, WhatFailsIsTriedAgainAndToldToOperators) {
+TEST_F(QueueOnAServerTest, FailedTasksAreRetriedAndListed) {
   ASSERT_TRUE(client.put_task(queue, "a", "poison"));
   auto consumer = client.consume({queue}, {.name = "w1"});
   ASSERT_TRUE(consumer) << consumer.error().message;
@@ -102,7 +102,7 @@ TEST_F(QueueOnAServerTest, WhatFailsIsTriedAgainAndToldToOperators) {
   ASSERT_TRUE(consumer->take(kLong)) << "it is the only worker";
 }
 
-TEST_F(QueueOnAServerTest, WhatNobodyTookIsGivenBackAtTheEnd) {
+TEST_F(QueueOnAServerTest, StoppingReturnsUntakenTasks) {
   for (const char* name : {"a", "b", "c"}) ASSERT_TRUE(client.put_task(queue, name, ""));
   {
     auto consumer = client.consume({queue}, {.capacity = 3});

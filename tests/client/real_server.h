@@ -14,7 +14,7 @@
 
 namespace conclave::client {
 
-// A cluster of one on loopback, in a directory and a thread of its own; or a server of one that has not begun.
+// Runs a server on loopback, with its own directory and thread. Given a join list, it stays uninitialized.
 class RealServer {
  public:
   explicit RealServer(const std::string& join = {}) {

@@ -1,5 +1,5 @@
-# Attacks on a real server. Here that it stays up, refuses and stays within its memory; `make hostile` measures who else
-# is served, and how well.
+# Checks that a server under abusive load stays up and within its memory limits. `make hostile` also measures the
+# effect on other clients.
 conclave_binary(hostile
   SOURCES hostile.cc
   DEPENDS conclave_base conclave_env conclave_net conclave_proto CLI11::CLI11)

@@ -1,5 +1,4 @@
-// What a server answered on one connection of an attacker: the calls that ended, and the plain requests that were
-// refused, by their status.
+// Counts the statuses of the responses that the server sends on one connection.
 #pragma once
 
 #include <nghttp2/nghttp2.h>
@@ -14,7 +13,7 @@
 
 namespace conclave::hostile {
 
-// By `grpc-status`, or as "HTTP 503"; of a connection whose headers cannot be read, "unreadable".
+// The keys are a `grpc-status`, an HTTP status such as "HTTP 503", or "unreadable".
 using Statuses = std::map<std::string, size_t>;
 
 class Answers {

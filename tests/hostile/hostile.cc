@@ -1,13 +1,12 @@
-// One side of hostile.py: who attacks a server, what stands in for the server where only the attacker's CPU time is
-// wanted, and the client that has to be served meanwhile.
+// The helper program of hostile.py.
 //
-//   hostile attack KIND PORT SECONDS [--burn CPU_SECONDS] [--pace SHARE]   prints what it did, in one line of JSON
-//   hostile sink                                   takes connections and all they bring; prints its port
-//   hostile fill PORT MIB                          keys to be ranged over
-//   hostile probe PORT SECONDS [TLS FILES]         gets and a put in ten, one at a time; p50 and p99, in JSON
+//   hostile attack KIND PORT SECONDS [--burn CPU_SECONDS] [--pace SHARE]   prints its counts as JSON
+//   hostile sink                             discards all input, as a baseline; prints its port
+//   hostile fill PORT MIB                    creates keys for range requests
+//   hostile probe PORT SECONDS [TLS FILES]   a normal client (nine gets per put); prints p50 and p99 as JSON
 //
-// An attack is frames by hand over many sockets: each connection sends how it begins and then the same piece over and
-// over, at a rate for all together that does not depend on who is at the other end.
+// Each connection of an attack sends an opening and then repeats one piece. The total rate is fixed, so that the server
+// and the sink receive the same load.
 #include <arpa/inet.h>
 #include <netinet/tcp.h>
 #include <sys/epoll.h>
@@ -39,38 +38,38 @@ namespace conclave::hostile {
 namespace {
 
 using namespace std::chrono_literals;
-using namespace net;  // frames
+using namespace net;  // for the frame builders
 
 constexpr std::string_view kPutPath = "/etcdserverpb.KV/Put";
 constexpr std::string_view kRangePath = "/etcdserverpb.KV/Range";
 constexpr std::string_view kTxnPath = "/etcdserverpb.KV/Txn";
 constexpr std::string_view kWatchPath = "/etcdserverpb.Watch/Watch";
 constexpr size_t kFrameBytes = 16'000;
-// Over and above the rate: connections that the server ended are made again no faster.
+// Connections that the server closed are reopened at most at this rate.
 constexpr double kReconnectsPerSecond = 200;
-// Sent and not taken: more would only measure this side's memory.
+// Queueing more unsent bytes would only use this program's own memory.
 constexpr size_t kUnsentBytesMax = size_t{256} << 10;
-// Looks at the clock of the process before the sockets are looked at again: about a millisecond.
+// Reading the CPU clock this often takes about a millisecond, after which the sockets are polled again.
 constexpr int kBurnSteps = 3000;
-// Of a client that is not let in.
+// How long the normal client retries a refused call.
 constexpr Duration kPatience = 10s;
-constexpr uint32_t kResourceExhausted = 8;  // of gRPC
+constexpr uint32_t kResourceExhausted = 8;  // a gRPC status code
 constexpr Duration kPause = 20ms;
 
 struct Attack {
   std::string_view name;
   size_t connections;
-  double pieces_per_second;  // of all connections together
+  double pieces_per_second;  // summed over all connections
   bool reads;
   std::function<std::string(size_t connection)> begin;
   std::function<std::string(size_t connection, uint32_t piece)> piece;
-  bool is_answered = false;  // each piece is a call: with which status they ended is told
+  bool is_answered = false;  // Each piece is a call, whose status is counted.
 };
 
 std::string hello(std::string_view settings = {}) {
   return std::string(kPreface) + frame(kSettings, 0, 0, settings);
 }
-// SETTINGS_INITIAL_WINDOW_SIZE of zero: nothing that is answered may be sent.
+// Sets SETTINGS_INITIAL_WINDOW_SIZE to zero, so that the server cannot send response bodies.
 constexpr std::string_view kShutWindow("\0\4\0\0\0\0", 6);
 
 std::string data(uint32_t stream, std::string_view body, bool ends) {
@@ -105,7 +104,7 @@ std::string put(size_t key, size_t bytes) {
   return request.SerializeAsString();
 }
 
-// A plain request; it goes on while it does not end.
+// Builds a plain HTTP request, whose stream stays open unless `ends` is set.
 std::string plain(uint32_t piece, std::string_view method, std::string_view path, std::string_view body, bool ends) {
   const uint32_t stream = 2 * piece + 1;
   const std::string head = hpack({{":method", method}, {":scheme", "http"}, {":path", path}, {":authority", "here"}});
@@ -114,7 +113,7 @@ std::string plain(uint32_t piece, std::string_view method, std::string_view path
          data(stream, body, ends);
 }
 
-// A field of protobuf that is bytes.
+// Encodes a length-delimited protobuf field.
 std::string field(uint32_t number, std::string_view bytes) {
   std::string out(1, static_cast<char>(number << 3 | 2));
   size_t size = bytes.size();
@@ -122,7 +121,7 @@ std::string field(uint32_t number, std::string_view bytes) {
   out.push_back(static_cast<char>(size));
   return out.append(bytes);
 }
-// TxnRequest.success, RequestOp.request_txn and so on.
+// Nests TxnRequest.success and RequestOp.request_txn to the given depth.
 std::string nested_transaction(size_t depth) {
   std::string inner;
   for (size_t i = 0; i < depth; ++i) inner = field(2, field(4, inner));
@@ -131,7 +130,7 @@ std::string nested_transaction(size_t depth) {
 
 std::vector<Attack> attacks() {
   const auto plainly = [](size_t) { return hello(); };
-  // Settings that change each time, so that there is something to do.
+  // The settings change each time, so that the server has to apply them.
   const auto settings = [](size_t, uint32_t piece) {
     std::string entry("\0\4\0\1\0\0", 6);
     entry.back() = static_cast<char>(piece);
@@ -152,18 +151,18 @@ std::vector<Attack> attacks() {
       {"window_update", 8, 50'000, true, plainly, [](size_t, uint32_t) { return frame(kWindowUpdate, 0, 0, be32(1)); }},
       {"unknown_frames", 8, 50'000, true, plainly,
        [](size_t, uint32_t) { return frame(static_cast<FrameType>(0xfa), 0, 0, "none"); }},
-      // A byte of one header a second.
+      // Each connection sends one header byte per second.
       {"slow_headers", 1000, 1000, true,
        [](size_t) {
          return hello() + frame(kHeaders, 0, 1, request_headers(kPutPath)) +
                 frame(kContinuation, 0, 1, std::string("\0\1x\x7f\xff\x07", 6));
        },
        [](size_t, uint32_t) { return frame(kContinuation, 0, 1, "y"); }},
-      // The beginning of a ClientHello of 512 bytes, and never its end.
+      // Sends only the start of a 512-byte ClientHello.
       {"handshakes", 10'000, 1, true,
        [](size_t) { return std::string("\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", 11) + std::string(100, 'r'); },
        [](size_t, uint32_t) { return std::string(); }},
-      // A message of 4 GiB is announced, and comes.
+      // Announces a message of 4 GiB and starts sending it.
       {"lengths", 8, 1000, true, plainly,
        [](size_t, uint32_t piece) {
          const uint32_t stream = 2 * piece + 1;
@@ -173,26 +172,26 @@ std::vector<Attack> attacks() {
        true},
       {"ranges", 8, 40, false, [](size_t) { return hello(kShutWindow); },
        [](size_t, uint32_t piece) { return call(piece, kRangePath, range_of_everything()); }},
-      // As deep as protobuf takes them, and far beyond.
+      // Alternates between a depth that protobuf accepts and one far beyond its limit.
       {"transactions", 8, 500, true, plainly,
        [](size_t, uint32_t piece) { return call(piece, kTxnPath, nested_transaction(piece % 2 == 0 ? 40 : 2000)); },
        true},
-      // Answers of some 17 KB each that nobody reads, each asked for with a few bytes.
+      // Sends small requests, and never reads their 17 KB responses.
       {"plain_answers", 2, 4000, true, [](size_t) { return hello(kShutWindow); },
        [](size_t, uint32_t piece) { return plain(piece, "GET", "/metrics", "", true); }, true},
-      // Bodies that never end: large ones, for which the server's windows must count, and a byte each.
+      // These two send bodies that never end, first large ones and then single bytes.
       {"plain_bodies", 2, 600, true, [](size_t) { return hello() + frame(kSettings, kAck, 0); },
        [](size_t, uint32_t piece) { return plain(piece, "POST", "/v3/kv/put", std::string(256'000, 'b'), false); },
        true},
       {"slow_bodies", 8, 200, true, plainly,
        [](size_t, uint32_t piece) { return plain(piece, "POST", "/v3/kv/put", "b", false); }, true},
-      // Over HTTP/1.1, a byte in each.
+      // Sends HTTP/1.1 chunks of one byte.
       {"chunks", 8, 50'000, true,
        [](size_t) {
          return std::string("POST /v3/kv/put HTTP/1.1\r\nHost: here\r\nTransfer-Encoding: chunked\r\n\r\n");
        },
        [](size_t, uint32_t) { return std::string("1;x=y\r\nb\r\n"); }},
-      // The first connection writes, all others watch what it writes and take nothing.
+      // The first connection writes keys. The others watch them and never read.
       {"watchers", 200, 40'000, false,
        [](size_t connection) {
          if (connection == 0) return hello() + frame(kWindowUpdate, 0, 0, be32(0x7fff0000));
@@ -237,13 +236,13 @@ class Attacker {
     ::close(poll_);
   }
 
-  // `burn`: CPU time to be used, with nothing if there is nothing to do, evenly over the run.
+  // Spins as needed to use `burn` seconds of CPU, spread evenly over the run.
   void run(double seconds, double burn) {
     const Instant begin = clock_.now();
-    double connects = 0;  // as many as are due
+    double connects = 0;  // the number of connects that are due
     double pieces = 0;
     Instant last = begin;
-    // Everybody is there within a second.
+    // Open all connections within the first second.
     const double first_rate = static_cast<double>(links_.size());
     for (Instant now = begin;
          now < begin + std::chrono::duration_cast<Duration>(std::chrono::duration<double>(seconds));
@@ -354,7 +353,7 @@ class Attacker {
   Statuses statuses_;
 };
 
-// Until it is killed.
+// Discards all input until the process is killed.
 [[noreturn]] void sink() {
   const int listener = ::socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
   sockaddr_in address = loopback(0);
@@ -385,7 +384,7 @@ class Attacker {
   }
 }
 
-// Calls one after the other; each begins from its answer.
+// A client that makes one call at a time.
 class Client {
  public:
   explicit Client(uint16_t port, const TlsFiles& files) {
@@ -398,9 +397,9 @@ class Client {
     channel_ = Channel::make(loop_, "127.0.0.1", port, tls);
   }
 
-  // The n-th call's path and request; an empty path: that was all.
+  // Returns the path and request of call `number`, or an empty path to stop.
   using Next = std::function<std::pair<std::string_view, std::string>(size_t number)>;
-  // False: a call failed.
+  // Returns false if a call failed.
   bool run(const Next& next) {
     next_ = next;
     loop_.post([this] { ask(); });
@@ -413,7 +412,7 @@ class Client {
     std::sort(microseconds_.begin(), microseconds_.end());
     return microseconds_[static_cast<size_t>(part * static_cast<double>(microseconds_.size() - 1))];
   }
-  // The calls so far; the time of the last.
+  // Discards the latencies so far, and returns the last one.
   double forget() {
     const double last = microseconds_.back();
     microseconds_.clear();
@@ -431,8 +430,7 @@ class Client {
   }
   void call(std::string_view path, const std::string& request, Instant begin) {
     channel_->call(path, request, 10s, [this, path, request, begin](const GrpcStatus& status, ByteView) {
-      // Not let in yet, or told that the server is overloaded: as any client would, it comes again, and the time
-      // counts.
+      // Retry a refused connection or an overload, as a real client would. The delay counts as latency.
       const bool overloaded = status.code == kResourceExhausted;
       if (!status.ok() && (microseconds_.empty() || overloaded) && clock_.now() < begin + kPatience) {
         refused_ += overloaded ? 1 : 0;
@@ -477,7 +475,7 @@ int probe(uint16_t port, double seconds, const TlsFiles& files) {
   written.set_key("probe");
   written.set_value(std::string(100, 'p'));
   const std::string put_request = written.SerializeAsString();
-  // The first call is the making of the connection, with what it takes to be let in: told apart.
+  // The first call includes connecting, so it is reported separately.
   const Duration measured = std::chrono::duration_cast<Duration>(std::chrono::duration<double>(seconds));
   Instant end = kNever;
   double connect_us = 0;
@@ -506,7 +504,7 @@ int run(int argc, char** argv) {
   uint16_t port = 0;
   double seconds = 1;
   double burn = 0;
-  double pace = 1;  // of what the attack does a second
+  double pace = 1;  // a factor on the request rate
   size_t mebibytes = 1;
   TlsFiles files;
   CLI::App* const attacking = app.add_subcommand("attack");

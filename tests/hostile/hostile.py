@@ -23,7 +23,7 @@ import cluster  # noqa: E402
 GROWTH_MAX_MIB = 64
 FILL_MIB = 48
 HISTORY_MIB = 16
-# For what had been sent before a server ends the connection, and for the processes to start.
+# This allows for process startup, and for data sent before the server closes a connection.
 LEAD_SECONDS = 0.5
 
 
@@ -31,13 +31,13 @@ class Kind:
     def __init__(self, name, bound_mib=0, refused="ended_by_server", seconds=2.5, tls=False, fill=False, statuses=None,
                  sanitized=1):
         self.name = name
-        self.bound_mib = bound_mib  # what the limits of net, api and keyspace let it hold for this attack
-        self.refused = refused      # what the attacker counts when it is; None: the server need not say anything
+        self.bound_mib = bound_mib  # the memory that the server's limits allow for this attack
+        self.refused = refused      # the counter that shows a refusal; None if no refusal is required
         self.seconds = seconds
         self.tls = tls
         self.fill = fill
-        self.statuses = statuses    # each answer has one of them, and each of them is answered
-        self.sanitized = sanitized  # so many times slower, and longer, where a sanitizer makes the server slow
+        self.statuses = statuses    # exactly these statuses must occur
+        self.sanitized = sanitized  # the slowdown factor under a sanitizer
 
 
 KINDS = [
@@ -51,17 +51,16 @@ KINDS = [
     Kind("slow_headers", seconds=13),
     # A thousand at a time, each with OpenSSL's buffers for one record each way and one message.
     Kind("handshakes", bound_mib=64, tls=True),
-    # By a status each, RESOURCE_EXHAUSTED.
+    # Each call is refused with RESOURCE_EXHAUSTED.
     Kind("lengths", refused="received", statuses={"8"}),
-    # Eight connections, each with 64 MiB of answers that wait and one more; what is being put together has a limit for
-    # all.
+    # Each of eight connections may queue 64 MiB plus one response. Responses being built have a global limit.
     Kind("ranges", bound_mib=8 * (64 + FILL_MIB) + 1536, refused=None, fill=True),
-    # As deep as they may be, and malformed.
+    # The transactions are deeply nested or malformed.
     Kind("transactions", refused="received", statuses={"0", "3"}),
-    # Two connections, each with 64 MiB of answers that wait. A slow server has not made as many before the calls of a
-    # connection reach their own limit, which ends it.
+    # Each of two connections may queue 64 MiB of responses. On a slow server the stream limit closes the connection
+    # first.
     Kind("plain_answers", bound_mib=2 * 64, refused="received", seconds=6, statuses={"HTTP 503"}, sanitized=4),
-    # Two connections, each with 64 MiB of bodies that are not whole; told after ten seconds.
+    # Each of two connections may buffer 64 MiB of incomplete bodies, which time out after ten seconds.
     Kind("plain_bodies", bound_mib=2 * 64, refused="received", seconds=15, statuses={"HTTP 408", "HTTP 503"}),
     # Ten seconds is what a server gives for a whole request.
     Kind("slow_bodies", refused="received", seconds=13, statuses={"HTTP 408"}),
@@ -83,7 +82,7 @@ def resident_mib(pid):
 
 
 class Memory:
-    """The most that a process holds from here on."""
+    """Tracks the peak memory of a process."""
 
     def __init__(self, pid):
         self.pid = pid
@@ -137,7 +136,7 @@ class Arena:
             self.sink.kill()
             self.sink.wait(timeout=10)
             self.sink.stdout.close()
-        # Killed and not asked to end: it may be finishing answers that nobody reads.
+        # Use SIGKILL, because a graceful shutdown would wait for unread responses.
         for server in self.cluster.servers:
             if server.running():
                 server.kill()
@@ -152,12 +151,12 @@ class Arena:
         return self.server.client_port
 
     def attack(self, port, seconds, burn=0.0, pace=1.0):
-        """What the attacker did, using `burn` seconds of CPU at least, and how the client of the server fared meanwhile."""
+        """Runs an attack that uses at least `burn` CPU seconds. Returns its counts and the normal client's latency."""
         attacker = subprocess.Popen([self.options.attacker, "attack", self.kind.name, str(port), str(seconds + LEAD_SECONDS),
                                      "--burn", str(burn), "--pace", str(pace)],
                                     stdout=subprocess.PIPE, text=True, preexec_fn=cluster.end_with_parent)
         try:
-            time.sleep(LEAD_SECONDS)  # to be in the middle of it; nothing depends on how long it takes
+            time.sleep(LEAD_SECONDS)  # start measuring once the load is running
             client = subprocess.run([self.options.attacker, "probe", str(self.port), str(seconds - 0.2),
                                      *self.cluster.client_arguments()], capture_output=True, text=True, check=False,
                                     timeout=seconds + 60)
@@ -206,7 +205,7 @@ def measure(options, kind):
             for side in ("hostile", "quiet") if number % 2 == 0 else ("quiet", "hostile"):
                 if side == "hostile":
                     sides[side] = arena.attack(arena.port, options.seconds)
-                    # What answers and broken connections cost the attacker, the sink must cost it too.
+                    # Make the baseline run use as much CPU as the run against the server.
                     burn = sides[side][0]["cpu_s"]
                 else:
                     sides[side] = arena.attack(arena.sink_port, options.seconds, burn)

@@ -1,5 +1,5 @@
-# Real clients against real servers: the binaries of this build, on free ports, each entry bounded in time. The same
-# programs run against etcd's own server by hand (--system etcd); here only against ours.
+# Tests real clients against this build's servers. To validate a test, run it by hand against etcd with --system
+# etcd.
 foreach(suite OneServer OneServerTls ThreeServers ThreeServersTls LeaderKilled LeaderKilledTls Checks)
   add_test(NAME interop.etcdctl.${suite}
     COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/etcdctl_test.py --conclave $<TARGET_FILE:conclave> ${suite})
@@ -40,7 +40,7 @@ function(interop_driven name program)
     add_test(NAME interop.${name}.${nodes} COMMAND ${command})
     list(TRANSFORM ARG_WITHOUT_TLS_ALONE PREPEND "--without=" OUTPUT_VARIABLE without)
     add_test(NAME interop.${name}.${nodes}.tls COMMAND ${command} --tls ${without})
-    # What builds or installs its client does so once, before whoever runs next.
+    # The first test builds or installs the client, so the others wait for it.
     set_tests_properties(interop.${name}.${nodes} interop.${name}.${nodes}.tls PROPERTIES RESOURCE_LOCK interop_${name})
     list(APPEND interop_tests interop.${name}.${nodes} interop.${name}.${nodes}.tls)
   endforeach()
@@ -97,13 +97,13 @@ elseif(NOT CONCLAVE_FUZZ)
 endif()
 
 list(APPEND interop_tests interop.conclave interop.pools interop.queues interop.shared_locks interop.operations interop.tls)
-# Leases of two seconds and three servers a cluster: alone on a machine of two cores. The first to build the Go client
+# These tests use three servers and two-second leases, so each reserves two cores. The first build of the Go client
 # takes a minute or two.
 set_tests_properties(${interop_tests} PROPERTIES LABELS interop PROCESSORS 2 TIMEOUT 600
   ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
-# npm's registry cannot be reached, and nothing of it is installed.
+# The test is skipped if the npm packages are missing and cannot be downloaded.
 set_tests_properties(interop.node.1 interop.node.1.tls interop.node.3 interop.node.3.tls PROPERTIES SKIP_RETURN_CODE 77)
-# `etcdctl check perf` takes its minute for 150 writes a second: beside it goes what needs one server only.
+# `etcdctl check perf` is a light load for one minute, so single-server tests may run beside it.
 set(light_tests interop.etcdctl.Checks interop.python_etcd3.OneServer interop.python_etcd3.OneServerTls)
 foreach(name go node grpc)
   if(TEST interop.${name}.1)

@@ -25,18 +25,18 @@ _libc = ctypes.CDLL(None)
 
 
 def end_with_parent():
-    """In a child before exec: a test that is killed leaves no server behind."""
+    """Runs in the child before exec, so that a killed test leaves no server behind."""
     _libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
 
 
 def program(name):
-    """On PATH, or as tools/setup.sh unpacks it; None where it is not."""
+    """Finds a program on PATH or where tools/setup.sh unpacks it, or returns None."""
     unpacked = pathlib.Path(__file__).resolve().parents[2] / "build" / name / "usr/bin" / name
     return shutil.which(name) or (str(unpacked) if unpacked.exists() else None)
 
 
 class Timeout(Exception):
-    """Something that had to happen did not within its limit."""
+    """A wait exceeded its time limit."""
 
 
 def free_ports(count):
@@ -93,7 +93,7 @@ class Server:
         self.data = cluster.directory / name
         self.log = cluster.directory / f"{name}.log"
         self.out = cluster.directory / f"{name}.out"
-        self.arguments = None  # of `conclave start`, for a server that joins later: who it is, and where it looks
+        self.arguments = None  # the `conclave start` arguments of a server that joins later
         self.process = None
 
     @property
@@ -138,7 +138,7 @@ class Server:
         self.process.wait(timeout=30)
 
     def stop(self, limit=20.0):
-        """SIGTERM; SIGKILL after the limit. The exit code."""
+        """Sends SIGTERM, and SIGKILL after the limit. Returns the exit code."""
         if self.process is None:
             return None
         if self.running():
@@ -154,7 +154,7 @@ class Server:
 
 
 class Certificates:
-    """A CA of our own, and what `conclave cert` issues with it: for each server and for one client."""
+    """A CA, with certificates from `conclave cert` for each server and one client."""
 
     def __init__(self, binary, directory):
         self.binary = str(binary)
@@ -184,7 +184,7 @@ class Certificates:
         return found
 
     def client_arguments(self):
-        """Of etcdctl and of conclave alike."""
+        """Returns the TLS flags, which are the same for etcdctl and conclave."""
         return ["--cacert", self.path("ca.pem"), "--cert", self.path("client-tester.pem"), "--key",
                 self.path("client-tester.key")]
 
@@ -215,7 +215,7 @@ class Cluster:
                 self.tls.issue_server(f"n{i + 1}")
         ports = free_ports(2 * nodes)
         self.servers = [Server(self, f"n{i + 1}", ports[2 * i], ports[2 * i + 1]) for i in range(nodes)]
-        self.first = nodes  # so many the cluster began with
+        self.first = nodes  # the initial number of servers
 
     def __enter__(self):
         try:
@@ -265,7 +265,7 @@ class Cluster:
                 wait_until(f"{server.name} is healthy", server.healthy, limit)
 
     def client_arguments(self):
-        """What a client needs beside the endpoints."""
+        """Returns the flags that a client needs besides the endpoints."""
         return self.tls.client_arguments() if self.tls else []
 
     @property
@@ -306,7 +306,7 @@ class Cluster:
 
 
 def add_arguments(parser):
-    """What every program that starts clusters understands."""
+    """Adds the options that all cluster tests share."""
     parser.add_argument("--system", choices=["conclave", "etcd"], default="conclave", help="whose servers")
     root = pathlib.Path(__file__).resolve().parents[2]
     parser.add_argument("--conclave", default=str(root / "build/release/conclave"), help="the conclave binary")

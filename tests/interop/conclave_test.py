@@ -102,7 +102,7 @@ class Locks(conclave_cli.Cli):
         self.assertEqual(self.claims(self.prefix), [])
 
     def test_holds_until_it_is_told_to_end(self):
-        """In a script, under cron or systemd standard input is /dev/null: its end says nothing."""
+        """Under cron or systemd, standard input is /dev/null, whose end must not release the lock."""
         holder = self.start("lock", self.prefix, "--note", "nightly report", stdin=subprocess.DEVNULL)
         token = int(holder.stdout.readline())
         time.sleep(0.5)
@@ -192,7 +192,7 @@ class Locks(conclave_cli.Cli):
         cluster.wait_until("the command is gone", lambda: not any(alive(pid) for pid in pids), LIMIT)
 
     def lost(self, end_it):
-        """A command that ignores SIGTERM is killed; 76, and nothing of it is left."""
+        """A command that ignores SIGTERM is killed with all its processes, and the exit code is 76."""
         lock = self.start("lock", self.prefix, "--ttl", "4s", "--", "sh", "-c",
                           f"trap '' TERM; echo $$ > {self.file('pid')}; while :; do sleep 0.01; done")
         pid = int(self.wait_file("pid"))
@@ -217,36 +217,36 @@ class Locks(conclave_cli.Cli):
         self.assertEqual(holder.wait(timeout=LIMIT), LOST)
 
     def test_stopped_wrapper_still_ends_the_command_in_time(self):
-        # The search for leaks at a process's end waits for ever if the process is stopped in the middle of it.
+        # LeakSanitizer hangs if the process is stopped during its check at exit.
         lock = self.start("lock", self.prefix, "--ttl", "3s", "--", "sh", "-c",
                           f"trap '' TERM; echo $$ > {self.file('pid')}; while :; do sleep 0.01; done",
                           ASAN_OPTIONS="detect_leaks=0")
         pid = int(self.wait_file("pid"))
-        # Of the two processes that it is, the one that was started holds nothing up.
+        # Stopping only the guardian does not block the wrapper.
         lock.send_signal(signal.SIGSTOP)
         time.sleep(4)
         self.assertTrue(alive(pid))
         self.assertEqual(len(self.claims(self.prefix)), 1)
         lock.send_signal(signal.SIGCONT)
         other = int(pathlib.Path(f"/proc/{lock.pid}/task/{lock.pid}/children").read_text())
-        # Again and again: the one that was started passes on that it was continued.
+        # Repeat this, because the guardian forwards SIGCONT.
         cluster.wait_until("the command is gone", lambda: os.kill(other, signal.SIGSTOP) or not alive(pid), LIMIT)
-        # Only then may the lease have ended: the claim still stands, or did so a moment ago.
+        # The lease must not expire before the command has ended.
         self.assertIsNone(lock.poll())
         os.kill(other, signal.SIGCONT)
         self.assertEqual(lock.wait(timeout=LIMIT), LOST)
 
     def test_what_was_set_loose_ends_with_a_killed_wrapper(self):
-        """As `su -` has it: another session, and nothing in its environment."""
+        """Like `su -`, the command starts a new session with an empty environment."""
         lock = self.start("lock", self.prefix, "--", "sh", "-c",
                           f"env -i /usr/bin/setsid -f /bin/sh -c 'echo $$ > {self.file('pid')}; exec /bin/sleep 1000'; sleep 1000")
         pid = int(self.wait_file("pid"))
         lock.kill()
-        # The lock is given back by who is left, and not by the end of its lease.
+        # The surviving process releases the lock, without waiting for the lease to expire.
         self.cli("lock", self.prefix, "--wait", "10s", "--", "sh", "-c", f"! grep -q '^State:.[^Z]' /proc/{pid}/status")
 
     def test_the_delay_follows_a_killed_wrapper(self):
-        """Its command was killed, too, and may have left work under way elsewhere."""
+        """The command was killed too, and may have requests in flight elsewhere."""
         lock = self.start("lock", self.prefix, "--ttl", "2s", "--lock-delay", "20s", "--", "sh", "-c",
                           f"echo $$ > {self.file('pid')}; exec sleep 1000")
         pid = int(self.wait_file("pid"))
@@ -347,7 +347,7 @@ class Failures(conclave_cli.Cli):
         self.assertEqual(self.out("kv", "get", self.prefix, "--endpoints", order), "y\n")
 
     def test_who_waits_outlives_all_servers(self):
-        """They are started again, longer after than its session lives."""
+        """All servers are down for longer than the waiter's TTL."""
         holder = self.start("lock", self.prefix, "--ttl", "2s", stdin=subprocess.PIPE)
         holder.stdout.readline()
         waiter = self.start("lock", self.prefix, "--ttl", "2s", "--wait", "60s", "--", "echo", "ran")
@@ -367,7 +367,7 @@ class Failures(conclave_cli.Cli):
         claim = self.wait_claims(self.prefix, 1)[0]
         self.kill(self.cluster.leader())
         begin = time.monotonic()
-        # Longer than the session would live without being renewed, while the command goes on.
+        # Keep the command running for longer than the session's TTL.
         while time.monotonic() - begin < 8:
             self.assertIsNone(lock.poll())
             time.sleep(0.1)
@@ -438,7 +438,7 @@ class Recover(conclave_cli.Cli):
 
 
 class Groups(conclave_cli.Cli):
-    """Who is there, and locks that several hold."""
+    """Tests groups and shared locks."""
 
     def members(self, group):
         return {each["name"]: each.get("value", "") for each in json.loads(self.out("group", "view", group, "-o", "json"))["members"]}

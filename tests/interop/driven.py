@@ -15,7 +15,7 @@ LIMIT = 420
 
 
 class Driver:
-    """One program on one cluster: does what it orders until it ends. What it left dead after a failure is started again."""
+    """Runs one program and executes its commands. Servers that a failed check left dead are restarted."""
 
     def __init__(self, servers, about):
         self.servers = servers
@@ -29,7 +29,7 @@ class Driver:
         self.servers.wait_healthy()
 
     def obey(self, line):
-        """Whether it was an order."""
+        """Executes the line if it is a command, and returns whether it was."""
         if line == "kill leader":
             leader = self.servers.leader()
             leader.kill()
@@ -76,7 +76,7 @@ def parser(description):
 
 
 def run(options, command, environment=None):
-    """Ends this process: 0 where no check failed on any cluster."""
+    """Exits with 0 if all checks passed on all clusters."""
     codes = []
     for nodes in (int(text) for text in options.nodes.split(",")):
         with cluster.make(options, nodes, tls=options.tls) as servers:

@@ -72,7 +72,7 @@ class Follow:
 
 
 class Etcdctl(suite.Clustered):
-    """What the suites share: calling etcdctl on the class's cluster."""
+    """Helpers that run etcdctl against the class's cluster."""
 
     def environment(self):
         return {**os.environ, "ETCDCTL_API": "3"}
@@ -272,7 +272,7 @@ class Watches(Etcdctl):
         watch = self.follow("watch", "-i")
         watch.process.stdin.write(f"watch {self.key('a')}\nwatch {self.key('b')}\nprogress\n")
         watch.process.stdin.flush()
-        # The answer to `progress` says that both watches stand.
+        # The response to `progress` shows that both watches are established.
         watch.wait_for(lambda lines: any(line.startswith("progress notify:") for line in lines))
         self.put("a", "1")
         self.put("b", "2")
@@ -458,7 +458,7 @@ class Maintenance(Etcdctl):
             if self.cluster.system == "etcd":
                 self.assertGreater(self.json("snapshot", "status", path)["totalKey"], 20)
             else:
-                # The inside is of our own format: etcd's tool says so, and reads nothing wrong out of it.
+                # The snapshot has Conclave's format, which etcd's tool must reject.
                 self.assertIn("invalid database", self.run_ctl("snapshot", "status", path, code="fails").stderr)
 
     def test_defrag_alarms_and_hashes(self):
@@ -504,7 +504,7 @@ class Maintenance(Etcdctl):
 
 class Mirrors(Etcdctl):
     def test_make_mirror(self):
-        """From one prefix to another: what is there, then what happens to it."""
+        """Mirrors the existing keys and later changes to another prefix."""
         for i in range(5):
             self.put(f"from/{i}", f"v{i}")
         trust = []
@@ -557,7 +557,7 @@ class Checks(Etcdctl, unittest.TestCase):
         scale = self.run_ctl("check", "datascale", "--load=s", "--auto-compact", "--auto-defrag")
         self.assertIn("PASS: Approximate system memory used", scale.stdout)
         out = "\n".join(perf.wait_for(lambda lines: lines and lines[-1] in ("PASS", "FAIL"), 150))
-        # Whether it was fast is about the machine; that no write failed is about us.
+        # Speed depends on the machine, so only check that no write failed.
         self.assertRegex(out, "Throughput (is|too low)")
         self.assertNotIn("too many errors", out)
         self.assertEqual(self.lines("get", "/etcdctl-check", "--prefix", "--keys-only"), [])
@@ -572,7 +572,7 @@ class Killed(Etcdctl):
         return ",".join(s.endpoint for s in self.cluster.servers if s is not dead)
 
     def retry(self, *arguments):
-        """A call whose outcome may be unknown while a leader is elected; what is repeated here may happen twice."""
+        """Retries a call during an election, so it may be applied twice."""
         cluster.wait_until(f"etcdctl {arguments}", lambda: self.run_ctl(*arguments, code="any").returncode == 0, 60)
 
     def test_data_survives(self):
@@ -594,7 +594,7 @@ class Killed(Etcdctl):
         self.retry("put", self.key("a"), "1")
         self.retry("put", self.key("a"), "2")
         lines = watch.wait_for(lambda lines: lines and lines[-1] == "2", 60)
-        # A put that was repeated may stand twice; nothing may be missing or out of order.
+        # A retried put may appear twice, but none may be missing or out of order.
         values = lines[2::3]
         self.assertEqual(sorted(set(values)), ["0", "1", "2"])
         self.assertEqual(values, sorted(values))
@@ -618,7 +618,7 @@ class Killed(Etcdctl):
         for i in range(4):
             self.put(f"k{i}", "v")
         self.kill_leader()
-        # What may have been done twice is the same done once.
+        # This operation is idempotent, so it can be retried.
         self.retry("del", self.key("k0"))
         self.assertEqual(self.lines("get", self.key("k0")), [])
         cluster.wait_until("a transaction", lambda: self.run_ctl(
@@ -631,7 +631,7 @@ class Killed(Etcdctl):
         first.wait_lines(2)
         self.kill_leader()
         self.retry("put", self.key("x"), "1")
-        # The claim stands and is still the oldest: the second candidate waits, until the first is gone.
+        # The first claim has survived, so the second candidate still waits.
         second = self.follow("elect", self.key("e"), "two")
         cluster.wait_until("the second claim stands",
                            lambda: len(self.json("get", self.key("e") + "/", "--prefix").get("kvs", [])) == 2, 60)

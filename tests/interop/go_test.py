@@ -14,7 +14,7 @@ HERE = pathlib.Path(__file__).resolve().parent
 
 
 def build(directory, name="interop_go", sources=HERE / "go"):
-    """Of all files in `sources`, with etcd's own client."""
+    """Builds the files in `sources` against etcd's Go client."""
     directory.mkdir(parents=True, exist_ok=True)
     binary = directory / name
     environment = {**os.environ, "GO111MODULE": "off", "GOPATH": "/usr/share/gocode", "GOFLAGS": "", "GOROOT": "",

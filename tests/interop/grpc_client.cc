@@ -1,9 +1,9 @@
-// Drives a cluster with gRPC's own C++ library and prints a line for each check. Started by grpc_test.py, which kills
-// servers when asked to: a line "kill leader" on standard output is answered by one "done" on standard input.
+// Tests a cluster with gRPC's own C++ library, and prints one line per check. When it prints "kill leader",
+// grpc_test.py does so and replies "done".
 //
 //   interop_grpc [--cacert FILE --cert FILE --key FILE] [--without CHECK,...] ENDPOINTS [CHECK ...]
 //
-// Nothing of the product is in it but the wire contracts.
+// It shares only the protobuf definitions with Conclave.
 #include <algorithm>
 #include <atomic>
 #include <chrono>
@@ -36,9 +36,9 @@ using grpc::Status;
 using grpc::StatusCode;
 namespace pb = etcdserverpb;
 
-// Bounds each check: nothing here may hang.
+// The timeout of each check.
 constexpr std::chrono::seconds kLimit{60};
-// Of one attempt that is repeated while a leader is elected.
+// The timeout of one attempt during an election.
 constexpr std::chrono::seconds kAttempt{2};
 
 struct Failure : std::runtime_error {
@@ -53,14 +53,14 @@ void must(const Status& status, const std::string& what) {
   if (!status.ok()) throw Failure(fmt::format("{}: {} {}", what, int{status.error_code()}, status.error_message()));
 }
 
-// etcd tells errors by code and text alone.
+// etcd identifies errors only by their code and text.
 void refused(const Status& status, StatusCode code, const std::string& text) {
   expect(status.error_code() == code && status.error_message() == text && status.error_details().empty(),
          fmt::format("{} \"{}\" and {} bytes of details instead of {} \"{}\"", int{status.error_code()},
                      status.error_message(), status.error_details().size(), int{code}, text));
 }
 
-// One check's view of the cluster: a channel of its own to all servers, which take turns, and a key prefix.
+// Each check gets its own round-robin channel and key prefix.
 class Suite {
  public:
   Suite(const std::string& address, const std::shared_ptr<grpc::ChannelCredentials>& credentials,
@@ -70,9 +70,9 @@ class Suite {
     arguments.SetLoadBalancingPolicyName("round_robin");
     arguments.SetMaxReceiveMessageSize(-1);
     arguments.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, 500);
-    // Each check with connections of its own.
+    // Do not share connections between checks.
     arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
-    // What that one does not read is to stay with the server: no window that grows with the speed of loopback.
+    // Keep the window small, so that unread responses stay queued in the server.
     if (name == "overload") arguments.SetInt(GRPC_ARG_HTTP2_BDP_PROBE, 0);
     if (credentials != nullptr) arguments.SetSslTargetNameOverride("127.0.0.1");
     const auto channel = grpc::CreateCustomChannel(
@@ -99,7 +99,7 @@ class Suite {
     return made;
   }
 
-  // Repeats what may fail while a leader is elected; what is repeated may happen twice.
+  // Retries a call during an election, so it may be applied twice.
   void retry(const std::string& what, const std::function<Status(ClientContext&)>& call) const {
     Status last;
     while (std::chrono::system_clock::now() < end_) {
@@ -129,7 +129,7 @@ class Suite {
     request.set_key(prefix + key);
     return request;
   }
-  // Everything that begins so.
+  // Builds a request for all keys with this prefix.
   [[nodiscard]] pb::RangeRequest prefix_request(const std::string& key) const {
     pb::RangeRequest request = range_request(key);
     std::string end = request.key();
@@ -149,7 +149,7 @@ class Suite {
     must(lease->LeaseGrant(context().get(), request, &answer), "grant");
     return answer.id();
   }
-  // Returns once so many claims stand.
+  // Waits until the lock has exactly `count` claims.
   void wait_claims(const std::string& key, int count) const {
     while (range(prefix_request(key + "/")).kvs_size() != count) {
       std::this_thread::sleep_for(std::chrono::milliseconds(5));
@@ -170,7 +170,7 @@ class Suite {
   std::chrono::system_clock::time_point end_;
 };
 
-// Whoever reads it waits for it.
+// Flushes the line, because the driver is waiting for it.
 void say(const std::string& line) {
   std::cout << line << '\n' << std::flush;
 }
@@ -188,7 +188,7 @@ void bring_back() {
   order("bring back");
 }
 
-// One stream of watches; events come one by one, whatever answer they came in.
+// A watch stream that returns events one at a time.
 class WatchStream {
  public:
   explicit WatchStream(const Suite& suite) : context_(suite.context()), stream_(suite.watch->Watch(context_.get())) {}
@@ -218,7 +218,7 @@ class WatchStream {
     return stream_->Write(request);
   }
   bool read(pb::WatchResponse& answer) { return stream_->Read(&answer); }
-  // The next answer of one kind; answers with events wait for `next`.
+  // Returns the next response that matches `wanted`. Events are queued for `next`.
   pb::WatchResponse wait_for(const std::string& what, const std::function<bool(const pb::WatchResponse&)>& wanted) {
     pb::WatchResponse answer;
     while (read(answer)) {
@@ -332,7 +332,7 @@ void errors(const Suite& suite) {
   expect(!stream->Read(&part) && stream->Finish().ok(), "the end of a RangeStream");
 }
 
-// Answers of 8 MiB, and many calls at once on one connection.
+// Tests 8 MiB responses and many concurrent calls on one connection.
 void large_and_many(const Suite& suite) {
   for (int i = 0; i < 8; ++i)
     suite.put(fmt::format("large/{}", i), std::string(size_t{1} << 20, static_cast<char>('a' + i)));
@@ -387,7 +387,7 @@ void watches(const Suite& suite) {
   pb::DeleteRangeResponse deleted;
   must(suite.kv->DeleteRange(suite.context().get(), gone, &deleted), "delete");
   expect(stream.value() == "(deleted)", "the delete");
-  // Who says no more may still listen.
+  // A client still receives events after it half-closes.
   expect(stream.writes_done(), "half close");
   suite.put("a", "3");
   expect(stream.value() == "3", "after the half close");
@@ -423,7 +423,7 @@ void keep_alive(const Suite& suite) {
   must(stream->Finish(), "keep-alives");
 }
 
-// Of a call that waits by its nature, and of a stream.
+// Tests deadlines on a blocking call and on a stream.
 void deadlines(const Suite& suite) {
   const int64_t holder = suite.grant(60);
   const int64_t waiter = suite.grant(60);
@@ -440,7 +440,7 @@ void deadlines(const Suite& suite) {
   const Status status = suite.lock->Lock(&late, request, &none);
   expect(status.error_code() == StatusCode::DEADLINE_EXCEEDED, "the wait ends with " + status.error_message());
   expect(std::chrono::steady_clock::now() - begin < std::chrono::seconds(10), "the deadline came late");
-  // The claim of who waits no more is taken back.
+  // The claim of the timed-out waiter is removed.
   suite.wait_claims("l", 1);
   ClientContext short_lived;
   short_lived.set_deadline(std::chrono::system_clock::now() + std::chrono::milliseconds(300));
@@ -481,7 +481,7 @@ void cancellation(const Suite& suite) {
   suite.put("a", "1");
 }
 
-// Not of Debian's etcd, which takes no compressed request.
+// This check fails against Debian's etcd, which rejects compressed requests.
 void compression(const Suite& suite) {
   const std::string value(size_t{1} << 20, 'z');
   const auto context = suite.context();
@@ -489,7 +489,7 @@ void compression(const Suite& suite) {
   pb::PutResponse put;
   must(suite.kv->Put(context.get(), suite.put_request("a", value), &put), "a put compressed by gzip");
   expect(suite.range(suite.range_request("a")).kvs(0).value() == value, "the value is not what was compressed");
-  // Two MiB that were compressed to little are two MiB.
+  // The size limit applies to the decompressed request.
   const auto larger = suite.context();
   larger->set_compression_algorithm(GRPC_COMPRESS_GZIP);
   expect(!suite.kv->Put(larger.get(), suite.put_request("a", value + value), &put).ok(), "2 MiB were taken");
@@ -613,7 +613,7 @@ void puts_go_on(const Suite& suite) {
   bring_back();
 }
 
-// A stream ends with its server; who begins it again after what it saw misses nothing and sees nothing twice.
+// A watch that resumes after its server died neither misses nor repeats events.
 void watch_goes_on(const Suite& suite) {
   int64_t after = suite.put("a", "0").header().revision() - 1;
   auto stream = std::make_unique<WatchStream>(suite);
@@ -640,7 +640,7 @@ void watch_goes_on(const Suite& suite) {
     }
     expect(event.kv().mod_revision() > after, event.ShortDebugString());
     after = event.kv().mod_revision();
-    // A put that was repeated may stand twice.
+    // A retried put may appear twice.
     const int told = std::stoi(event.kv().value());
     expect(told == value || told == value + 1, fmt::format("{} after {}", told, value));
     value = told;
@@ -681,7 +681,7 @@ void lock_is_kept(const Suite& suite) {
   bring_back();
 }
 
-// Whoever of the two that stay is asked is SERVING again once there is a leader.
+// Both remaining servers report SERVING again once there is a leader.
 void health_comes_back(const Suite& suite) {
   kill_leader();
   suite.retry("health", [&](ClientContext& context) {
@@ -693,7 +693,7 @@ void health_comes_back(const Suite& suite) {
   bring_back();
 }
 
-// More snapshots at a time than all servers give: the one too many learns when to ask again. Of Conclave alone.
+// A snapshot request beyond the servers' limit gets a retry hint. This applies only to Conclave.
 void overload(const Suite& suite) {
   for (int i = 0; i < 8; ++i) (void)suite.put("large" + std::to_string(i), std::string(1'000'000, 'v'));
   struct Open {

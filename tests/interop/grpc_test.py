@@ -11,7 +11,7 @@ def main():
     parser.add_argument("--client", required=True, help="the interop_grpc binary")
     options = parser.parse_args()
     if options.system == "etcd":
-        options.without.append("overload")  # it gives any number of snapshots at a time
+        options.without.append("overload")  # etcd does not limit concurrent snapshots
     driven.run(options, [options.client])
 
 

@@ -1,6 +1,6 @@
 #!/usr/bin/python3
-"""Membership changed at run time, with real servers, etcdctl and `conclave member`: a cluster grows, shrinks, replaces
-what died and removes its leader, while somebody writes; and everything still stands after a restart of all.
+"""Tests membership changes with etcdctl and `conclave member` under writes: adding, removing and replacing servers,
+removing the leader, and restarting afterwards.
 
 membership_test.py [--conclave BINARY] [unittest's arguments]
 """
@@ -83,7 +83,7 @@ class Membership(unittest.TestCase):
                                  *self.cluster.client_arguments(), *arguments], code)
 
     def members(self):
-        """By name; those without one by their id."""
+        """Returns the members by name, or by id if they have no name."""
         listed = json.loads(self.cli("member", "ls", "-o", "json").stdout)["members"]
         return {member["name"] or member["id"]: member for member in listed}
 
@@ -118,7 +118,7 @@ class Membership(unittest.TestCase):
         return server
 
     def even(self):
-        """All servers that run have applied the same, and answer."""
+        """Checks that all running servers respond and have applied the same entries."""
         self.cli("kv", "put", "even", "x")
 
         def applied():
@@ -164,16 +164,16 @@ class Grow(Membership):
         self.assertEqual(set(self.members()), {"n1", "n2", "n3", "n4"})
         cluster.wait_until("n4 is healthy", fourth.healthy, LIMIT)
         self.even()
-        # It counts: of four, two are no quorum, three are.
+        # The new server votes, so the quorum is now three of four.
         self.server("n1").kill()
         self.cli("kv", "put", "with-three", "x")
         self.server("n1").start()
-        # Nobody is told again who is in the cluster, and the old lines name three.
+        # Restart with the old command lines, which name only three servers.
         self.restart_all()
         self.even()
         self.assertEqual(self.cli("kv", "get", "with-three").stdout, "x\n")
         self.assertEqual({m["role"] for m in self.members().values()}, {"voter"})
-        # Without --cluster as well; with another one it is refused.
+        # A restart works without --cluster, and fails with a different one.
         fourth.kill()
         kept = fourth.arguments
         fourth.arguments = kept[:-1] + ["1234"]
@@ -232,7 +232,7 @@ class Replace(Membership):
             writer.wait_more()
         self.assertNotIn(dead.name, self.members())
         self.even()
-        # Who was replaced while it was away hears so from the others, and ends.
+        # A server that was replaced while offline learns that from its peers and exits.
         dead.start()
         self.wait_ended(dead)
         self.restart_all()
@@ -289,7 +289,7 @@ class Etcdctl(Membership):
         new.start()
         self.wait_role("n4", "voter")
         self.wait_listed(f"{fourth}, started, n4")
-        # The address in its record is where it is looked for, until it publishes its own again.
+        # Peers use the address in the member record until the server publishes its own again.
         moved = f"http://localhost:{new.peer_port}"
         self.assertIn("updated", self.etcdctl("member", "update", fourth, f"--peer-urls={moved}").stdout)
         self.wait_listed(re.escape(moved))
@@ -319,8 +319,8 @@ class Etcdctl(Membership):
         leader = self.cluster.leader()
         other = next(s for s in self.cluster.servers if s not in (away, leader))
 
-        # Who answered the leader within an election timeout (1 s) counts as there: asked before that is over, the removal would
-        # be made, so it cannot be asked until it is refused, and nothing else tells. Half a second for answers under way.
+        # A member counts as alive for one election timeout (1 s). An earlier removal would succeed, so the test
+        # cannot poll and has to sleep. The extra half second covers responses in flight.
         time.sleep(max(0.0, gone + 1.5 - time.monotonic()))
         refused = self.etcdctl("member", "remove", ids[other.name], code="fails").stderr
         self.assertIn("unhealthy cluster", refused)

@@ -15,13 +15,13 @@ import driven
 
 HERE = pathlib.Path(__file__).resolve().parent
 SKIPPED = 77
-# What npm says when it is the network that fails, or who stands between, and not the package.
+# The npm errors that indicate a network or proxy failure.
 UNREACHABLE = ("ENOTFOUND", "EAI_AGAIN", "ECONNREFUSED", "ECONNRESET", "ENETUNREACH", "EHOSTUNREACH", "ETIMEDOUT",
                "ERR_SOCKET_TIMEOUT", "FETCH_ERROR", "SELF_SIGNED_CERT_IN_CHAIN", "UNABLE_TO_GET_ISSUER_CERT")
 
 
 def install(directory):
-    """What the lock file names, below `directory`; a copy of that file says what is installed there."""
+    """Installs the packages of the lock file. A copy of that file records what is installed."""
     directory.mkdir(parents=True, exist_ok=True)
     installed = directory / "installed.json"
     lock = (HERE / "node/package-lock.json").read_bytes()

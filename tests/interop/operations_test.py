@@ -1,6 +1,5 @@
 #!/usr/bin/python3
-"""What operators set and look at, on real servers: where clients are told to come, the configuration read again by SIGHUP,
-and what /metrics says of links between servers and of descriptors.
+"""Tests advertised client URLs, reloading on SIGHUP, and the metrics for peer links and descriptors.
 
 operations_test.py [--conclave BINARY] [unittest's arguments]
 """
@@ -30,7 +29,7 @@ class Operated(unittest.TestCase):
         self.server = self.cluster.servers[0]
 
     def start_with(self, *arguments, listen=cluster.HOST):
-        """The one server, by a command line of its own."""
+        """Starts the single server with custom arguments."""
         self.cluster.command = lambda server: [
             OPTIONS.conclave, "start", "--name", server.name, "--data", str(server.data), "--peer-listen",
             f"{cluster.HOST}:{server.peer_port}", "--client-listen", f"{listen}:{server.client_port}", *arguments]
@@ -66,7 +65,7 @@ class ClientUrls(Operated):
         urls = [f"http://127.0.0.1:{self.server.client_port}", f"http://localhost:{self.server.client_port}"]
         self.start_with("--client-advertise", ",".join(urls))
         self.wait_urls(urls)
-        # What is listed can be dialled: this is what a client's Sync() does with it.
+        # The listed URL must be reachable, because a client's Sync() dials it.
         done = subprocess.run(["etcdctl", "--endpoints", self.server.endpoint, "endpoint", "health", "--cluster"],
                               capture_output=True, text=True, timeout=LIMIT, check=False,
                               env={**os.environ, "ETCDCTL_API": "3"})
@@ -100,7 +99,7 @@ class Reload(Operated):
         self.file.write_text("log_level = 'info'\nhistory_mib = 100\n")
         self.start_with("--config", str(self.file))
         self.file.write_text("log_level = 'error'\nhistory_mib = 100\n")
-        # Told although it is what the new level would not tell.
+        # The reload is logged even though the new level would hide it.
         self.assertIn("event=reloaded log_level=error\n", self.signal_and_wait("event=reloaded"))
         self.file.write_text("log_level = 'info'\nhistory_mib = 200\nclient_advertise = 'http://localhost:1'\n")
         told = self.signal_and_wait("event=reloaded log_level=info")
@@ -111,7 +110,7 @@ class Reload(Operated):
         self.file.write_text("log_level = 'warning'\n")
         self.start_with("--config", str(self.file))
         for text, why in (("log_level = 'error'\nhistory_mib = 'much'\n", "conclave.toml:2: "),
-                          ("log_level = 'error'\nlog_levle = 'info'\n", "there is no 'log_levle'; is 'log_level' meant?"),
+                          ("log_level = 'error'\nlog_levle = 'info'\n", "there is no 'log_levle'; did you mean 'log_level'?"),
                           ("log_level = 'error'\nclient_advertise = 'nowhere'\n", "'nowhere' is not http://HOST:PORT"),
                           ("log_level = 'loud'\n", "conclave.toml:1: "),
                           ("log_level = \n", "line 1: ")):
@@ -119,7 +118,7 @@ class Reload(Operated):
             told = self.signal_and_wait("event=reload_refused")
             self.assertIn("error reload refused; keeping the current configuration", told)
             self.assertIn(why, told)
-        # Still at the level warning: 'error' was taken from none of them, and a warning is told.
+        # None of the invalid files took effect, so warnings are still logged.
         self.file.unlink()
         self.assertIn("No such file or directory", self.signal_and_wait("event=reload_refused"))
         self.assertNotIn("event=reloaded", self.log())
@@ -159,7 +158,7 @@ class Links(Operated):
             self.assertEqual(metrics[f'etcd_network_active_peers{{Local="{local}",Remote="{found[1]}"}}'], 1)
         listed = len(os.listdir(f"/proc/{self.server.pid}/fd"))
         self.assertEqual(metrics["process_open_fds"], metrics["os_fd_used"])
-        # The connection that asked is one of them there.
+        # The count includes the connection that fetched the metrics.
         self.assertLess(abs(metrics["process_open_fds"] - listed), 8)
         self.assertGreater(metrics["os_fd_limit"], metrics["os_fd_used"])
 

@@ -26,7 +26,7 @@ LIMIT = suite.LIMIT
 
 
 class Seen:
-    """What a watch has told: events in order, and the error that ended it."""
+    """Records a watch's events and the error that ended it."""
 
     def __init__(self):
         self.events = []
@@ -52,14 +52,14 @@ class Seen:
 
 
 class Base(suite.Clustered):
-    """What the suites share: a client for each test."""
+    """Creates a client for each test."""
 
     def setUp(self):
         super().setUp()
         self.client = self.new_client(self.cluster.servers)
 
     def new_client(self, servers):
-        """The library knows one host; gRPC's own scheme for several addresses is what makes it know them all."""
+        """The library accepts only one host, so pass all addresses in gRPC's own syntax."""
         *others, last = servers
         host = "ipv4:" + ",".join([server.endpoint for server in others] + [cluster.HOST])
         more = {}
@@ -85,7 +85,7 @@ class Base(suite.Clustered):
         self.assertEqual((raised.exception.code(), raised.exception.details()), (code, text))
 
     def retry(self, call, *arguments, **more):
-        """What may fail while a leader is elected; what is repeated here may happen twice."""
+        """Retries a call during an election, so it may be applied twice."""
         def attempt():
             try:
                 return [call(*arguments, **more)]
@@ -220,7 +220,7 @@ class Calls(Base):
         self.assertGreater(time.monotonic() - begin, 1.5)
 
     def test_locks(self):
-        # Waiting is done here: with the tenacity of Debian the library's own wait between two attempts is a TypeError.
+        # Wait here, because the library's own wait raises a TypeError with Debian's version of tenacity.
         first, second = self.client.lock(self.prefix, ttl=20), self.new_client(self.cluster.servers).lock(self.prefix, ttl=20)
         self.assertTrue(first.acquire(timeout=0))
         self.assertTrue(first.is_acquired())
@@ -252,7 +252,7 @@ class Calls(Base):
         self.assertEqual(self.client.disarm_alarm(), [])
 
     def test_reflection(self):
-        # In the bytes of the protocol: Debian has no client of it.
+        # Use raw protocol bytes, because Debian has no client for this service.
         if suite.OPTIONS.system != "conclave":
             self.skipTest("etcd has no reflection")
         list_services = b"\x3a\x01*"
@@ -299,7 +299,7 @@ class Killed(Base):
         seen.wait_events(1)
         self.kill_leader()
         last = max(self.retry(self.put, "a", value) for value in "12")
-        # Where its server died the library ends the watch; its user begins it again after what it saw.
+        # The library ends a watch when its server dies, so resume it after the last event.
         while after < last:
             seen.wait_for(lambda now, after=after: now.error is not None or (now.events and now.events[-1].mod_revision > after))
             for event in list(seen.events):
@@ -308,7 +308,7 @@ class Killed(Base):
                     after = event.mod_revision
             if seen.error is not None and after < last:
                 seen = self.retry(self.watch, "a", start_revision=after + 1)
-        # A put that was repeated may stand twice; nothing may be missing or out of order.
+        # A retried put may appear twice, but none may be missing or out of order.
         self.assertEqual(values, sorted(values))
         self.assertEqual(sorted(set(values)), ["0", "1", "2"])
 
@@ -326,7 +326,7 @@ class Killed(Base):
 
 
 class Ended(Base, unittest.TestCase):
-    """A leader that is asked to end."""
+    """Tests the graceful shutdown of a leader."""
 
     NODES = 3
 
@@ -360,7 +360,7 @@ class Ended(Base, unittest.TestCase):
         others = self.new_client([server for server in self.cluster.servers if server is not leader])
         found = self.retry(lambda: {about.key.decode() for _, about in others.get_prefix(self.prefix, keys_only=True)})
         self.assertEqual({self.key(name) for name in acknowledged} - found, set())
-        # Known as not applied, or cut at the end: at most the one that each writer had under way.
+        # A write fails as not applied, or is cut off by the exit. Each writer has at most one in flight.
         self.assertLessEqual(len(found), len(acknowledged) + 8)
 
 
@@ -397,13 +397,13 @@ class Ended(Base, unittest.TestCase):
             ending = threading.Thread(target=server.stop)
             ending.start()
             self.addCleanup(ending.join)
-            time.sleep(0.2)  # for the server to be told
+            time.sleep(0.2)  # let the server receive the signal
             while piece := client.recv(10_000):
                 answer += piece
                 client.sendall(b"\n")  # to a process that has ended, this resets the connection
         head, _, content = answer.partition(b"\r\n\r\n")
         self.assertIn(b" 200 ", head)
-        # Where the server was told late, the blanks were answered as another request.
+        # If the signal arrived late, the server has treated the blanks as another request.
         found, _ = json.JSONDecoder().raw_decode(content.decode())
         self.assertEqual(len(base64.b64decode(found["kvs"][0]["value"])), 300_000)
 
@@ -439,7 +439,7 @@ class NotBegun(unittest.TestCase):
             return messages, rpc.WatchStub(channel).Watch(iter(messages.get, None))
 
         messages, opened = watch()
-        # It is there: whatever is asked behind it on the same connection is answered.
+        # A response to a later call on the same connection proves that the stream has arrived.
         with self.assertRaises(grpc.RpcError) as raised:
             rpc.KVStub(channel).Put(rpc.PutRequest(key=b"k"), timeout=LIMIT)
         refusal = (grpc.StatusCode.UNAVAILABLE, "the cluster has not begun: run `conclave init` once")
@@ -447,7 +447,7 @@ class NotBegun(unittest.TestCase):
         subprocess.run([suite.OPTIONS.conclave, "init", "--endpoints", server.endpoint], check=True, timeout=LIMIT,
                        stdout=subprocess.DEVNULL)
         cluster.wait_until("it serves", server.healthy)
-        # What it was opened on is no service yet: its client opens another.
+        # The stream was opened before the server was ready, so the client has to open another.
         messages.put(create)
         with self.assertRaises(grpc.RpcError) as raised:
             next(opened)
@@ -484,7 +484,7 @@ class Minority(Base, unittest.TestCase):
         no_leader = (grpc.StatusCode.UNAVAILABLE, "etcdserver: no leader")
         self.refused(*no_leader, next, watch)
         self.refused(*no_leader, lambda: kv.Put(rpc.PutRequest(key=key), metadata=requires, timeout=LIMIT))
-        # Who does not require it waits for one; and what is here is told.
+        # A client that does not require a leader waits for one, and local data is still served.
         with self.assertRaises(grpc.RpcError) as raised:
             kv.Put(rpc.PutRequest(key=key), timeout=0.5)
         self.assertEqual(raised.exception.code(), grpc.StatusCode.DEADLINE_EXCEEDED)
@@ -518,7 +518,7 @@ class LeaderKilledTls(Killed, unittest.TestCase):
 
 
 def quiet_at_the_end(arguments):
-    """The library's watch thread ends by an error once its client is closed; any other thread's end is told."""
+    """Hides the error that the library's watch thread raises when its client is closed."""
     if not (arguments.thread.name.startswith("etcd3_watch_") and "Channel closed" in str(arguments.exc_value)):
         threading.__excepthook__(arguments)
 

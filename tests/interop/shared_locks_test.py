@@ -22,11 +22,11 @@ UNAVAILABLE, LOST = 69, 76
 
 
 class Resource:
-    """Whom it let in, and who is in now as far as that is certain: who was not killed, paused or told to let go."""
+    """Tracks the accepted tokens and the holders that are certainly active: not killed, paused or released."""
 
     def __init__(self):
         self.mutex = threading.Lock()
-        self.inside = {}  # by process: how many it lets in, itself included
+        self.inside = {}  # each holder's at_once, by process
         self.highest = 0
         self.highest_alone = 0
         self.entered = 0
@@ -70,13 +70,13 @@ class Run:
         self.endpoints = endpoints
         self.name = name
         self.end = time.monotonic() + seconds
-        self.fills = fills  # so many holders have to be in at once before the run ends
+        self.fills = fills  # the run continues until this many hold the lock together
         self.resource = Resource()
-        self.holding = {}  # by process: token, how many it lets in
+        self.holding = {}  # each holder's token and at_once, by process
         self.killed = self.paused = 0
 
     def client(self, at_once):
-        """Takes the lock again and again; `at_once` says how each time."""
+        """Acquires the lock repeatedly, with the limit that `at_once` returns."""
         while time.monotonic() < self.end + (60 if self.resource.most < self.fills else 0):
             number = at_once()
             how = ["--shared"] if number == ANY else ["--at-once", str(number)]
@@ -102,7 +102,7 @@ class Run:
                 self.resource.problems.append(f"ended with {code}")
 
     def trouble(self):
-        """Kills a holder, or pauses it for longer than its session stands; then it writes, too late."""
+        """Kills a holder, or pauses it past its TTL so that its next write is stale."""
         while time.monotonic() < self.end - 2 * TTL:
             time.sleep(random.uniform(0.2, 1))
             for pid, (token, number) in random.sample(list(self.holding.items()), min(1, len(self.holding))):
@@ -152,7 +152,7 @@ def main():
         counted = Run(servers_options.conclave, servers.endpoints, "workers", options.seconds, fills=5)
         change = time.monotonic() + options.seconds / 2
         good = counted.run([lambda: 5 if time.monotonic() > change else 3] * 12) and good
-        # So many were let in once all said so.
+        # The new limit was reached once all holders used it.
         if counted.resource.most != 5:
             print(f"  {counted.resource.most} were in at once, and not 5")
             good = False

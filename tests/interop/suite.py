@@ -1,18 +1,17 @@
-"""What the programs of unittest share: a cluster for each class, a key prefix for each test, a leader that is killed, and the
-program around the suites. Client programs in other languages are driven by driven.py.
-"""
+"""Shared unittest support: a cluster per class, a key prefix per test, and main(). For clients in other languages
+see driven.py."""
 import sys
 import time
 import unittest
 
 import cluster
 
-OPTIONS = None  # of the command line
+OPTIONS = None  # the parsed command line
 LIMIT = 30
 
 
 class Clustered:
-    """One cluster for all tests of a class. Beside unittest.TestCase among the bases of what is run."""
+    """A mixin for unittest.TestCase that starts one cluster for all tests of a class."""
 
     NODES = 1
     TLS = False
@@ -37,7 +36,7 @@ class Clustered:
         return self.prefix + name
 
     def kill_leader(self):
-        """kill -9; it is back after the test."""
+        """Kills the leader, and restarts it after the test."""
         leader = self.cluster.leader()
         leader.kill()
 
@@ -50,7 +49,7 @@ class Clustered:
 
 
 def main(description):
-    """Ends this process: 0 where every test passed."""
+    """Exits with 0 if all tests passed."""
     global OPTIONS
     OPTIONS, rest = cluster.parse_known(description)
     begin = time.monotonic()

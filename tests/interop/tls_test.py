@@ -40,7 +40,7 @@ class Tls(suite.Clustered, unittest.TestCase):
     def conclave(self, *arguments, certificates=None, scheme=""):
         given = self.cluster.client_arguments() if certificates is None else certificates
         endpoints = ",".join(scheme + server.endpoint for server in self.cluster.servers)
-        # Before the command of a lock.
+        # The TLS flags must come before the command of `conclave lock`.
         split = arguments.index("--") if "--" in arguments else len(arguments)
         return self.run_program(suite.OPTIONS.conclave, *arguments[:split], "--endpoints", endpoints, *given,
                                 *arguments[split:])
@@ -108,7 +108,7 @@ class Tls(suite.Clustered, unittest.TestCase):
         reader = threading.Thread(target=lambda: lines.extend(iter(watch.stdout.readline, "")), daemon=True)
         reader.start()
         try:
-            # Whether the watch stands already: puts until it tells of one.
+            # Put keys until the watch reports one, which shows that it is established.
             cluster.wait_until("the watch stands", lambda: self.etcdctl("put", "w", "0").returncode == 0 and lines, LIMIT)
             key = pathlib.Path(tls.path("server-n1.key"))
             good = key.read_bytes()

@@ -63,6 +63,9 @@ class FakeCluster {
       for (const auto& server : servers_) server->silent = !server->streams.empty();
     });
   }
+  void set_corrupt(bool corrupt) {
+    on_loop([&] { corrupt_ = corrupt; });
+  }
   void set_renewing(bool renewing) {
     on_loop([&] { renewing_ = renewing; });
   }
@@ -330,6 +333,10 @@ class FakeCluster {
       if (holding_keep_alives_) return held_keep_alives_.emplace_back(&stream, response), void();
       return stream.send(response);
     }
+    if (request.has_open() && corrupt_) {
+      refuse(response, 15, "CORRUPT");
+      return stream.send(response);
+    }
     if (request.has_open()) {
       SessionState& session = sessions_[request.session()];
       session.secret = request.open().secret();
@@ -519,6 +526,7 @@ class FakeCluster {
   std::map<std::string, std::set<int64_t>> observers_;
   int64_t revision_ = 1;
   bool renewing_ = true;
+  bool corrupt_ = false;
   bool holding_keep_alives_ = false;
   std::vector<std::pair<Stream*, v1::SessionResponse>> held_keep_alives_;
   bool delays_transactions_ = false;

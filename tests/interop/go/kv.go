@@ -149,8 +149,8 @@ func nestedTransactions(s *suite) {
 
 // Eight clients move money between accounts; none of it is lost or made.
 func stm(s *suite) {
-	// The default reads what follows at the first read's revision from whichever server comes next, be it behind: etcd's
-	// own answer is then an error. It is for one server.
+	// The default isolation reads at a fixed revision, which fails on a lagging server, also with etcd. Use it only with
+	// one server.
 	isolation := concurrency.SerializableSnapshot
 	if len(s.client.Endpoints()) > 1 {
 		isolation = concurrency.RepeatableReads
@@ -160,7 +160,7 @@ func stm(s *suite) {
 		_, err := s.client.Put(s.ctx, fmt.Sprint(s.prefix, i), "\x64")
 		s.must(err, "put")
 	}
-	// These read what a server has, be it behind: each must have the accounts.
+	// These reads may be stale, so wait until every server has the accounts.
 	for _, endpoint := range s.client.Endpoints() {
 		client, err := dial([]string{endpoint})
 		s.must(err, "dial")

@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/etcd/clientv3/concurrency"
 )
 
-// With the leader killed under each.
+// Each of these checks kills the leader.
 var leaderChecks = []check{
 	{"leader-puts", leaderPuts},
 	{"leader-watch", leaderWatch},
@@ -61,7 +61,7 @@ func leaderWatch(s *suite) {
 	for expected <= 20 {
 		var event *clientv3.Event
 		for event == nil {
-			// A watch that asks for a leader ends without one; the client's user begins it again after what it saw.
+			// A watch that requires a leader ends during the election, so resume it after the last event.
 			select {
 			case answer, open := <-watch.channel:
 				if !open || answer.Err() != nil {
@@ -84,7 +84,7 @@ func leaderWatch(s *suite) {
 			s.expect(e.Kv.ModRevision > revision, "revision %d after %d", e.Kv.ModRevision, revision)
 			revision = e.Kv.ModRevision
 			value := string(e.Kv.Value)
-			// A put that was repeated may stand twice.
+			// A retried put may appear twice.
 			if value == fmt.Sprint(expected) {
 				expected++
 			} else {

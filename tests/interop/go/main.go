@@ -84,7 +84,7 @@ func (s *suite) retry(what string, attempt func(context.Context) error) {
 	s.fail("%s: %v", what, err)
 }
 
-// security is how every client speaks: nil for plaintext.
+// security is the TLS configuration of all clients, or nil for plaintext.
 var security *tls.Config
 
 func dial(endpoints []string) (*clientv3.Client, error) {

@@ -99,7 +99,7 @@ func (s *suite) session(ttl int) (*concurrency.Session, *clientv3.Client) {
 	return session, client
 }
 
-// waitClaims returns when so many claims stand under the prefix.
+// waitClaims waits until there are count claims under the prefix.
 func (s *suite) waitClaims(prefix string, count int64) {
 	for {
 		answer, err := s.client.Get(s.ctx, prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())
@@ -187,7 +187,7 @@ func mutexMany(s *suite) {
 	s.expect(entered == workers*rounds, "entered %d times", entered)
 }
 
-// The holder's client is gone without a word: the waiter gets the lock after the lease's end, and not before.
+// If the holder vanishes, the waiter gets the lock after the lease expires, and not before.
 func mutexOfTheDead(s *suite) {
 	holder, holderClient := s.session(3)
 	first := concurrency.NewMutex(holder, s.prefix+"m")
@@ -218,8 +218,7 @@ func mutexCancel(s *suite) {
 	s.waitClaims(s.prefix+"m/", 2)
 	cancel()
 	s.expect(errors.Is(<-got, context.Canceled), "a cancelled lock succeeded")
-	// Who waits takes its claim back. Who was cancelled while the answer to its claim was still on its way to it does not:
-	// the recipe leaves that to its caller, and which of the two it was cannot be seen.
+	// The recipe leaves a claim behind if it is cancelled before the claim's response arrives, so unlock explicitly.
 	s.must(second.Unlock(s.ctx), "unlock of a cancelled one")
 	s.waitClaims(s.prefix+"m/", 1)
 	s.must(first.Unlock(s.ctx), "unlock")

@@ -16,7 +16,7 @@ var watchChecks = []check{
 	{"watch-progress", watchProgress},
 }
 
-// next is the next event of a watch, whatever answer it came in.
+// events returns the events of a watch one at a time.
 type events struct {
 	s       *suite
 	channel clientv3.WatchChan
@@ -97,7 +97,7 @@ func watchFilters(s *suite) {
 	}
 }
 
-// One revision larger than a message: in fragments, put together by the client.
+// A revision that exceeds the message limit arrives in fragments, which the client reassembles.
 func watchFragments(s *suite) {
 	start, err := s.client.Put(s.ctx, s.prefix+"start", "")
 	s.must(err, "put")

@@ -18,7 +18,7 @@ const limit = 60_000;
 // The library's numbers of isolation, which it does not export.
 const serializable = 1;
 const repeatableReads = 2;
-// Of one attempt that is repeated while a leader is elected.
+// The timeout of one attempt during an election.
 const attempt = 2_000;
 
 const input = readline.createInterface({ input: process.stdin })[Symbol.asyncIterator]();
@@ -44,7 +44,7 @@ async function retry(call) {
   }
 }
 
-// What a watcher tells, one after the other.
+// Queues the events of a watcher.
 class Seen {
   constructor(watcher) {
     this.events = [];
@@ -139,9 +139,9 @@ async function transactions(client) {
   assert.equal(await client.get('a').exists(), false);
 }
 
-// Eight at once, each until it has moved ten: the library repeats what another's write got in the way of. Its default of
-// isolation never writes two keys of different ages, on etcd as here; the next one reads what follows at the first read's
-// revision from whichever server comes next, be it behind: etcd's own answer is then an error. It is for one server.
+// Eight clients make ten transfers each, and the library retries on conflicts. Its default isolation cannot write two
+// keys with different revisions, also with etcd. `serializable` fails on a lagging server, so it is used only with one
+// server.
 async function stm(client, whole, servers) {
   const isolation = servers > 1 ? repeatableReads : serializable;
   await client.put('from').value(80);
@@ -192,7 +192,7 @@ async function leases(client) {
   await lease.revoke();
   assert.equal(await client.get('a').exists(), false);
   await assert.rejects(client.leaseClient.leaseRevoke({ ID: id }), EtcdLeaseInvalidError);
-  // Between the first and the last of five renewals lie four times a third of what the lease lives by itself.
+  // Five renewals span four thirds of the TTL.
   const kept = client.lease(2);
   await kept.put('a').value('2');
   for (let i = 0; i < 5; ++i) await once(kept, 'keepaliveSucceeded');
@@ -264,7 +264,7 @@ async function putsGoOn(client) {
   await bringBack();
 }
 
-// The library begins the watch again by itself, from where it was.
+// The library resumes the watch automatically.
 async function watchGoesOn(client) {
   const start = (await client.put('a').value('0')).header.revision;
   const watcher = await client.watch().key('a').startRevision(start).create();
@@ -275,7 +275,7 @@ async function watchGoesOn(client) {
   let value = 0;
   while (value < 20) {
     const told = Number((await seen.next()).kv.value);
-    // A put that was repeated may stand twice.
+    // A retried put may appear twice.
     assert.ok(told === value || told === value + 1, `${told} after ${value}`);
     value = told;
   }
