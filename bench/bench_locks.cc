@@ -10,7 +10,7 @@
 #include <malloc.h>
 
 #include "base/assert.h"
-#include "layers/testing/session_world.h"
+#include "layers/testing/fake_backend.h"
 
 namespace conclave::layers {
 namespace {
@@ -39,10 +39,10 @@ class Bench {
     HandoverResult line{.waiters = waiters};
     const size_t before = memory_in_use();
     for (size_t i = 0; i <= waiters; ++i) open(static_cast<int64_t>(i) + 1);
-    world_.sent.clear();
+    backend_.sent.clear();
     const size_t opened = memory_in_use();
     for (size_t i = 0; i <= waiters; ++i) acquire(static_cast<int64_t>(i) + 1, 1);
-    world_.sent.clear();
+    backend_.sent.clear();
     const size_t waiting = memory_in_use();
     line.session_bytes = static_cast<double>(opened - before) / static_cast<double>(waiters + 1);
     line.waiter_bytes = static_cast<double>(waiting - opened) / static_cast<double>(waiters + 1);
@@ -59,16 +59,16 @@ class Bench {
       release.mutable_release()->set_name("orders");
       release.mutable_release()->set_token(tokens_[static_cast<size_t>(owner)]);
       const auto begin = std::chrono::steady_clock::now();
-      world_.sessions().request(world_.now, stream_of(owner), release);
-      world_.settle();
+      backend_.sessions().request(backend_.now, stream_of(owner), release);
+      backend_.settle();
       times.push_back(std::chrono::duration<double, std::micro>(std::chrono::steady_clock::now() - begin).count());
-      for (auto& [stream, responses] : world_.sent) {
+      for (auto& [stream, responses] : backend_.sent) {
         for (const v1::SessionResponse& response : responses) told += response.has_granted() ? 1 : 0;
       }
       ASSERT(told == i + 1);
-      world_.sent.clear();
+      backend_.sent.clear();
       acquire(owner, sequence + 1);
-      world_.sent.clear();
+      backend_.sent.clear();
     }
     std::sort(times.begin(), times.end());
     line.hand_over_us = times[times.size() / 2];
@@ -80,7 +80,7 @@ class Bench {
  private:
   StreamId stream_of(int64_t session) {
     const size_t stream = static_cast<size_t>(session) / kSessionsPerStream;
-    while (streams_.size() <= stream) streams_.push_back(world_.sessions().open_stream());
+    while (streams_.size() <= stream) streams_.push_back(backend_.sessions().open_stream());
     return streams_[stream];
   }
   void open(int64_t session) {
@@ -88,25 +88,25 @@ class Bench {
     request.set_session(session);
     request.mutable_open()->set_secret(std::string(kSecret));
     request.mutable_open()->set_ttl_ms(30'000);
-    world_.sessions().request(world_.now, stream_of(session), request);
-    world_.settle();
-    world_.sent.clear();
+    backend_.sessions().request(backend_.now, stream_of(session), request);
+    backend_.settle();
+    backend_.sent.clear();
   }
   void acquire(int64_t session, uint64_t sequence) {
     v1::SessionRequest request;
     request.set_session(session);
     request.set_sequence(sequence);
     request.mutable_acquire()->add_names("orders");
-    world_.sessions().request(world_.now, stream_of(session), request);
-    world_.settle();
-    const v1::SessionResponse& answer = world_.sent[stream_of(session)].back();
+    backend_.sessions().request(backend_.now, stream_of(session), request);
+    backend_.settle();
+    const v1::SessionResponse& answer = backend_.sent[stream_of(session)].back();
     ASSERT_MSG(answer.has_claimed(), "{}", describe(answer));
     tokens_.resize(std::max(tokens_.size(), static_cast<size_t>(session) + 1));
     tokens_[static_cast<size_t>(session)] = answer.claimed().claims(0).token();
-    world_.sent.clear();
+    backend_.sent.clear();
   }
 
-  TestWorld world_;
+  FakeBackend backend_;
   std::vector<StreamId> streams_;
   std::vector<int64_t> tokens_;
 };

@@ -99,7 +99,7 @@ class World {
     if (owned.token != 0) {
       owner = {.token = Revision(owned.token), .lease = LeaseId(owned.lease), .worker = "worker", .next = {}};
     }
-    planner_.set_item(now_, names_[item], Revision(1), owner, Planner::Cause::kUsual);
+    planner_.set_item(now_, names_[item], Revision(1), owner, Planner::Cause::kOrdinaryChange);
   }
   // A worker that is asked for an item gives it back at once.
   void apply_step(const Planner::Step& step) {

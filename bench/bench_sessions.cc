@@ -225,7 +225,7 @@ size_t memory_in_use() {
 int in_memory(size_t count, bool json) {
   keyspace::Keyspace keyspace;
   node::LeaseClock leases({});
-  leases.lead(Instant(seconds(1)));
+  leases.start_leading(Instant(seconds(1)));
   const size_t before = memory_in_use();
   const std::string hash(keyspace::kSecretHashBytes, 'h');
   for (size_t i = 1; i <= count; ++i) {

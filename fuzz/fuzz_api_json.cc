@@ -10,7 +10,7 @@ namespace {
 
 using namespace conclave;  // NOLINT(google-build-using-namespace)
 
-class Answer final : public net::HttpAnswer {
+class Answer final : public net::HttpResponder {
  public:
   void answer(const net::HttpResponse& response) override {
     ASSERT_CMP(status_, ==, 0);

@@ -11,7 +11,7 @@
 #include "layers/pool_records.h"
 #include "layers/queue_records.h"
 #include "layers/session_end.h"
-#include "layers/testing/session_world.h"
+#include "layers/testing/fake_backend.h"
 #include "node/lease_checkpoints.h"
 
 namespace {
@@ -38,7 +38,8 @@ void check_records(ByteView bytes) {
   check_record<WorkerRecord>(bytes);
   check_record<ConsumerRecord>(bytes);
   check_record<TaskRecord>(bytes);
-  if (const auto created = decode_later(bytes)) require(decode_later(encode_later(*created)) == created);
+  if (const auto created = decode_delay_record(bytes))
+    require(decode_delay_record(encode_delay_record(*created)) == created);
   if (const auto task = split_task(bytes, kTaskRecords)) require(task_record_key(task->queue, task->task) == bytes);
   if (const auto worker = split_worker(bytes)) require(worker_record_key(worker->pool, worker->worker) == bytes);
   const OwnerValue owner = owner_value_of(bytes);
@@ -51,10 +52,10 @@ void check_records(ByteView bytes) {
     require(decode_candidate_key(candidate_record_key(name, session), again, other) && again == name &&
             other == session);
   }
-  (void)why_no_name(bytes);
+  (void)validate_name(bytes);
   (void)keyspace::adds_nothing(bytes);
-  (void)node::decode_remaining(bytes);
-  (void)node::lease_of_remaining(bytes);
+  (void)node::decode_lease_checkpoint(bytes);
+  (void)node::lease_of_checkpoint_key(bytes);
 }
 
 constexpr size_t kStepsMax = 200;
@@ -64,52 +65,52 @@ constexpr size_t kStepsMax = 200;
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const ByteView bytes(reinterpret_cast<const char*>(data), size);
   check_records(bytes);
-  TestWorld world;
-  world.sessions().set_leading(Term(1));
-  world.apply({.kind = keyspace::CommandKind::kInternal}, encode_create_pool("p", {}));
-  StreamId streams[] = {world.sessions().open_stream(), world.sessions().open_stream()};
+  FakeBackend backend;
+  backend.sessions().set_leading(Term(1));
+  backend.apply({.kind = keyspace::CommandKind::kInternal}, encode_create_pool("p", {}));
+  StreamId streams[] = {backend.sessions().open_stream(), backend.sessions().open_stream()};
   ByteReader reader(bytes);
   for (size_t step = 0; step < kStepsMax && reader.ok() && !reader.rest().empty(); ++step) {
     const uint8_t what = reader.fixed<uint8_t>();
     StreamId& stream = streams[what >> 7];
     switch (what & 15) {
       case 0:
-        world.settle();
+        backend.settle();
         break;
       case 1:
-        if (world.writes_waiting() > 0) world.lose_write();
+        if (backend.writes_waiting() > 0) backend.lose_write();
         break;
       case 2:
-        if (world.writes_waiting() > 0) world.delay_write();
+        if (backend.writes_waiting() > 0) backend.delay_write();
         break;
       case 3:
-        world.apply_late();
+        backend.apply_delayed_writes();
         break;
       case 4:
-        world.sessions().close_stream(stream);
-        stream = world.sessions().open_stream();
+        backend.sessions().close_stream(stream);
+        stream = backend.sessions().open_stream();
         break;
       case 5:
-        world.expire(what >> 4 & 7);
+        backend.expire(what >> 4 & 7);
         break;
       case 6:
-        world.now += std::chrono::milliseconds(100 * (what >> 4));
-        world.sessions().tick(world.now);
+        backend.now += std::chrono::milliseconds(100 * (what >> 4));
+        backend.sessions().tick(backend.now);
         break;
       case 7:
-        world.sessions().on_state_replaced(world.now);
+        backend.sessions().on_state_replaced(backend.now);
         break;
       case 8:
-        (void)world.step();
+        (void)backend.step();
         break;
       case 9:
-        world.sessions().withdraw(world.now, stream, SessionId(what >> 4 & 7), reader.varint());
+        backend.sessions().withdraw(backend.now, stream, SessionId(what >> 4 & 7), reader.varint());
         break;
       case 10: {
-        const auto body = encode_lingering_end(world.view(), LeaseId(what >> 4 & 7));
+        const auto body = encode_expiry_with_lock_delay(backend.view(), LeaseId(what >> 4 & 7));
         if (body) {
-          world.apply({.kind = keyspace::CommandKind::kInternal, .term = Term(1), .lease = LeaseId(what >> 4 & 7)},
-                      *body);
+          backend.apply({.kind = keyspace::CommandKind::kInternal, .term = Term(1), .lease = LeaseId(what >> 4 & 7)},
+                        *body);
         }
         break;
       }
@@ -117,12 +118,12 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
         const ByteView message = reader.sized();
         v1::SessionRequest request;
         if (!reader.ok() || !request.ParseFromArray(message.data(), static_cast<int>(message.size()))) break;
-        world.sessions().request(world.now, stream, request);
-        world.sent.clear();
+        backend.sessions().request(backend.now, stream, request);
+        backend.sent.clear();
       }
     }
-    world.sent.clear();
+    backend.sent.clear();
   }
-  world.settle();
+  backend.settle();
   return 0;
 }

@@ -18,18 +18,18 @@ constexpr size_t kBytesMax = size_t{256} << 10;
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const ByteView bytes(reinterpret_cast<const char*>(data), size);
   std::string out;
-  const Gunzip first = gunzip(bytes, kBytesMax, out);
+  const GunzipResult first = gunzip(bytes, kBytesMax, out);
   ASSERT_CMP(out.size(), <=, kBytesMax);
-  if (first != Gunzip::kDone) return 0;
+  if (first != GunzipResult::kDone) return 0;
   std::string again;
-  ASSERT(gunzip(bytes, out.size(), again) == Gunzip::kDone);
+  ASSERT(gunzip(bytes, out.size(), again) == GunzipResult::kDone);
   ASSERT(again == out);
   std::string cut;
-  ASSERT(gunzip(bytes.substr(0, size - 1), kBytesMax, cut) == Gunzip::kMalformed);
+  ASSERT(gunzip(bytes.substr(0, size - 1), kBytesMax, cut) == GunzipResult::kMalformed);
   ASSERT(out.starts_with(cut));
   if (!out.empty()) {
     std::string less;
-    ASSERT(gunzip(bytes, out.size() - 1, less) == Gunzip::kTooLarge);
+    ASSERT(gunzip(bytes, out.size() - 1, less) == GunzipResult::kTooLarge);
   }
   return 0;
 }

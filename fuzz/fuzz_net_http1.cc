@@ -4,17 +4,17 @@
 
 #include "base/assert.h"
 #include "net/http1.h"
-#include "net/page_guard.h"
+#include "net/origin_guard.h"
 
 using conclave::ByteView;
 using conclave::net::ChunkedBody;
-using conclave::net::Http1Next;
+using conclave::net::Http1ParseResult;
 using conclave::net::Http1Request;
 
 namespace {
 
 struct Body {
-  Http1Next next = Http1Next::kMore;
+  Http1ParseResult next = Http1ParseResult::kMore;
   std::string body;
   size_t used = 0;
   friend bool operator==(const Body&, const Body&) = default;
@@ -24,7 +24,7 @@ Body read_chunks(ByteView bytes, size_t piece) {
   ChunkedBody chunks;
   Body found;
   std::string input;
-  for (size_t at = 0; found.next == Http1Next::kMore && at < bytes.size(); at += piece) {
+  for (size_t at = 0; found.next == Http1ParseResult::kMore && at < bytes.size(); at += piece) {
     const ByteView more = bytes.substr(at, piece);
     input.append(more);
     const size_t before = input.size();
@@ -36,7 +36,7 @@ Body read_chunks(ByteView bytes, size_t piece) {
 }
 
 void judge(const Http1Request& request) {
-  static const conclave::net::PageGuard kGuard({"known.example"});
+  static const conclave::net::OriginGuard kGuard({"known.example"});
   const auto refused = kGuard.refusal(request.request);
   if (!refused) return;
   ASSERT(refused->status == 403 && refused->body.ends_with('\n'));
@@ -48,27 +48,27 @@ void judge(const Http1Request& request) {
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const ByteView bytes(reinterpret_cast<const char*>(data), size);
   Http1Request request;
-  const Http1Next next = conclave::net::parse_http1(bytes, request);
-  if (next == Http1Next::kRequest || next == Http1Next::kChunks) judge(request);
-  if (next == Http1Next::kChunks) {
+  const Http1ParseResult next = conclave::net::parse_http1(bytes, request);
+  if (next == Http1ParseResult::kRequest || next == Http1ParseResult::kChunks) judge(request);
+  if (next == Http1ParseResult::kChunks) {
     const ByteView rest = bytes.substr(request.bytes);
     const Body whole = read_chunks(rest, size);
     for (const size_t piece : {size_t{1}, size_t{2}, 3 + size % 50}) {
       const Body cut = read_chunks(rest, piece);
       ASSERT(cut.next == whole.next);
-      ASSERT(whole.next != Http1Next::kRequest || cut == whole);
+      ASSERT(whole.next != Http1ParseResult::kRequest || cut == whole);
     }
   }
-  if (next != Http1Next::kRequest) return 0;
+  if (next != Http1ParseResult::kRequest) return 0;
   ASSERT_CMP(request.bytes, <=, size);
   ASSERT_CMP(request.request.body.size(), <=, conclave::net::kHttpBodyBytesMax);
   Http1Request again;
-  ASSERT(conclave::net::parse_http1(bytes.substr(0, request.bytes), again) == Http1Next::kRequest);
+  ASSERT(conclave::net::parse_http1(bytes.substr(0, request.bytes), again) == Http1ParseResult::kRequest);
   ASSERT(again.bytes == request.bytes && again.keep_alive == request.keep_alive);
   ASSERT(again.request.method == request.request.method && again.request.target == request.request.target &&
          again.request.body == request.request.body);
   Http1Request cut;
   const size_t before = request.bytes - 1 - request.bytes / 3 % request.bytes;
-  ASSERT(conclave::net::parse_http1(bytes.substr(0, before), cut) == Http1Next::kMore);
+  ASSERT(conclave::net::parse_http1(bytes.substr(0, before), cut) == Http1ParseResult::kMore);
   return 0;
 }

@@ -54,7 +54,7 @@ class Handler final : public CallHandler {
 // Handles a non-gRPC request by responding in pieces, at once or never.
 class PlainHandler final : public HttpHandler {
  public:
-  PlainHandler(const HttpRequest& request, HttpAnswer& answer) : answer_(answer) {
+  PlainHandler(const HttpRequest& request, HttpResponder& answer) : answer_(answer) {
     ++handlers;
     answer_.begin({.content_type = "a/b"});
     answer_.send(request.body);
@@ -75,7 +75,7 @@ class PlainHandler final : public HttpHandler {
   }
 
  private:
-  HttpAnswer& answer_;
+  HttpResponder& answer_;
   bool over_ = false;
 };
 
@@ -85,7 +85,7 @@ class Echo final : public Service {
     if (call.path().size() % 5 == 0) return nullptr;
     return std::make_unique<Handler>(call);
   }
-  std::unique_ptr<HttpHandler> open_http(const HttpRequest& request, HttpAnswer& answer) override {
+  std::unique_ptr<HttpHandler> open_http(const HttpRequest& request, HttpResponder& answer) override {
     if (request.target.size() % 2 == 0) return nullptr;
     return std::make_unique<PlainHandler>(request, answer);
   }
@@ -107,7 +107,7 @@ class Echo final : public Service {
 
 class Host final : public ProtocolHost {
  public:
-  void touch() override {}
+  void request_flush() override {}
 };
 
 }  // namespace
@@ -120,21 +120,21 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   Loop loop(clock);
   Echo service;
   Host host;
-  HeldBytes held;
-  FrameMemory memory(1);
-  const PageGuard guard({});
+  BufferedBytes held;
+  FrameAllocator memory(1);
+  const OriginGuard guard({});
   const auto protocol = make_http2_protocol(host, {.loop = loop, .service = service, .guard = guard, .held = held},
                                             {.streams_per_connection_max = 100}, memory);
   protocol->on_bytes("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
   std::string out;
-  while (!bytes.empty() && !protocol->is_over()) {
+  while (!bytes.empty() && !protocol->is_finished()) {
     protocol->on_bytes(bytes.substr(0, piece));
     bytes.remove_prefix(std::min(piece, bytes.size()));
     // Non-gRPC requests are served in separate event loop iterations.
     loop.post([&loop] { loop.stop(); });
     loop.run();
     out.clear();
-    protocol->pump(out, size_t{256} << 10);
+    protocol->produce_output(out, size_t{256} << 10);
     if (bytes.size() % 2 == 0) service.answer_late();
   }
   protocol->end();

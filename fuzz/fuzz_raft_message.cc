@@ -4,8 +4,8 @@
 
 #include "base/assert.h"
 #include "raft/codec.h"
-#include "raft/invariants.h"
 #include "raft/testing/durable.h"
+#include "raft/testing/invariants.h"
 
 namespace {
 

@@ -3,10 +3,10 @@
 #include <cstdint>
 
 #include "base/assert.h"
+#include "server/address_frames.h"
 #include "server/bootstrap.h"
-#include "server/conditions.h"
 #include "server/generation.h"
-#include "server/introduction.h"
+#include "server/status_exchange.h"
 
 namespace {
 
@@ -14,9 +14,9 @@ using namespace conclave;          // NOLINT(google-build-using-namespace)
 using namespace conclave::server;  // NOLINT(google-build-using-namespace)
 
 void read_introduction(ByteView frame) {
-  const auto members = decode_introduction(frame);
+  const auto members = decode_member_addresses(frame);
   if (!members) return;
-  const auto again = decode_introduction(encode_introduction(*members));
+  const auto again = decode_member_addresses(encode_member_addresses(*members));
   ASSERT(again.has_value());
   ASSERT_CMP(again->size(), ==, members->size());
   for (size_t i = 0; i < members->size(); ++i) {
@@ -26,9 +26,9 @@ void read_introduction(ByteView frame) {
 }
 
 void read_whereabouts(ByteView frame) {
-  const auto address = decode_whereabouts(frame);
+  const auto address = decode_own_address(frame);
   if (!address) return;
-  const auto again = decode_whereabouts(encode_whereabouts(*address));
+  const auto again = decode_own_address(encode_own_address(*address));
   ASSERT(again.has_value() && *again == *address);
 }
 
@@ -44,32 +44,32 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
                        .state = [&] { return state; },
                        .begin =
                            [&](NodeId) {
-                             state = BootstrapState::kBegun;
-                             self->begun();
+                             state = BootstrapState::kInitialized;
+                             self->on_initialized();
                            }});
   self = &bootstrap;
   Instant now{std::chrono::seconds(1)};
-  Conditions conditions({.send = [&](NodeId, const std::string&) { ++sent; },
-                         .own = [] { return v1::ServerCondition(); },
-                         .view = [] { return v1::StatusResponse(); }});
+  StatusExchange conditions({.send = [&](NodeId, const std::string&) { ++sent; },
+                             .own = [] { return v1::ServerCondition(); },
+                             .view = [] { return v1::StatusResponse(); }});
   Generation generation({}, {.send = [&](NodeId, const std::string&) { ++sent; },
                              .peers = [] { return std::vector<NodeId>{NodeId(2), NodeId(3)}; },
                              .state = [&] { return state; },
-                             .keep = [](const GenerationRecord&) {}});
-  conditions.ask(now, NodeId(2), [](const std::optional<v1::StatusResponse>&) {});
+                             .persist = [](const GenerationRecord&) {}});
+  conditions.request_leader_view(now, NodeId(2), [](const std::optional<v1::StatusResponse>&) {});
   if (size % 2 == 1) bootstrap.init(now, kNever, [](const Bootstrap::Outcome&) {});
   while (bytes.size() > 1) {
     const auto from = static_cast<uint64_t>(bytes[0] & 3);
     const ByteView frame = bytes.substr(2, static_cast<uint8_t>(bytes[1]));
     bytes.remove_prefix(2 + frame.size());
     if (frame.empty()) continue;
-    if (frame[0] == kIntroductionFrame) {
+    if (frame[0] == kMemberAddressesFrame) {
       read_introduction(frame);
-    } else if (frame[0] == kWhereaboutsFrame) {
+    } else if (frame[0] == kOwnAddressFrame) {
       read_whereabouts(frame);
     } else if (frame[0] == kGenerationFrame) {
       (void)generation.on_frame(NodeId(from), frame);
-      generation.look();
+      generation.poll();
     } else if (frame[0] == kConditionFrame) {
       conditions.on_frame(now, NodeId(from), frame);
     } else {

@@ -41,10 +41,10 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
       return 0;
     }
     default: {
-      const auto floors = decode_floors(bytes);
-      if (!floors) return 0;
+      const auto watermarks = decode_watermarks(bytes);
+      if (!watermarks) return 0;
       std::string again;
-      encode_floors(*floors, again);
+      encode_watermarks(*watermarks, again);
       ASSERT(again == bytes);
       return 0;
     }

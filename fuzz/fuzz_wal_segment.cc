@@ -20,13 +20,13 @@ void repair(std::string& bytes, uint32_t seed, bool heads) {
     const uint64_t number = load_le<uint64_t>(sector) & kBatchNumberMax;
     if (number == 0) continue;
     if (heads) {
-      const auto size = head_bytes(ByteView(sector + kPayloadAt, kHeadBytesMin));
+      const auto size = head_bytes(ByteView(sector + kPayloadOffset, kHeadBytesMin));
       if (size && *size <= kSectorPayloadBytes) {
-        store_le(sector + kPayloadAt + *size - 4, crc32c(ByteView(sector + kPayloadAt, *size - 4), seed));
+        store_le(sector + kPayloadOffset + *size - 4, crc32c(ByteView(sector + kPayloadOffset, *size - 4), seed));
       }
     }
-    seal_sector(sector, seed, make_stamp(seed, number), load_le<uint32_t>(sector + kSlotAt),
-                load_le<uint32_t>(sector + kPlaceAt), load_le<uint16_t>(sector + kFirstRecordAt));
+    seal_sector(sector, seed, make_stamp(seed, number), load_le<uint32_t>(sector + kSlotOffset),
+                load_le<uint32_t>(sector + kSectorIndexOffset), load_le<uint16_t>(sector + kFirstRecordOffset));
   }
 }
 
@@ -39,7 +39,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   std::string bytes(reinterpret_cast<const char*>(data) + 2, size - 2);
   if ((data[0] & 1) != 0) repair(bytes, seed, (data[0] & 2) != 0);
   const auto sectors = static_cast<uint32_t>(bytes.size() / kSectorBytes);
-  SegmentPlan plan{.use = {.seed = seed, .slot = 1, .first_number = 1, .end_number = 1000}, .sequence = 1};
+  SegmentScanPlan plan{.use = {.seed = seed, .slot = 1, .first_batch_number = 1, .end_batch_number = 1000},
+                       .sequence = 1};
   plan.sealed = (data[0] & 4) != 0;
   plan.end_sector = plan.sealed ? sectors : 0;
   SegmentImage image;
@@ -52,8 +53,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   replay.finish(*result, false);
   if (!replay.status()) return 0;
   for (auto& [id, group] : replay.groups()) {
-    const GoodSnapshot snapshot{.group = id, .last = {.term = Term(data[1] % 4), .index = LogIndex(data[1])}};
-    const Recovered recovered = hand_over(group, {&snapshot, 1});
+    const IntactSnapshot snapshot{.group = id, .last = {.term = Term(data[1] % 4), .index = LogIndex(data[1])}};
+    const Recovered recovered = to_recovered(group, {&snapshot, 1});
     for (size_t i = 1; i < recovered.entries.size(); ++i) {
       ASSERT(recovered.entries[i].index == recovered.entries[i - 1].index.next());
     }

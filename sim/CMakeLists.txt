@@ -14,7 +14,7 @@ set_source_files_properties(range.cc PROPERTIES COMPILE_DEFINITIONS CONCLAVE_COM
 conclave_library(conclave_sim_raft
   SOURCES hostile.cc log_sector.cc membership_changes.cc minimal_log.cc raft_check.cc raft_cluster.cc raft_graphs_suite.cc raft_history.cc raft_knobs.cc
     raft_server.cc raft_suite.cc register_machine.cc snapshot_store.cc
-  DEPENDS conclave_sim conclave_raft)
+  DEPENDS conclave_sim conclave_raft_testing)
 
 # The suites that run full servers without their network front end.
 conclave_library(conclave_sim_node

@@ -29,25 +29,26 @@ const AccessCheck::Owner* AccessCheck::foreign_owner(const Caller& caller, int64
   return owner == owners_.end() || (user != nullptr && user->id == owner->second.user) ? nullptr : &owner->second;
 }
 
-bool AccessCheck::allows(const Caller& caller, const RequiredPermissions& needs) const {
+bool AccessCheck::allows(const Caller& caller, const RequiredPermissions& required_permissions) const {
   // Adopting a session does not change the rules. It justifies denying another user, but a server that has not applied
   // it yet may still serve a user who knows the session's secret and may access the keys.
-  if (const Owner* owner = foreign_owner(caller, needs.session); owner != nullptr && !owner->adopted_session)
+  if (const Owner* owner = foreign_owner(caller, required_permissions.session);
+      owner != nullptr && !owner->adopted_session)
     return false;
-  RequiredPermissions all = needs;
+  RequiredPermissions all = required_permissions;
   for (const auto& [key, lease] : lease_by_key_) {
-    if (std::ranges::count(needs.leases_read, lease) > 0) all.reads.push_back({.key = key});
-    if (std::ranges::count(needs.leases_written, lease) > 0) all.writes.push_back({.key = key});
+    if (std::ranges::count(required_permissions.leases_read, lease) > 0) all.reads.push_back({.key = key});
+    if (std::ranges::count(required_permissions.leases_written, lease) > 0) all.writes.push_back({.key = key});
   }
   return rules().allows(caller, all);
 }
 
-void AccessCheck::violate(const Call& call, std::string_view what) {
-  check_.violate(fmt::format(
+void AccessCheck::report_violation(const Call& call, std::string_view what) {
+  check_.report_violation(fmt::format(
       "{} with {} {}. It needs {}, and began at index {} on server {}, which was at {}. "
       "The rules at index {}, unchanged since {}: {}",
-      call.request.path, describe(call.request.caller), what, describe(call.request.needs), call.start_index,
-      call.server, call.server_start_index, index_, history_.back().index, describe(rules())));
+      call.request.path, describe(call.request.caller), what, describe(call.request.required_permissions),
+      call.start_index, call.server, call.server_start_index, index_, history_.back().index, describe(rules())));
 }
 
 // --- Calls.
@@ -70,8 +71,9 @@ std::shared_ptr<AccessCheck::Call> AccessCheck::begin(AccessRequest request, Nod
 }
 
 void AccessCheck::evaluate_against_current_state(Call& call) const {
-  (allows(call.request.caller, call.request.needs) ? call.was_allowed : call.was_forbidden) = true;
-  if (foreign_owner(call.request.caller, call.request.needs.session) != nullptr) call.was_forbidden = true;
+  (allows(call.request.caller, call.request.required_permissions) ? call.was_allowed : call.was_forbidden) = true;
+  if (foreign_owner(call.request.caller, call.request.required_permissions.session) != nullptr)
+    call.was_forbidden = true;
 }
 
 void AccessCheck::end(const std::shared_ptr<Call>& call, AccessOutcome outcome) {
@@ -81,22 +83,22 @@ void AccessCheck::end(const std::shared_ptr<Call>& call, AccessOutcome outcome) 
   evaluate_against_current_state(*call);
   if (request.is_serializable) {
     for (const Version& version : versions_since(call->server_start_index)) {
-      if (version.rules.allows(request.caller, request.needs)) call->was_allowed = true;
+      if (version.rules.allows(request.caller, request.required_permissions)) call->was_allowed = true;
     }
   }
   const std::string method =
       request.is_reflected_in ? "changes of the rules" : request.path.substr(request.path.rfind('.') + 1);
   if (outcome == AccessOutcome::kRefused) {
     ++result_.counts["refused: " + method];
-    if (!call->was_forbidden) violate(*call, "was refused, although every state during the call allowed it");
-    if (call->took_effect) violate(*call, "was refused after it took effect");
+    if (!call->was_forbidden) report_violation(*call, "was refused, although every state during the call allowed it");
+    if (call->took_effect) report_violation(*call, "was refused after it took effect");
   } else if (outcome == AccessOutcome::kAllowed) {
     ++result_.counts[rules().enabled ? "allowed: " + method : "allowed while access control was disabled"];
-    if (!call->was_allowed) violate(*call, "succeeded, although no state during the call allowed it");
-    if (!request.entry.empty() && !call->took_effect) violate(*call, "succeeded without an entry");
+    if (!call->was_allowed) report_violation(*call, "succeeded, although no state during the call allowed it");
+    if (!request.entry.empty() && !call->took_effect) report_violation(*call, "succeeded without an entry");
     if (request.is_reflected_in &&
         std::ranges::none_of(versions_since(call->start_index), request.is_reflected_in, &Version::rules)) {
-      violate(*call, "succeeded, but the rules never showed the change");
+      report_violation(*call, "succeeded, but the rules never showed the change");
     }
   }
 }
@@ -105,7 +107,7 @@ void AccessCheck::check_watch_event(const Call& watch, int64_t revision, LogInde
   ++result_.counts["events judged"];
   const auto entry = index_by_revision_.find(revision);
   if (entry == index_by_revision_.end()) {
-    violate(watch, "got an event that is not in the history");
+    report_violation(watch, "got an event that is not in the history");
     return;
   }
   // A stream stays authorized after its token becomes invalid, but not after its user is deleted.
@@ -118,9 +120,9 @@ void AccessCheck::check_watch_event(const Call& watch, int64_t revision, LogInde
       if (user->generation == caller.token_generation) user_id = user->id;
       if (user->id == user_id) caller.token_generation = user->generation;
     }
-    if (version.index >= first && version.rules.allows(caller, watch.request.needs)) return;
+    if (version.index >= first && version.rules.allows(caller, watch.request.required_permissions)) return;
   }
-  violate(watch, fmt::format("got an event of index {} without the right to it", entry->second));
+  report_violation(watch, fmt::format("got an event of index {} without the right to it", entry->second));
 }
 
 std::optional<uint64_t> AccessCheck::note_login(const Call& call, const std::string& name,
@@ -131,7 +133,7 @@ std::optional<uint64_t> AccessCheck::note_login(const Call& call, const std::str
     if (user != nullptr && user->password == password) generations.insert(user->generation);
   }
   if (generations.empty())
-    violate(call, fmt::format("logged {} in with a password that was wrong during the call", name));
+    report_violation(call, fmt::format("logged {} in with a password that was wrong during the call", name));
   if (generations.size() != 1) return std::nullopt;
   return *generations.begin();
 }
@@ -155,7 +157,7 @@ void AccessCheck::check_entry(const NodeCheck::AppliedCommand& command) {
   const auto writer = write_calls_.find({command.header.origin, entry_name(command.header, command.body)});
   if (writer == write_calls_.end()) {
     if (kind == CommandKind::kPut || kind == CommandKind::kDeleteRange || kind == CommandKind::kTxn) {
-      check_.violate(fmt::format("entry {} is a write that no client asked for", command.index));
+      check_.report_violation(fmt::format("entry {} is a write that no client asked for", command.index));
     }
     return;
   }
@@ -165,10 +167,10 @@ void AccessCheck::check_entry(const NodeCheck::AppliedCommand& command) {
   if (++call.entries > 1 && kind != CommandKind::kInternal) ++result_.counts["writes proposed again"];
   if (!command.changed && !is_answer) return;
   ++result_.counts["entries judged"];
-  if (std::exchange(call.took_effect, true)) violate(call, "took effect twice");
-  if (call.outcome == AccessOutcome::kRefused) violate(call, "took effect after it was refused");
-  if (!allows(call.request.caller, call.request.needs)) {
-    violate(call, "took effect, although the state before its entry forbade it");
+  if (std::exchange(call.took_effect, true)) report_violation(call, "took effect twice");
+  if (call.outcome == AccessOutcome::kRefused) report_violation(call, "took effect after it was refused");
+  if (!allows(call.request.caller, call.request.required_permissions)) {
+    report_violation(call, "took effect, although the state before its entry forbade it");
   }
 }
 
@@ -198,7 +200,7 @@ void AccessCheck::apply_record_change(const NodeCheck::RecordChange& change, Com
   } else if (change.key.starts_with(keyspace::kSessionUserRecords) && change.is_put) {
     const Owner owner{.user = keyspace::decode_number_record(change.value),
                       .adopted_session = kind != CommandKind::kSessionOpen};
-    if (!owners_.emplace(change.key, owner).second) check_.violate(change.key + " was given a second user");
+    if (!owners_.emplace(change.key, owner).second) check_.report_violation(change.key + " was given a second user");
   }
 }
 
@@ -241,7 +243,7 @@ void AccessCheck::apply_user_change(const std::string& name, const NodeCheck::Re
     return access::verify_password(each, record.password_hash);
   });
   if (password == passwords_.rend()) {
-    check_.violate(name + " has a password that nobody set");
+    check_.report_violation(name + " has a password that nobody set");
   } else {
     user.password = *password;
   }

@@ -28,7 +28,7 @@ struct AccessRequest {
   std::string path;
   std::string message;
   Caller caller;
-  RequiredPermissions needs;
+  RequiredPermissions required_permissions;
   // For a write whose log entry is checked, the AccessCheck::entry_name() of that entry.
   std::string entry;
   bool is_serializable = false;
@@ -65,7 +65,7 @@ class AccessCheck final : public NodeCheck::Observer {
   [[nodiscard]] const AccessRules& rules() const { return history_.back().rules; }
   [[nodiscard]] const AccessRules& rules_at(LogIndex index) const { return versions_since(index).front().rules; }
   [[nodiscard]] int64_t revision() const { return index_by_revision_.empty() ? 1 : index_by_revision_.rbegin()->first; }
-  [[nodiscard]] bool allows(const Caller& caller, const RequiredPermissions& needs) const;
+  [[nodiscard]] bool allows(const Caller& caller, const RequiredPermissions& required_permissions) const;
   // The callback runs while a server applies an entry, so it must only schedule work for later.
   void on_rules_changed(std::function<void()> callback) { rules_changed_ = std::move(callback); }
 
@@ -109,7 +109,7 @@ class AccessCheck final : public NodeCheck::Observer {
   void apply_record_change(const NodeCheck::RecordChange& change, keyspace::CommandKind kind);
   void apply_role_change(const std::string& name, const NodeCheck::RecordChange& change);
   void apply_user_change(const std::string& name, const NodeCheck::RecordChange& change);
-  void violate(const Call& call, std::string_view what);
+  void report_violation(const Call& call, std::string_view what);
 
   NodeCheck& check_;
   RunResult& result_;

@@ -18,7 +18,7 @@ constexpr size_t kPendingChangesMax = 4;
 // How many requests are drawn in search of one that the old and the new rules judge differently.
 constexpr int kProbeAttempts = 32;
 
-void identify(v1::SessionIdentity& identity, int64_t session, uint64_t sequence) {
+void fill_session_identity(v1::SessionIdentity& identity, int64_t session, uint64_t sequence) {
   identity.set_session(session);
   identity.set_secret(kSecret);
   identity.set_incarnation(1);
@@ -29,27 +29,27 @@ void identify(v1::SessionIdentity& identity, int64_t session, uint64_t sequence)
 
 AccessClients::AccessClients(AccessCluster& cluster)
     : cluster_(cluster),
-      oracle_(cluster.oracle()),
+      access_check_(cluster.access_check()),
       random_(cluster.generator("access.clients")),
-      requests_(oracle_, cluster.generator("access.requests")),
-      operator_(oracle_, cluster.generator("access.operator")) {}
+      requests_(access_check_, cluster.generator("access.requests")),
+      operator_(access_check_, cluster.generator("access.operator")) {}
 
 void AccessClients::start() {
-  oracle_.on_rules_changed([this] { cluster_.after({}, [this] { probe_lagging_servers(); }); });
-  repeat(milliseconds(55), &AccessClients::run_operator_action);
-  repeat(seconds(10), &AccessClients::transfer);
-  repeat(milliseconds(100), &AccessClients::renew_token);
-  repeat(milliseconds(7), &AccessClients::send_key_request);
-  repeat(milliseconds(150), &AccessClients::grant_lease);
-  repeat(milliseconds(100), &AccessClients::watch);
-  repeat(milliseconds(300), &AccessClients::open_session);
+  access_check_.on_rules_changed([this] { cluster_.after({}, [this] { probe_lagging_servers(); }); });
+  schedule_repeatedly(milliseconds(55), &AccessClients::run_operator_action);
+  schedule_repeatedly(seconds(10), &AccessClients::transfer);
+  schedule_repeatedly(milliseconds(100), &AccessClients::renew_token);
+  schedule_repeatedly(milliseconds(7), &AccessClients::send_key_request);
+  schedule_repeatedly(milliseconds(150), &AccessClients::grant_lease);
+  schedule_repeatedly(milliseconds(100), &AccessClients::watch);
+  schedule_repeatedly(milliseconds(300), &AccessClients::open_session);
 }
 
-void AccessClients::repeat(Duration mean, void (AccessClients::*act)()) {
+void AccessClients::schedule_repeatedly(Duration mean, void (AccessClients::*act)()) {
   cluster_.after(random_.exponential(mean), [this, mean, act] {
     if (has_stopped_) return;
     (this->*act)();
-    repeat(mean, act);
+    schedule_repeatedly(mean, act);
   });
 }
 
@@ -77,7 +77,7 @@ Caller AccessClients::draw_caller(const std::string& user) {
 
 void AccessClients::renew_token() {
   const std::string name = draw_user(random_);
-  const AccessRules::User* user = oracle_.rules().find(name);
+  const AccessRules::User* user = access_check_.rules().find(name);
   const std::vector<Caller>& tokens = tokens_[name];
   if (user == nullptr || (!tokens.empty() && tokens.back().token_generation == user->generation)) return;
   // The last password may be outdated, while a server still remembers the login with it.
@@ -92,11 +92,11 @@ void AccessClients::log_in(size_t node, const std::string& name, const std::stri
   message.set_password(password);
   AccessRequest request{.path = "/etcdserverpb.Auth/Authenticate",
                         .message = message.SerializeAsString(),
-                        .needs = {.allows_anonymous = true}};
+                        .required_permissions = {.allows_anonymous = true}};
   cluster_.call(node, std::move(request), [this, name, password](const Answer& answer) {
     etcdserverpb::AuthenticateResponse response;
     if (answer.outcome != AccessOutcome::kAllowed || !response.ParseFromString(answer.message)) return;
-    if (const auto generation = oracle_.note_login(*answer.call, name, password)) {
+    if (const auto generation = access_check_.note_login(*answer.call, name, password)) {
       tokens_[name].push_back(
           {.credentials = {.token = response.token()}, .token_user = name, .token_generation = *generation});
     }
@@ -117,9 +117,9 @@ void AccessClients::run_operator_action() {
 void AccessClients::send_key_request() {
   AccessRequest request = requests_.draw(draw_caller());
   const size_t node = cluster_.pick_server();
-  if (!request.needs.leases_written.empty() && random_.chance(1, 4)) {
-    cluster_.call(node,
-                  requests_.put_on_lease({.credentials = {.is_local = true}}, request.needs.leases_written.front()));
+  if (!request.required_permissions.leases_written.empty() && random_.chance(1, 4)) {
+    cluster_.call(node, requests_.put_on_lease({.credentials = {.is_local = true}},
+                                               request.required_permissions.leases_written.front()));
   }
   cluster_.call(node, std::move(request));
 }
@@ -138,13 +138,15 @@ void AccessClients::watch() {
 void AccessClients::probe_lagging_servers() {
   for (size_t node = 0; node < cluster_.size(); ++node) {
     if (!cluster_.is_up(node)) continue;
-    const AccessRules& old = oracle_.rules_at(cluster_.applied(node));
-    if (&old == &oracle_.rules()) continue;
+    const AccessRules& old = access_check_.rules_at(cluster_.applied(node));
+    if (&old == &access_check_.rules()) continue;
     for (int drawn = 0; drawn < kProbeAttempts; ++drawn) {
       const Caller caller = draw_caller();
       const bool watches = random_.chance(1, 8);
       AccessRequest request = watches ? requests_.watch(caller) : requests_.draw(caller);
-      if (old.allows(caller, request.needs) == oracle_.rules().allows(caller, request.needs)) continue;
+      if (old.allows(caller, request.required_permissions) ==
+          access_check_.rules().allows(caller, request.required_permissions))
+        continue;
       cluster_.count("calls aimed at a server with outdated rules");
       if (watches) {
         cluster_.watch(node, std::move(request), seconds(3));
@@ -179,14 +181,14 @@ void AccessClients::acquire(Session session) {
   std::string name;
   for (int attempts = random_.coin() ? 1 : 4; attempts > 0; --attempts) {
     name = draw_folder(random_);
-    request.needs = {.reads = {keys_below(name)}, .writes = {keys_below(name)}};
-    if (oracle_.allows(request.caller, request.needs)) break;
+    request.required_permissions = {.reads = {keys_below(name)}, .writes = {keys_below(name)}};
+    if (access_check_.allows(request.caller, request.required_permissions)) break;
   }
   // Use a lock name that is unique to this session, so that the lock is always free.
   name += fmt::format("/lock{}", session.id);
-  request.needs = {.reads = {keys_below(name)}, .writes = {keys_below(name)}, .session = session.id};
+  request.required_permissions = {.reads = {keys_below(name)}, .writes = {keys_below(name)}, .session = session.id};
   v1::AcquireRequest message;
-  identify(*message.mutable_identity(), session.id, session.sequence);
+  fill_session_identity(*message.mutable_identity(), session.id, session.sequence);
   message.mutable_acquire()->add_names(name);
   message.mutable_acquire()->set_try_(true);
   request.message = message.SerializeAsString();
@@ -209,14 +211,14 @@ void AccessClients::acquire(Session session) {
 
 void AccessClients::release(Session session, const std::string& name, int64_t token) {
   v1::ReleaseRequest message;
-  identify(*message.mutable_identity(), session.id, ++session.sequence);
+  fill_session_identity(*message.mutable_identity(), session.id, ++session.sequence);
   message.mutable_release()->set_name(name);
   message.mutable_release()->set_token(token);
   AccessRequest request{.path = "/conclave.v1.Locks/Release",
                         .message = message.SerializeAsString(),
                         .caller = random_.coin() ? draw_caller(session.user) : draw_caller(),
-                        .needs = {.allows_anonymous = true}};
-  const bool has_right = oracle_.allows(request.caller, {.writes = {keys_below(name)}});
+                        .required_permissions = {.allows_anonymous = true}};
+  const bool has_right = access_check_.allows(request.caller, {.writes = {keys_below(name)}});
   cluster_.call(std::move(request), [this, session, has_right](const Answer& answer) {
     if (answer.outcome != AccessOutcome::kAllowed) return;
     if (!has_right) cluster_.count("locks released without a right to them");
@@ -242,7 +244,7 @@ void AccessClients::check_server_liveness(size_t node) {
       servers_awaiting_liveness_.erase(node);
       return;
     }
-    const AccessRules::User* root = oracle_.rules().find("root");
+    const AccessRules::User* root = access_check_.rules().find("root");
     if (answer.outcome == AccessOutcome::kRefused && root != nullptr) log_in(node, "root", root->password);
     cluster_.after(milliseconds(200), [this, node] { check_server_liveness(node); });
   });

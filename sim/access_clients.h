@@ -29,7 +29,7 @@ class AccessClients {
     uint64_t sequence = 0;
   };
 
-  void repeat(Duration mean, void (AccessClients::*act)());
+  void schedule_repeatedly(Duration mean, void (AccessClients::*act)());
   [[nodiscard]] Caller draw_caller(const std::string& user);
   [[nodiscard]] Caller draw_caller() { return draw_caller(draw_user(random_)); }
 
@@ -49,7 +49,7 @@ class AccessClients {
   void check_server_liveness(size_t node);
 
   AccessCluster& cluster_;
-  AccessCheck& oracle_;
+  AccessCheck& access_check_;
   Random random_;
   AccessRequests requests_;
   AccessOperator operator_;

@@ -30,7 +30,7 @@ AccessCluster::AccessCluster(World& world, const NodeKnobs& knobs, RunResult& re
       knobs_(knobs),
       result_(result),
       check_(NodeCheck::Options{}),
-      oracle_(check_, result),
+      access_check_(check_, result),
       random_(generator("access.cluster")),
       boots_(world.size()),
       servers_(world.size()) {
@@ -84,7 +84,7 @@ void AccessCluster::transfer_leadership() {
 // --- Calls.
 
 std::shared_ptr<AccessCheck::Call> AccessCluster::begin(size_t node, AccessRequest request) {
-  return is_up(node) ? oracle_.begin(std::move(request), SimNetwork::id_of(node), applied(node)) : nullptr;
+  return is_up(node) ? access_check_.begin(std::move(request), SimNetwork::id_of(node), applied(node)) : nullptr;
 }
 
 void AccessCluster::send(size_t node, const AccessRequest& request, ServiceCall callbacks, Duration time) {
@@ -112,7 +112,7 @@ void AccessCluster::call(size_t node, AccessRequest request, Done done) {
     if (std::exchange(pending->has_ended, true)) return;
     pending->answer.outcome = outcome;
     if (outcome != AccessOutcome::kUnknown) ++result_.operations_acknowledged;
-    oracle_.end(pending->answer.call, outcome);
+    access_check_.end(pending->answer.call, outcome);
     if (pending->done) pending->done(pending->answer);
   };
   const std::shared_ptr<AccessCheck::Call> call = pending->answer.call;
@@ -123,9 +123,10 @@ void AccessCluster::call(size_t node, AccessRequest request, Done done) {
   callbacks.on_message = [pending](const std::string& message, LogIndex) { pending->answer.message = message; };
   callbacks.on_finish = [call, end](const net::GrpcStatus& status) {
     if (NodeServer::is_verbose()) {
-      const std::string line = fmt::format("{} on server {} from index {} with {} needs {} -> {}\n", call->request.path,
-                                           call->server, call->start_index, describe(call->request.caller),
-                                           describe(call->request.needs), status.ok() ? "ok" : status.message);
+      const std::string line =
+          fmt::format("{} on server {} from index {} with {} needs {} -> {}\n", call->request.path, call->server,
+                      call->start_index, describe(call->request.caller), describe(call->request.required_permissions),
+                      status.ok() ? "ok" : status.message);
       std::fputs(line.c_str(), stderr);
     }
     end(outcome_of(status));
@@ -136,14 +137,14 @@ void AccessCluster::call(size_t node, AccessRequest request, Done done) {
 void AccessCluster::watch(size_t node, AccessRequest request, Duration time) {
   const std::shared_ptr<AccessCheck::Call> watch = begin(node, std::move(request));
   if (watch == nullptr) return;
-  after(time, [this, watch] { oracle_.end(watch, AccessOutcome::kUnknown); });
+  after(time, [this, watch] { access_check_.end(watch, AccessOutcome::kUnknown); });
   ServiceCall callbacks;
   callbacks.on_message = [this, watch](const std::string& message, LogIndex applied) {
     handle_watch_response(watch, message, applied);
   };
   callbacks.on_finish = [this, watch](const net::GrpcStatus& status) {
     if (watch->outcome == AccessOutcome::kAllowed) count("watches ended by their server");
-    oracle_.end(watch, outcome_of(status));
+    access_check_.end(watch, outcome_of(status));
   };
   send(node, watch->request, std::move(callbacks), time);
 }
@@ -151,12 +152,12 @@ void AccessCluster::watch(size_t node, AccessRequest request, Duration time) {
 void AccessCluster::handle_watch_response(const std::shared_ptr<AccessCheck::Call>& watch, const std::string& message,
                                           LogIndex applied) {
   etcdserverpb::WatchResponse response;
-  if (!response.ParseFromString(message)) check_.violate("a watch response cannot be parsed");
+  if (!response.ParseFromString(message)) check_.report_violation("a watch response cannot be parsed");
   if (response.created()) {
-    oracle_.end(watch, outcome_of({.code = response.canceled() ? 1U : 0U, .message = response.cancel_reason()}));
+    access_check_.end(watch, outcome_of({.code = response.canceled() ? 1U : 0U, .message = response.cancel_reason()}));
   }
   for (const mvccpb::Event& event : response.events())
-    oracle_.check_watch_event(*watch, event.kv().mod_revision(), applied);
+    access_check_.check_watch_event(*watch, event.kv().mod_revision(), applied);
 }
 
 }  // namespace conclave::sim

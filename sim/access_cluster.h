@@ -30,7 +30,7 @@ class AccessCluster final : public Host {
 
   [[nodiscard]] size_t size() const { return servers_.size(); }
   [[nodiscard]] NodeCheck& check() { return check_; }
-  [[nodiscard]] AccessCheck& oracle() { return oracle_; }
+  [[nodiscard]] AccessCheck& access_check() { return access_check_; }
   [[nodiscard]] Random generator(std::string_view site) const { return world_.decisions().generator(site); }
   void count(const std::string& what) { ++result_.counts[what]; }
   void after(Duration time, Callback callback) {
@@ -62,7 +62,7 @@ class AccessCluster final : public Host {
   const NodeKnobs knobs_;
   RunResult& result_;
   NodeCheck check_;
-  AccessCheck oracle_;
+  AccessCheck access_check_;
   Random random_;
   std::vector<Boot> boots_;
   std::vector<std::unique_ptr<NodeServer>> servers_;

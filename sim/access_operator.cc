@@ -16,7 +16,7 @@ AccessRequest change(const std::string& method, const google::protobuf::MessageL
   return {.path = method.starts_with('/') ? method : "/etcdserverpb.Auth/" + method,
           .message = message.SerializeAsString(),
           .caller = {.credentials = {.is_local = true}},
-          .needs = {.root = true},
+          .required_permissions = {.root = true},
           .is_reflected_in = std::move(is_reflected_in)};
 }
 
@@ -44,12 +44,12 @@ std::string AccessOperator::draw_role() {
 
 std::string AccessOperator::next_password() {
   std::string password = fmt::format("password{}", ++password_counter_);
-  oracle_.note_password(password);
+  access_check_.note_password(password);
   return password;
 }
 
 AccessRequest AccessOperator::draw() {
-  const AccessRules& now = oracle_.rules();
+  const AccessRules& now = access_check_.rules();
   if (!now.users.contains("root")) return initialise();
   if (!now.enabled && random_.chance(1, 3)) {
     return change("AuthEnable", etcdserverpb::AuthEnableRequest(),
@@ -70,7 +70,7 @@ AccessRequest AccessOperator::initialise() {
 }
 
 AccessRequest AccessOperator::change_user(const std::string& name) {
-  const AccessRules::User* user = oracle_.rules().find(name);
+  const AccessRules::User* user = access_check_.rules().find(name);
   const auto set_password = [&](const std::string& method, auto message) {
     message.set_name(name);
     message.set_password(next_password());
@@ -95,7 +95,7 @@ AccessRequest AccessOperator::change_user(const std::string& name) {
 }
 
 AccessRequest AccessOperator::change_roles_of(const std::string& name) {
-  const AccessRules& now = oracle_.rules();
+  const AccessRules& now = access_check_.rules();
   std::string role = draw_role();
   if (has_role(now, name, role)) role = draw_role();
   if (has_role(now, name, "root") || random_.chance(1, 20)) role = "root";
@@ -114,7 +114,7 @@ AccessRequest AccessOperator::change_roles_of(const std::string& name) {
 }
 
 AccessRequest AccessOperator::change_role(const std::string& name) {
-  if (!oracle_.rules().roles.contains(name)) {
+  if (!access_check_.rules().roles.contains(name)) {
     etcdserverpb::AuthRoleAddRequest message;
     message.set_name(name);
     return change("RoleAdd", message, [name](const AccessRules& rules) { return rules.roles.contains(name); });
@@ -129,7 +129,7 @@ AccessRequest AccessOperator::change_role(const std::string& name) {
 }
 
 AccessRequest AccessOperator::change_permissions_of(const std::string& name) {
-  const std::vector<AccessRules::Permission>& held = oracle_.rules().roles.at(name);
+  const std::vector<AccessRules::Permission>& held = access_check_.rules().roles.at(name);
   if (held.size() > 2 + random_.below(3)) {
     const AccessRules::Permission permission = held[random_.below(held.size())];
     etcdserverpb::AuthRoleRevokePermissionRequest message;

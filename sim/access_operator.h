@@ -14,7 +14,7 @@ namespace conclave::sim {
 
 class AccessOperator {
  public:
-  AccessOperator(AccessCheck& oracle, Random random) : oracle_(oracle), random_(random) {}
+  AccessOperator(AccessCheck& access_check, Random random) : access_check_(access_check), random_(random) {}
   // Returns a random change. By default the request is sent through the local socket.
   [[nodiscard]] AccessRequest draw();
 
@@ -27,7 +27,7 @@ class AccessOperator {
   [[nodiscard]] std::string draw_role();
   [[nodiscard]] std::string next_password();
 
-  AccessCheck& oracle_;
+  AccessCheck& access_check_;
   Random random_;
   uint64_t password_counter_ = 0;
 };

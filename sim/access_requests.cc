@@ -63,11 +63,11 @@ KeySpan AccessRequests::draw_keys(AccessRequest& request, KeyAccess use) {
   KeySpan span;
   for (int attempts = random_.chance(1, 4) ? 1 : 8; attempts > 0; --attempts) {
     span = use == KeyAccess::kPut ? KeySpan{.key = draw_key(random_)} : draw_span(random_);
-    RequiredPermissions needs;
-    (needs.*list).push_back(span);
-    if (oracle_.rules().allows(request.caller, needs)) break;
+    RequiredPermissions required_permissions;
+    (required_permissions.*list).push_back(span);
+    if (access_check_.rules().allows(request.caller, required_permissions)) break;
   }
-  (request.needs.*list).push_back(span);
+  (request.required_permissions.*list).push_back(span);
   return span;
 }
 
@@ -85,17 +85,17 @@ void AccessRequests::fill(AccessRequest& request, etcdserverpb::PutRequest& put)
   put.set_key(span.key);
   put.set_value(std::to_string(++value_counter_));
   put.set_prev_kv(random_.chance(1, 3));
-  if (put.prev_kv()) request.needs.reads.push_back(span);
+  if (put.prev_kv()) request.required_permissions.reads.push_back(span);
   if (leases_.empty() || random_.coin()) return;
   put.set_lease(draw_lease());
-  request.needs.leases_written.push_back(put.lease());
+  request.required_permissions.leases_written.push_back(put.lease());
 }
 
 void AccessRequests::fill(AccessRequest& request, etcdserverpb::DeleteRangeRequest& erase) {
   const KeySpan span = draw_keys(request, KeyAccess::kDelete);
   set_keys(erase, span);
   erase.set_prev_kv(random_.coin());
-  if (erase.prev_kv()) request.needs.reads.push_back(span);
+  if (erase.prev_kv()) request.required_permissions.reads.push_back(span);
 }
 
 void AccessRequests::fill(AccessRequest& request, etcdserverpb::TxnRequest& txn, int depth) {
@@ -104,7 +104,7 @@ void AccessRequests::fill(AccessRequest& request, etcdserverpb::TxnRequest& txn,
     set_keys(compare, draw_keys(request, KeyAccess::kRead));
     compare.set_target(etcdserverpb::Compare::MOD);
     compare.set_result(random_.coin() ? etcdserverpb::Compare::LESS : etcdserverpb::Compare::GREATER);
-    compare.set_mod_revision(oracle_.revision());
+    compare.set_mod_revision(access_check_.revision());
   }
   for (int count = random_.chance(1, 3) ? 2 : 1; count > 0; --count) {
     fill(request, random_.chance(2, 3) ? *txn.add_success() : *txn.add_failure(), depth);
@@ -158,12 +158,12 @@ AccessRequest AccessRequests::draw_lease_request(const Caller& caller) {
     return {.path = "/etcdserverpb.Lease/LeaseTimeToLive",
             .message = message.SerializeAsString(),
             .caller = caller,
-            .needs = {.leases_read = {lease}}};
+            .required_permissions = {.leases_read = {lease}}};
   }
   etcdserverpb::LeaseRevokeRequest message;
   message.set_id(lease);
   AccessRequest request{
-      .path = "/etcdserverpb.Lease/LeaseRevoke", .caller = caller, .needs = {.leases_written = {lease}}};
+      .path = "/etcdserverpb.Lease/LeaseRevoke", .caller = caller, .required_permissions = {.leases_written = {lease}}};
   set_write(request, CommandKind::kLeaseRevoke, message);
   return request;
 }
@@ -183,13 +183,14 @@ AccessRequest AccessRequests::watch(const Caller& caller) {
   etcdserverpb::WatchRequest message;
   set_keys(*message.mutable_create_request(), draw_keys(request, KeyAccess::kRead));
   if (random_.coin())
-    message.mutable_create_request()->set_start_revision(std::max<int64_t>(1, oracle_.revision() - 10));
+    message.mutable_create_request()->set_start_revision(std::max<int64_t>(1, access_check_.revision() - 10));
   request.message = message.SerializeAsString();
   return request;
 }
 
 AccessRequest AccessRequests::put_on_lease(const Caller& caller, int64_t lease) {
-  AccessRequest request{.path = "/etcdserverpb.KV/Put", .caller = caller, .needs = {.leases_written = {lease}}};
+  AccessRequest request{
+      .path = "/etcdserverpb.KV/Put", .caller = caller, .required_permissions = {.leases_written = {lease}}};
   etcdserverpb::PutRequest put;
   put.set_key(draw_keys(request, KeyAccess::kPut).key);
   put.set_value(std::to_string(++value_counter_));

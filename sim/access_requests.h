@@ -28,7 +28,7 @@ namespace conclave::sim {
 
 class AccessRequests {
  public:
-  AccessRequests(const AccessCheck& oracle, Random random) : oracle_(oracle), random_(random) {}
+  AccessRequests(const AccessCheck& access_check, Random random) : access_check_(access_check), random_(random) {}
 
   // Returns a random unary request on keys or leases.
   [[nodiscard]] AccessRequest draw(const Caller& caller);
@@ -55,7 +55,7 @@ class AccessRequests {
   [[nodiscard]] AccessRequest draw_lease_request(const Caller& caller);
   [[nodiscard]] int64_t draw_lease();
 
-  const AccessCheck& oracle_;
+  const AccessCheck& access_check_;
   Random random_;
   std::vector<int64_t> leases_;
   uint64_t value_counter_ = 0;

@@ -43,10 +43,10 @@ bool AccessRules::is_root(const Caller& caller) const {
   return caller.credentials.is_local || (user != nullptr && user->roles.contains("root"));
 }
 
-bool AccessRules::allows(const Caller& caller, const RequiredPermissions& needs) const {
-  if (!enabled || needs.allows_anonymous || is_root(caller)) return true;
+bool AccessRules::allows(const Caller& caller, const RequiredPermissions& required_permissions) const {
+  if (!enabled || required_permissions.allows_anonymous || is_root(caller)) return true;
   const User* user = user_of(caller);
-  if (user == nullptr || needs.root) return false;
+  if (user == nullptr || required_permissions.root) return false;
   std::vector<KeySpan> readable;
   std::vector<KeySpan> writable;
   for (const auto& [name, permissions] : roles) {
@@ -56,8 +56,8 @@ bool AccessRules::allows(const Caller& caller, const RequiredPermissions& needs)
       if (permission.write) writable.push_back(permission.keys);
     }
   }
-  return std::ranges::all_of(needs.reads, [&](const KeySpan& span) { return covers(readable, span); }) &&
-         std::ranges::all_of(needs.writes, [&](const KeySpan& span) { return covers(writable, span); });
+  return std::ranges::all_of(required_permissions.reads, [&](const KeySpan& span) { return covers(readable, span); }) &&
+         std::ranges::all_of(required_permissions.writes, [&](const KeySpan& span) { return covers(writable, span); });
 }
 
 std::string describe(const Caller& caller) {
@@ -69,13 +69,13 @@ std::string describe(const Caller& caller) {
                      caller.credentials.certificate);
 }
 
-std::string describe(const RequiredPermissions& needs) {
-  std::string text = needs.allows_anonymous ? "nothing" : needs.root ? "root" : "a user";
-  for (const KeySpan& span : needs.reads) text += ", read " + text_of(span);
-  for (const KeySpan& span : needs.writes) text += ", write " + text_of(span);
-  for (const int64_t lease : needs.leases_read) text += fmt::format(", read lease {}", lease);
-  for (const int64_t lease : needs.leases_written) text += fmt::format(", write lease {}", lease);
-  if (needs.session != 0) text += fmt::format(", session {}", needs.session);
+std::string describe(const RequiredPermissions& required_permissions) {
+  std::string text = required_permissions.allows_anonymous ? "nothing" : required_permissions.root ? "root" : "a user";
+  for (const KeySpan& span : required_permissions.reads) text += ", read " + text_of(span);
+  for (const KeySpan& span : required_permissions.writes) text += ", write " + text_of(span);
+  for (const int64_t lease : required_permissions.leases_read) text += fmt::format(", read lease {}", lease);
+  for (const int64_t lease : required_permissions.leases_written) text += fmt::format(", write lease {}", lease);
+  if (required_permissions.session != 0) text += fmt::format(", session {}", required_permissions.session);
   return text;
 }
 

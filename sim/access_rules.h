@@ -63,11 +63,11 @@ struct AccessRules {
   [[nodiscard]] const User* user_of(const Caller& caller) const;
   [[nodiscard]] bool is_root(const Caller& caller) const;
   // Ignores leases and sessions, which the rules do not know.
-  [[nodiscard]] bool allows(const Caller& caller, const RequiredPermissions& needs) const;
+  [[nodiscard]] bool allows(const Caller& caller, const RequiredPermissions& required_permissions) const;
 };
 
 [[nodiscard]] std::string describe(const Caller& caller);
-[[nodiscard]] std::string describe(const RequiredPermissions& needs);
+[[nodiscard]] std::string describe(const RequiredPermissions& required_permissions);
 [[nodiscard]] std::string describe(const AccessRules& rules);
 
 }  // namespace conclave::sim

@@ -34,9 +34,9 @@ void schedule_outage(World& world, Duration time) {
 RunResult run_access(RunContext& context) {
   const SwarmLimits limits{
       .nodes_min = 3, .nodes_max = 5, .allowed = SwarmLimits::everything().allowed, .unbounded_percent = 0};
-  const bool calm = context.setting("calm", 0) != 0;
-  const SwarmParameters parameters =
-      calm ? fault_free_parameters(context.seed, context.setting("nodes", 3)) : draw_swarm(context.seed, limits);
+  const bool is_fault_free = context.setting("calm", 0) != 0;
+  const SwarmParameters parameters = is_fault_free ? fault_free_parameters(context.seed, context.setting("nodes", 3))
+                                                   : draw_swarm(context.seed, limits);
   RunResult result;
   result.parameters = describe(parameters);
   NodeServer::set_verbose(context.verbose);
@@ -46,7 +46,7 @@ RunResult run_access(RunContext& context) {
   Nemesis nemesis(world);
   cluster.install();
   clients.start();
-  if (!calm) schedule_outage(world, context.time);
+  if (!is_fault_free) schedule_outage(world, context.time);
   const TwoPhases phases{
       .safety = context.time,
       .liveness_max = std::chrono::seconds(300),

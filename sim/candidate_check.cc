@@ -38,7 +38,7 @@ std::optional<int64_t> election_read_revision(const NodeCheck::AppliedCommand& c
 }  // namespace
 
 void CandidateCheck::on_command(const NodeCheck::AppliedCommand& command, int64_t revision, bool is_transfer) {
-  ++commands_;
+  ++command_count_;
   for (const NodeCheck::RecordChange& change : command.records) {
     std::string name;
     SessionId id;
@@ -53,30 +53,31 @@ void CandidateCheck::on_command(const NodeCheck::AppliedCommand& command, int64_
     } else if (layers::decode(change.value, record)) {
       // An election that read this same revision may miss the candidate, because a campaign does not advance the
       // revision.
-      Candidate candidate{.priority = record.priority, .since = commands_, .revision = revision};
+      Candidate candidate{.priority = record.priority, .since = command_count_, .revision = revision};
       if (record.since != LogIndex()) {
         // A queued claim became a candidacy again, and must keep its original age and priority.
         const Candidate& was = former_candidates_[{name, session}];
         ++restored_candidacies_;
         candidate.since = was.since;
         if (was.priority != record.priority) {
-          check_.violate(fmt::format("candidate {:x} of {} was restored with priority {}, but originally had {}",
-                                     session, name, record.priority, was.priority));
+          check_.report_violation(
+              fmt::format("candidate {:x} of {} was restored with priority {}, but originally had {}", session, name,
+                          record.priority, was.priority));
         }
       }
       candidates_[name][session] = candidate;
     } else {
-      check_.violate(fmt::format("the record of candidate {:x} of {} cannot be read", session, name));
+      check_.report_violation(fmt::format("the record of candidate {:x} of {} cannot be read", session, name));
     }
   }
 }
 
 void CandidateCheck::check_elected(const std::string& name, int64_t session, int64_t read_revision) {
-  ++elections_;
+  ++election_count_;
   const std::map<int64_t, Candidate>& all = candidates_[name];
   const auto elected = all.find(session);
   if (elected == all.end()) {
-    check_.violate(fmt::format("session {:x} was elected for {} without being a candidate", session, name));
+    check_.report_violation(fmt::format("session {:x} was elected for {} without being a candidate", session, name));
     return;
   }
   const Candidate& best = elected->second;
@@ -85,10 +86,10 @@ void CandidateCheck::check_elected(const std::string& name, int64_t session, int
     const bool is_better =
         candidate.priority != best.priority ? candidate.priority > best.priority : candidate.since < best.since;
     if (!is_better) {
-      ++passed_over_;
+      ++passed_over_count_;
       continue;
     }
-    check_.violate(fmt::format(
+    check_.report_violation(fmt::format(
         "session {:x} with priority {} was elected for {}, and session {:x} with {} was a "
         "candidate {}",
         session, best.priority, name, other, candidate.priority, candidate.since < best.since ? "before it" : "too"));

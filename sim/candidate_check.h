@@ -22,8 +22,8 @@ class CandidateCheck {
   void on_command(const NodeCheck::AppliedCommand& command, int64_t revision, bool is_transfer);
 
   // These count the elections, and the candidates that were correctly passed over.
-  [[nodiscard]] uint64_t elections() const { return elections_; }
-  [[nodiscard]] uint64_t passed_over() const { return passed_over_; }
+  [[nodiscard]] uint64_t elections() const { return election_count_; }
+  [[nodiscard]] uint64_t passed_over_count() const { return passed_over_count_; }
   // Returns how often a queued claim was turned back into a candidacy.
   [[nodiscard]] uint64_t restored_candidacies() const { return restored_candidacies_; }
 
@@ -39,9 +39,9 @@ class CandidateCheck {
   NodeCheck& check_;
   std::map<std::string, std::map<int64_t, Candidate>> candidates_;          // keyed by election name, then session
   std::map<std::pair<std::string, int64_t>, Candidate> former_candidates_;  // candidates whose record was deleted
-  uint64_t commands_ = 0;
-  uint64_t elections_ = 0;
-  uint64_t passed_over_ = 0;
+  uint64_t command_count_ = 0;
+  uint64_t election_count_ = 0;
+  uint64_t passed_over_count_ = 0;
   uint64_t restored_candidacies_ = 0;
 };
 

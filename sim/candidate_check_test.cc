@@ -57,7 +57,7 @@ TEST_F(CandidateCheckTest, TheBestAndThenTheOldestIsElected) {
   elect(11, 12);
   EXPECT_EQ(check.violation(), "");
   EXPECT_EQ(candidates.elections(), 3U);
-  EXPECT_EQ(candidates.passed_over(), 3U);
+  EXPECT_EQ(candidates.passed_over_count(), 3U);
 }
 
 TEST_F(CandidateCheckTest, DetectsALowerPriorityBeforeAHigherOne) {
@@ -124,7 +124,7 @@ TEST_F(CandidateCheckTest, RestoredCandidateKeepsAgeAndPriority) {
   elect(10, 9);
   EXPECT_EQ(check.violation(), "") << "the older of the two";
   EXPECT_EQ(candidates.restored_candidacies(), 1U);
-  EXPECT_EQ(candidates.passed_over(), 1U);
+  EXPECT_EQ(candidates.passed_over_count(), 1U);
   comes_back(10, 2);
   EXPECT_TRUE(reports_violation("candidate a of e was restored with priority 2, but originally had 1"))
       << check.violation();

@@ -13,25 +13,25 @@ constexpr int64_t kWallStartMilliseconds = 1'767'225'600'000;
 }  // namespace
 
 NodeClock::NodeClock(const Scheduler& scheduler, Instant zero, int32_t drift_ppm)
-    : scheduler_(scheduler), base_true_(scheduler.now()), base_local_(zero), drift_ppm_(drift_ppm) {
+    : scheduler_(scheduler), base_simulated_time_(scheduler.now()), base_local_time_(zero), drift_ppm_(drift_ppm) {
   ASSERT(drift_ppm > -kMillion);
 }
 
 Instant NodeClock::to_local_time(Instant at) const {
-  const Int128 passed = (at - base_true_).count();
+  const Int128 passed = (at - base_simulated_time_).count();
   ASSERT(passed >= 0);
-  return base_local_ + Duration(static_cast<int64_t>(passed * (kMillion + drift_ppm_) / kMillion));
+  return base_local_time_ + Duration(static_cast<int64_t>(passed * (kMillion + drift_ppm_) / kMillion));
 }
 
 Instant NodeClock::to_true_time(Instant local) const {
   if (local == kNever) return kNever;
-  if (local <= base_local_) return base_true_;
-  const Int128 wanted = (local - base_local_).count();
+  if (local <= base_local_time_) return base_simulated_time_;
+  const Int128 wanted = (local - base_local_time_).count();
   const Int128 rate = kMillion + drift_ppm_;
   // Rounded up: to_local_time rounds down, so this is the first instant that shows `wanted`.
   const Int128 passed = (wanted * kMillion + rate - 1) / rate;
-  if (passed >= (kNever - base_true_).count()) return kNever;
-  return base_true_ + Duration(static_cast<int64_t>(passed));
+  if (passed >= (kNever - base_simulated_time_).count()) return kNever;
+  return base_simulated_time_ + Duration(static_cast<int64_t>(passed));
 }
 
 int64_t NodeClock::wall_milliseconds() {
@@ -40,14 +40,14 @@ int64_t NodeClock::wall_milliseconds() {
 
 void NodeClock::set_drift(int32_t drift_ppm) {
   ASSERT(drift_ppm > -kMillion);
-  base_local_ = to_local_time(scheduler_.now());
-  base_true_ = scheduler_.now();
+  base_local_time_ = to_local_time(scheduler_.now());
+  base_simulated_time_ = scheduler_.now();
   drift_ppm_ = drift_ppm;
 }
 
 void NodeClock::restart(Instant zero) {
-  base_local_ = zero;
-  base_true_ = scheduler_.now();
+  base_local_time_ = zero;
+  base_simulated_time_ = scheduler_.now();
 }
 
 }  // namespace conclave::sim

@@ -31,12 +31,12 @@ class NodeClock final : public env::Clock {
   [[nodiscard]] int32_t drift_ppm() const { return drift_ppm_; }
   // Resets the monotonic clock to `zero` after a reboot. No process may be running on the machine.
   void restart(Instant zero);
-  void jump_wall(Duration by) { wall_offset_ += by; }
+  void jump_wall_clock(Duration by) { wall_offset_ += by; }
 
  private:
   const Scheduler& scheduler_;
-  Instant base_true_;
-  Instant base_local_;
+  Instant base_simulated_time_;
+  Instant base_local_time_;
   int32_t drift_ppm_;
   Duration wall_offset_{};
 };

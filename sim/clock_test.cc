@@ -37,7 +37,7 @@ TEST(NodeClock, TheWallClockJumpsAloneAndARestartHasANewZero) {
   Scheduler scheduler;
   NodeClock clock(scheduler, Instant(std::chrono::hours(1)), 0);
   const int64_t wall = clock.wall_milliseconds();
-  clock.jump_wall(-std::chrono::hours(3));
+  clock.jump_wall_clock(-std::chrono::hours(3));
   EXPECT_EQ(clock.wall_milliseconds(), wall - 3 * 3600 * 1000);
   EXPECT_EQ(clock.now(), Instant(std::chrono::hours(1)));
   clock.restart(Instant(std::chrono::seconds(2)));

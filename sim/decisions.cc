@@ -121,7 +121,7 @@ uint64_t Decisions::key_of(std::string_view site, uint64_t target) const {
 
 Decisions::Stream Decisions::stream(FaultKind kind, std::string_view site, uint64_t target) {
   Key name{std::string(site), target};
-  if (auto it = by_name_.find(name); it != by_name_.end()) {
+  if (auto it = streams_by_name_.find(name); it != streams_by_name_.end()) {
     ASSERT(streams_[static_cast<size_t>(it->second)].kind == kind);
     return it->second;
   }
@@ -129,7 +129,7 @@ Decisions::Stream Decisions::stream(FaultKind kind, std::string_view site, uint6
   StreamState state{.site = name.first, .target = target, .kind = kind, .key = key_of(site, target)};
   if (auto it = replay_ordinals_.find(name); it != replay_ordinals_.end()) state.listed = &it->second;
   streams_.push_back(std::move(state));
-  by_name_.emplace(std::move(name), stream);
+  streams_by_name_.emplace(std::move(name), stream);
   return stream;
 }
 

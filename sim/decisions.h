@@ -124,7 +124,7 @@ class Decisions {
   FaultCounters counters_;
   ReplayMode mode_ = ReplayMode::kAll;
   std::map<Key, std::vector<uint64_t>> replay_ordinals_;
-  std::map<Key, Stream> by_name_;
+  std::map<Key, Stream> streams_by_name_;
   std::vector<StreamState> streams_;
   std::vector<Record> records_;
 };

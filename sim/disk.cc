@@ -20,27 +20,27 @@ class RandomCrashChooser final : public CrashChooser {
  public:
   RandomCrashChooser(Decisions& decisions, Decisions::Stream torn, uint64_t torn_per_million, Random random)
       : decisions_(decisions),
-        torn_(torn),
+        torn_write_stream_(torn),
         torn_per_million_(torn_per_million),
         random_(random),
-        style_(random_.below(4)) {}
+        crash_style_(random_.below(4)) {}
   size_t prefix(size_t count) override {
-    if (style_ == 0) return 0;
-    if (style_ == 1 || (style_ == 3 && random_.coin())) return count;
+    if (crash_style_ == 0) return 0;
+    if (crash_style_ == 1 || (crash_style_ == 3 && random_.coin())) return count;
     return random_.below(count + 1);
   }
-  bool keep_sector() override { return style_ != 3 || random_.coin(); }
+  bool keep_sector() override { return crash_style_ != 3 || random_.coin(); }
   size_t torn_bytes() override {
-    if (!decisions_.decide(torn_, torn_per_million_, 1'000'000)) return 0;
-    return 1 + decisions_.detail(torn_).below(kSectorBytes - 1);
+    if (!decisions_.decide(torn_write_stream_, torn_per_million_, 1'000'000)) return 0;
+    return 1 + decisions_.detail(torn_write_stream_).below(kSectorBytes - 1);
   }
 
  private:
   Decisions& decisions_;
-  Decisions::Stream torn_;
+  Decisions::Stream torn_write_stream_;
   uint64_t torn_per_million_;
   Random random_;
-  uint64_t style_;
+  uint64_t crash_style_;
 };
 
 class KeepNothingChooser final : public CrashChooser {
@@ -146,7 +146,7 @@ class SimDisk::Handle final : public env::File {
   }
 
   Result<uint64_t> size() override {
-    RETURN_IF_ERROR(alive());
+    RETURN_IF_ERROR(check_not_crashed());
     return inode_->size();
   }
 
@@ -162,13 +162,13 @@ class SimDisk::Handle final : public env::File {
   }
 
  private:
-  [[nodiscard]] Status alive() const {
+  [[nodiscard]] Status check_not_crashed() const {
     if (disk_.crashed_ || incarnation_ != disk_.incarnation_) return crashed();
     return {};
   }
 
   Result<Call> begin(bool mutates) {
-    RETURN_IF_ERROR(alive());
+    RETURN_IF_ERROR(check_not_crashed());
     ASSIGN_OR_RETURN(const Call call, disk_.begin(mutates));
     inode_->apply_completed_syncs(disk_.scheduler_.now());
     return call;
@@ -335,12 +335,12 @@ void SimDisk::end(const Call& call, Duration mean, uint64_t bytes) {
   busy_until_ = starts + takes;
 }
 
-Duration SimDisk::elapsed() const {
+Duration SimDisk::time_until_idle() const {
   return std::max(Duration(0), busy_until_ - scheduler_.now());
 }
 
 std::shared_ptr<Inode> SimDisk::find(std::string_view path) const {
-  if (faults_visible_ && missing_.contains(path)) return nullptr;
+  if (faults_visible_ && missing_paths_.contains(path)) return nullptr;
   const auto it = tree_.cached.find(path);
   return it == tree_.cached.end() ? nullptr : it->second.inode;
 }
@@ -362,7 +362,7 @@ Result<std::unique_ptr<env::File>> SimDisk::open(std::string_view path, env::Ope
   if (inode != nullptr || is_directory(path)) return fail(ErrorCode::kAlreadyExists, "open {}: exists", path);
   if (!is_directory(parent_of(path))) return fail(ErrorCode::kNotFound, "open {}: no such directory", path);
   trace(4, crc32c(path), 0);
-  if (auto lost = missing_.find(path); lost != missing_.end()) missing_.erase(lost);
+  if (auto lost = missing_paths_.find(path); lost != missing_paths_.end()) missing_paths_.erase(lost);
   inode = std::make_shared<Inode>(next_inode_++);
   tree_.operations.push_back({call.begins, NameChange::kCreate, std::string(path), {}, inode});
   apply(tree_.operations.back(), tree_.cached);
@@ -378,7 +378,7 @@ Status SimDisk::rename(std::string_view from, std::string_view to) {
   if (inode == nullptr || !is_directory(parent_of(to)))
     return fail(ErrorCode::kNotFound, "rename {}: no such file", from);
   trace(5, crc32c(from), crc32c(to));
-  if (auto lost = missing_.find(to); lost != missing_.end()) missing_.erase(lost);
+  if (auto lost = missing_paths_.find(to); lost != missing_paths_.end()) missing_paths_.erase(lost);
   if (from != to) {
     tree_.operations.push_back(
         {call.begins, NameChange::kRename, std::string(to), std::string(from), std::move(inode)});
@@ -441,7 +441,7 @@ Result<std::vector<std::string>> SimDisk::list(std::string_view path) {
   if (!is_directory(path)) return fail(ErrorCode::kNotFound, "list {}: no such directory", path);
   std::vector<std::string> names;
   for (const auto& [name, entry] : tree_.cached) {
-    if (parent_of(name) != path || (faults_visible_ && missing_.contains(name))) continue;
+    if (parent_of(name) != path || (faults_visible_ && missing_paths_.contains(name))) continue;
     names.emplace_back(path.empty() ? name : name.substr(path.size() + 1));
   }
   std::ranges::sort(names);
@@ -589,7 +589,7 @@ void SimDisk::crash(CrashMode mode) {
     if (losses.sectors_torn > 0) ever_damaged_ = true;
     trace(9, losses.sectors_lost, names_lost);
   } else {
-    for (const std::shared_ptr<Inode>& inode : inodes_of(tree_)) inode->lose_process(at);
+    for (const std::shared_ptr<Inode>& inode : inodes_of(tree_)) inode->handle_process_kill(at);
     apply_synced_names(tree_, at);
     const size_t begun = tree_.operations.size();
     std::erase_if(tree_.operations, [at](const NameOperation& operation) { return operation.begins > at; });
@@ -629,10 +629,10 @@ bool SimDisk::corrupt(std::string_view path, uint64_t sector, Random& random) {
   const std::shared_ptr<Inode> inode = find(path);
   if (inode == nullptr) return false;
   inode->apply_completed_syncs(scheduler_.now());
-  if (sector * kSectorBytes >= inode->platter_size()) return false;
+  if (sector * kSectorBytes >= inode->durable_size()) return false;
   SectorFault fault{.sector = sector, .kind = FaultKind::kCorruptSector, .content = inode->visible(sector)};
   // Corrupt one bit, a few bits or the whole sector, since checksums differ in what they detect. Stay within the file.
-  const uint64_t bytes = std::min<uint64_t>(kSectorBytes, inode->platter_size() - sector * kSectorBytes);
+  const uint64_t bytes = std::min<uint64_t>(kSectorBytes, inode->durable_size() - sector * kSectorBytes);
   const uint64_t style = random.below(3);
   const uint64_t flips = style == 0 ? 1 : style == 1 ? 2 + random.below(7) : bytes;
   for (uint64_t i = 0; i < flips; ++i) {
@@ -640,7 +640,7 @@ bool SimDisk::corrupt(std::string_view path, uint64_t sector, Random& random) {
     byte = static_cast<char>(static_cast<unsigned char>(byte) ^ (1U << random.below(8)));
   }
   // Two flips of one bit undo each other.
-  if (std::memcmp(fault.content.data(), inode->platter() + sector * kSectorBytes, bytes) == 0) {
+  if (std::memcmp(fault.content.data(), inode->durable_data() + sector * kSectorBytes, bytes) == 0) {
     fault.content[0] = static_cast<char>(static_cast<unsigned char>(fault.content[0]) ^ 1U);
   }
   inode->fault_overlay().put(fault);
@@ -652,7 +652,7 @@ bool SimDisk::make_unreadable(std::string_view path, uint64_t sector) {
   const std::shared_ptr<Inode> inode = find(path);
   if (inode == nullptr) return false;
   inode->apply_completed_syncs(scheduler_.now());
-  if (sector * kSectorBytes >= inode->platter_size()) return false;
+  if (sector * kSectorBytes >= inode->durable_size()) return false;
   inode->fault_overlay().put({.sector = sector, .kind = FaultKind::kUnreadableSector});
   ever_damaged_ = true;
   return true;
@@ -662,10 +662,10 @@ size_t SimDisk::damage_random(FaultKind kind, size_t count, Random& random) {
   std::vector<std::pair<std::string, uint64_t>> files;  // the files that have durable sectors
   uint64_t sectors = 0;
   for (const auto& [name, entry] : tree_.cached) {
-    if (entry.inode == nullptr || missing_.contains(name)) continue;
+    if (entry.inode == nullptr || missing_paths_.contains(name)) continue;
     entry.inode->apply_completed_syncs(scheduler_.now());
-    if (entry.inode->platter_size() == 0) continue;
-    files.emplace_back(name, (entry.inode->platter_size() + kSectorBytes - 1) / kSectorBytes);
+    if (entry.inode->durable_size() == 0) continue;
+    files.emplace_back(name, (entry.inode->durable_size() + kSectorBytes - 1) / kSectorBytes);
     sectors += files.back().second;
   }
   if (sectors == 0) return 0;
@@ -680,7 +680,7 @@ size_t SimDisk::damage_random(FaultKind kind, size_t count, Random& random) {
     } else if (kind == FaultKind::kStaleSector) {
       const std::shared_ptr<Inode> inode = find(path);
       const SectorFault fault{.sector = place, .kind = kind, .content = inode->visible(random.below(size))};
-      if (std::memcmp(fault.content.data(), inode->platter() + place * kSectorBytes, kSectorBytes) == 0) continue;
+      if (std::memcmp(fault.content.data(), inode->durable_data() + place * kSectorBytes, kSectorBytes) == 0) continue;
       inode->fault_overlay().put(fault);
       ever_damaged_ = true;
       ++damaged;
@@ -693,14 +693,14 @@ size_t SimDisk::damage_random(FaultKind kind, size_t count, Random& random) {
 
 bool SimDisk::lose_file(std::string_view path) {
   if (find(path) == nullptr) return false;
-  missing_.emplace(path);
+  missing_paths_.emplace(path);
   ever_damaged_ = true;
   return true;
 }
 
 void SimDisk::lose_all() {
   tree_ = {};
-  missing_.clear();
+  missing_paths_.clear();
   ever_damaged_ = true;
   whole_disk_fault_ = WholeDiskFault::kLost;
 }
@@ -717,7 +717,7 @@ bool SimDisk::roll_back(const DiskImage& image) {
   Tree tree;
   tree.durable = tree.cached = image.names_;
   tree_ = copy_of(tree);
-  missing_.clear();
+  missing_paths_.clear();
   ever_damaged_ = true;
   whole_disk_fault_ = WholeDiskFault::kRolledBack;
   return true;
@@ -731,7 +731,7 @@ std::vector<DamagedRange> SimDisk::damage() const {
     if (entry.inode == nullptr) continue;
     Inode& inode = *entry.inode;
     inode.apply_completed_syncs(scheduler_.now());
-    if (missing_.contains(name)) {
+    if (missing_paths_.contains(name)) {
       ranges.push_back({name, 0, inode.size(), FaultKind::kMissingFile, inode.is_acknowledged(0)});
       continue;
     }
@@ -743,7 +743,7 @@ std::vector<DamagedRange> SimDisk::damage() const {
       const uint64_t bytes = std::min<uint64_t>(kSectorBytes, inode.size() - offset);
       // A fault whose content equals the original bytes is not damage.
       if (fault.kind != FaultKind::kUnreadableSector &&
-          std::memcmp(fault.content.data(), inode.platter() + offset, bytes) == 0) {
+          std::memcmp(fault.content.data(), inode.durable_data() + offset, bytes) == 0) {
         continue;
       }
       if (!ranges.empty() && ranges.back().path == name && ranges.back().kind == fault.kind &&
@@ -763,7 +763,7 @@ bool SimDisk::is_damaged(std::string_view path, uint64_t offset, uint64_t bytes)
   });
 }
 
-Status SimDisk::truth(std::string_view path, uint64_t offset, std::span<char> into) const {
+Status SimDisk::read_undamaged(std::string_view path, uint64_t offset, std::span<char> into) const {
   const auto it = tree_.cached.find(path);
   if (it == tree_.cached.end() || it->second.inode == nullptr)
     return fail(ErrorCode::kNotFound, "{}: no such file", path);
@@ -774,7 +774,7 @@ Status SimDisk::truth(std::string_view path, uint64_t offset, std::span<char> in
   return {};
 }
 
-Result<uint64_t> SimDisk::pristine_size(std::string_view path) const {
+Result<uint64_t> SimDisk::undamaged_size(std::string_view path) const {
   const auto it = tree_.cached.find(path);
   if (it == tree_.cached.end() || it->second.inode == nullptr)
     return fail(ErrorCode::kNotFound, "{}: no such file", path);
@@ -832,7 +832,7 @@ bool DiskImage::has(std::string_view path) const {
 std::string DiskImage::content(std::string_view path) const {
   const auto it = names_.find(path);
   ASSERT(it != names_.end() && it->second.inode != nullptr);
-  return std::string(it->second.inode->platter(), it->second.inode->platter_size());
+  return std::string(it->second.inode->durable_data(), it->second.inode->durable_size());
 }
 
 std::string DiskImage::fingerprint() const {

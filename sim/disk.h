@@ -9,7 +9,7 @@
 // survives.
 //
 // Faults are drawn from Decisions at the rates in DiskOptions, or injected by explicit calls. Damage is kept in an
-// overlay (fault_overlay.h): read_pristine() returns the undamaged bytes and damage() lists the damaged ranges.
+// overlay (fault_overlay.h): read_undamaged() returns the undamaged bytes and damage() lists the damaged ranges.
 //
 // Renaming a directory is not supported and fails with kInvalidArgument.
 #pragma once
@@ -90,7 +90,7 @@ class SimDisk final : public env::Disk {
   // Returns the time at which all calls made so far complete.
   [[nodiscard]] Instant busy_until() const { return busy_until_; }
   // Returns the time left until busy_until(), or zero if the disk is idle.
-  [[nodiscard]] Duration elapsed() const;
+  [[nodiscard]] Duration time_until_idle() const;
 
   // Crashes the process or machine now, or, if crash_after() fired, as of the time of the interrupted call.
   void crash(CrashMode mode);
@@ -140,8 +140,8 @@ class SimDisk final : public env::Disk {
   [[nodiscard]] std::vector<DamagedRange> damage() const;
   [[nodiscard]] bool is_damaged(std::string_view path, uint64_t offset, uint64_t bytes) const;
   // Reads the undamaged bytes, including unsynced writes. Fails with kNotFound or kOutOfRange.
-  [[nodiscard]] Status truth(std::string_view path, uint64_t offset, std::span<char> into) const;
-  [[nodiscard]] Result<uint64_t> pristine_size(std::string_view path) const;
+  [[nodiscard]] Status read_undamaged(std::string_view path, uint64_t offset, std::span<char> into) const;
+  [[nodiscard]] Result<uint64_t> undamaged_size(std::string_view path) const;
   // Whether a sync that covered this sector was ever reported as done (and the time it takes had passed).
   [[nodiscard]] bool was_acknowledged(std::string_view path, uint64_t sector) const;
   // Returns whether the whole disk was lost or rolled back, which damage() does not report.
@@ -207,7 +207,7 @@ class SimDisk final : public env::Disk {
 
   Tree tree_;
   uint64_t next_inode_ = 1;
-  std::set<std::string, std::less<>> missing_;  // names of files that were lost
+  std::set<std::string, std::less<>> missing_paths_;  // names of files that were lost
   bool faults_visible_ = true;
   bool ever_damaged_ = false;
   WholeDiskFault whole_disk_fault_ = WholeDiskFault::kNone;

@@ -41,7 +41,7 @@ std::set<std::string> states(std::initializer_list<std::string> all) {
 class SimDiskTest : public testing::Test {
  protected:
   SimDiskTest() {
-    for (size_t i = 0; i < kFaultKinds; ++i) decisions_.enable(static_cast<FaultKind>(i));
+    for (size_t i = 0; i < kFaultKindCount; ++i) decisions_.enable(static_cast<FaultKind>(i));
   }
   std::unique_ptr<env::File> create(std::string_view path) {
     auto file = disk_.open(path, {.mode = OpenMode::kCreate});
@@ -147,14 +147,14 @@ TEST_F(SimDiskTest, UnsyncedSectorsKeepAnySubsetAndNeverTear) {
 TEST_F(SimDiskTest, ASyncHoldsOnlyOnceItsTimeHasPassed) {
   auto file = durable("f", sectors(1, 'a'));
   ASSERT_TRUE(file->write_durable(0, sectors(1, 'b')));
-  EXPECT_GT(disk_.elapsed(), Duration(0));
+  EXPECT_GT(disk_.time_until_idle(), Duration(0));
   EXPECT_EQ(crash_states("f"), states({sectors(1, 'a'), sectors(1, 'b')}));
   // A call that has not begun when power is lost has no effect.
   ASSERT_TRUE(file->write_durable(0, sectors(1, 'c')));
   EXPECT_EQ(crash_states("f"), states({sectors(1, 'a'), sectors(1, 'b')}));
   EXPECT_FALSE(disk_.is_damaged("f", 0, 512));
   wait_for_disk();
-  EXPECT_EQ(disk_.elapsed(), Duration(0));
+  EXPECT_EQ(disk_.time_until_idle(), Duration(0));
   EXPECT_EQ(crash_states("f"), states({sectors(1, 'c')}));
 }
 
@@ -289,7 +289,7 @@ TEST_F(SimDiskTest, CorruptionIsListedAndCanBeSwitchedOff) {
   EXPECT_TRUE(disk_.is_damaged("f", 1500, 1));
   EXPECT_FALSE(disk_.is_damaged("f", 1536, 512));
   std::string pristine(512, '?');
-  ASSERT_TRUE(disk_.truth("f", 1024, pristine));
+  ASSERT_TRUE(disk_.read_undamaged("f", 1024, pristine));
   EXPECT_EQ(pristine, sectors(1, 'a'));
   disk_.set_faults_visible(false);
   EXPECT_EQ(read(*file, 1024, 512), sectors(1, 'a'));
@@ -321,7 +321,7 @@ TEST_F(SimDiskTest, ALostWriteLeavesTheOldContent) {
   EXPECT_EQ(disk_.damage(), (std::vector<DamagedRange>{{"f", 0, 512, FaultKind::kStaleSector, true}}));
   EXPECT_EQ(read(*file, 0, 512), sectors(1, 'a'));
   std::string pristine(512, '?');
-  ASSERT_TRUE(disk_.truth("f", 0, pristine));
+  ASSERT_TRUE(disk_.read_undamaged("f", 0, pristine));
   EXPECT_EQ(pristine, sectors(1, 'b'));
 }
 
@@ -366,7 +366,7 @@ TEST_F(SimDiskTest, ALyingSyncIsBelievedUntilPowerIsLost) {
     EXPECT_EQ(disk_.is_damaged("f", sector * 512, 512), found[sector * 512] == 'a') << sector;
   }
   std::string pristine(4 * 512, '?');
-  ASSERT_TRUE(disk_.truth("f", 0, pristine));
+  ASSERT_TRUE(disk_.read_undamaged("f", 0, pristine));
   EXPECT_EQ(pristine, sectors(4, 'b'));
 }
 
@@ -445,11 +445,11 @@ TEST_F(SimDiskTest, HungAndSlowDisksTakeTheirTime) {
   wait_for_disk();
   disk_.slow_until(scheduler_.now() + seconds(100), 1000);
   for (int i = 0; i < 10; ++i) ASSERT_TRUE(file->write_durable(0, sectors(1, 'c')));
-  EXPECT_GT(disk_.elapsed(), milliseconds(500));
+  EXPECT_GT(disk_.time_until_idle(), milliseconds(500));
   disk_.clear_transient_faults();
   wait_for_disk();
   ASSERT_TRUE(file->write_durable(0, sectors(1, 'd')));
-  EXPECT_LT(disk_.elapsed(), milliseconds(50));
+  EXPECT_LT(disk_.time_until_idle(), milliseconds(50));
 }
 
 TEST_F(SimDiskTest, WriteErrorsLeaveAPart) {
@@ -501,7 +501,7 @@ TEST_F(SimDiskTest, RandomDamageStaysWithinFilesAndIsAllListed) {
     for (int sector = 0; sector < count; ++sector) {
       const auto offset = static_cast<uint64_t>(sector) * 512;
       std::string pristine(512, '?');
-      ASSERT_TRUE(disk_.truth(path, offset, pristine));
+      ASSERT_TRUE(disk_.read_undamaged(path, offset, pristine));
       EXPECT_EQ(read(*file, offset, 512) != pristine, disk_.is_damaged(path, offset, 512)) << path << sector;
     }
   }

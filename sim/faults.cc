@@ -97,7 +97,7 @@ std::string_view to_string(FaultKind kind) {
 }
 
 std::optional<FaultKind> parse_fault_kind(std::string_view name) {
-  for (size_t i = 0; i < kFaultKinds; ++i) {
+  for (size_t i = 0; i < kFaultKindCount; ++i) {
     const auto kind = static_cast<FaultKind>(i);
     if (to_string(kind) == name) return kind;
   }

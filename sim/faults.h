@@ -60,7 +60,7 @@ enum class FaultKind : uint8_t {
   kCount,
 };
 
-inline constexpr size_t kFaultKinds = static_cast<size_t>(FaultKind::kCount);
+inline constexpr size_t kFaultKindCount = static_cast<size_t>(FaultKind::kCount);
 
 // Returns the stable name used in reports and replay files.
 [[nodiscard]] std::string_view to_string(FaultKind kind);
@@ -79,7 +79,7 @@ class PerFault {
   friend bool operator==(const PerFault&, const PerFault&) = default;
 
  private:
-  std::array<T, kFaultKinds> values_{};
+  std::array<T, kFaultKindCount> values_{};
 };
 
 using FaultCounters = PerFault<uint64_t>;

@@ -51,11 +51,11 @@ void GroupCheck::check_allowed(const std::string& key, int64_t before, int64_t n
   const v1::SessionRequest& request = found->second;
   const bool throws_out = before != 0 && before != session;
   if (throws_out && (!request.has_join() || request.join().if_free())) {
-    check_.violate(fmt::format("session {:x} changed {}, which was {:x}'s, by {}", session, key, before,
-                               request.ShortDebugString()));
+    check_.report_violation(fmt::format("session {:x} changed {}, which was {:x}'s, by {}", session, key, before,
+                                        request.ShortDebugString()));
   }
   if (now != 0 && now != session) {
-    check_.violate(fmt::format("session {:x} put {} on lease {:x}", session, key, now));
+    check_.report_violation(fmt::format("session {:x} put {} on lease {:x}", session, key, now));
   }
 }
 
@@ -65,10 +65,10 @@ void GroupCheck::note_request(int64_t session, const v1::SessionRequest& request
 }
 
 void GroupCheck::note_lost(int64_t session, const std::string& member_name) {
-  const std::optional<v1::Membership> membership = client::membership_in(member_name);
+  const std::optional<v1::Membership> membership = client::parse_member_name(member_name);
   if (lease_of(membership->group(), membership->member()) != session) return;
-  check_.violate(fmt::format("session {:x} was told that it is no longer {} of {}, but it still is", session,
-                             membership->member(), membership->group()));
+  check_.report_violation(fmt::format("session {:x} was told that it is no longer {} of {}, but it still is", session,
+                                      membership->member(), membership->group()));
 }
 
 int64_t GroupCheck::lease_of(const std::string& group, const std::string& member) const {
@@ -98,7 +98,7 @@ void GroupCheck::note_received(Watcher& watcher, const v1::GroupChange& change) 
     watcher.members.clear();
   } else if (!watcher.is_partial) {
     if (change.number() <= before) {
-      check_.violate(
+      check_.report_violation(
           fmt::format("a watcher of {} at number {} was told of {}", watcher.group, before, change.number()));
     }
     // The update must contain exactly the changes since the watcher's previous view.
@@ -111,8 +111,8 @@ void GroupCheck::note_received(Watcher& watcher, const v1::GroupChange& change) 
     for (const v1::GroupMember& member : change.changed()) told.emplace(member.changed(), '=', member.name());
     for (const v1::GroupMember& member : change.left()) told.emplace(member.changed(), '-', member.name());
     if (told != happened) {
-      check_.violate(fmt::format("a watcher of {} was told of {} changes between {} and {}, and there were {}",
-                                 watcher.group, told.size(), before, change.number(), happened.size()));
+      check_.report_violation(fmt::format("a watcher of {} was told of {} changes between {} and {}, and there were {}",
+                                          watcher.group, told.size(), before, change.number(), happened.size()));
     }
   }
   for (const v1::GroupMember& member : change.left()) watcher.members.erase(member.name());
@@ -125,7 +125,8 @@ void GroupCheck::note_received(Watcher& watcher, const v1::GroupChange& change) 
   if (change.more()) return;
   watcher.number = change.number();
   if (watcher.members != members_at(watcher.group, watcher.number)) {
-    check_.violate(fmt::format("a watcher of {} has the wrong members at view {}", watcher.group, watcher.number));
+    check_.report_violation(
+        fmt::format("a watcher of {} has the wrong members at view {}", watcher.group, watcher.number));
   }
 }
 

@@ -39,12 +39,12 @@ void add(std::vector<Change>& changes, Position& place) {
   add(changes, place.term);
   add(changes, place.index);
 }
-void add(std::vector<Change>& changes, Floor& floor) {
-  add(changes, floor.node);
-  add(changes, floor.boot);
-  add(changes, floor.incarnation);
-  add(changes, floor.term);
-  add(changes, floor.last);
+void add(std::vector<Change>& changes, DurableWatermark& watermark) {
+  add(changes, watermark.node);
+  add(changes, watermark.boot);
+  add(changes, watermark.incarnation);
+  add(changes, watermark.term);
+  add(changes, watermark.last);
 }
 
 void change_entry(Entry& entry, Random& random) {
@@ -92,16 +92,16 @@ struct MutationCollector {
   void operator()(raft::Hello& body) const {
     add(changes, body.last);
     add(changes, body.answer);
-    add(changes, body.floor);
+    add(changes, body.watermark);
   }
   void operator()(raft::VoteRequest& body) const {
-    add(changes, body.pre);
+    add(changes, body.pre_vote);
     add(changes, body.transfer);
     add(changes, body.campaign_term);
     add(changes, body.last);
   }
   void operator()(raft::VoteReply& body) const {
-    add(changes, body.pre);
+    add(changes, body.pre_vote);
     add(changes, body.campaign_term);
     add(changes, body.granted);
     add(changes, body.last);
@@ -112,7 +112,8 @@ struct MutationCollector {
     add(changes, body.round);
     changes.push_back(
         [&body](Random& random) { body.promise = Duration(static_cast<int64_t>(random.below(4'000'000'000))); });
-    for (Floor& floor : std::span(body.floors.items).first(body.floors.size)) add(changes, floor);
+    for (DurableWatermark& watermark : std::span(body.watermarks.items).first(body.watermarks.size))
+      add(changes, watermark);
     add_entries(body.entries);
   }
   void operator()(raft::AppendReply& body) const {
@@ -124,14 +125,14 @@ struct MutationCollector {
     add(changes, body.hint);
   }
   void operator()(raft::SnapshotChunk& body) const {
-    add(changes, body.pull);
+    add(changes, body.fetch_id);
     add(changes, body.mark.last);
     add(changes, body.commit);
     add(changes, body.offset);
     add(changes, body.total);
   }
   void operator()(raft::SnapshotReply& body) const {
-    add(changes, body.pull);
+    add(changes, body.fetch_id);
     add(changes, body.last);
     add(changes, body.offset);
     add(changes, body.installed);
@@ -143,12 +144,12 @@ struct MutationCollector {
     add(changes, body.index);
   }
   void operator()(raft::TimeoutNow&) const {}
-  void operator()(raft::PullRequest& body) const {
+  void operator()(raft::FetchRequest& body) const {
     add(changes, body.id);
     add(changes, body.prev);
     add(changes, body.proof);
   }
-  void operator()(raft::PullReply& body) const {
+  void operator()(raft::FetchReply& body) const {
     add(changes, body.id);
     add(changes, body.ok);
     add(changes, body.prev);
@@ -165,7 +166,7 @@ void mutate_message(raft::Message& message, std::vector<Entry>& entries, Random&
   add(changes, message.header.boot);
   add(changes, message.header.to_boot);
   add(changes, message.header.incarnation);
-  add(changes, message.header.proven);
+  add(changes, message.header.identity_proven);
   std::visit(MutationCollector{.changes = changes, .entries = entries}, message.body);
   const uint64_t count = 1 + random.below(3);
   for (uint64_t i = 0; i < count; ++i) changes[random.below(changes.size())](random);

@@ -46,7 +46,7 @@ void Inode::sync(Instant completes, bool lie) {
   if (!operations_.empty()) {
     pending_syncs_.push_back({operations_.size(), completes, lie});
   } else {
-    acknowledged_.assign(sectors_of(platter_size_), true);
+    acknowledged_.assign(sectors_of(durable_size_), true);
   }
 }
 
@@ -63,12 +63,12 @@ Sector Inode::visible(uint64_t sector) const {
       fault != nullptr && fault->kind != FaultKind::kUnreadableSector) {
     return fault->content;
   }
-  std::memcpy(content.data(), platter_.data() + sector * kSectorBytes, kSectorBytes);
+  std::memcpy(content.data(), durable_data_.data() + sector * kSectorBytes, kSectorBytes);
   return content;
 }
 
 void Inode::apply_size(const Operation& operation) {
-  set_size(platter_, platter_size_, operation.size);
+  set_size(durable_data_, durable_size_, operation.size);
   fault_overlay_.clear_from(sectors_of(operation.size));
   const uint64_t sectors = sectors_of(operation.size);
   if (acknowledged_.size() > sectors) acknowledged_.resize(sectors);
@@ -77,20 +77,20 @@ void Inode::apply_size(const Operation& operation) {
 // The caller has checked that the sector lies inside the platter's size.
 void Inode::put_on_platter(uint64_t sector, const char* content) {
   const uint64_t at = sector * kSectorBytes;
-  const uint64_t bytes = std::min<uint64_t>(kSectorBytes, platter_size_ - at);
-  std::memcpy(platter_.data() + at, content, bytes);
+  const uint64_t bytes = std::min<uint64_t>(kSectorBytes, durable_size_ - at);
+  std::memcpy(durable_data_.data() + at, content, bytes);
 }
 
 void Inode::apply_sector(const Operation& operation, uint64_t index) {
   const uint64_t sector = operation.first_sector + index;
-  if (sector * kSectorBytes >= platter_size_) return;  // the resize that added this sector was lost
+  if (sector * kSectorBytes >= durable_size_) return;  // the resize that added this sector was lost
   const char* content = content_.data() + operation.content + index * kSectorBytes;
   const WriteFault& fault = operation.fault;
   if (fault.kind != FaultKind::kCount && fault.sector == sector) {
     SectorFault stale{.sector = sector, .kind = fault.kind, .content = visible(sector)};
     put_on_platter(sector, content);
     fault_overlay_.put(stale);
-    if (fault.kind == FaultKind::kMisdirectedWrite && fault.other * kSectorBytes < platter_size_) {
+    if (fault.kind == FaultKind::kMisdirectedWrite && fault.other * kSectorBytes < durable_size_) {
       SectorFault hit{.sector = fault.other, .kind = fault.kind};
       std::memcpy(hit.content.data(), content, kSectorBytes);
       fault_overlay_.put(hit);
@@ -125,11 +125,11 @@ void Inode::apply_completed_syncs(Instant now) {
     for (uint64_t k = 0; k < operation.sectors; ++k) apply_sector(operation, k);
   }
   // A sync covers the whole file, including data written by earlier processes.
-  if (done > 0) acknowledged_.assign(sectors_of(platter_size_), true);
-  erase_front(done);
+  if (done > 0) acknowledged_.assign(sectors_of(durable_size_), true);
+  drop_oldest_operations(done);
 }
 
-void Inode::erase_front(size_t count) {
+void Inode::drop_oldest_operations(size_t count) {
   if (count == 0) return;
   operations_.erase(operations_.begin(), operations_.begin() + static_cast<ptrdiff_t>(count));
   for (PendingSync& barrier : pending_syncs_) barrier.operations -= std::min(barrier.operations, count);
@@ -186,7 +186,7 @@ Inode::CrashLosses Inode::lose_power(Instant at, CrashChooser& chooser) {
         }
         continue;
       }
-      if (sector * kSectorBytes >= platter_size_) continue;
+      if (sector * kSectorBytes >= durable_size_) continue;
       if (operation.acknowledged) {
         // Store the acknowledged bytes as the true content, and overlay the old bytes as a fault.
         const SectorFault stale{.sector = sector, .kind = FaultKind::kLyingSync, .content = visible(sector)};
@@ -203,7 +203,7 @@ Inode::CrashLosses Inode::lose_power(Instant at, CrashChooser& chooser) {
       if (const size_t torn = std::min(chooser.torn_bytes(), kSectorBytes); torn > 0) {
         ++losses.sectors_torn;
         SectorFault half{.sector = sector, .kind = FaultKind::kTornWrite, .content = visible(sector)};
-        const uint64_t bytes = std::min<uint64_t>(torn, platter_size_ - sector * kSectorBytes);
+        const uint64_t bytes = std::min<uint64_t>(torn, durable_size_ - sector * kSectorBytes);
         std::memcpy(half.content.data(), content_.data() + operation.content + k * kSectorBytes, bytes);
         fault_overlay_.put(half);
       }
@@ -212,8 +212,8 @@ Inode::CrashLosses Inode::lose_power(Instant at, CrashChooser& chooser) {
   operations_.clear();
   pending_syncs_.clear();
   content_.clear();
-  cache_ = platter_;
-  cache_size_ = platter_size_;
+  cache_ = durable_data_;
+  cache_size_ = durable_size_;
   return losses;
 }
 
@@ -233,8 +233,8 @@ void Inode::drop_unsynced(Instant begins, CrashChooser& chooser) {
   const uint64_t shown_size = cache_size_;
   lose_power(Instant::max(), chooser);
   // Only data pages are dropped. The file size survives.
-  if (platter_size_ != shown_size) {
-    apply_size({.begins = {}, .is_resize = true, .is_truncation = shown_size < platter_size_, .size = shown_size});
+  if (durable_size_ != shown_size) {
+    apply_size({.begins = {}, .is_resize = true, .is_truncation = shown_size < durable_size_, .size = shown_size});
   }
   cache_ = std::move(shown);
   cache_size_ = shown_size;
@@ -242,7 +242,7 @@ void Inode::drop_unsynced(Instant begins, CrashChooser& chooser) {
   failed_sync_at_ = begins;
 }
 
-void Inode::lose_process(Instant at) {
+void Inode::handle_process_kill(Instant at) {
   undo_failed_syncs_after(at);
   apply_completed_syncs(at);
   if (operations_.empty() || operations_.back().begins <= at) return;
@@ -251,8 +251,8 @@ void Inode::lose_process(Instant at) {
 }
 
 void Inode::rebuild_cache() {
-  cache_ = platter_;
-  cache_size_ = platter_size_;
+  cache_ = durable_data_;
+  cache_size_ = durable_size_;
   for (const Operation& operation : operations_) {
     if (operation.is_resize) {
       set_size(cache_, cache_size_, operation.size);
@@ -267,9 +267,9 @@ void Inode::mark_all_durable() {
   operations_.clear();
   pending_syncs_.clear();
   content_.clear();
-  platter_ = cache_;
-  platter_size_ = cache_size_;
-  acknowledged_.assign(sectors_of(platter_size_), true);
+  durable_data_ = cache_;
+  durable_size_ = cache_size_;
+  acknowledged_.assign(sectors_of(durable_size_), true);
 }
 
 }  // namespace conclave::sim

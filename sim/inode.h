@@ -62,18 +62,18 @@ class Inode {
   // survives if a truncation before it was lost.
   CrashLosses lose_power(Instant at, CrashChooser& chooser);
   // Simulates a process crash at `at`. The cache survives, without the operations that begin later.
-  void lose_process(Instant at);
+  void handle_process_kill(Instant at);
   // Marks the whole content as durable and acknowledged. Used when loading a disk image.
   void mark_all_durable();
 
   [[nodiscard]] bool has_unsynced() const { return !operations_.empty(); }
   [[nodiscard]] bool is_pending(uint64_t sector) const;
-  [[nodiscard]] uint64_t platter_size() const { return platter_size_; }
-  [[nodiscard]] const char* platter() const { return platter_.data(); }
+  [[nodiscard]] uint64_t durable_size() const { return durable_size_; }
+  [[nodiscard]] const char* durable_data() const { return durable_data_.data(); }
   [[nodiscard]] bool is_acknowledged(uint64_t sector) const {
     return sector < acknowledged_.size() && acknowledged_[sector];
   }
-  // Returns a durable sector with its faults applied. The sector must lie within platter_size().
+  // Returns a durable sector with its faults applied. The sector must lie within durable_size().
   [[nodiscard]] Sector visible(uint64_t sector) const;
   FaultOverlay& fault_overlay() { return fault_overlay_; }
   [[nodiscard]] const FaultOverlay& fault_overlay() const { return fault_overlay_; }
@@ -99,7 +99,7 @@ class Inode {
   void apply_size(const Operation& operation);
   void apply_sector(const Operation& operation, uint64_t index);
   void put_on_platter(uint64_t sector, const char* content);
-  void erase_front(size_t count);
+  void drop_oldest_operations(size_t count);
   void drop_begun_after(Instant at);
   void undo_failed_syncs_after(Instant at);
   void rebuild_cache();
@@ -108,8 +108,8 @@ class Inode {
   uint64_t id_;
   std::vector<char> cache_;  // zero-padded to whole sectors
   uint64_t cache_size_ = 0;
-  std::vector<char> platter_;
-  uint64_t platter_size_ = 0;
+  std::vector<char> durable_data_;
+  uint64_t durable_size_ = 0;
   std::vector<Operation> operations_;
   std::string content_;
   std::vector<PendingSync> pending_syncs_;

@@ -44,14 +44,14 @@ LayersCheck::LayersCheck(NodeCheck& check, LockCheck& etcd_lock_check, const Opt
 void LayersCheck::on_command(const NodeCheck::AppliedCommand& command) {
   command_ = command;
   revision_before_ = claims_.revision();
-  deleted_.clear();
+  deleted_claims_.clear();
   for (const LeaseId lease : command.leases_started) {
     const auto session = sessions_.find(lease.value());
     if (session == sessions_.end()) continue;
     // A duplicate open request may reopen an ended session. That is harmless unless the client had seen the session
     // open.
     if (session->second.has_ended && session->second.was_opened) {
-      check_.violate(fmt::format("{} had ended and was opened again", label(session->first)));
+      check_.report_violation(fmt::format("{} had ended and was opened again", label(session->first)));
     }
     session->second.exists = true;
     session->second.expired = false;
@@ -63,7 +63,8 @@ void LayersCheck::on_command(const NodeCheck::AppliedCommand& command) {
   for (const NodeCheck::RecordChange& change : command.records) on_record(change);
   if (!command.changed || session == sessions_.end()) return;
   if (!session->second.changed.insert(command.header.sequence).second) {
-    check_.violate(fmt::format("sequence {} of {} took effect twice", command.header.sequence, label(session->first)));
+    check_.report_violation(
+        fmt::format("sequence {} of {} took effect twice", command.header.sequence, label(session->first)));
   }
 }
 
@@ -82,14 +83,14 @@ void LayersCheck::on_record(const NodeCheck::RecordChange& change) {
   if (!is_candidate || !layers::decode(change.value, record)) return;
   const auto value = values_.find(record.value);
   if (value == values_.end()) {
-    check_.violate(fmt::format("'{}' is in a candidate record, but no campaign has that value", record.value));
+    check_.report_violation(fmt::format("'{}' is in a candidate record, but no campaign has that value", record.value));
     return;
   }
   const auto [session, number] = value->second;
   const OperationSpec& spec = sessions_.at(session).operations.at(number).spec;
   if (spec.kind == Kind::kCampaign && spec.priority == record.priority) return;
-  check_.violate(fmt::format("operation {} of {} is a candidacy with priority {}, which was not requested", number,
-                             label(session), record.priority));
+  check_.report_violation(fmt::format("operation {} of {} is a candidacy with priority {}, which was not requested",
+                                      number, label(session), record.priority));
 }
 
 void LayersCheck::on_event(int64_t revision, const NodeCheck::Event& event) {
@@ -132,15 +133,15 @@ void LayersCheck::on_claim_put(Session& session, int64_t id, int64_t revision, c
                                bool tail) {
   const uint64_t by = find_creating_operation(session, id, event);
   if (by == 0 || !session.operations.at(by).may_take_effect()) {
-    check_.violate(
+    check_.report_violation(
         fmt::format("{} was put at revision {}, and {} did not request that claim", event.key, revision, label(id)));
     return;
   }
   if (tail && session.operations.at(by).spec.try_once) {
-    check_.violate(
+    check_.report_violation(
         fmt::format("{} was put at revision {} by a try-lock that did not get the lock", event.key, revision));
   }
-  origins_[event.key] = {.session = id, .operation = by, .token = revision};
+  claim_origins_[event.key] = {.session = id, .operation = by, .token = revision};
 }
 
 void LayersCheck::on_claim_deleted(int64_t id, const std::string& name, const std::string& key, int64_t token) {
@@ -148,30 +149,30 @@ void LayersCheck::on_claim_deleted(int64_t id, const std::string& name, const st
   const bool manually = !header.session.is_set() && header.term.value() == 0;
   if (manually) forcibly_removed_.insert({name, token});
   check_withdrawal(id, key, token, manually);
-  const auto delay = delays_.find({name, token});
-  if (delay != delays_.end()) {
+  const auto delay = lock_delay_deadlines_.find({name, token});
+  if (delay != lock_delay_deadlines_.end()) {
     if (!manually && !options_.unbounded_clock_drift && command_.now < delay->second) {
-      check_.violate(fmt::format("{} has a lock delay, but was freed {} us too early", name,
-                                 (delay->second - command_.now).count() / 1000));
+      check_.report_violation(fmt::format("{} has a lock delay, but was freed {} us too early", name,
+                                          (delay->second - command_.now).count() / 1000));
     }
-    delays_.erase(delay);
+    lock_delay_deadlines_.erase(delay);
   }
   if (id == 0) return;
-  const auto origin = origins_.find(key);
+  const auto origin = claim_origins_.find(key);
   const bool owned = claims_.holds_at(key, revision_before_);
   bool delayed = false;
-  if (owned && origin != origins_.end() && origin->second.token == token) {
+  if (owned && origin != claim_origins_.end() && origin->second.token == token) {
     const Session& session = sessions_.at(id);
     delayed = session.operations.at(origin->second.operation).spec.lock_delay > Duration() &&
               session.relied_on_claims.contains({name, token});
   }
-  deleted_.emplace(id, DeletedClaim{.name = name, .delayed = delayed});
+  deleted_claims_.emplace(id, DeletedClaim{.name = name, .delayed = delayed});
 }
 
 // A server may withdraw an abandoned claim, but never a fully granted one unless an operator forces it.
 void LayersCheck::check_withdrawal(int64_t id, const std::string& key, int64_t token, bool manually) {
-  const auto origin = origins_.find(key);
-  if (!manually || command_.header.kind != CommandKind::kInternal || origin == origins_.end() ||
+  const auto origin = claim_origins_.find(key);
+  if (!manually || command_.header.kind != CommandKind::kInternal || origin == claim_origins_.end() ||
       origin->second.token != token || operators_.is_force_requested(ClaimHistory::name_of(key), token)) {
     return;
   }
@@ -179,7 +180,7 @@ void LayersCheck::check_withdrawal(int64_t id, const std::string& key, int64_t t
   const bool waited = std::ranges::any_of(operation.spec.names, [&](const std::string& name) {
     return !claims_.holds_at(ClaimHistory::key_of(name, id), revision_before_);
   });
-  if (!waited) check_.violate(fmt::format("{} was granted, but a server withdrew it", key));
+  if (!waited) check_.report_violation(fmt::format("{} was granted, but a server withdrew it", key));
 }
 
 void LayersCheck::check_value(const NodeCheck::Event& event) {
@@ -188,8 +189,8 @@ void LayersCheck::check_value(const NodeCheck::Event& event) {
   const auto [session, number] = value->second;
   Operation& operation = sessions_.at(session).operations.at(number);
   if (operation.has_failed()) {
-    check_.violate(fmt::format("'{}' was written to {}, and {} had been told that operation {} was not done",
-                               event.value, event.key, label(session), number));
+    check_.report_violation(fmt::format("'{}' was written to {}, and {} had been told that operation {} was not done",
+                                        event.value, event.key, label(session), number));
   }
   operation.written = true;
 }
@@ -206,28 +207,28 @@ void LayersCheck::on_lease_ended(LeaseId lease, bool by_time) {
   session.ended_at = claims_.revision();
   session.expired = expired;
   if (expired && !options_.unbounded_clock_drift && session.client_view != nullptr && session.client_view->is_safe()) {
-    check_.violate(fmt::format("{} expired while its client relies on it", label(id)));
+    check_.report_violation(fmt::format("{} expired while its client relies on it", label(id)));
   }
   if (expired) {
-    const auto [first, last] = deleted_.equal_range(id);
+    const auto [first, last] = deleted_claims_.equal_range(id);
     for (auto deleted = first; deleted != last; ++deleted) {
       if (!deleted->second.delayed) continue;
-      check_.violate(
+      check_.report_violation(
           fmt::format("{} expired and owned {}, whose lock delay was not applied", label(id), deleted->second.name));
     }
   }
   for (const std::string& key : claims_.keys_at(id, INT64_MAX - 1)) {
     const std::string name = ClaimHistory::name_of(key);
-    const auto origin = origins_.find(key);
-    const bool known = origin != origins_.end() && origin->second.token == claims_.token_of(key);
+    const auto origin = claim_origins_.find(key);
+    const bool known = origin != claim_origins_.end() && origin->second.token == claims_.token_of(key);
     const Duration delay = known ? session.operations.at(origin->second.operation).spec.lock_delay : Duration();
     const bool owned = claims_.holds_at(key, revision_before_);
     if (!expired || !owned || delay == Duration() || claims_.lease_of(key) == lease) {
-      check_.violate(fmt::format("{} ended and left {} behind", label(id), key));
+      check_.report_violation(fmt::format("{} ended and left {} behind", label(id), key));
       continue;
     }
     ++delayed_lock_count_;
-    delays_[{name, claims_.token_of(key)}] = command_.now + delay;
+    lock_delay_deadlines_[{name, claims_.token_of(key)}] = command_.now + delay;
   }
 }
 
@@ -244,7 +245,7 @@ void LayersCheck::note_renamed(int64_t id, int64_t renamed) {
   session.mapped().exists = false;
   session.mapped().has_ended = false;
   if (session.mapped().was_opened || !session.mapped().operation_by_sequence.empty()) {
-    check_.violate(fmt::format("{} was opened, but is being reopened as {:x}", label(id), renamed));
+    check_.report_violation(fmt::format("{} was opened, but is being reopened as {:x}", label(id), renamed));
   }
   sessions_.insert(std::move(session));
   for (auto& [value, by] : values_) {
@@ -299,7 +300,7 @@ void LayersCheck::note_request(int64_t id, const v1::SessionRequest& request) {
     session.operation_by_sequence[sequence] = number;
     return;
   }
-  check_.violate(fmt::format("{} sent sequence {} for an unknown operation", label(id), sequence));
+  check_.report_violation(fmt::format("{} sent sequence {} for an unknown operation", label(id), sequence));
 }
 
 // --- Responses to clients
@@ -321,8 +322,9 @@ void LayersCheck::note_response(int64_t id, const v1::SessionResponse& response)
     const v1::Lost& lost = response.lost();
     // A zero token means that a candidacy was lost, not a claim.
     if (lost.token() != 0 && claims_.token_at(ClaimHistory::key_of(lost.name(), id), revision) == lost.token()) {
-      check_.violate(fmt::format("{} was told at revision {} that it lost {} with token {}, which still exists",
-                                 label(id), revision, lost.name(), lost.token()));
+      check_.report_violation(
+          fmt::format("{} was told at revision {} that it lost {} with token {}, which still exists", label(id),
+                      revision, lost.name(), lost.token()));
     }
   } else if (response.has_ended()) {
     const auto reason = response.ended().reason();
@@ -340,8 +342,8 @@ void LayersCheck::check_session_existed(int64_t id, const v1::SessionResponse& r
       response.has_opened() || response.has_attached() || response.has_claimed() || response.has_granted();
   const Session& session = sessions_.at(id);
   if (!exists || session.exists || !session.has_ended || response.place().revision() <= session.ended_at) return;
-  check_.violate(fmt::format("{} had ended at revision {}, and was told at {}: {}", label(id), session.ended_at,
-                             response.place().revision(), response.ShortDebugString()));
+  check_.report_violation(fmt::format("{} had ended at revision {}, and was told at {}: {}", label(id),
+                                      session.ended_at, response.place().revision(), response.ShortDebugString()));
 }
 
 // The session may still exist, with its expiry proposed but not applied. Its client must no longer rely on it then.
@@ -350,29 +352,30 @@ void LayersCheck::note_reported_gone(int64_t id) {
   if (options_.unbounded_clock_drift || !session.exists || session.client_view == nullptr ||
       !session.client_view->is_safe())
     return;
-  check_.violate(fmt::format("{} was told that it is gone, but it exists and its client relies on it", label(id)));
+  check_.report_violation(
+      fmt::format("{} was told that it is gone, but it exists and its client relies on it", label(id)));
 }
 
 void LayersCheck::check_reported_end(int64_t id, const std::string& how) {
   const Session& session = sessions_.at(id);
   if (session.exists && !session.has_ended)
-    check_.violate(fmt::format("{} was told that it ended ({}), but it still exists", label(id), how));
+    check_.report_violation(fmt::format("{} was told that it ended ({}), but it still exists", label(id), how));
 }
 
 void LayersCheck::check_reported_claim(int64_t id, const std::string& name, int64_t token, bool granted,
                                        int64_t revision) {
   const std::string key = ClaimHistory::key_of(name, id);
   if (claims_.token_at(key, revision) != token) {
-    check_.violate(fmt::format("{} was told at revision {} that its claim on {} has token {}, and it was {}", label(id),
-                               revision, name, token, claims_.token_at(key, revision)));
+    check_.report_violation(fmt::format("{} was told at revision {} that its claim on {} has token {}, and it was {}",
+                                        label(id), revision, name, token, claims_.token_at(key, revision)));
     return;
   }
   const ClaimHistory::Owner owner = claims_.owner_at(name, revision);
   // For a shared lock, the grant may be reported late to any holder but the oldest.
   if (granted ? !claims_.holds_at(key, revision) : owner.key == key) {
-    check_.violate(fmt::format("{} was told at revision {} that {} with token {} is {}, and the oldest was '{}' of {}",
-                               label(id), revision, name, token, granted ? "granted" : "not granted", owner.key,
-                               owner.token));
+    check_.report_violation(
+        fmt::format("{} was told at revision {} that {} with token {} is {}, and the oldest was '{}' of {}", label(id),
+                    revision, name, token, granted ? "granted" : "not granted", owner.key, owner.token));
   }
 }
 
@@ -383,8 +386,8 @@ void LayersCheck::check_attached(int64_t id, const v1::SessionAttached& attached
     const int64_t floor = session.min_attach_revisions.front();
     session.min_attach_revisions.pop_front();
     if (revision < floor) {
-      check_.violate(fmt::format("{} was attached at revision {}, and {} had been reported before the request",
-                                 label(id), revision, floor));
+      check_.report_violation(fmt::format("{} was attached at revision {}, and {} had been reported before the request",
+                                          label(id), revision, floor));
     }
   }
   session.attached_at = revision;
@@ -397,7 +400,8 @@ void LayersCheck::check_attached(int64_t id, const v1::SessionAttached& attached
   for (const std::string& key : claims_.keys_at(id, revision)) {
     // A claim in its lock delay has moved to another lease and no longer belongs to the session.
     if (!told.contains(key) && claims_.lease_of(key) == LeaseId(id)) {
-      check_.violate(fmt::format("{} was attached at revision {} and not told of {}", label(id), revision, key));
+      check_.report_violation(
+          fmt::format("{} was attached at revision {} and not told of {}", label(id), revision, key));
     }
   }
 }
@@ -412,10 +416,10 @@ void LayersCheck::note_received(int64_t id, const client::SessionEvent& event, I
   } else if (const auto* ended = std::get_if<client::OperationEnded>(&event)) {
     on_ended(id, *ended, now);
   } else if (const auto* lost = std::get_if<client::ClaimLost>(&event)) {
-    if (client::membership_in(lost->name)) return;
+    if (client::parse_member_name(lost->name)) return;
     const auto held = session.held.find(lost->name);
     if (held == session.held.end() || held->second != lost->token) {
-      check_.violate(
+      check_.report_violation(
           fmt::format("{} lost {} with token {}, which it did not hold", label(id), lost->name, lost->token));
       return;
     }
@@ -425,7 +429,7 @@ void LayersCheck::note_received(int64_t id, const client::SessionEvent& event, I
   } else if (const auto* wanted = std::get_if<client::ReleaseWanted>(&event)) {
     operators_.check_release_request(id, *wanted);
   } else if (const auto* seen = std::get_if<client::LeaderSeen>(&event)) {
-    leaders_.note_seen(id, *seen);
+    leaders_.note_leader_seen(id, *seen);
   }
 }
 
@@ -433,7 +437,8 @@ void LayersCheck::on_ended(int64_t id, const client::OperationEnded& ended, Inst
   Session& session = sessions_.at(id);
   const auto found = session.operations.find(ended.operation);
   if (found == session.operations.end() || found->second.outcome) {
-    check_.violate(fmt::format("operation {} of {} ended without being in flight", ended.operation, label(id)));
+    check_.report_violation(
+        fmt::format("operation {} of {} ended without being in flight", ended.operation, label(id)));
     return;
   }
   Operation& operation = found->second;
@@ -447,33 +452,34 @@ void LayersCheck::on_ended(int64_t id, const client::OperationEnded& ended, Inst
   if (operation.has_failed()) {
     if (spec.creates_claim()) check_nothing_left(id, ended.operation, operation);
     if (operation.written && ended.outcome != Outcome::kCancelled) {
-      check_.violate(fmt::format("operation {} of {} was {}, and '{}' is written", ended.operation, label(id),
-                                 client::to_string(ended.outcome), spec.value));
+      check_.report_violation(fmt::format("operation {} of {} was {}, and '{}' is written", ended.operation, label(id),
+                                          client::to_string(ended.outcome), spec.value));
     }
     return;
   }
   if (ended.outcome != Outcome::kDone) return;
   if (spec.creates_claim()) {
     if (ended.claims.size() != spec.names.size()) {
-      check_.violate(fmt::format("operation {} of {} is done with {} of {} names", ended.operation, label(id),
-                                 ended.claims.size(), spec.names.size()));
+      check_.report_violation(fmt::format("operation {} of {} is done with {} of {} names", ended.operation, label(id),
+                                          ended.claims.size(), spec.names.size()));
     }
     for (const client::HeldClaim& claim : ended.claims) on_granted(id, claim, now);
   } else if (spec.kind != Kind::kProclaim) {
     for (const std::string& name : spec.names) {
       if (claims_.token_of(ClaimHistory::key_of(name, id)) != spec.token) continue;
-      check_.violate(fmt::format("{} released {} with token {}, which still exists", label(id), name, spec.token));
+      check_.report_violation(
+          fmt::format("{} released {} with token {}, which still exists", label(id), name, spec.token));
     }
   } else if (!operation.written) {
-    check_.violate(fmt::format("{} proclaimed '{}', which is not written", label(id), spec.value));
+    check_.report_violation(fmt::format("{} proclaimed '{}', which is not written", label(id), spec.value));
   }
 }
 
 void LayersCheck::on_granted(int64_t id, const client::HeldClaim& claim, Instant now) {
   Session& session = sessions_.at(id);
-  ++granted_;
+  ++grant_count_;
   if (session.was_ended) {
-    check_.violate(fmt::format("{} was granted {} after it was told that it ended", label(id), claim.name));
+    check_.report_violation(fmt::format("{} was granted {} after it was told that it ended", label(id), claim.name));
   }
   session.held[claim.name] = claim.token;
   holders_[claim.name].insert(id);
@@ -487,13 +493,13 @@ void LayersCheck::on_granted(int64_t id, const client::HeldClaim& claim, Instant
 void LayersCheck::check_nothing_left(int64_t id, uint64_t number, const Operation& operation) {
   for (const std::string& name : operation.spec.names) {
     const std::string key = ClaimHistory::key_of(name, id);
-    const auto origin = origins_.find(key);
-    if (origin == origins_.end() || origin->second.operation != number) continue;
+    const auto origin = claim_origins_.find(key);
+    if (origin == claim_origins_.end() || origin->second.operation != number) continue;
     if (claims_.token_of(key) != origin->second.token) continue;
     // The claim is in its lock delay: it was granted and its session expired before it could be withdrawn.
-    if (delays_.contains({name, origin->second.token})) continue;
-    check_.violate(fmt::format("operation {} of {} was {}, and {} still exists", number, label(id),
-                               client::to_string(*operation.outcome), key));
+    if (lock_delay_deadlines_.contains({name, origin->second.token})) continue;
+    check_.report_violation(fmt::format("operation {} of {} was {}, and {} still exists", number, label(id),
+                                        client::to_string(*operation.outcome), key));
   }
 }
 
@@ -510,8 +516,8 @@ void LayersCheck::check_token_increases(const std::string& name, int64_t token, 
   HighestTokens& newest = highest_tokens_[name];
   const int64_t mark = exclusive ? newest.token : newest.exclusive;
   if (token < mark || (token == newest.token && holder_label != newest.holder_label)) {
-    check_.violate(fmt::format("{} was given to {} with token {} after {} had {}", name, holder_label, token,
-                               newest.holder_label, newest.token));
+    check_.report_violation(fmt::format("{} was given to {} with token {} after {} had {}", name, holder_label, token,
+                                        newest.holder_label, newest.token));
   }
   if (token > newest.token) newest = {.token = token, .holder_label = holder_label, .exclusive = newest.exclusive};
   if (exclusive) newest.exclusive = std::max(newest.exclusive, token);
@@ -526,11 +532,12 @@ void LayersCheck::check_mutual_exclusion(const std::string& name, int64_t id, in
     if (!believes_it_holds(session, name, session.held.at(name))) continue;
     least = std::min(least, max_holders_of(name, other));
     if (++together <= least) continue;
-    check_.violate(fmt::format("{} is held by {} with token {} and by {} with token {} at once, but the limit is {}",
-                               name, label(other), session.held.at(name), label(id), token, least));
+    check_.report_violation(
+        fmt::format("{} is held by {} with token {} and by {} with token {} at once, but the limit is {}", name,
+                    label(other), session.held.at(name), label(id), token, least));
   }
   for (const LeaseId lease : etcd_lock_check_.current_holders(name, now)) {
-    check_.violate(
+    check_.report_violation(
         fmt::format("{} is held under lease {} and by {} with token {} at once", name, lease, label(id), token));
   }
 }
@@ -541,8 +548,8 @@ void LayersCheck::on_lock_held(const std::string& name, LeaseId lease, int64_t t
   for (const int64_t other : holders_[name]) {
     const Session& session = sessions_.at(other);
     if (!believes_it_holds(session, name, session.held.at(name))) continue;
-    check_.violate(fmt::format("{} is held by {} with token {} and under lease {} at once", name, label(other),
-                               session.held.at(name), lease));
+    check_.report_violation(fmt::format("{} is held by {} with token {} and under lease {} at once", name, label(other),
+                                        session.held.at(name), lease));
   }
 }
 
@@ -550,7 +557,7 @@ void LayersCheck::check_client_beliefs(int64_t id, Instant now) {
   Session& session = sessions_.at(id);
   check_claims_after_attach(id, session);
   if (options_.unbounded_clock_drift || session.client_view == nullptr || !session.client_view->is_safe()) return;
-  if (session.expired) check_.violate(fmt::format("{} expired, and its client relies on it", label(id)));
+  if (session.expired) check_.report_violation(fmt::format("{} expired, and its client relies on it", label(id)));
   for (const auto& [name, token] : session.held) {
     if (!believes_it_holds(session, name, token)) continue;
     session.relied_on_claims.emplace(name, token);
@@ -565,8 +572,9 @@ void LayersCheck::check_claims_after_attach(int64_t id, Session& session) {
   for (const auto& [name, token] : session.held) {
     const bool stood = token > revision || claims_.token_at(ClaimHistory::key_of(name, id), revision) == token;
     if (stood || !session.client_view->holds(name, token)) continue;
-    check_.violate(fmt::format("{} was attached at revision {}, and relies on {} with token {}, which was gone",
-                               label(id), revision, name, token));
+    check_.report_violation(
+        fmt::format("{} was attached at revision {}, and relies on {} with token {}, which was gone", label(id),
+                    revision, name, token));
   }
 }
 
@@ -575,12 +583,13 @@ void LayersCheck::check_claims_after_attach(int64_t id, Session& session) {
 void LayersCheck::note_killed(int64_t id) {
   const auto session = sessions_.find(id);
   if (session == sessions_.end() || !session->second.exists || !session->second.was_opened) return;
-  check_.violate(fmt::format("the operator who killed {} got a success response, but it still exists", label(id)));
+  check_.report_violation(
+      fmt::format("the operator who killed {} got a success response, but it still exists", label(id)));
 }
 
 void LayersCheck::note_forced(const std::string& key, int64_t token) {
   if (claims_.token_of(key) != token) return;
-  check_.violate(fmt::format(
+  check_.report_violation(fmt::format(
       "the operator who force-released {} with token {} got a success response, but it still exists", key, token));
 }
 

@@ -99,7 +99,7 @@ class LayersCheck final : public NodeCheck::Observer, public LockCheck::Listener
   [[nodiscard]] const LeaderCheck& leaders() const { return leaders_; }
   [[nodiscard]] const CandidateCheck& candidates() const { return candidates_; }
   [[nodiscard]] const OperatorCheck& operators() const { return operators_; }
-  [[nodiscard]] uint64_t granted() const { return granted_; }
+  [[nodiscard]] uint64_t granted() const { return grant_count_; }
   [[nodiscard]] uint64_t delayed_locks() const { return delayed_lock_count_; }
 
  private:
@@ -178,16 +178,16 @@ class LayersCheck final : public NodeCheck::Observer, public LockCheck::Listener
   std::map<int64_t, Session> sessions_;
   std::map<std::string, std::set<int64_t>> holders_;     // the sessions that hold each name
   std::map<std::string, HighestTokens> highest_tokens_;  // the highest token that a client has relied on, per name
-  std::map<std::string, Origin> origins_;                // keyed by claim key
+  std::map<std::string, Origin> claim_origins_;          // keyed by claim key
   // maps a value to the (session, operation) that wrote it
   std::map<std::string, std::pair<int64_t, uint64_t>> values_;
   // Maps the (name, token) of an expired holder to the end of its lock delay.
-  std::map<std::pair<std::string, int64_t>, Instant> delays_;
+  std::map<std::pair<std::string, int64_t>, Instant> lock_delay_deadlines_;
   // claims deleted manually, or by revoking or killing their session
   std::set<std::pair<std::string, int64_t>> forcibly_removed_;
   std::set<std::string> records_;          // the keys of existing session records
   int64_t highest_reported_revision_ = 0;  // the highest revision in any response so far
-  uint64_t granted_ = 0;
+  uint64_t grant_count_ = 0;
   uint64_t delayed_lock_count_ = 0;
 
   // --- State for the log entry being checked
@@ -197,7 +197,7 @@ class LayersCheck final : public NodeCheck::Observer, public LockCheck::Listener
     std::string name;
     bool delayed = false;  // the owner relied on the claim and had requested a lock delay
   };
-  std::multimap<int64_t, DeletedClaim> deleted_;  // keyed by session id
+  std::multimap<int64_t, DeletedClaim> deleted_claims_;  // keyed by session id
 };
 
 }  // namespace conclave::sim

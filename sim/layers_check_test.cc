@@ -15,7 +15,7 @@ using std::chrono::milliseconds;
 using OperationSpec = LayersCheck::OperationSpec;
 
 // A fake client whose beliefs are set by the test.
-class Belief final : public LayersCheck::ClientView {
+class FakeClientView final : public LayersCheck::ClientView {
  public:
   [[nodiscard]] bool is_safe() const override { return safe; }
   [[nodiscard]] bool holds(const std::string& name, int64_t token) const override {
@@ -29,16 +29,16 @@ class Belief final : public LayersCheck::ClientView {
 class LayersCheckTest : public testing::Test {
  protected:
   LayersCheckTest() {
-    layers.note_session(10, ten);
-    layers.note_session(11, eleven);
+    layers.note_session(10, client_10);
+    layers.note_session(11, client_11);
     command({.kind = CommandKind::kSessionOpen}, {LeaseId(10), LeaseId(11)});
   }
   static std::string key(int64_t session, const std::string& name = "a") { return ClaimHistory::key_of(name, session); }
   static Instant at(int64_t time_ms) { return Scheduler::kStart + milliseconds(time_ms); }
-  static keyspace::CommandHeader by(int64_t session, uint64_t sequence) {
+  static keyspace::CommandHeader session_header(int64_t session, uint64_t sequence) {
     return {.kind = CommandKind::kInternal, .session = SessionId(static_cast<uint64_t>(session)), .sequence = sequence};
   }
-  static keyspace::CommandHeader by_leader(CommandKind kind) { return {.kind = kind, .term = Term(3)}; }
+  static keyspace::CommandHeader leader_header(CommandKind kind) { return {.kind = kind, .term = Term(3)}; }
   void command(const keyspace::CommandHeader& header, const std::vector<LeaseId>& started = {}, int64_t time_ms = 0) {
     layers.on_command({.now = at(time_ms), .header = header, .changed = true, .leases_started = started});
   }
@@ -69,7 +69,7 @@ class LayersCheckTest : public testing::Test {
   // Requests a claim and commits it at `revision`.
   void claim(int64_t session, uint64_t operation, int64_t revision, const OperationSpec& spec = {}) {
     ask(session, operation, spec);
-    command(by(session, operation));
+    command(session_header(session, operation));
     put(revision, key(session), spec.value);
   }
   void end(int64_t session, uint64_t operation, Outcome outcome, const std::vector<client::HeldClaim>& claims = {}) {
@@ -77,22 +77,22 @@ class LayersCheckTest : public testing::Test {
                          at(0));
   }
   void grant(int64_t session, uint64_t operation, int64_t token) {
-    (session == 10 ? ten : eleven).held.insert({"a", token});
+    (session == 10 ? client_10 : client_11).held.insert({"a", token});
     end(session, operation, Outcome::kDone, {{.name = "a", .token = token}});
   }
   void release_claim(int64_t session, uint64_t operation, int64_t token) {
-    (session == 10 ? ten : eleven).held.clear();
+    (session == 10 ? client_10 : client_11).held.clear();
     ask(session, operation, {.kind = OperationSpec::Kind::kRelease, .token = token});
   }
   void expire(int64_t session, int64_t revision, int64_t time_ms = 0) {
-    (session == 10 ? ten : eleven).safe = false;
-    command(by_leader(CommandKind::kLeaseExpire), {}, time_ms);
+    (session == 10 ? client_10 : client_11).safe = false;
+    command(leader_header(CommandKind::kLeaseExpire), {}, time_ms);
     remove(revision, key(session));
     layers.on_lease_ended(LeaseId(session), true);
   }
   // Kills the session as an operator would.
   void kill(int64_t session) {
-    layers.operators().note_kill(session);
+    layers.operators().note_kill_request(session);
     std::string body;
     keyspace::encode_expire({LeaseId(session)}, body);
     layers.on_command({.header = {.kind = CommandKind::kLeaseExpire}, .changed = true, .body = body});
@@ -123,8 +123,8 @@ class LayersCheckTest : public testing::Test {
   NodeCheck check{NodeCheck::Options{}};
   LockCheck etcd_lock_check{check, LockCheck::Options{}};
   LayersCheck layers{check, etcd_lock_check, LayersCheck::Options{}};
-  Belief ten;
-  Belief eleven;
+  FakeClientView client_10;
+  FakeClientView client_11;
 };
 
 TEST_F(LayersCheckTest, AcceptsAValidHandover) {
@@ -134,7 +134,7 @@ TEST_F(LayersCheckTest, AcceptsAValidHandover) {
   claim(11, 1, 6);
   layers.check_client_beliefs(10, at(10));
   release_claim(10, 2, 5);
-  command(by(10, 2));
+  command(session_header(10, 2));
   remove(8, key(10));
   end(10, 2, Outcome::kDone);
   layers.note_response(11, granted(6, 8));
@@ -204,7 +204,7 @@ TEST_F(LayersCheckTest, AttachMustListExactlyTheSessionsClaims) {
 
 TEST_F(LayersCheckTest, DetectsDeletedClaimInAttachResponse) {
   claim(10, 1, 5);
-  command(by(10, 2));
+  command(session_header(10, 2));
   remove(7, key(10));
   v1::SessionResponse response = attached(8);
   add(response, 5, true);
@@ -243,10 +243,10 @@ TEST_F(LayersCheckTest, OnlyEndedSessionsMayBeReportedGone) {
   response.mutable_ended()->set_reason(v1::SessionEnded::EXPIRED);
   layers.note_response(10, response);
   layers.note_reported_gone(10);
-  eleven.safe = false;
+  client_11.safe = false;
   layers.note_reported_gone(11);
   EXPECT_EQ(check.violation(), "");
-  eleven.safe = true;
+  client_11.safe = true;
   layers.note_reported_gone(11);
   EXPECT_TRUE(reports_violation("session b was told that it is gone, but it exists and its client relies on it"))
       << check.violation();
@@ -265,11 +265,11 @@ TEST_F(LayersCheckTest, DetectsAClaimAfterItsClientWasToldItIsNotDone) {
     NodeCheck other{NodeCheck::Options{}};
     LockCheck locks{other, LockCheck::Options{}};
     LayersCheck late{other, locks, LayersCheck::Options{}};
-    late.note_session(10, ten);
+    late.note_session(10, client_10);
     late.note_requested(10, 1, {.names = {"a"}});
     late.note_request(10, request({.names = {"a"}}, 1));
     late.note_received(10, client::OperationEnded{.operation = 1, .outcome = outcome}, at(0));
-    late.on_command({.header = by(10, 1), .changed = true});
+    late.on_command({.header = session_header(10, 1), .changed = true});
     late.on_event(5, {.key = key(10), .is_put = true});
     EXPECT_NE(other.violation().find("did not request that claim"), std::string::npos) << other.violation();
   }
@@ -286,7 +286,7 @@ TEST_F(LayersCheckTest, UnsentCancelledOperationKeepsItsSequence) {
   layers.note_request(10, cancel);
   layers.note_request(10, request({.names = {"a"}}, 3));
   end(10, 1, Outcome::kCancelled);
-  command(by(10, 3));
+  command(session_header(10, 3));
   put(20, key(10));
   EXPECT_EQ(check.violation(), "");
 }
@@ -305,7 +305,7 @@ TEST_F(LayersCheckTest, DetectsAGrantThatAServerTakesBack) {
 TEST_F(LayersCheckTest, UnknownOutcomeMayStillTakeEffect) {
   ask(10, 1, {});
   end(10, 1, Outcome::kUnknown);
-  command(by(10, 1));
+  command(session_header(10, 1));
   put(5, key(10));
   EXPECT_EQ(check.violation(), "");
 }
@@ -313,9 +313,9 @@ TEST_F(LayersCheckTest, UnknownOutcomeMayStillTakeEffect) {
 TEST_F(LayersCheckTest, DetectsAClaimThatIsPutAgainAfterItWasGranted) {
   claim(10, 1, 5);
   grant(10, 1, 5);
-  command(by(10, 2));
+  command(session_header(10, 2));
   remove(6, key(10));
-  layers.on_command({.header = by(10, 1)});
+  layers.on_command({.header = session_header(10, 1)});
   put(7, key(10));
   EXPECT_TRUE(reports_violation("a/a was put at revision 7")) << check.violation();
 }
@@ -328,7 +328,7 @@ TEST_F(LayersCheckTest, DetectsClaimLeftByCancelledOperation) {
 
 TEST_F(LayersCheckTest, AcceptsWithdrawalOfCancelledClaim) {
   claim(10, 1, 5);
-  command(by(10, 2));
+  command(session_header(10, 2));
   remove(6, key(10));
   end(10, 1, Outcome::kCancelled);
   claim(10, 3, 7);
@@ -345,15 +345,15 @@ TEST_F(LayersCheckTest, DetectsQueuedTryLock) {
 
 TEST_F(LayersCheckTest, DetectsASequenceThatTakesEffectTwice) {
   claim(10, 1, 5);
-  layers.on_command({.header = by(10, 1)});
+  layers.on_command({.header = session_header(10, 1)});
   EXPECT_EQ(check.violation(), "");
-  command(by(10, 1));
+  command(session_header(10, 1));
   EXPECT_TRUE(reports_violation("sequence 1 of session a took effect twice")) << check.violation();
 }
 
 TEST_F(LayersCheckTest, ACampaignsClaimHasItsValue) {
   ask(10, 1, {.kind = OperationSpec::Kind::kCampaign, .value = "=1"});
-  command(by_leader(CommandKind::kInternal));
+  command(leader_header(CommandKind::kInternal));
   put(5, key(10), "=1");
   EXPECT_EQ(check.violation(), "");
   ask(11, 1, {.kind = OperationSpec::Kind::kCampaign, .value = "=2"});
@@ -457,10 +457,10 @@ TEST_F(LayersCheckTest, UnsafeSessionIsNotAHolder) {
   claim(10, 1, 5);
   claim(11, 1, 6);
   grant(10, 1, 5);
-  ten.safe = false;
+  client_10.safe = false;
   grant(11, 1, 6);
   EXPECT_EQ(check.violation(), "");
-  ten.safe = true;
+  client_10.safe = true;
   layers.check_client_beliefs(10, at(0));
   EXPECT_TRUE(reports_violation("at once")) << check.violation();
 }
@@ -487,7 +487,7 @@ TEST_F(LayersCheckTest, DetectsATokenThatDoesNotGrow) {
 TEST_F(LayersCheckTest, DetectsAClientOfTheRecipeBesidesASession) {
   put(4, key(3));
   etcd_lock_check.on_event(4, {.key = key(3), .lease = LeaseId(3), .is_put = true});
-  etcd_lock_check.note_held("a", LeaseId(3), 4, 4, at(0), {.sent = at(0), .ttl = milliseconds(1000)});
+  etcd_lock_check.note_lock_held("a", LeaseId(3), 4, 4, at(0), {.sent = at(0), .ttl = milliseconds(1000)});
   claim(10, 1, 5);
   grant(10, 1, 5);
   EXPECT_TRUE(reports_violation("a is held under lease 3 and by session a with token 5 at once")) << check.violation();
@@ -498,7 +498,7 @@ TEST_F(LayersCheckTest, DetectsASessionBesidesAClientOfTheRecipe) {
   grant(10, 1, 5);
   put(6, key(3));
   etcd_lock_check.on_event(6, {.key = key(3), .lease = LeaseId(3), .is_put = true});
-  etcd_lock_check.note_held("a", LeaseId(3), 6, 6, at(0), {.sent = at(0), .ttl = milliseconds(1000)});
+  etcd_lock_check.note_lock_held("a", LeaseId(3), 6, 6, at(0), {.sent = at(0), .ttl = milliseconds(1000)});
   EXPECT_TRUE(reports_violation("a is held by session a with token 5 and under lease 3 at once")) << check.violation();
 }
 
@@ -535,7 +535,7 @@ TEST_F(LayersCheckTest, DetectsEarlyExpiryDespiteAKill) {
   kill(11);
   layers.on_lease_ended(LeaseId(11), true);
   EXPECT_EQ(check.violation(), "");
-  command(by_leader(CommandKind::kLeaseExpire));
+  command(leader_header(CommandKind::kLeaseExpire));
   layers.on_lease_ended(LeaseId(10), true);
   EXPECT_TRUE(reports_violation("session a expired while its client relies on it")) << check.violation();
 }
@@ -577,7 +577,7 @@ TEST_F(LayersCheckTest, ForcedReleaseMayRemoveAGrantedClaim) {
   claim(10, 1, 5);
   grant(10, 1, 5);
   claim(11, 1, 6);
-  layers.operators().note_force("a", 5, "now");
+  layers.operators().note_force_request("a", 5, "now");
   command({.kind = CommandKind::kInternal});
   remove(7, key(10));
   grant(11, 1, 6);
@@ -629,7 +629,7 @@ TEST_F(LayersCheckTest, DetectsReopenedSession) {
 }
 
 TEST_F(LayersCheckTest, TracksASessionAcrossIdChanges) {
-  Belief twelve;
+  FakeClientView twelve;
   layers.note_session(12, twelve);
   ask(12, 1, {.kind = OperationSpec::Kind::kProclaim, .value = "=1"});
   layers.note_observing(12, "e");
@@ -637,7 +637,7 @@ TEST_F(LayersCheckTest, TracksASessionAcrossIdChanges) {
   command({.kind = CommandKind::kSessionOpen}, {LeaseId(12)});
   command({.kind = CommandKind::kSessionOpen}, {LeaseId(13)});
   ask(13, 2, {});
-  command(by(13, 2));
+  command(session_header(13, 2));
   put(5, key(13));
   put(6, key(13), "=1");
   end(13, 1, Outcome::kDone);
@@ -648,7 +648,7 @@ TEST_F(LayersCheckTest, TracksASessionAcrossIdChanges) {
 }
 
 TEST_F(LayersCheckTest, DetectsEarlyExpiry) {
-  command(by_leader(CommandKind::kLeaseExpire));
+  command(leader_header(CommandKind::kLeaseExpire));
   layers.on_lease_ended(LeaseId(10), true);
   EXPECT_TRUE(reports_violation("session a expired while its client relies on it")) << check.violation();
 }
@@ -656,7 +656,7 @@ TEST_F(LayersCheckTest, DetectsEarlyExpiry) {
 TEST_F(LayersCheckTest, DetectsARenewalAfterTheEnd) {
   expire(10, 5);
   EXPECT_EQ(check.violation(), "");
-  ten.safe = true;
+  client_10.safe = true;
   layers.check_client_beliefs(10, at(0));
   EXPECT_TRUE(reports_violation("session a expired, and its client relies on it")) << check.violation();
 }
@@ -673,32 +673,32 @@ TEST_F(LayersCheckTest, RevocationMayComeAtAnyTime) {
 
 TEST_F(LayersCheckTest, DetectsAClaimThatOutlivesItsSession) {
   claim(10, 1, 5);
-  ten.safe = false;
-  command(by_leader(CommandKind::kLeaseExpire));
+  client_10.safe = false;
+  command(leader_header(CommandKind::kLeaseExpire));
   layers.on_lease_ended(LeaseId(10), true);
   EXPECT_TRUE(reports_violation("session a ended and left a/a behind")) << check.violation();
 }
 
 TEST_F(LayersCheckTest, ALockIsHeldBackForItsDelay) {
   claim(10, 1, 5, {.lock_delay = milliseconds(1000)});
-  ten.safe = false;
-  command(by_leader(CommandKind::kInternal), {LeaseId(77)}, 100);
+  client_10.safe = false;
+  command(leader_header(CommandKind::kInternal), {LeaseId(77)}, 100);
   put(6, key(10), "", 77);
   layers.on_lease_ended(LeaseId(10), true);
   EXPECT_EQ(check.violation(), "");
   EXPECT_EQ(layers.delayed_locks(), 1U);
-  command(by_leader(CommandKind::kLeaseExpire), {}, 1'100);
+  command(leader_header(CommandKind::kLeaseExpire), {}, 1'100);
   remove(7, key(10));
   EXPECT_EQ(check.violation(), "");
 }
 
 TEST_F(LayersCheckTest, DetectsADelayThatIsTooShort) {
   claim(10, 1, 5, {.lock_delay = milliseconds(1000)});
-  ten.safe = false;
-  command(by_leader(CommandKind::kInternal), {LeaseId(77)}, 100);
+  client_10.safe = false;
+  command(leader_header(CommandKind::kInternal), {LeaseId(77)}, 100);
   put(6, key(10), "", 77);
   layers.on_lease_ended(LeaseId(10), true);
-  command(by_leader(CommandKind::kLeaseExpire), {}, 1'099);
+  command(leader_header(CommandKind::kLeaseExpire), {}, 1'099);
   remove(7, key(10));
   EXPECT_TRUE(reports_violation("a has a lock delay, but was freed 1000 us too early")) << check.violation();
 }
@@ -713,7 +713,7 @@ TEST_F(LayersCheckTest, DetectsALockThatIsNotHeldBack) {
 
 TEST_F(LayersCheckTest, UnusedLockNeedsNoDelay) {
   claim(10, 1, 5, {.lock_delay = milliseconds(1000)});
-  ten.safe = false;
+  client_10.safe = false;
   grant(10, 1, 5);
   expire(10, 6);
   EXPECT_EQ(check.violation(), "");
@@ -721,8 +721,8 @@ TEST_F(LayersCheckTest, UnusedLockNeedsNoDelay) {
 
 TEST_F(LayersCheckTest, WithdrawnClaimMayStillHaveALockDelay) {
   claim(10, 1, 5, {.lock_delay = milliseconds(1000)});
-  ten.safe = false;
-  command(by_leader(CommandKind::kInternal), {LeaseId(77)}, 100);
+  client_10.safe = false;
+  command(leader_header(CommandKind::kInternal), {LeaseId(77)}, 100);
   put(6, key(10), "", 77);
   layers.on_lease_ended(LeaseId(10), true);
   end(10, 1, Outcome::kNotApplied);

@@ -11,22 +11,22 @@ namespace {
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-enum class Focus : uint8_t { kAll, kLocks, kGroups, kPools, kQueues };
+enum class WorkloadFocus : uint8_t { kAll, kLocks, kGroups, kPools, kQueues };
 
 // Runs session clients and a few key-value clients against full servers, with every kind of fault.
-RunResult run(RunContext& context, Focus focus) {
-  const bool calm = context.setting("calm", 0) != 0;
-  const SwarmParameters parameters = calm ? fault_free_parameters(context.seed, context.setting("nodes", 3))
-                                          : draw_swarm(context.seed, SwarmLimits::everything());
-  NodeKnobs knobs = calm ? NodeKnobs() : draw_node_knobs(parameters);
-  if (calm) knobs.spare.assign(parameters.nodes, false);
+RunResult run(RunContext& context, WorkloadFocus focus) {
+  const bool is_fault_free = context.setting("calm", 0) != 0;
+  const SwarmParameters parameters = is_fault_free ? fault_free_parameters(context.seed, context.setting("nodes", 3))
+                                                   : draw_swarm(context.seed, SwarmLimits::everything());
+  NodeKnobs knobs = is_fault_free ? NodeKnobs() : draw_node_knobs(parameters);
+  if (is_fault_free) knobs.spare.assign(parameters.nodes, false);
   Random random(parameters.knobs_seed ^ 0x7072696d);
   knobs.clients = 4;
   knobs.replica.reads_pending_max = std::max<size_t>(knobs.replica.reads_pending_max, 64);
   // Many sessions expire here. At the lowest expiry rates, dead sessions would block the lock queues for minutes.
-  knobs.replica.leases.ends_per_second = std::max<uint64_t>(knobs.replica.leases.ends_per_second, 100);
-  knobs.replica.leases.inherited_ends_per_second =
-      std::max<uint64_t>(knobs.replica.leases.inherited_ends_per_second, 50);
+  knobs.replica.leases.expiries_per_second = std::max<uint64_t>(knobs.replica.leases.expiries_per_second, 100);
+  knobs.replica.leases.inherited_expiries_per_second =
+      std::max<uint64_t>(knobs.replica.leases.inherited_expiries_per_second, 50);
   knobs.mean_think_time = milliseconds(80);
   knobs.lease_clients = random.below(3);
   knobs.lock_clients = random.below(5);
@@ -38,14 +38,14 @@ RunResult run(RunContext& context, Focus focus) {
   if (random.chance(1, 4)) knobs.sessions.events_per_entry_max = 1;
   if (random.coin()) knobs.sessions.rechecks_per_turn = 1;
   if (random.coin()) knobs.sessions.lease_keys_per_turn = 1;
-  if (random.coin()) knobs.sessions.handed_over_per_second = 1;
-  if (calm || random.chance(1, 8)) knobs.client_fault_interval = Duration();
-  if (focus == Focus::kLocks || random.coin()) knobs.shared_percent = random.between(uint64_t{30}, 100);
-  if (focus == Focus::kGroups || random.coin()) {
+  if (random.coin()) knobs.sessions.redirects_per_second = 1;
+  if (is_fault_free || random.chance(1, 8)) knobs.client_fault_interval = Duration();
+  if (focus == WorkloadFocus::kLocks || random.coin()) knobs.shared_percent = random.between(uint64_t{30}, 100);
+  if (focus == WorkloadFocus::kGroups || random.coin()) {
     knobs.groups = 1 + random.below(2);
     knobs.group_watchers = 1 + random.below(4);
   }
-  if (focus == Focus::kPools || random.chance(1, 4)) {
+  if (focus == WorkloadFocus::kPools || random.chance(1, 4)) {
     knobs.pools = 1 + random.below(2);
     knobs.items = 2 + random.below(40);
     if (random.coin()) knobs.pool_delay = milliseconds(random.below(3000));
@@ -53,18 +53,18 @@ RunResult run(RunContext& context, Focus focus) {
     if (random.coin()) knobs.sessions.pool_keys_per_turn = 1 + random.below(8);
     if (random.chance(1, 4)) knobs.sessions.pool_events_per_entry_max = 1 + random.below(4);
   }
-  if (focus == Focus::kQueues || (focus == Focus::kAll && random.chance(1, 4))) {
+  if (focus == WorkloadFocus::kQueues || (focus == WorkloadFocus::kAll && random.chance(1, 4))) {
     knobs.queues = 1 + random.below(3);
     knobs.tasks = 4 + random.below(40);
     if (random.coin()) knobs.sessions.pool_keys_per_turn = 1 + random.below(8);
     if (random.chance(1, 4)) knobs.sessions.pool_events_per_entry_max = 1 + random.below(4);
   }
   // Start with upgraded servers, because shared locks, pools and queues are rejected until all servers support them.
-  if (focus != Focus::kAll && focus != Focus::kGroups) knobs.upgrade_at_boot = 1;
-  return run_node_cluster(context, parameters, knobs, {.calm = calm});
+  if (focus != WorkloadFocus::kAll && focus != WorkloadFocus::kGroups) knobs.upgrade_at_boot = 1;
+  return run_node_cluster(context, parameters, knobs, {.is_fault_free = is_fault_free});
 }
 
-template <Focus kFocus>
+template <WorkloadFocus kFocus>
 Suite make_suite(std::string name, std::string description) {
   return {.name = std::move(name),
           .description = std::move(description),
@@ -76,7 +76,7 @@ Suite make_suite(std::string name, std::string description) {
 }  // namespace
 
 void add_layers_suite() {
-  Suite suite = make_suite<Focus::kAll>("layers", "sessions, locks, elections, groups, pools and queues");
+  Suite suite = make_suite<WorkloadFocus::kAll>("layers", "sessions, locks, elections, groups, pools and queues");
   suite.mark_files = {"src/layers/", "src/client/"};
   suite.rare_marks = {"candidate_has_a_key",     "client_claim_lost_while_away",
                       "client_orphan_released",  "pool_item_not_given_back",
@@ -84,10 +84,10 @@ void add_layers_suite() {
                       "session_operation_again", "session_refused_before"};
   suite.last_seed = 60;
   add_suite(std::move(suite));
-  add_suite(make_suite<Focus::kLocks>("locks", "like layers, with a focus on shared locks"));
-  add_suite(make_suite<Focus::kGroups>("groups", "like layers, with a focus on group members and watchers"));
-  add_suite(make_suite<Focus::kPools>("pools", "like layers, with a focus on pools and their workers"));
-  add_suite(make_suite<Focus::kQueues>("queues", "like layers, with a focus on queues and their workers"));
+  add_suite(make_suite<WorkloadFocus::kLocks>("locks", "like layers, with a focus on shared locks"));
+  add_suite(make_suite<WorkloadFocus::kGroups>("groups", "like layers, with a focus on group members and watchers"));
+  add_suite(make_suite<WorkloadFocus::kPools>("pools", "like layers, with a focus on pools and their workers"));
+  add_suite(make_suite<WorkloadFocus::kQueues>("queues", "like layers, with a focus on queues and their workers"));
 }
 
 }  // namespace conclave::sim

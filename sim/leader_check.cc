@@ -19,14 +19,14 @@ void LeaderCheck::note_renamed(int64_t session, int64_t renamed) {
   positions_ = std::move(places);
 }
 
-void LeaderCheck::note_seen(int64_t session, const client::LeaderSeen& seen) {
+void LeaderCheck::note_leader_seen(int64_t session, const client::LeaderSeen& seen) {
   const auto found = positions_.find({session, seen.name});
   const std::string who = fmt::format("session {:x} was shown that {}", session, seen.name);
   const std::string what = seen.token == 0 ? fmt::format("{} has no leader at revision {}", who, seen.revision)
                                            : fmt::format("{} is led with token {} and '{}' of revision {}", who,
                                                          seen.token, seen.value, seen.revision);
   if (found == positions_.end()) {
-    check_.violate(what + ", and does not observe it");
+    check_.report_violation(what + ", and does not observe it");
     return;
   }
   ObserverPosition& place = found->second;
@@ -37,24 +37,24 @@ void LeaderCheck::note_seen(int64_t session, const client::LeaderSeen& seen) {
     const auto after = std::ranges::upper_bound(owners, seen.revision, {}, &ClaimHistory::Owner::since);
     const auto vacancy = std::prev(after);
     if (vacancy->token == 0) at = static_cast<size_t>(vacancy - owners.begin());
-    ++vacancies_;
+    ++vacancies_seen_;
   } else {
     const auto owner = std::ranges::find_if(owners, [&](const ClaimHistory::Owner& one) {
       return one.token == seen.token && one.mod == seen.revision && one.value == seen.value;
     });
     if (owner != owners.end()) at = static_cast<size_t>(owner - owners.begin());
-    ++leaders_;
+    ++leaders_seen_;
   }
   if (at == kNoPosition) {
-    check_.violate(what + ", which was never true");
+    check_.report_violation(what + ", which was never true");
     return;
   }
-  if (seen.skipped) ++skips_;
+  if (seen.skipped) ++skip_count_;
   const bool goes_back = place.at != kNoPosition && (at < place.at || (at == place.at && !seen.skipped));
   if (goes_back) {
-    check_.violate(fmt::format("{}, which is older than its previous notification", what));
+    check_.report_violation(fmt::format("{}, which is older than its previous notification", what));
   } else if (place.at != kNoPosition && at > place.at + 1 && !seen.skipped) {
-    check_.violate(fmt::format("{}, and {} earlier changes were skipped", what, at - place.at - 1));
+    check_.report_violation(fmt::format("{}, and {} earlier changes were skipped", what, at - place.at - 1));
   }
   place.at = at;
 }

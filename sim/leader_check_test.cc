@@ -27,9 +27,9 @@ class LeaderCheckTest : public testing::Test {
   void remove(int64_t revision, int64_t session) {
     claims.on_event(revision, {.key = ClaimHistory::key_of("e", session)});
   }
-  void see(int64_t token, const std::string& value, int64_t revision, bool skipped = false) {
-    leaders.note_seen(kObserver,
-                      {.name = "e", .token = token, .value = value, .revision = revision, .skipped = skipped});
+  void report_leader_seen(int64_t token, const std::string& value, int64_t revision, bool skipped = false) {
+    leaders.note_leader_seen(kObserver,
+                             {.name = "e", .token = token, .value = value, .revision = revision, .skipped = skipped});
   }
   [[nodiscard]] bool reports_violation(const std::string& what) const {
     return check.violation().find(what) != std::string::npos;
@@ -41,12 +41,12 @@ class LeaderCheckTest : public testing::Test {
 };
 
 TEST_F(LeaderCheckTest, AcceptsAllLeadersInOrder) {
-  see(5, "a", 5);
-  see(5, "b", 7);
-  see(0, "", 9);
-  see(10, "c", 10);
+  report_leader_seen(5, "a", 5);
+  report_leader_seen(5, "b", 7);
+  report_leader_seen(0, "", 9);
+  report_leader_seen(10, "c", 10);
   EXPECT_EQ(leaders.describe_lagging_observer(), "session 63 has not seen the current leader of e");
-  see(11, "d", 11);
+  report_leader_seen(11, "d", 11);
   EXPECT_EQ(check.violation(), "");
   EXPECT_EQ(leaders.describe_lagging_observer(), "");
   EXPECT_EQ(leaders.leaders_seen(), 4U);
@@ -55,63 +55,63 @@ TEST_F(LeaderCheckTest, AcceptsAllLeadersInOrder) {
 }
 
 TEST_F(LeaderCheckTest, LateObserverMayStartAnywhere) {
-  see(0, "", 8);
-  see(10, "c", 10);
+  report_leader_seen(0, "", 8);
+  report_leader_seen(10, "c", 10);
   EXPECT_EQ(check.violation(), "");
 }
 
 TEST_F(LeaderCheckTest, DetectsAVacancyLeftOut) {
-  see(5, "b", 7);
-  see(10, "c", 10);
+  report_leader_seen(5, "b", 7);
+  report_leader_seen(10, "c", 10);
   EXPECT_TRUE(reports_violation("and 1 earlier changes were skipped")) << check.violation();
 }
 
 TEST_F(LeaderCheckTest, AcceptsAnnouncedSkips) {
-  see(5, "b", 7);
-  see(10, "c", 10, true);
+  report_leader_seen(5, "b", 7);
+  report_leader_seen(10, "c", 10, true);
   EXPECT_EQ(check.violation(), "");
   EXPECT_EQ(leaders.skips(), 1U);
 }
 
 TEST_F(LeaderCheckTest, DetectsDuplicateNotification) {
-  see(5, "b", 7);
-  see(5, "b", 7);
+  report_leader_seen(5, "b", 7);
+  report_leader_seen(5, "b", 7);
   EXPECT_TRUE(reports_violation("which is older than its previous notification")) << check.violation();
 }
 
 TEST_F(LeaderCheckTest, AVacancyThatMayHaveBeenLeftMayComeAgain) {
-  see(0, "", 8);
-  see(0, "", 9, true);
+  report_leader_seen(0, "", 8);
+  report_leader_seen(0, "", 9, true);
   EXPECT_EQ(check.violation(), "");
 }
 
 TEST_F(LeaderCheckTest, DetectsOutOfOrderNotification) {
-  see(10, "c", 10);
-  see(0, "", 9, true);
+  report_leader_seen(10, "c", 10);
+  report_leader_seen(0, "", 9, true);
   EXPECT_TRUE(reports_violation("which is older than its previous notification")) << check.violation();
 }
 
 TEST_F(LeaderCheckTest, DetectsWrongLeaderValue) {
-  see(5, "b", 5);
+  report_leader_seen(5, "b", 5);
   EXPECT_TRUE(reports_violation("e is led with token 5 and 'b' of revision 5, which was never true"))
       << check.violation();
 }
 
 TEST_F(LeaderCheckTest, DetectsFalseLeader) {
   put(13, 13, "x");
-  see(13, "x", 13);
+  report_leader_seen(13, "x", 13);
   EXPECT_TRUE(reports_violation("which was never true")) << check.violation();
 }
 
 TEST_F(LeaderCheckTest, DetectsFalseVacancy) {
-  see(0, "", 12);
+  report_leader_seen(0, "", 12);
   EXPECT_TRUE(reports_violation("e has no leader at revision 12, which was never true")) << check.violation();
 }
 
 TEST_F(LeaderCheckTest, DetectsNotificationToNonObserver) {
   leaders.note_stopped(kObserver, "e");
   EXPECT_EQ(leaders.describe_lagging_observer(), "");
-  see(5, "a", 5);
+  report_leader_seen(5, "a", 5);
   EXPECT_TRUE(reports_violation("and does not observe it")) << check.violation();
 }
 

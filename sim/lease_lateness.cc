@@ -41,7 +41,8 @@ std::string LeaseLateness::check(const Sample& sample) {
     }
     // Assume the lower rate limit, because a lease inherited from the previous leader delays those behind it. Allow for
     // one more expiry, since the limiter's budget may just have been spent.
-    const auto rate = static_cast<int64_t>(std::min(options_.ends_per_second, options_.inherited_ends_per_second));
+    const auto rate =
+        static_cast<int64_t>(std::min(options_.expiries_per_second, options_.inherited_expiries_per_second));
     const Duration held_back = Duration(seconds(static_cast<int64_t>(state.queue_position) + 1)) / rate;
     const Duration bound = lateness_max(milliseconds(lease.ttl_ms)) + held_back;
     const Duration late = sample.now - std::max(state.deadline, can_propose_since_);

@@ -61,7 +61,7 @@ TEST_F(LeaseLatenessTest, FrozenLeaderIsNotLate) {
 }
 
 TEST_F(LeaseLatenessTest, RateLimitExtendsTheAllowance) {
-  lateness = LeaseLateness({.ends_per_second = 100, .inherited_ends_per_second = 10});
+  lateness = LeaseLateness({.expiries_per_second = 100, .inherited_expiries_per_second = 10});
   EXPECT_EQ(check(0, {{1, 0}, {2, 0}, {3, 0}}), "");
   EXPECT_EQ(check(400, {{2, 0}, {3, 0}}), "");
   EXPECT_EQ(check(500, {{3, 0}}), "");

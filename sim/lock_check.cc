@@ -38,7 +38,7 @@ void LockCheck::on_lease_ended(LeaseId lease, bool expired) {
     if (lives == lifetimes_.end()) continue;
     const ClaimLifetime& incarnation = lives->second.back();
     if (incarnation.deleted == INT64_MAX && incarnation.lease == lease) {
-      check_.violate(fmt::format("lease {} ended and left its claim on {} behind", lease, name));
+      check_.report_violation(fmt::format("lease {} ended and left its claim on {} behind", lease, name));
     }
     if (expired && lock.holder == lease) lock.expired = true;
   }
@@ -66,7 +66,7 @@ int64_t LockCheck::deleted_after(const std::string& key, int64_t from_revision) 
 // --- Responses to clients
 
 // The holder's clock may run 1% slow, so it may rely on the lease 1% longer.
-Instant LockCheck::end_of(const LeaseValidity& trust) {
+Instant LockCheck::validity_end(const LeaseValidity& trust) {
   return trust.sent + trust.ttl + trust.ttl / 100;
 }
 
@@ -77,22 +77,23 @@ void LockCheck::check_mutual_exclusion(const std::string& name, const Lock& lock
   if (listener_ != nullptr) listener_->on_lock_held(name, lease, own->token);
   for (const Holder& other : lock.holders) {
     if (other.lease == lease || other.valid_until <= now) continue;
-    check_.violate(fmt::format("{} is held under lease {} and lease {} at once", name, other.lease, lease));
+    check_.report_violation(fmt::format("{} is held under lease {} and lease {} at once", name, other.lease, lease));
   }
 }
 
-void LockCheck::note_held(const std::string& name, LeaseId lease, int64_t token, int64_t revision, Instant now,
-                          const LeaseValidity& trust) {
+void LockCheck::note_lock_held(const std::string& name, LeaseId lease, int64_t token, int64_t revision, Instant now,
+                               const LeaseValidity& trust) {
   Lock& lock = locks_[name];
   const std::string key = key_of(name, lease);
   const auto after = lock.oldest.upper_bound(revision);
   const Claim oldest = after == lock.oldest.begin() ? Claim() : std::prev(after)->second;
   if (oldest.token != token || oldest.key != key) {
-    check_.violate(fmt::format("{} with token {} was told at revision {} that it holds, and the oldest was '{}' of {}",
-                               key, token, revision, oldest.key, oldest.token));
+    check_.report_violation(
+        fmt::format("{} with token {} was told at revision {} that it holds, and the oldest was '{}' of {}", key, token,
+                    revision, oldest.key, oldest.token));
   }
   if (!options_.unbounded_clock_drift && token <= lock.token) {
-    check_.violate(fmt::format("{} was given with token {} after token {}", name, token, lock.token));
+    check_.report_violation(fmt::format("{} was given with token {} after token {}", name, token, lock.token));
   }
   ++grant_count_;
   if (lock.expired) ++grants_after_expiry_;
@@ -100,7 +101,7 @@ void LockCheck::note_held(const std::string& name, LeaseId lease, int64_t token,
   lock.token = token;
   lock.expired = false;
   std::erase_if(lock.holders, [&](const Holder& holder) { return holder.lease == lease; });
-  lock.holders.push_back({.lease = lease, .token = token, .valid_until = end_of(trust)});
+  lock.holders.push_back({.lease = lease, .token = token, .valid_until = validity_end(trust)});
   check_mutual_exclusion(name, lock, lease, now);
 }
 
@@ -108,7 +109,7 @@ void LockCheck::note_renewed(LeaseId lease, Instant now, const LeaseValidity& tr
   for (auto& [name, lock] : locks_) {
     const auto own = std::ranges::find(lock.holders, lease, &Holder::lease);
     if (own == lock.holders.end()) continue;
-    own->valid_until = std::max(own->valid_until, end_of(trust));
+    own->valid_until = std::max(own->valid_until, validity_end(trust));
     check_mutual_exclusion(name, lock, lease, now);
   }
 }
@@ -124,7 +125,7 @@ void LockCheck::note_claim_missing(const std::string& key, int64_t revision) {
   if (lives == lifetimes_.end()) return;
   for (const ClaimLifetime& incarnation : lives->second) {
     if (incarnation.created <= revision && revision < incarnation.deleted) {
-      check_.violate(
+      check_.report_violation(
           fmt::format("{} was not found at revision {}, but has existed since {}", key, revision, incarnation.created));
     }
   }
@@ -139,7 +140,7 @@ void LockCheck::note_deletion(LeaseId waiter, int64_t revision) {
   if (wait == waiting_.end()) return;
   const int64_t deleted = deleted_after(wait->second.key, wait->second.from_revision);
   if (deleted != revision) {
-    check_.violate(fmt::format(
+    check_.report_violation(fmt::format(
         "the client waiting for {} from revision {} was told that it was deleted at {}, but the true revision is {}",
         wait->second.key, wait->second.from_revision, revision, deleted == INT64_MAX ? 0 : deleted));
   }

@@ -55,8 +55,8 @@ class LockCheck final : public NodeCheck::Observer {
     Duration ttl{};
   };
   // Records that a response at `revision` granted the lock to the claim with create revision `token`.
-  void note_held(const std::string& lock, LeaseId lease, int64_t token, int64_t revision, Instant now,
-                 const LeaseValidity& trust);
+  void note_lock_held(const std::string& lock, LeaseId lease, int64_t token, int64_t revision, Instant now,
+                      const LeaseValidity& trust);
   // Extends the time for which the holder relies on its lock. Ignored if the lease holds no lock.
   void note_renewed(LeaseId lease, Instant now, const LeaseValidity& trust);
   // Records that the client stops relying on its lock. Call this before sending the release.
@@ -105,7 +105,7 @@ class LockCheck final : public NodeCheck::Observer {
     int64_t from_revision = 0;
   };
 
-  [[nodiscard]] static Instant end_of(const LeaseValidity& trust);
+  [[nodiscard]] static Instant validity_end(const LeaseValidity& trust);
   // Returns the first revision >= `from_revision` that deleted the key, or INT64_MAX.
   [[nodiscard]] int64_t deleted_after(const std::string& key, int64_t from_revision) const;
   void check_mutual_exclusion(const std::string& name, const Lock& lock, LeaseId lease, Instant now);

@@ -26,7 +26,7 @@ class LockCheckTest : public testing::Test {
   }
   void remove(int64_t revision, const std::string& name) { locks.on_event(revision, {.key = name}); }
   static Instant at(int64_t time_ms) { return Scheduler::kStart + milliseconds(time_ms); }
-  static LockCheck::LeaseValidity trust(int64_t sent_ms) { return {.sent = at(sent_ms), .ttl = seconds(2)}; }
+  static LockCheck::LeaseValidity validity_from(int64_t sent_ms) { return {.sent = at(sent_ms), .ttl = seconds(2)}; }
   [[nodiscard]] bool reports_violation(const std::string& what) const {
     return check.violation().find(what) != std::string::npos;
   }
@@ -40,15 +40,15 @@ TEST_F(LockCheckTest, AKeyIsTheLocksAndTheLeaseInHex) {
 }
 
 TEST_F(LockCheckTest, AcceptsAValidHandover) {
-  locks.note_held("a", LeaseId(10), 5, 7, at(100), trust(0));
+  locks.note_lock_held("a", LeaseId(10), 5, 7, at(100), validity_from(0));
   locks.note_waiting(LeaseId(11), key(10), 7);
-  locks.note_renewed(LeaseId(10), at(600), trust(500));
+  locks.note_renewed(LeaseId(10), at(600), validity_from(500));
   EXPECT_EQ(locks.describe_stuck_waiter(), "");
   locks.note_released(LeaseId(10));
   remove(8, key(10));
   locks.note_deletion(LeaseId(11), 8);
   locks.note_wait_ended(LeaseId(11));
-  locks.note_held("a", LeaseId(11), 6, 8, at(700), trust(500));
+  locks.note_lock_held("a", LeaseId(11), 6, 8, at(700), validity_from(500));
   locks.note_claim_missing(key(10), 8);
   EXPECT_EQ(check.violation(), "");
   EXPECT_EQ(locks.held(), 2U);
@@ -56,69 +56,69 @@ TEST_F(LockCheckTest, AcceptsAValidHandover) {
 }
 
 TEST_F(LockCheckTest, ALeaseThatRanOutHandsOver) {
-  locks.note_held("a", LeaseId(10), 5, 7, at(100), trust(0));
+  locks.note_lock_held("a", LeaseId(10), 5, 7, at(100), validity_from(0));
   remove(8, key(10));
   locks.on_lease_ended(LeaseId(10), true);
   // The previous holder relies on its lease for two seconds plus 1%.
-  locks.note_held("a", LeaseId(11), 6, 8, at(2'020), trust(1'900));
+  locks.note_lock_held("a", LeaseId(11), 6, 8, at(2'020), validity_from(1'900));
   EXPECT_EQ(check.violation(), "");
   EXPECT_EQ(locks.grants_after_expiry(), 1U);
 }
 
 TEST_F(LockCheckTest, DetectsGrantToYoungerClaim) {
-  locks.note_held("a", LeaseId(11), 6, 7, at(100), trust(0));
+  locks.note_lock_held("a", LeaseId(11), 6, 7, at(100), validity_from(0));
   EXPECT_TRUE(reports_violation("a/b with token 6 was told at revision 7 that it holds, and the oldest was 'a/a' of 5"))
       << check.violation();
 }
 
 TEST_F(LockCheckTest, DetectsPrematureGrant) {
   remove(8, key(10));
-  locks.note_held("a", LeaseId(11), 6, 7, at(100), trust(0));
+  locks.note_lock_held("a", LeaseId(11), 6, 7, at(100), validity_from(0));
   EXPECT_TRUE(reports_violation("that it holds")) << check.violation();
 }
 
 TEST_F(LockCheckTest, DetectsGrantToDeletedClaim) {
   remove(8, key(10));
   locks.on_lease_ended(LeaseId(10), true);
-  locks.note_held("a", LeaseId(10), 5, 8, at(100), trust(0));
+  locks.note_lock_held("a", LeaseId(10), 5, 8, at(100), validity_from(0));
   EXPECT_TRUE(reports_violation("that it holds")) << check.violation();
 }
 
 TEST_F(LockCheckTest, DetectsAnotherTokenThanTheCreateRevision) {
-  locks.note_held("a", LeaseId(10), 7, 7, at(100), trust(0));
+  locks.note_lock_held("a", LeaseId(10), 7, 7, at(100), validity_from(0));
   EXPECT_TRUE(reports_violation("that it holds")) << check.violation();
 }
 
 TEST_F(LockCheckTest, DetectsTwoSimultaneousHolders) {
-  locks.note_held("a", LeaseId(10), 5, 7, at(100), trust(0));
+  locks.note_lock_held("a", LeaseId(10), 5, 7, at(100), validity_from(0));
   remove(8, key(10));
-  locks.note_held("a", LeaseId(11), 6, 8, at(2'019), trust(1'900));
+  locks.note_lock_held("a", LeaseId(11), 6, 8, at(2'019), validity_from(1'900));
   EXPECT_TRUE(reports_violation("a is held under lease 10 and lease 11 at once")) << check.violation();
 }
 
 TEST_F(LockCheckTest, DetectsARenewalWhileAnotherHolds) {
-  locks.note_held("a", LeaseId(10), 5, 7, at(100), trust(0));
+  locks.note_lock_held("a", LeaseId(10), 5, 7, at(100), validity_from(0));
   remove(8, key(10));
-  locks.note_held("a", LeaseId(11), 6, 8, at(2'500), trust(2'400));
+  locks.note_lock_held("a", LeaseId(11), 6, 8, at(2'500), validity_from(2'400));
   EXPECT_EQ(check.violation(), "");
-  locks.note_renewed(LeaseId(10), at(2'600), trust(1'000));
+  locks.note_renewed(LeaseId(10), at(2'600), validity_from(1'000));
   EXPECT_TRUE(reports_violation("at once")) << check.violation();
 }
 
 TEST_F(LockCheckTest, TwoLocksMayBeHeldAtOnce) {
   put(7, LockCheck::key_of("b", LeaseId(11)));
-  locks.note_held("a", LeaseId(10), 5, 7, at(100), trust(0));
-  locks.note_held("b", LeaseId(11), 7, 7, at(100), trust(0));
+  locks.note_lock_held("a", LeaseId(10), 5, 7, at(100), validity_from(0));
+  locks.note_lock_held("b", LeaseId(11), 7, 7, at(100), validity_from(0));
   EXPECT_EQ(check.violation(), "");
 }
 
 TEST_F(LockCheckTest, DetectsATokenThatDoesNotGrow) {
-  locks.note_held("a", LeaseId(10), 5, 7, at(100), trust(0));
+  locks.note_lock_held("a", LeaseId(10), 5, 7, at(100), validity_from(0));
   locks.note_released(LeaseId(10));
   remove(8, key(10));
-  locks.note_held("a", LeaseId(11), 6, 8, at(200), trust(0));
+  locks.note_lock_held("a", LeaseId(11), 6, 8, at(200), validity_from(0));
   locks.note_released(LeaseId(11));
-  locks.note_held("a", LeaseId(10), 5, 7, at(300), trust(0));
+  locks.note_lock_held("a", LeaseId(10), 5, 7, at(300), validity_from(0));
   EXPECT_TRUE(reports_violation("a was given with token 5 after token 6")) << check.violation();
 }
 
@@ -127,12 +127,12 @@ TEST_F(LockCheckTest, UnboundedDriftDisablesRealTimeChecks) {
   LockCheck lenient{lied_to, {.unbounded_clock_drift = true}};
   lenient.on_event(5, {.key = key(10), .value = "5", .is_put = true});
   lenient.on_event(6, {.key = key(11), .value = "6", .is_put = true});
-  lenient.note_held("a", LeaseId(10), 5, 7, at(100), trust(0));
+  lenient.note_lock_held("a", LeaseId(10), 5, 7, at(100), validity_from(0));
   lenient.on_event(8, {.key = key(10)});
-  lenient.note_held("a", LeaseId(11), 6, 8, at(200), trust(0));
-  lenient.note_held("a", LeaseId(10), 5, 7, at(300), trust(0));
+  lenient.note_lock_held("a", LeaseId(11), 6, 8, at(200), validity_from(0));
+  lenient.note_lock_held("a", LeaseId(10), 5, 7, at(300), validity_from(0));
   EXPECT_EQ(lied_to.violation(), "");
-  lenient.note_held("a", LeaseId(10), 5, 8, at(300), trust(0));
+  lenient.note_lock_held("a", LeaseId(10), 5, 8, at(300), validity_from(0));
   EXPECT_NE(lied_to.violation().find("that it holds"), std::string::npos);
 }
 
@@ -181,7 +181,7 @@ TEST_F(LockCheckTest, DetectsAClaimThatOutlivesItsLease) {
 TEST_F(LockCheckTest, KeysThatAreNoClaimsArePassedOver) {
   put(7, "key1");
   remove(8, "key1");
-  locks.note_held("a", LeaseId(10), 5, 8, at(100), trust(0));
+  locks.note_lock_held("a", LeaseId(10), 5, 8, at(100), validity_from(0));
   EXPECT_EQ(check.violation(), "");
 }
 

@@ -48,11 +48,11 @@ class LockClients::Client final : public WatchSink {
   void on_response(const keyspace::WatchResponse& response) override {
     etcdserverpb::WatchResponse decoded;
     if (!decoded.ParseFromString(response.body)) {
-      parent_.check_.violate("a watch response cannot be parsed");
+      parent_.check_.report_violation("a watch response cannot be parsed");
       return;
     }
     if (decoded.canceled() && decoded.compact_revision() == 0) {
-      parent_.check_.violate(
+      parent_.check_.report_violation(
           fmt::format("the client waiting for {} was canceled: {}", predecessor_, decoded.cancel_reason()));
     }
     if (decoded.canceled()) ++parent_.result_.counts["lock waits that met a compaction"];
@@ -61,7 +61,8 @@ class LockClients::Client final : public WatchSink {
       // Ignore events after the awaited deletion, since the key may be created and deleted again.
       if (watch_fired_ || looks) break;
       if (event.kv().key() != predecessor_) {
-        parent_.check_.violate(fmt::format("the client waiting for {} was told of {}", predecessor_, event.kv().key()));
+        parent_.check_.report_violation(
+            fmt::format("the client waiting for {} was told of {}", predecessor_, event.kv().key()));
       }
       if (event.type() != mvccpb::Event::DELETE) continue;
       parent_.locks_.note_deletion(lease_, event.kv().mod_revision());
@@ -94,7 +95,7 @@ class LockClients::Client final : public WatchSink {
     });
   }
   // Sends a request to a server and passes the response to the callback. A timeout gives an unknown outcome.
-  void send_request(Stage stage, SendRequest question, const ResponseCallback& take) {
+  void send_request(Stage stage, SendRequest request_sender, const ResponseCallback& take) {
     stage_ = stage;
     const uint64_t number = ++step_;
     const auto once = [this, number, take](const NodeResponse& answer) {
@@ -106,9 +107,8 @@ class LockClients::Client final : public WatchSink {
     NodeServer::Done done = parent_.cluster_.with_response_delay(once);
     // Usually stay with the same server, and switch after a failure.
     if (next_server_ == SIZE_MAX || random().chance(1, 4)) next_server_ = parent_.cluster_.pick_server();
-    parent_.cluster_.call(next_server_, [question = std::move(question), done = std::move(done)](NodeServer& server) {
-      question(server, done);
-    });
+    parent_.cluster_.call(next_server_, [request_sender = std::move(request_sender),
+                                         done = std::move(done)](NodeServer& server) { request_sender(server, done); });
     parent_.world_.scheduler().schedule(now() + parent_.knobs_.operation_timeout, [once] { once(NodeResponse{}); });
   }
   // Retries `step` after a random backoff.
@@ -120,7 +120,7 @@ class LockClients::Client final : public WatchSink {
     if (parent_.closing_) return;
     lease_ = parent_.cluster_.next_lease();
     validity_ = {.ttl = seconds(2 + static_cast<int64_t>(random().below(4)))};
-    renews_ = true;
+    renews_lease_ = true;
     send_request(
         Stage::kGranting,
         [lease = lease_, ttl = validity_.ttl](NodeServer& server, NodeServer::Done done) {
@@ -132,9 +132,9 @@ class LockClients::Client final : public WatchSink {
             return;
           }
           parent_.check_.note_requested(lease_, now(), validity_.ttl);
-          trust(sent);
+          extend_lease_validity(sent);
           schedule_renewal();
-          choose();
+          choose_lock();
         });
   }
   // Abandons the lease and lets it expire.
@@ -154,7 +154,7 @@ class LockClients::Client final : public WatchSink {
 
   // --- Lease renewal
 
-  void trust(Instant sent) {
+  void extend_lease_validity(Instant sent) {
     parent_.check_.note_lease_acknowledged(lease_, sent, validity_.ttl);
     validity_.sent = std::max(validity_.sent, sent);
     parent_.locks_.note_renewed(lease_, now(), validity_);
@@ -167,7 +167,7 @@ class LockClients::Client final : public WatchSink {
     });
   }
   void renew() {
-    if (!renews_) {
+    if (!renews_lease_) {
       // A waiter that stopped renewing eventually rereads the lock and finds its claim gone.
       if (stage_ == Stage::kWaiting && now() >= validity_.sent + 2 * validity_.ttl)
         after(Duration(), [this] { read_lock(); });
@@ -176,7 +176,7 @@ class LockClients::Client final : public WatchSink {
     auto done = parent_.cluster_.with_response_delay([this, lease = lease_, sent = now()](const NodeResponse& answer) {
       if (lease_ != lease || answer.outcome != NodeOutcome::kDone) return;
       if (answer.ttl_ms > 0) {
-        trust(sent);
+        extend_lease_validity(sent);
         return;
       }
       parent_.check_.note_reported_gone(lease_, now());
@@ -190,7 +190,7 @@ class LockClients::Client final : public WatchSink {
 
   // --- etcd's lock recipe
 
-  void choose() {
+  void choose_lock() {
     lock_ = fmt::format("lock{}", random().below(parent_.knobs_.locks));
     // Elections use the same recipe, so sometimes compete in one.
     if (parent_.knobs_.elections > 0 && random().chance(1, 4)) {
@@ -198,7 +198,7 @@ class LockClients::Client final : public WatchSink {
     }
     key_ = LockCheck::key_of(lock_, lease_);
     token_ = 0;
-    if (random().chance(1, 16)) renews_ = false;
+    if (random().chance(1, 16)) renews_lease_ = false;
     claim();
   }
   void claim() {
@@ -212,11 +212,11 @@ class LockClients::Client final : public WatchSink {
           } else if (answer.error == keyspace::ErrorId::kLeaseNotFound) {
             on_lease_lost();
           } else if (answer.error != keyspace::ErrorId::kNone) {
-            parent_.check_.violate(fmt::format("a claim was refused: {}", keyspace::error_text(answer.error)));
+            parent_.check_.report_violation(fmt::format("a claim was refused: {}", keyspace::error_text(answer.error)));
           } else {
             token_ = answer.lock.own;
             if (answer.lock.oldest == token_) {
-              hold(answer.revision);
+              hold_lock(answer.revision);
             } else {
               read_lock();
             }
@@ -238,10 +238,10 @@ class LockClients::Client final : public WatchSink {
             parent_.locks_.note_claim_missing(key_, answer.revision);
             on_lease_lost();
           } else if (answer.lock.own != token_) {
-            parent_.check_.violate(fmt::format("{} was created at {}, but is reported with create revision {}", key_,
-                                               token_, answer.lock.own));
+            parent_.check_.report_violation(fmt::format("{} was created at {}, but is reported with create revision {}",
+                                                        key_, token_, answer.lock.own));
           } else if (answer.lock.oldest == token_) {
-            hold(answer.revision);
+            hold_lock(answer.revision);
           } else {
             wait(answer.lock.predecessor, answer.revision);
           }
@@ -274,7 +274,7 @@ class LockClients::Client final : public WatchSink {
     if (!std::exchange(attached_, false)) return;
     if (NodeServer* server = parent_.cluster_.server(server_)) server->unwatch(*this);
   }
-  void hold(int64_t revision) {
+  void hold_lock(int64_t revision) {
     if (!is_lease_valid()) {
       // The lease may have expired before the grant arrived.
       ++parent_.result_.counts["lock grants not trusted"];
@@ -282,7 +282,7 @@ class LockClients::Client final : public WatchSink {
       return;
     }
     stage_ = Stage::kHolding;
-    parent_.locks_.note_held(lock_, lease_, token_, revision, now(), validity_);
+    parent_.locks_.note_lock_held(lock_, lease_, token_, revision, now(), validity_);
     after(random().exponential(kMeanHoldTime), [this] { release_claim(); });
   }
   void release_claim() {
@@ -296,7 +296,7 @@ class LockClients::Client final : public WatchSink {
       end();
     } else {
       // Stop renewing and hold the lock until the lease runs out.
-      renews_ = false;
+      renews_lease_ = false;
       hold_until_expiry();
     }
   }
@@ -315,8 +315,8 @@ class LockClients::Client final : public WatchSink {
         [key = key_](NodeServer& server, NodeServer::Done done) { server.erase(key, std::move(done)); },
         [this](const NodeResponse& answer) {
           // Reuse the lease only if the deletion is confirmed. Otherwise a late deletion could remove the new claim.
-          if (answer.outcome == NodeOutcome::kDone && renews_ && !parent_.closing_ && random().coin()) {
-            choose();
+          if (answer.outcome == NodeOutcome::kDone && renews_lease_ && !parent_.closing_ && random().coin()) {
+            choose_lock();
           } else {
             end();
           }
@@ -328,7 +328,7 @@ class LockClients::Client final : public WatchSink {
   uint64_t step_ = 0;
   LeaseId lease_;
   LockCheck::LeaseValidity validity_;
-  bool renews_ = true;
+  bool renews_lease_ = true;
   std::string lock_;
   std::string key_;
   int64_t token_ = 0;

@@ -81,11 +81,11 @@ std::string LogDirectory::encode(size_t bytes_max, size_t term_runs_max) const {
   // The peers' watermarks are optional, so omit those that do not fit.
   std::string all;
   uint8_t count = 0;
-  for (const Floor& floor : floors) {
+  for (const DurableWatermark& watermark : watermarks) {
     std::string one;
     ByteWriter floor_writer(one);
-    for (uint64_t number : {floor.node.value(), floor.boot.value(), floor.incarnation.value(), floor.term.value(),
-                            floor.last.term.value(), floor.last.index.value()}) {
+    for (uint64_t number : {watermark.node.value(), watermark.boot.value(), watermark.incarnation.value(),
+                            watermark.term.value(), watermark.last.term.value(), watermark.last.index.value()}) {
       floor_writer.varint(number);
     }
     if (out.size() + 1 + all.size() + one.size() > bytes_max) break;
@@ -118,16 +118,16 @@ Result<LogDirectory> LogDirectory::decode(ByteView bytes) {
     const LogIndex at(reader.varint());
     directory.runs.push_back({.first = at, .term = Term(reader.varint())});
   }
-  const auto floors = reader.fixed<uint8_t>();
-  for (uint8_t i = 0; i < floors && reader.ok(); ++i) {
-    Floor floor;
-    floor.node = NodeId(reader.varint());
-    floor.boot = Boot(reader.varint());
-    floor.incarnation = Incarnation(reader.varint());
-    floor.term = Term(reader.varint());
-    floor.last.term = Term(reader.varint());
-    floor.last.index = LogIndex(reader.varint());
-    directory.floors.push_back(floor);
+  const auto watermarks = reader.fixed<uint8_t>();
+  for (uint8_t i = 0; i < watermarks && reader.ok(); ++i) {
+    DurableWatermark watermark;
+    watermark.node = NodeId(reader.varint());
+    watermark.boot = Boot(reader.varint());
+    watermark.incarnation = Incarnation(reader.varint());
+    watermark.term = Term(reader.varint());
+    watermark.last.term = Term(reader.varint());
+    watermark.last.index = LogIndex(reader.varint());
+    directory.watermarks.push_back(watermark);
   }
   if (!reader.finished()) return fail(ErrorCode::kMalformed, "directory of {} bytes", bytes.size());
   return directory;
@@ -135,7 +135,7 @@ Result<LogDirectory> LogDirectory::decode(ByteView bytes) {
 
 // --- Initialization
 
-std::string MinimalLog::blank_ring(const MinimalLogOptions& options) {
+std::string MinimalLog::encode_blank_ring(const MinimalLogOptions& options) {
   std::string ring;
   ring.reserve(options.sectors * kSectorBytes);
   for (uint64_t at = 0; at < options.sectors; ++at) {
@@ -152,7 +152,7 @@ Status MinimalLog::initialize_disk(env::Disk& disk, const MinimalLogOptions& opt
     opened = disk.open(kPath, {.mode = env::OpenMode::kWrite});
   }
   if (!opened) return std::unexpected(opened.error());
-  const std::string ring = blank_ring(options);
+  const std::string ring = encode_blank_ring(options);
   for (uint64_t at = 0; at < ring.size(); at += kChunkSectors * kSectorBytes) {
     RETURN_IF_ERROR((*opened)->write(at, ByteView(ring).substr(at, kChunkSectors * kSectorBytes)));
   }
@@ -228,7 +228,7 @@ MinimalLog::Scan MinimalLog::scan(env::File& file, const MinimalLogOptions& opti
 }
 
 Result<MinimalLog::Opened> MinimalLog::open(env::Disk& disk, const MinimalLogOptions& options, Boot boot,
-                                            const std::vector<SnapshotMark>& snapshots) {
+                                            const std::vector<SnapshotMetadata>& snapshots) {
   Opened opened;
   auto file = disk.open(kPath, {.mode = env::OpenMode::kWrite});
   uint64_t bytes = 0;
@@ -265,7 +265,7 @@ Result<MinimalLog::Opened> MinimalLog::open(env::Disk& disk, const MinimalLogOpt
   return opened;
 }
 
-void MinimalLog::recover(const Scan& scan, const std::vector<SnapshotMark>& snapshots, Opened& opened) {
+void MinimalLog::recover(const Scan& scan, const std::vector<SnapshotMetadata>& snapshots, Opened& opened) {
   const uint64_t ring = options_.sectors;
   // Collect the directories by batch, and locate the newest batch.
   std::map<uint64_t, LogDirectory> directories;
@@ -357,9 +357,9 @@ void MinimalLog::recover(const Scan& scan, const std::vector<SnapshotMark>& snap
                 : Certainty::kCertain;
 
   // Choose the newest snapshot from which the log continues without a gap.
-  SnapshotMark snapshot = directory_.snapshot;
+  SnapshotMetadata snapshot = directory_.snapshot;
   if (snapshot.last.index.value() > 0) {
-    const auto usable = std::ranges::find_if(snapshots.rbegin(), snapshots.rend(), [&](const SnapshotMark& mark) {
+    const auto usable = std::ranges::find_if(snapshots.rbegin(), snapshots.rend(), [&](const SnapshotMetadata& mark) {
       return mark.last.index <= directory_.snapshot.last.index && mark.last.index.next() >= directory_.first;
     });
     if (usable == snapshots.rend()) {
@@ -410,14 +410,14 @@ void MinimalLog::recover(const Scan& scan, const std::vector<SnapshotMark>& snap
   recovered.last =
       std::max(directory_.last.index, snapshot.last.index) == directory_.last.index ? directory_.last : snapshot.last;
   recovered.commit = directory_.commit;
-  recovered.floors = directory_.floors;
+  recovered.watermarks = directory_.watermarks;
   for (const StoredEntry& each : entries_) recovered.entries.push_back(each.entry);
   directory_.snapshot = snapshot;
 }
 
 // --- Writing.
 
-void MinimalLog::submit(const raft::Write& write, std::vector<Floor> floors) {
+void MinimalLog::submit(const raft::Write& write, std::vector<DurableWatermark> watermarks) {
   PendingWrite& copy = submitted_.emplace_back();
   copy.sequence = write.sequence;
   copy.vote = write.vote;
@@ -427,7 +427,7 @@ void MinimalLog::submit(const raft::Write& write, std::vector<Floor> floors) {
   copy.discard_log = write.discard_log;
   copy.keep_from = write.keep_from;
   copy.commit = write.commit;
-  copy.floors = std::move(floors);
+  copy.watermarks = std::move(watermarks);
 }
 
 // Applies a write in the order that raft/step.h specifies. `changed` collects the slots of entries_ to be written.
@@ -472,7 +472,7 @@ void MinimalLog::apply(PendingWrite& write, std::vector<size_t>& changed) {
   }
   if (write.vote) directory_.vote = *write.vote;
   directory_.commit = std::max(directory_.commit, write.commit);
-  directory_.floors = std::move(write.floors);
+  directory_.watermarks = std::move(write.watermarks);
   const Position snapshot = directory_.snapshot.last;
   directory_.last =
       entries_.empty() ? snapshot : Position{.term = entries_.back().entry.term, .index = entries_.back().entry.index};
@@ -566,7 +566,7 @@ Status MinimalLog::put_batch(const std::vector<size_t>& slots) {
   sector.type = SectorType::kTail;
   sector.payload = directory;
   sector.encode(bytes);
-  last_start_ = position_;
+  last_batch_start_ = position_;
   position_ = sector.stamp.position + 1;
   previous_batch_ = next_batch_++;
   // Split the write if it wraps around the end of the ring.

@@ -17,7 +17,7 @@ class MinimalLogTest : public testing::Test {
  protected:
   static constexpr uint64_t kSectors = 256;
   MinimalLogTest() : disk_(std::make_unique<SimDisk>(scheduler_, decisions_, 0, DiskOptions{})) {
-    for (size_t i = 0; i < kFaultKinds; ++i) decisions_.enable(static_cast<FaultKind>(i));
+    for (size_t i = 0; i < kFaultKindCount; ++i) decisions_.enable(static_cast<FaultKind>(i));
     EXPECT_TRUE(MinimalLog::initialize_disk(*disk_, options_, {.incarnation = Incarnation(1)}, membership_));
     wait_for_disk();
   }
@@ -63,7 +63,7 @@ class MinimalLogTest : public testing::Test {
   Decisions decisions_{1};
   MinimalLogOptions options_{.group = GroupId(7), .self = NodeId(1), .sectors = kSectors};
   Membership membership_ = Membership::of_voters(std::array{NodeId(1), NodeId(2), NodeId(3)});
-  std::vector<SnapshotMark> snapshots_;
+  std::vector<SnapshotMetadata> snapshots_;
   std::unique_ptr<SimDisk> disk_;
   std::unique_ptr<MinimalLog> log_;
   uint64_t boots_ = 0;
@@ -139,12 +139,12 @@ TEST_F(MinimalLogTest, ATornRecordIsCut) {
   open();
   append(1, 1, 1);
   wait_for_disk();
-  std::string whole(disk().pristine_size("log").value(), '\0');
-  ASSERT_TRUE(disk().truth("log", 0, std::span<char>(whole)));
+  std::string whole(disk().undamaged_size("log").value(), '\0');
+  ASSERT_TRUE(disk().read_undamaged("log", 0, std::span<char>(whole)));
   append(2, 1, 1);
   wait_for_disk();
   std::string newer(whole.size(), '\0');
-  ASSERT_TRUE(disk().truth("log", 0, std::span<char>(newer)));
+  ASSERT_TRUE(disk().read_undamaged("log", 0, std::span<char>(newer)));
   size_t first = 0;
   while (whole.substr(first * kSectorBytes, kSectorBytes) == newer.substr(first * kSectorBytes, kSectorBytes)) ++first;
   for (size_t cut = 0; cut <= 3 * kSectorBytes; ++cut) {
@@ -266,8 +266,8 @@ TEST_F(MinimalLogTest, RecognizesEmptyAndForeignDisks) {
 TEST_F(MinimalLogTest, WithoutItsSnapshotTheLogIsEmptyAndWithTheOlderItIsNot) {
   open();
   append(1, 10, 1);
-  const SnapshotMark older{.last = {.term = Term(1), .index = LogIndex(3)}, .membership = membership_};
-  const SnapshotMark newer{.last = {.term = Term(1), .index = LogIndex(6)}, .membership = membership_};
+  const SnapshotMetadata older{.last = {.term = Term(1), .index = LogIndex(3)}, .membership = membership_};
+  const SnapshotMetadata newer{.last = {.term = Term(1), .index = LogIndex(6)}, .membership = membership_};
   log_->submit({.sequence = ++sequence_, .snapshot = newer, .keep_from = LogIndex(4)}, {});
   ASSERT_TRUE(log_->write_batch());
   wait_for_disk();
@@ -318,7 +318,7 @@ TEST_F(MinimalLogTest, ScrubbingFindsWhatIsDamagedAndNothingElse) {
 class SnapshotStoreTest : public testing::Test {
  protected:
   static Position at(uint64_t index) { return {.term = Term(1), .index = LogIndex(index)}; }
-  SnapshotMark mark(uint64_t index) { return {.last = at(index), .membership = membership_}; }
+  SnapshotMetadata mark(uint64_t index) { return {.last = at(index), .membership = membership_}; }
   Scheduler scheduler_;
   Decisions decisions_{1};
   SimDisk disk_{scheduler_, decisions_, 0, DiskOptions{}};
@@ -347,7 +347,7 @@ TEST_F(SnapshotStoreTest, IsSentInPiecesAndResumedAfterARestart) {
     }
   }
   EXPECT_EQ(other->load(at(5)).value(), state_);
-  EXPECT_EQ(other->open().value(), std::vector<SnapshotMark>{mark(5)});
+  EXPECT_EQ(other->open().value(), std::vector<SnapshotMetadata>{mark(5)});
 }
 
 TEST_F(SnapshotStoreTest, DamageIsNeitherServedNorLoadedNorInstalled) {
@@ -386,7 +386,7 @@ TEST_F(SnapshotStoreTest, ALossOfPowerLeavesAWholeSnapshotOrNone) {
       ASSERT_TRUE(marks);
       ASSERT_FALSE(marks->empty());
       EXPECT_EQ(marks->front(), mark(5));
-      for (const SnapshotMark& each : *marks) {
+      for (const SnapshotMetadata& each : *marks) {
         EXPECT_EQ(store.load(each.last).value(), each.last == at(5) ? state_ : state_ + "9");
       }
     });

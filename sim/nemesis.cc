@@ -43,7 +43,7 @@ constexpr size_t kImagesMax = 4;
 
 }  // namespace
 
-Nemesis::Nemesis(World& world) : world_(world), images_(world.size()) {
+Nemesis::Nemesis(World& world) : world_(world), disk_images_(world.size()) {
   Decisions& decisions = world.decisions();
   for (FaultKind kind : kInjectedFaults) {
     streams_[static_cast<size_t>(kind)] = decisions.stream(kind, fmt::format("nemesis.{}", to_string(kind)));
@@ -76,7 +76,7 @@ void Nemesis::tick() {
 
 bool Nemesis::fires(FaultKind kind) {
   const Decisions::Stream stream = streams_[static_cast<size_t>(kind)];
-  return world_.decisions().decide(stream, world_.parameters().nemesis.per_thousand[kind], 1000);
+  return world_.decisions().decide(stream, world_.parameters().nemesis.faults_per_thousand[kind], 1000);
 }
 
 bool Nemesis::inject(FaultKind kind, Random detail) {
@@ -96,7 +96,7 @@ void Nemesis::save_disk_image() {
   const size_t node = decisions.choose(time_, world_.size());
   const size_t place = decisions.choose(time_, kImagesMax);
   if (!world_.parameters().damageable[node]) return;
-  std::vector<DiskImage>& images = images_[node];
+  std::vector<DiskImage>& images = disk_images_[node];
   if (images.size() < kImagesMax) {
     images.push_back(world_.machine(node).disk.durable_image());
   } else {
@@ -194,14 +194,14 @@ bool Nemesis::inject_process_fault(FaultKind kind, Random& detail, Duration last
       return true;
     }
     case FaultKind::kWallJump:
-      machine.clock.jump_wall(std::chrono::hours(static_cast<int64_t>(detail.below(49)) - 24));
+      machine.clock.jump_wall_clock(std::chrono::hours(static_cast<int64_t>(detail.below(49)) - 24));
       return true;
     default:
       UNREACHABLE();
   }
 }
 
-bool Nemesis::pick_damageable(Random& random, size_t& node) const {
+bool Nemesis::pick_damageable_node(Random& random, size_t& node) const {
   std::vector<size_t> nodes;
   for (size_t i = 0; i < world_.size(); ++i) {
     if (world_.parameters().damageable[i]) nodes.push_back(i);
@@ -214,7 +214,7 @@ bool Nemesis::pick_damageable(Random& random, size_t& node) const {
 bool Nemesis::inject_disk_fault(FaultKind kind, Random& detail, Duration lasting) {
   size_t node = detail.below(world_.size());
   const Instant until = world_.now() + lasting;
-  if (destroys_durable_data(kind) && !pick_damageable(detail, node)) return false;
+  if (destroys_durable_data(kind) && !pick_damageable_node(detail, node)) return false;
   Machine& machine = world_.machine(node);
   const Duration down = detail.exponential(world_.parameters().nemesis.mean_downtime);
   switch (kind) {
@@ -247,7 +247,7 @@ bool Nemesis::inject_disk_fault(FaultKind kind, Random& detail, Duration lasting
       machine.disk.lose_all();
       return true;
     case FaultKind::kRolledBackDisk: {
-      const std::vector<DiskImage>& images = images_[node];
+      const std::vector<DiskImage>& images = disk_images_[node];
       if (images.empty()) return false;
       crash(node, CrashMode::kPowerLoss, down);
       return machine.disk.roll_back(images[detail.below(images.size())]);
@@ -284,7 +284,7 @@ void Nemesis::heal(const std::vector<bool>& core) {
     machine.clock.set_drift(0);
     world_.thaw(node);
     // Reboot a machine with a hung disk call, which could otherwise outlast the liveness deadline.
-    const bool hangs = machine.disk.elapsed() > std::chrono::seconds(1);
+    const bool hangs = machine.disk.time_until_idle() > std::chrono::seconds(1);
     if (world_.is_running(node) && hangs) world_.crash(node, CrashMode::kPowerLoss);
     if (!world_.is_running(node)) world_.start(node);
   }

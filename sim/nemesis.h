@@ -39,14 +39,14 @@ class Nemesis {
   bool crash(size_t node, CrashMode mode, Duration down);
   void save_disk_image();
   // Picks a machine that is allowed to lose durable data. Returns false if there is none.
-  bool pick_damageable(Random& random, size_t& node) const;
+  bool pick_damageable_node(Random& random, size_t& node) const;
 
   World& world_;
   bool running_ = false;
   uint64_t partition_epoch_ = 0;  // counts partitions, so that the timer of an old one cannot heal a newer one
-  std::array<Decisions::Stream, kFaultKinds> streams_{};
+  std::array<Decisions::Stream, kFaultKindCount> streams_{};
   Decisions::Stream time_{};
-  std::vector<std::vector<DiskImage>> images_;  // earlier images of each disk, for rollback faults
+  std::vector<std::vector<DiskImage>> disk_images_;  // earlier images of each disk, for rollback faults
 };
 
 }  // namespace conclave::sim

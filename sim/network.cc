@@ -274,7 +274,7 @@ void SimNetwork::update_connection(size_t a, size_t b) {
     if (connected) {
       connect(a, b, epoch);
     } else {
-      break_pair(a, b, epoch);
+      break_pair_connection(a, b, epoch);
     }
   });
 }
@@ -293,7 +293,7 @@ void SimNetwork::connect(size_t a, size_t b, uint64_t epoch) {
   }
 }
 
-void SimNetwork::break_pair(size_t a, size_t b, uint64_t epoch) {
+void SimNetwork::break_pair_connection(size_t a, size_t b, uint64_t epoch) {
   Link& pair = link(a, b);
   if (pair.pair_epoch != epoch) return;
   pair.up = false;

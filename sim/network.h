@@ -170,7 +170,7 @@ class SimNetwork {
   // Schedules a connect or a break if the connectivity between the two nodes has changed.
   void update_connection(size_t a, size_t b);
   void connect(size_t a, size_t b, uint64_t epoch);
-  void break_pair(size_t a, size_t b, uint64_t epoch);
+  void break_pair_connection(size_t a, size_t b, uint64_t epoch);
   void notify_link_broken(size_t to, size_t peer, Duration delay);
 
   Scheduler& scheduler_;

@@ -20,7 +20,7 @@ struct Receiver final : env::NetworkReceiver {
 class SimNetworkTest : public testing::Test {
  protected:
   SimNetworkTest() {
-    for (size_t i = 0; i < kFaultKinds; ++i) decisions_.enable(static_cast<FaultKind>(i));
+    for (size_t i = 0; i < kFaultKindCount; ++i) decisions_.enable(static_cast<FaultKind>(i));
     for (size_t node = 0; node < 3; ++node) start(node);
   }
   void start(size_t node) {
@@ -34,8 +34,8 @@ class SimNetworkTest : public testing::Test {
   void send(size_t from, size_t to, std::string frame, Lane lane = Lane::kConsensus) {
     network_.endpoint(from).send(SimNetwork::id_of(to), lane, std::move(frame));
   }
-  void pass(Duration time = seconds(20)) { scheduler_.run_until(scheduler_.now() + time); }
-  void always(FaultKind kind) { network_.per_million()[kind] = 1'000'000; }
+  void advance_time(Duration time = seconds(20)) { scheduler_.run_until(scheduler_.now() + time); }
+  void always_inject(FaultKind kind) { network_.per_million()[kind] = 1'000'000; }
 
   Scheduler scheduler_;
   Decisions decisions_{3};
@@ -51,7 +51,7 @@ TEST_F(SimNetworkTest, FramesOfOneLaneKeepTheirOrder) {
     expected += fmt::format("1:{} ", i);
   }
   EXPECT_EQ(receivers_[1].trace, "");  // delivery is never synchronous
-  pass();
+  advance_time();
   EXPECT_EQ(receivers_[1].trace, expected);
   EXPECT_EQ(receivers_[2].trace, "");
   EXPECT_EQ(network_.counters().delivered, 50U);
@@ -62,13 +62,13 @@ TEST_F(SimNetworkTest, CutIsOneWayAndDropsFramesInFlight) {
   network_.set_open(CutLayer::kCut, 0, 1, false);
   send(0, 1, "late");
   send(1, 0, "back");
-  pass();
+  advance_time();
   EXPECT_EQ(receivers_[1].trace, "");
   EXPECT_EQ(receivers_[0].trace, "2:back ");
   EXPECT_EQ(network_.counters().dropped_closed, 2U);
   network_.set_open(CutLayer::kCut, 0, 1, true);
   send(0, 1, "again");
-  pass();
+  advance_time();
   EXPECT_EQ(receivers_[1].trace, "1:again ");
 }
 
@@ -86,34 +86,34 @@ TEST_F(SimNetworkTest, ADirectionIsOpenOnlyIfEveryLayerIs) {
 }
 
 TEST_F(SimNetworkTest, LinksComeUpBreakAndComeUpAgain) {
-  pass();
+  advance_time();
   EXPECT_TRUE(receivers_[0].links == "+2 +3 " || receivers_[0].links == "+3 +2 ");
   receivers_[0].links.clear();
   stop(1);
-  pass();
+  advance_time();
   EXPECT_EQ(receivers_[0].links, "-2 ");
   start(1);
-  pass();
+  advance_time();
   EXPECT_EQ(receivers_[0].links, "-2 +2 ");
   network_.set_open(CutLayer::kCut, 1, 0, false);
-  pass();
+  advance_time();
   EXPECT_EQ(receivers_[0].links, "-2 +2 -2 ");
   EXPECT_FALSE(network_.is_up(0, 1));
   network_.set_open(CutLayer::kCut, 1, 0, true);
-  pass();
+  advance_time();
   EXPECT_EQ(receivers_[0].links, "-2 +2 -2 +2 ");
-  always(FaultKind::kLinkBreakHidden);
+  always_inject(FaultKind::kLinkBreakHidden);
   stop(1);
-  pass();
+  advance_time();
   EXPECT_EQ(receivers_[0].links, "-2 +2 -2 +2 ");
 }
 
 TEST_F(SimNetworkTest, ACutMendedBeforeItIsNoticedBreaksNothing) {
-  pass();
+  advance_time();
   receivers_[0].links.clear();
   network_.set_open(CutLayer::kCut, 1, 0, false);
   network_.set_open(CutLayer::kCut, 1, 0, true);
-  pass();
+  advance_time();
   EXPECT_EQ(receivers_[0].links, "");
   EXPECT_TRUE(network_.is_up(0, 1));
 }
@@ -122,7 +122,7 @@ TEST_F(SimNetworkTest, FramesToACrashedProcessAreDropped) {
   send(0, 1, "lost");
   stop(1);
   start(1);
-  pass();
+  advance_time();
   EXPECT_EQ(receivers_[1].trace, "");
   EXPECT_EQ(network_.counters().dropped_dead, 1U);
 }
@@ -131,20 +131,20 @@ TEST_F(SimNetworkTest, AFrozenNodeHearsLaterInOrder) {
   gates_[1].freeze();
   send(0, 1, "a");
   send(0, 1, "b");
-  pass(seconds(5));
+  advance_time(seconds(5));
   send(2, 1, "c");
-  pass(seconds(5));
+  advance_time(seconds(5));
   EXPECT_EQ(receivers_[1].trace, "");
   gates_[1].thaw();
   send(0, 1, "d");
-  pass();
+  advance_time();
   EXPECT_EQ(receivers_[1].trace, "1:a 1:b 3:c 1:d ");
   gates_[1].freeze();
   send(0, 1, "never");
-  pass();
+  advance_time();
   stop(1);
   start(1);
-  pass();
+  advance_time();
   EXPECT_EQ(receivers_[1].trace, "1:a 1:b 3:c 1:d ");
 }
 
@@ -153,43 +153,43 @@ TEST_F(SimNetworkTest, QueuesAreBoundedAndWhatDoesNotFitIsCounted) {
   for (int i = 0; i < 130; ++i) send(0, 1, "x");
   EXPECT_EQ(network_.counters().dropped_queue_full, 30U);
   EXPECT_EQ(decisions_.counters()[FaultKind::kQueueFull], 30U);
-  pass(seconds(4));
+  advance_time(seconds(4));
   EXPECT_EQ(receivers_[1].trace, "");
-  pass(seconds(2));
+  advance_time(seconds(2));
   EXPECT_EQ(network_.counters().delivered, 100U);
   send(0, 1, "y");
-  pass();
+  advance_time();
   EXPECT_EQ(network_.counters().delivered, 101U);
 }
 
 TEST_F(SimNetworkTest, CloggedFramesArriveInOrder) {
   network_.clog(0, 1, scheduler_.now() + seconds(500));
   for (const char* frame : {"a", "b", "c"}) send(0, 1, frame);
-  pass();
+  advance_time();
   EXPECT_EQ(receivers_[1].trace, "");
   network_.unclog(0, 1);
   send(0, 1, "d");
-  pass();
+  advance_time();
   EXPECT_EQ(receivers_[1].trace, "1:a 1:b 1:c 1:d ");
   network_.clog(0, 1, scheduler_.now() + seconds(500));
   send(0, 1, "e");
   network_.heal({true, true, true});
-  pass();
+  advance_time();
   EXPECT_EQ(receivers_[1].trace, "1:a 1:b 1:c 1:d 1:e ");
 }
 
 TEST_F(SimNetworkTest, ChangedBytesAreDroppedNeverDelivered) {
-  always(FaultKind::kMessageCorrupted);
+  always_inject(FaultKind::kMessageCorrupted);
   for (int i = 0; i < 50; ++i) send(0, 1, std::string(static_cast<size_t>(i), 'x'));
-  pass();
+  advance_time();
   EXPECT_EQ(receivers_[1].trace, "");
   EXPECT_EQ(network_.counters().dropped_corrupt, 50U);
 }
 
 TEST_F(SimNetworkTest, ReplayedFramesComeTwice) {
-  always(FaultKind::kMessageReplayed);
+  always_inject(FaultKind::kMessageReplayed);
   send(0, 1, "x");
-  pass(seconds(60));
+  advance_time(seconds(60));
   EXPECT_EQ(receivers_[1].trace, "1:x 1:x ");
 }
 
@@ -200,22 +200,22 @@ TEST_F(SimNetworkTest, LostFramesAreLostAndReorderedFramesOvertake) {
     send(0, 1, fmt::format("{}", i));
     expected += fmt::format("1:{} ", i);
   }
-  pass();
+  advance_time();
   EXPECT_EQ(receivers_[1].trace.size(), expected.size());
   EXPECT_NE(receivers_[1].trace, expected);
-  always(FaultKind::kMessageLost);
+  always_inject(FaultKind::kMessageLost);
   send(0, 2, "x");
-  pass();
+  advance_time();
   EXPECT_EQ(receivers_[2].trace, "");
   EXPECT_EQ(network_.counters().lost, 1U);
 }
 
 TEST_F(SimNetworkTest, HalfOpenLinkDropsSilently) {
-  pass();
+  advance_time();
   receivers_[0].links.clear();
   network_.set_half_open(0, 1, true);
   send(0, 1, "x");
-  pass();
+  advance_time();
   EXPECT_EQ(receivers_[1].trace, "");
   EXPECT_EQ(receivers_[0].links, "");
   EXPECT_TRUE(network_.is_open(0, 1));
@@ -226,23 +226,23 @@ TEST_F(SimNetworkTest, AFlappingLinkEndsOpenAndClosesInBetween) {
   int closed = 0;
   int open = 0;
   for (int i = 0; i < 100; ++i) {
-    pass(milliseconds(9));
+    advance_time(milliseconds(9));
     (network_.is_open(0, 1) ? open : closed) += 1;
   }
   EXPECT_GT(closed, 10);
   EXPECT_GT(open, 10);
-  pass();
+  advance_time();
   EXPECT_TRUE(network_.is_open(0, 1));
 }
 
 TEST_F(SimNetworkTest, SwizzledLinksClogAndComeBackWithoutLoss) {
   Random random(2);
   network_.swizzle(6, milliseconds(100), seconds(1), random);
-  pass(milliseconds(150));
+  advance_time(milliseconds(150));
   for (size_t to : {1U, 2U}) send(0, to, "x");
-  pass(milliseconds(500));
+  advance_time(milliseconds(500));
   EXPECT_EQ(receivers_[1].trace + receivers_[2].trace, "");
-  pass();
+  advance_time();
   EXPECT_EQ(receivers_[1].trace + receivers_[2].trace, "1:x 1:x ");
 }
 
@@ -251,7 +251,7 @@ TEST_F(SimNetworkTest, AFilterDropsWhatItRefuses) {
   send(0, 1, "x");
   send(0, 1, "bulk", Lane::kBulk);
   send(0, 2, "y");
-  pass();
+  advance_time();
   EXPECT_EQ(receivers_[1].trace, "1:bulk ");
   EXPECT_EQ(receivers_[2].trace, "1:y ");
   EXPECT_EQ(network_.counters().filtered, 1U);

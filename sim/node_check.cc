@@ -19,7 +19,7 @@ namespace {
 constexpr Duration kCommitSlack = std::chrono::milliseconds(50);
 
 // Returns whether the recovered state is behind `kept` or contradicts it.
-bool has_lost_state(const Recovered& recovered, const NodeCheck::Kept& kept) {
+bool has_lost_state(const Recovered& recovered, const NodeCheck::PersistentState& kept) {
   if (recovered.vote.incarnation != kept.vote.incarnation) return recovered.vote.incarnation < kept.vote.incarnation;
   if (recovered.vote.term != kept.vote.term) return recovered.vote.term < kept.vote.term;
   if (kept.vote.candidate.is_set() && recovered.vote.candidate != kept.vote.candidate) return true;
@@ -28,7 +28,7 @@ bool has_lost_state(const Recovered& recovered, const NodeCheck::Kept& kept) {
 
 }  // namespace
 
-void NodeCheck::note_written(uint64_t server, WriteSequence sequence, const Kept& kept) {
+void NodeCheck::note_written(uint64_t server, WriteSequence sequence, const PersistentState& kept) {
   disks_[server].written.emplace_back(sequence, kept);
 }
 
@@ -40,13 +40,14 @@ void NodeCheck::note_durable(uint64_t server, WriteSequence sequence) {
   }
 }
 
-void NodeCheck::note_found(uint64_t server, const Recovered& recovered, bool damaged) {
+void NodeCheck::note_recovered(uint64_t server, const Recovered& recovered, bool damaged) {
   Disk& disk = disks_[server];
   disk.lost = false;
   if (recovered.certainty != Certainty::kCertain) {
     const bool had_something = disk.durable.vote.term.value() > 0 || disk.durable.last.index.value() > 0;
     if (!damaged && had_something) {
-      violate(fmt::format("server {}: an undamaged disk was recovered as {}", server, to_string(recovered.certainty)));
+      report_violation(
+          fmt::format("server {}: an undamaged disk was recovered as {}", server, to_string(recovered.certainty)));
     }
   } else {
     // The server may recover its durable state plus any prefix of the writes that were in flight.
@@ -54,7 +55,7 @@ void NodeCheck::note_found(uint64_t server, const Recovered& recovered, bool dam
         !has_lost_state(recovered, disk.durable) ||
         std::ranges::any_of(disk.written, [&](const auto& write) { return !has_lost_state(recovered, write.second); });
     if (!remembers && !damaged) {
-      violate(fmt::format(
+      report_violation(fmt::format(
           "server {}: an undamaged disk that held term {} and last ({},{}) was recovered with term {} and ({},{})",
           server, disk.durable.vote.term, disk.durable.last.term, disk.durable.last.index, recovered.vote.term,
           recovered.last.term, recovered.last.index));
@@ -64,12 +65,13 @@ void NodeCheck::note_found(uint64_t server, const Recovered& recovered, bool dam
     const bool has_hole = std::ranges::any_of(recovered.entries, [&](const Entry& entry) {
       return entry.type == EntryType::kHole && entry.index > recovered.snapshot.last.index;
     });
-    if (has_hole && !damaged) violate(fmt::format("server {}: an undamaged disk was recovered with a hole", server));
+    if (has_hole && !damaged)
+      report_violation(fmt::format("server {}: an undamaged disk was recovered with a hole", server));
   }
   disk.found = {.vote = recovered.vote, .last = recovered.last};
 }
 
-void NodeCheck::note_begun(uint64_t server) {
+void NodeCheck::note_started(uint64_t server) {
   Disk& disk = disks_[server];
   disk.durable = disk.found;
   disk.written.clear();
@@ -77,7 +79,7 @@ void NodeCheck::note_begun(uint64_t server) {
 
 void NodeCheck::note_status(uint64_t server, const raft::Status& status) {
   Disk& disk = disks_[server];
-  if (!disk.lost || !status.proven) return;
+  if (!disk.lost || !status.identity_proven) return;
   if (status.incarnation == disk.lost_identity) {
     REACHED(sim_node_silent_loss);
     silent_loss_ = true;
@@ -88,7 +90,7 @@ void NodeCheck::note_status(uint64_t server, const raft::Status& status) {
 void NodeCheck::note_state(uint64_t server, LogIndex index, uint64_t digest) {
   const auto [known, first] = digests_.emplace(index, digest);
   if (!first && known->second != digest) {
-    violate(fmt::format("server {} at index {} differs from the first server that applied it", server, index));
+    report_violation(fmt::format("server {} at index {} differs from the first server that applied it", server, index));
   }
 }
 
@@ -98,7 +100,7 @@ void NodeCheck::note_applied(uint64_t server, Instant now, const Entry& entry, k
   if (!first || entry.type != EntryType::kCommand) return;
   keyspace::Command command;
   if (!keyspace::decode_command(entry.payload.view(), command)) {
-    violate(fmt::format("entry {} is not a valid command", entry.index));
+    report_violation(fmt::format("entry {} is not a valid command", entry.index));
     return;
   }
   const int64_t revision = keyspace.revision().value();
@@ -119,7 +121,7 @@ void NodeCheck::note_applied(uint64_t server, Instant now, const Entry& entry, k
         {.key = change.key, .value = record == nullptr ? "" : record->value, .is_put = record != nullptr});
   }
   for (Observer* observer : observers_) observer->on_command(commanded);
-  keyspace::applied_of(keyspace).events([&](const keyspace::Version& version) {
+  keyspace::last_applied_changes(keyspace).events([&](const keyspace::Version& version) {
     Event event{.key = std::string(version.key->bytes()), .is_put = !version.is_tombstone()};
     if (event.is_put) {
       event.value = std::string(version.value());
@@ -130,20 +132,21 @@ void NodeCheck::note_applied(uint64_t server, Instant now, const Entry& entry, k
         event.value.front() != '\0' && !event.key.starts_with(layers::kReservedKeys)) {
       const auto [known, once] = revision_by_value_.emplace(event.value, version.mod);
       if (!once) {
-        violate(fmt::format("'{}' was written twice: at revision {} and {}", event.value, known->second, version.mod));
+        report_violation(
+            fmt::format("'{}' was written twice: at revision {} and {}", event.value, known->second, version.mod));
       }
     }
     for (Observer* observer : observers_) observer->on_event(version.mod, event);
     events_[version.mod].push_back(std::move(event));
   });
   if (!events_.empty() && events_.rbegin()->first > revision) {
-    violate(fmt::format("entry {} has events after the revision {} it led to", entry.index, revision));
+    report_violation(fmt::format("entry {} has events after the revision {} it led to", entry.index, revision));
   }
   // A leader expires a session that has a lock delay with an internal command instead of kLeaseExpire.
   const bool expired = command.header.kind == keyspace::CommandKind::kLeaseExpire ||
                        (command.header.kind == keyspace::CommandKind::kInternal && command.header.term.value() > 0);
   for (const LeaseId lease : effects.leases_ended) {
-    if (view.get(leased_key(lease))) violate(fmt::format("lease {} ended and left a key behind", lease));
+    if (view.get(leased_key(lease))) report_violation(fmt::format("lease {} ended and left a key behind", lease));
     for (Observer* observer : observers_) observer->on_lease_ended(lease, expired);
     if (!expired) continue;
     expired_at_[lease] = now;
@@ -163,8 +166,8 @@ void NodeCheck::check_not_expired_early(LeaseId lease) {
   if (options_.unbounded_clock_drift || ended == expired_at_.end() || trust == validity_.end()) return;
   const Instant until = trust->second.sent + trust->second.ttl + trust->second.ttl / 100;
   if (ended->second < until) {
-    violate(fmt::format("lease {} ended {} us before its holder's TTL ran out", lease,
-                        (until - ended->second).count() / 1000));
+    report_violation(fmt::format("lease {} ended {} us before its holder's TTL ran out", lease,
+                                 (until - ended->second).count() / 1000));
   }
 }
 
@@ -182,11 +185,11 @@ void NodeCheck::note_requested(LeaseId lease, Instant sent, Duration ttl) {
 // promptly and no leader change restarts the TTL.
 void NodeCheck::check_not_expired_late(LeaseId lease, Instant now) {
   const auto asked = last_renewal_requests_.find(lease);
-  if (!options_.calm || asked == last_renewal_requests_.end()) return;
+  if (!options_.is_fault_free || asked == last_renewal_requests_.end()) return;
   const Duration ttl = asked->second.ttl;
   const Instant until = asked->second.sent + ttl + ttl * 21 / 1000 + lateness_max(ttl) + kCommitSlack;
   if (now > until) {
-    violate(fmt::format("lease {} ended {} us later than allowed", lease, (now - until).count() / 1000));
+    report_violation(fmt::format("lease {} ended {} us later than allowed", lease, (now - until).count() / 1000));
   }
 }
 
@@ -196,8 +199,8 @@ void NodeCheck::note_reported_gone(LeaseId lease, Instant now) {
   // The expiry may be proposed but not yet applied. Even so, the holder's TTL must have run out.
   const Instant until = trust->second.sent + trust->second.ttl;
   if (now < until) {
-    violate(fmt::format("the holder of lease {} was told that it is gone, {} us before it may end", lease,
-                        (until - now).count() / 1000));
+    report_violation(fmt::format("the holder of lease {} was told that it is gone, {} us before it may end", lease,
+                                 (until - now).count() / 1000));
   }
 }
 
@@ -209,16 +212,16 @@ void NodeCheck::note_event(const std::string& watcher, WatchPosition& place, int
     const auto next = events_.upper_bound(place.revision);
     if (revision < place.revision || (place.events != 0 && place.events != of_it) || next == events_.end() ||
         next->first != revision) {
-      violate(fmt::format("watcher {} got revision {} after event {} of revision {}", watcher, revision, place.events,
-                          place.revision));
+      report_violation(fmt::format("watcher {} got revision {} after event {} of revision {}", watcher, revision,
+                                   place.events, place.revision));
       return;
     }
     place = {.revision = revision};
   }
   const auto written = events_.find(revision);
   if (written == events_.end() || place.events >= written->second.size() || written->second[place.events] != event) {
-    violate(fmt::format("watcher {} got '{}' = '{}' as event {} of revision {}, which is not what happened", watcher,
-                        event.key, event.value, place.events, revision));
+    report_violation(fmt::format("watcher {} got '{}' = '{}' as event {} of revision {}, which is not what happened",
+                                 watcher, event.key, event.value, place.events, revision));
     return;
   }
   ++place.events;
@@ -226,13 +229,13 @@ void NodeCheck::note_event(const std::string& watcher, WatchPosition& place, int
 
 void NodeCheck::note_compacted(const std::string& watcher, WatchPosition& place, int64_t revision) {
   if (revision > compacted_ || revision <= place.revision) {
-    violate(fmt::format("watcher {} after revision {} was told that all before {} is compacted, and it is {}", watcher,
-                        place.revision, revision, compacted_));
+    report_violation(fmt::format("watcher {} after revision {} was told that all before {} is compacted, and it is {}",
+                                 watcher, place.revision, revision, compacted_));
   }
   place = {.revision = revision - 1};
 }
 
-std::string NodeCheck::judge(const std::vector<NodeOperation>& operations) const {
+std::string NodeCheck::check_operations(const std::vector<NodeOperation>& operations) const {
   using Kind = NodeOperation::Kind;
   // Index the events by key, in revision order.
   std::map<std::string, std::vector<std::pair<int64_t, const Event*>>> by_key;

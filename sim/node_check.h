@@ -54,29 +54,29 @@ class NodeCheck {
     // If clocks drift beyond the supported bound, lease timing is not checked.
     bool unbounded_clock_drift = false;
     // Set for runs without faults, in which leases must also expire promptly.
-    bool calm = false;
+    bool is_fault_free = false;
   };
   explicit NodeCheck(const Options& options) : options_(options) {}
 
   // Returns the first violation, or "". Later violations are ignored, since they usually follow from the first.
   [[nodiscard]] const std::string& violation() const { return violation_; }
-  void violate(std::string what) {
+  void report_violation(std::string what) {
     if (violation_.empty() && !silent_loss_) violation_ = std::move(what);
   }
   [[nodiscard]] bool has_silent_loss() const { return silent_loss_; }
 
   // The persistent Raft state that a server may have acknowledged.
-  struct Kept {
+  struct PersistentState {
     Vote vote;
     Position last;
   };
   // Records a write submitted to the disk. It counts as durable after note_durable().
-  void note_written(uint64_t server, WriteSequence sequence, const Kept& kept);
+  void note_written(uint64_t server, WriteSequence sequence, const PersistentState& kept);
   void note_durable(uint64_t server, WriteSequence sequence);
   // Checks the state that a restarted server recovered. `damaged` says whether its disk may have lost durable data.
-  void note_found(uint64_t server, const Recovered& recovered, bool damaged);
+  void note_recovered(uint64_t server, const Recovered& recovered, bool damaged);
   // Records that the recovered state is durable and the server has started from it.
-  void note_begun(uint64_t server);
+  void note_started(uint64_t server);
   // Call this after each iteration of the server's event loop.
   void note_status(uint64_t server, const raft::Status& status);
 
@@ -143,7 +143,7 @@ class NodeCheck {
   void note_compacted(const std::string& watcher, WatchPosition& place, int64_t revision);
 
   // Checks all client operations against the history at the end of a run. Returns a violation, or "".
-  [[nodiscard]] std::string judge(const std::vector<NodeOperation>& operations) const;
+  [[nodiscard]] std::string check_operations(const std::vector<NodeOperation>& operations) const;
   // Returns the key that the lease's holder attaches to it.
   [[nodiscard]] static std::string leased_key(LeaseId lease);
   [[nodiscard]] uint64_t entries_applied() const { return digests_.size(); }
@@ -156,9 +156,9 @@ class NodeCheck {
   };
   // A server's durable state and its writes in flight.
   struct Disk {
-    Kept durable;
-    std::deque<std::pair<WriteSequence, Kept>> written;
-    Kept found;
+    PersistentState durable;
+    std::deque<std::pair<WriteSequence, PersistentState>> written;
+    PersistentState found;
     bool lost = false;  // recovery lost durable data without noticing
     Incarnation lost_identity;
   };

@@ -23,7 +23,7 @@ constexpr size_t kLeasesCheckedMax = 1000;
 constexpr size_t kExpireBytesMax = 300;
 
 // Returns the operator request that turns `current` into `target`. A demoted voter is removed instead.
-std::optional<node::MemberChange> change_to(const Membership& current, const Membership& target) {
+std::optional<node::MemberChange> member_change_between(const Membership& current, const Membership& target) {
   NodeId gone;
   for (const Member& member : current.members()) {
     const Member* after = target.find(member.id);
@@ -58,7 +58,7 @@ class NodeCluster::Watcher final : public WatchSink {
     const size_t node = cluster_.pick_server();
     NodeServer* server = cluster_.server(node);
     if (server == nullptr || server->replica() == nullptr || server->is_dead()) {
-      plan();
+      schedule_attach();
       return;
     }
     server_ = node;
@@ -74,7 +74,7 @@ class NodeCluster::Watcher final : public WatchSink {
   void on_response(const keyspace::WatchResponse& response) override {
     etcdserverpb::WatchResponse decoded;
     if (!decoded.ParseFromString(response.body)) {
-      cluster_.check_.violate("a watch response cannot be parsed");
+      cluster_.check_.report_violation("a watch response cannot be parsed");
       return;
     }
     if (decoded.canceled() && decoded.compact_revision() > 0) {
@@ -85,7 +85,7 @@ class NodeCluster::Watcher final : public WatchSink {
       return;
     }
     if (decoded.canceled()) {
-      cluster_.check_.violate(fmt::format("watcher {} was canceled: {}", name_, decoded.cancel_reason()));
+      cluster_.check_.report_violation(fmt::format("watcher {} was canceled: {}", name_, decoded.cancel_reason()));
       return;
     }
     for (const mvccpb::Event& event : decoded.events()) {
@@ -98,7 +98,7 @@ class NodeCluster::Watcher final : public WatchSink {
   }
   void on_watch_lost() override {
     attached_ = false;
-    plan();
+    schedule_attach();
   }
   // Reconnects to another server.
   void switch_server() {
@@ -112,7 +112,7 @@ class NodeCluster::Watcher final : public WatchSink {
   [[nodiscard]] size_t server() const { return server_; }
 
  private:
-  void plan() {
+  void schedule_attach() {
     if (std::exchange(scheduled_, true)) return;
     cluster_.world_.scheduler().schedule(cluster_.world_.now() + kWatchRetryDelay, [this] { attach(); });
   }
@@ -124,11 +124,12 @@ class NodeCluster::Watcher final : public WatchSink {
   bool scheduled_ = false;
 };
 
-NodeCluster::NodeCluster(World& world, const NodeKnobs& knobs, bool calm, RunResult& result)
+NodeCluster::NodeCluster(World& world, const NodeKnobs& knobs, bool is_fault_free, RunResult& result)
     : world_(world),
       knobs_(knobs),
       result_(result),
-      check_({.unbounded_clock_drift = world.parameters().enabled[FaultKind::kDriftBeyondBound], .calm = calm}),
+      check_({.unbounded_clock_drift = world.parameters().enabled[FaultKind::kDriftBeyondBound],
+              .is_fault_free = is_fault_free}),
       random_(world.decisions().generator("node.cluster")),
       machines_(world.size()),
       locks_(world, *this, check_, knobs_, result),
@@ -235,7 +236,7 @@ void NodeCluster::start_clients() {
   locks_.start();
   sessions_.start();
   check_lease_expiry();
-  administer();
+  change_members();
 }
 
 void NodeCluster::schedule_operation(size_t client, Duration after) {
@@ -301,7 +302,7 @@ void NodeCluster::handle_response(size_t at, size_t index, const NodeResponse& a
     operation.read = answer.value;
     operation.mod_revision = answer.mod_revision;
     if (answer.error != keyspace::ErrorId::kNone) {
-      check_.violate(fmt::format("an operation was refused: {}", keyspace::error_text(answer.error)));
+      check_.report_violation(fmt::format("an operation was refused: {}", keyspace::error_text(answer.error)));
     }
     if (operation.outcome == NodeOutcome::kDone) {
       const bool gone = operation.kind == NodeOperation::Kind::kDelete;
@@ -387,8 +388,8 @@ void NodeCluster::handle_lease_response(size_t at, uint64_t request_number, bool
     holder.lease = LeaseId();
     return;
   } else if (answer.ttl_ms != to_milliseconds(holder.ttl)) {
-    check_.violate(fmt::format("lease {} was granted for {} ms and kept alive for {}", holder.lease,
-                               to_milliseconds(holder.ttl), answer.ttl_ms));
+    check_.report_violation(fmt::format("lease {} was granted for {} ms and kept alive for {}", holder.lease,
+                                        to_milliseconds(holder.ttl), answer.ttl_ms));
   }
   check_.note_lease_acknowledged(holder.lease, holder.sent, holder.ttl);
 }
@@ -426,12 +427,12 @@ void NodeCluster::check_lease_expiry_on(size_t node) {
   sample.can_propose = !world_.machine(node).gate.is_frozen() && !status.transferring &&
                        !replica->keyspace().is_busy() && bytes <= knobs_.replica.raft.uncommitted_bytes_max;
   const std::string wrong = machine.lateness->check(sample);
-  if (!wrong.empty()) check_.violate(fmt::format("server {}: {}", ids_[node], wrong));
+  if (!wrong.empty()) check_.report_violation(fmt::format("server {}: {}", ids_[node], wrong));
 }
 
 // --- The administrator.
 
-void NodeCluster::administer() {
+void NodeCluster::change_members() {
   if (!healed_.empty()) return;
   if (random_.chance(knobs_.transfer_per_thousand, 1000)) {
     for (size_t node = 0; node < machines_.size(); ++node) {
@@ -462,7 +463,7 @@ void NodeCluster::administer() {
     call(pick_server(), [revision](NodeServer& server) { server.compact(revision, [](const NodeResponse&) {}); });
   }
   if (random_.chance(1, 8) && !watchers_.empty()) watchers_[random_.below(watchers_.size())]->switch_server();
-  world_.scheduler().schedule(world_.now() + random_.exponential(kMeanAdminInterval), [this] { administer(); });
+  world_.scheduler().schedule(world_.now() + random_.exponential(kMeanAdminInterval), [this] { change_members(); });
 }
 
 // Sends a random change of the leader's membership to any server. Only one change is in flight at a time, because a
@@ -471,7 +472,7 @@ void NodeCluster::change_membership(size_t leads) {
   const Membership& current = machines_[leads].server->replica()->raft().membership();
   const auto target = draw_membership_change(current, ids_, world_.parameters(), random_);
   if (!target) return;
-  const auto change = change_to(current, *target);
+  const auto change = member_change_between(current, *target);
   if (!change) return;
   const size_t node = pick_server();
   ++result_.counts["membership changes asked"];
@@ -486,7 +487,7 @@ void NodeCluster::change_membership(size_t leads) {
     ++result_.counts[made ? "membership changes made" : "membership changes refused"];
     if (made) check_membership_change(node, change);
   });
-  call(node, [change = *change, done](NodeServer& server) { server.administer(change, done); });
+  call(node, [change = *change, done](NodeServer& server) { server.change_members(change, done); });
 }
 
 // Checks that an acknowledged change is in the membership of any leader of the same or a later term. No other change
@@ -504,7 +505,7 @@ void NodeCluster::check_membership_change(size_t answered, const node::MemberCha
   const Member* member = membership.find(change.id);
   const bool stands = member != nullptr && member->role != MemberRole::kNone;
   if (stands == leaves) {
-    check_.violate(
+    check_.report_violation(
         fmt::format("a change of {} was acknowledged, but the leader has {}", change.id, membership.describe()));
   }
 }

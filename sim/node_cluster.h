@@ -22,8 +22,8 @@ namespace conclave::sim {
 
 class NodeCluster final : public Host {
  public:
-  // `calm` means that the run has no faults.
-  NodeCluster(World& world, const NodeKnobs& knobs, bool calm, RunResult& result);
+  // `is_fault_free` means that the run has no faults.
+  NodeCluster(World& world, const NodeKnobs& knobs, bool is_fault_free, RunResult& result);
   ~NodeCluster() override;
   NodeCluster(const NodeCluster&) = delete;
   NodeCluster& operator=(const NodeCluster&) = delete;
@@ -47,7 +47,7 @@ class NodeCluster final : public Host {
   // Estimates the time needed to send a full snapshot and the missing log entries to a lagging server.
   [[nodiscard]] Duration catch_up_time();
   [[nodiscard]] std::string why_not_converged();
-  [[nodiscard]] std::string check_history() const { return check_.judge(operations_); }
+  [[nodiscard]] std::string check_history() const { return check_.check_operations(operations_); }
   // Adds the counters of all running and stopped servers to `result`.
   void count(RunResult& result);
 
@@ -105,7 +105,7 @@ class NodeCluster final : public Host {
   void step_holder(size_t holder);
   void reconnect_stranded_clients();
   void handle_lease_response(size_t holder, uint64_t request_number, bool grants, const NodeResponse& answer);
-  void administer();
+  void change_members();
   void change_membership(size_t leads);
   void check_membership_change(size_t answered, const node::MemberChange& change);
   // Returns false if the node is not in the leader's membership.

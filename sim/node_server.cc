@@ -21,14 +21,14 @@ using std::chrono::milliseconds;
 bool verbose_logging = false;
 
 constexpr Duration kRestartDelay = milliseconds(100);
-constexpr Duration kSpaceRetry = milliseconds(100);
+constexpr Duration kNoSpaceRetryDelay = milliseconds(100);
 constexpr Duration kIdleDelay = milliseconds(20);
 // The simulated duration of an event loop iteration that uses up its work budget.
 constexpr Duration kBusyTurnDuration = microseconds(200);
 constexpr uint32_t kWatchUnits = 4096;
 
 // Returns the range end for a key prefix, whose last byte must not be 0xff.
-std::string end_of(const std::string& prefix) {
+std::string prefix_range_end(const std::string& prefix) {
   std::string end = prefix;
   end.back() = static_cast<char>(end.back() + 1);
   return end;
@@ -78,7 +78,7 @@ bool NodeServer::continue_or_crash(const Error& error) {
   if (verbose_logging) log_verbose("the disk: " + error.message);
   if (error.code == ErrorCode::kNoSpace) return true;
   if (error.code == ErrorCode::kForeign)
-    check_.violate(fmt::format("server {}: its disk was rejected as another server's", id_));
+    check_.report_violation(fmt::format("server {}: its disk was rejected as another server's", id_));
   crash_and_restart();
   return false;
 }
@@ -125,7 +125,7 @@ void NodeServer::start() {
     return;
   }
   storage_ = std::move(opened->storage);
-  node::FoundReplica found{.recovered = {.group = kNodeGroup}};
+  node::RecoveredReplica found{.recovered = {.group = kNodeGroup}};
   const auto at = opened->replicas.find(kNodeGroup);
   if (at != opened->replicas.end()) {
     found = std::move(at->second);
@@ -144,13 +144,13 @@ void NodeServer::start() {
                               finding.from_sector, finding.to_sector, finding.what));
     }
   }
-  check_.note_found(id_.value(), found.recovered, disk.was_ever_damaged());
-  auto shared = std::make_shared<node::FoundReplica>(std::move(found));
+  check_.note_recovered(id_.value(), found.recovered, disk.was_ever_damaged());
+  auto shared = std::make_shared<node::RecoveredReplica>(std::move(found));
   world_.schedule_after_disk(node_, [this, shared] { begin(std::move(*shared)); });
 }
 
-void NodeServer::begin(node::FoundReplica found) {
-  check_.note_begun(id_.value());
+void NodeServer::begin(node::RecoveredReplica found) {
+  check_.note_started(id_.value());
   node::ReplicaOptions options = knobs_.replica;
   options.raft.group = kNodeGroup;
   options.raft.self = id_;
@@ -160,7 +160,7 @@ void NodeServer::begin(node::FoundReplica found) {
   if (found.keyspace->applied().value() > 0) {
     check_.note_state(id_.value(), found.keyspace->applied(), found.keyspace->digest());
   }
-  node::ReplicaWorld& world = *this;
+  node::ReplicaHost& world = *this;
   replica_ = std::make_unique<node::Replica>(options, std::move(found.recovered), std::move(found.keyspace), world);
   const api::ServiceOptions service{.cluster = kNodeCluster, .self = id_, .seed = options.raft.seed};
   if (knobs_.runs_full_api) {
@@ -213,7 +213,7 @@ bool NodeServer::serve_clients() {
   sessions_->turn_end(now());
   const bool more = sessions_->has_work();
   run_storage_jobs();
-  send_watches();
+  send_watch_responses();
   serve_groups();
   return (!group_calls_.empty() && context_->has_work()) || more;
 }
@@ -263,7 +263,7 @@ void NodeServer::run_storage_jobs() {
   if (!worked) {
     if (!continue_or_crash(worked.error())) return;
     disk_busy_ = true;
-    world_.schedule_at_local_time(node_, now() + kSpaceRetry, [this] {
+    world_.schedule_at_local_time(node_, now() + kNoSpaceRetryDelay, [this] {
       disk_busy_ = false;
       run_storage_jobs();
     });
@@ -272,11 +272,11 @@ void NodeServer::run_storage_jobs() {
   auto shared = std::make_shared<std::vector<node::StorageResult>>(std::move(results));
   world_.schedule_after_disk(node_, [this, shared, done = worked.has_value()] {
     if (done) disk_busy_ = false;
-    disk_done(std::move(*shared));
+    on_disk_jobs_done(std::move(*shared));
   });
 }
 
-void NodeServer::disk_done(std::vector<node::StorageResult> results) {
+void NodeServer::on_disk_jobs_done(std::vector<node::StorageResult> results) {
   if (dead_) return;
   for (node::StorageResult& result : results) {
     if (const auto* persisted = std::get_if<node::Persisted>(&result)) {
@@ -304,10 +304,10 @@ void NodeServer::schedule_idle_work(Duration after) {
     auto shared = std::make_shared<std::vector<node::StorageResult>>(std::move(results));
     world_.schedule_after_disk(node_, [this, shared, again = *more] {
       disk_busy_ = false;
-      disk_done(std::move(*shared));
+      on_disk_jobs_done(std::move(*shared));
       if (again || storage_->wants_idle_mark()) {
         schedule_idle_work(kIdleDelay);
-      } else if (const auto pause = storage_->space_retry()) {
+      } else if (const auto pause = storage_->space_retry_delay()) {
         schedule_idle_work(*pause);
       }
     });
@@ -321,11 +321,11 @@ void NodeServer::send(NodeId to, env::Lane lane, std::string frame) {
 }
 
 void NodeServer::on_diverged(LogIndex index) {
-  check_.violate(fmt::format("server {} finds that its state at {} is not that of the others", id_, index));
+  check_.report_violation(fmt::format("server {} finds that its state at {} is not that of the others", id_, index));
 }
 
 void NodeServer::on_outdated(uint64_t level) {
-  check_.violate(fmt::format("server {} reached feature level {}, which it does not support", id_, level));
+  check_.report_violation(fmt::format("server {} reached feature level {}, which it does not support", id_, level));
 }
 
 void NodeServer::on_frame(NodeId from, ByteView frame) {
@@ -348,16 +348,16 @@ void NodeServer::on_link_broken(NodeId peer) {
 
 // --- Clients.
 
-node::Ticket NodeServer::add_request(Request request) {
-  requests_.emplace(++last_ticket_, std::move(request));
+node::RequestId NodeServer::add_request(Request request) {
+  requests_.emplace(++last_request_id_, std::move(request));
   schedule_turn();
-  return last_ticket_;
+  return last_request_id_;
 }
 
-void NodeServer::answer(node::Ticket ticket, const NodeResponse& answer) {
-  const auto request = requests_.extract(ticket);
+void NodeServer::answer(node::RequestId request_id, const NodeResponse& answer) {
+  const auto request = requests_.extract(request_id);
   if (request.empty()) {
-    check_.violate(fmt::format("server {}: request {} was answered twice", id_, ticket));
+    check_.report_violation(fmt::format("server {}: request {} was answered twice", id_, request_id));
     return;
   }
   request.mapped().done(answer);
@@ -365,8 +365,8 @@ void NodeServer::answer(node::Ticket ticket, const NodeResponse& answer) {
 
 void NodeServer::write(const keyspace::CommandHeader& header, const std::string& body, Done done, Request::Kind kind) {
   if (dead_ || replica_ == nullptr) return;
-  const node::Ticket ticket = add_request({.kind = kind, .done = std::move(done)});
-  replica_->write(now(), ticket, header, body);
+  const node::RequestId request_id = add_request({.kind = kind, .done = std::move(done)});
+  replica_->write(now(), request_id, header, body);
 }
 
 void NodeServer::put(const std::string& key, const std::string& value, LeaseId lease, Done done) {
@@ -404,7 +404,7 @@ void NodeServer::claim(const std::string& prefix, const std::string& key, const 
   request.add_failure()->mutable_request_range()->set_key(key);
   etcdserverpb::RangeRequest oldest;
   oldest.set_key(prefix);
-  oldest.set_range_end(end_of(prefix));
+  oldest.set_range_end(prefix_range_end(prefix));
   oldest.set_limit(1);
   oldest.set_sort_order(etcdserverpb::RangeRequest::ASCEND);
   oldest.set_sort_target(etcdserverpb::RangeRequest::CREATE);
@@ -481,40 +481,40 @@ void NodeServer::transfer() {
 
 void NodeServer::retire() {
   if (dead_ || replica_ == nullptr) return;
-  replica_->retire(now());
+  replica_->prepare_shutdown(now());
   schedule_turn();
 }
 
-void NodeServer::administer(const node::MemberChange& change, Done done) {
+void NodeServer::change_members(const node::MemberChange& change, Done done) {
   if (dead_ || replica_ == nullptr) return;
-  replica_->administer(now(), add_request({.kind = Request::Kind::kChange, .done = std::move(done)}), change);
+  replica_->change_members(now(), add_request({.kind = Request::Kind::kChange, .done = std::move(done)}), change);
 }
 
-void NodeServer::on_write_applied(node::Ticket ticket, const keyspace::Reply& reply) {
-  if (is_api_request(ticket)) {
-    if (api::Waiter* waiter = context_->redeem(ticket)) waiter->on_applied(ticket, reply);
+void NodeServer::on_write_applied(node::RequestId request_id, const keyspace::Reply& reply) {
+  if (is_api_request(request_id)) {
+    if (api::Waiter* waiter = context_->requests().take_waiter(request_id)) waiter->on_applied(request_id, reply);
     return;
   }
   NodeResponse done{.outcome = NodeOutcome::kDone, .revision = reply.revision.value(), .error = reply.error};
-  const auto request = requests_.find(ticket);
+  const auto request = requests_.find(request_id);
   const Request::Kind kind = request == requests_.end() ? Request::Kind::kWrite : request->second.kind;
   if (reply.error != keyspace::ErrorId::kNone || kind == Request::Kind::kWrite) {
     done.changed = reply.error == keyspace::ErrorId::kNone;
   } else if (kind == Request::Kind::kDelete) {
     etcdserverpb::DeleteRangeResponse response;
-    if (!response.ParseFromString(reply.body)) check_.violate("the answer to a delete cannot be parsed");
+    if (!response.ParseFromString(reply.body)) check_.report_violation("the answer to a delete cannot be parsed");
     done.changed = response.deleted() == 1;
   } else {
     read_transaction(kind, reply.body, done);
   }
-  answer(ticket, done);
+  answer(request_id, done);
 }
 
 void NodeServer::read_transaction(Request::Kind kind, const std::string& body, NodeResponse& answer) {
   etcdserverpb::TxnResponse response;
   const bool claims = kind == Request::Kind::kClaim;
   if (!response.ParseFromString(body) || response.responses_size() != (claims ? 2 : 1)) {
-    check_.violate("the answer to a transaction cannot be parsed");
+    check_.report_violation("the answer to a transaction cannot be parsed");
     return;
   }
   answer.changed = response.succeeded();
@@ -527,7 +527,7 @@ void NodeServer::read_transaction(Request::Kind kind, const std::string& body, N
   }
   const auto& oldest = response.responses(1).response_range();
   if (oldest.kvs_size() != 1 || (!answer.changed && first.kvs_size() != 1)) {
-    check_.violate("the answer to a claim names no claims");
+    check_.report_violation("the answer to a claim names no claims");
     return;
   }
   answer.lock.own = answer.changed ? answer.revision : first.kvs(0).create_revision();
@@ -535,56 +535,56 @@ void NodeServer::read_transaction(Request::Kind kind, const std::string& body, N
 }
 
 // The API layer's request ids are always above UINT32_MAX.
-bool NodeServer::is_api_request(node::Ticket ticket) {
-  return ticket > UINT32_MAX;
+bool NodeServer::is_api_request(node::RequestId request_id) {
+  return request_id > UINT32_MAX;
 }
 
-bool NodeServer::reject_api_request(node::Ticket ticket, keyspace::ErrorId error) {
-  if (!is_api_request(ticket)) return false;
-  if (api::Waiter* waiter = context_->redeem(ticket)) waiter->on_refused(ticket, error);
+bool NodeServer::reject_api_request(node::RequestId request_id, keyspace::ErrorId error) {
+  if (!is_api_request(request_id)) return false;
+  if (api::Waiter* waiter = context_->requests().take_waiter(request_id)) waiter->on_refused(request_id, error);
   return true;
 }
 
-void NodeServer::on_write_refused(node::Ticket ticket, node::RequestRefusal refusal) {
-  if (reject_api_request(ticket, api::error_of(refusal))) return;
-  answer(ticket, {.outcome = NodeOutcome::kRefused});
+void NodeServer::on_write_refused(node::RequestId request_id, node::RequestRefusal refusal) {
+  if (reject_api_request(request_id, api::error_of(refusal))) return;
+  answer(request_id, {.outcome = NodeOutcome::kRefused});
 }
-void NodeServer::on_write_unknown(node::Ticket ticket) {
-  if (reject_api_request(ticket, keyspace::ErrorId::kTimeout)) return;
-  answer(ticket, {.outcome = NodeOutcome::kUnknown});
+void NodeServer::on_write_unknown(node::RequestId request_id) {
+  if (reject_api_request(request_id, keyspace::ErrorId::kTimeout)) return;
+  answer(request_id, {.outcome = NodeOutcome::kUnknown});
 }
-void NodeServer::on_read_refused(node::Ticket ticket, node::RequestRefusal refusal) {
-  if (reject_api_request(ticket, api::error_of(refusal))) return;
-  answer(ticket, {.outcome = NodeOutcome::kRefused});
+void NodeServer::on_read_refused(node::RequestId request_id, node::RequestRefusal refusal) {
+  if (reject_api_request(request_id, api::error_of(refusal))) return;
+  answer(request_id, {.outcome = NodeOutcome::kRefused});
 }
-void NodeServer::on_keep_alive_refused(node::Ticket ticket, node::RequestRefusal refusal) {
-  if (reject_api_request(ticket, api::error_of(refusal))) return;
-  answer(ticket, {.outcome = NodeOutcome::kRefused});
+void NodeServer::on_keep_alive_refused(node::RequestId request_id, node::RequestRefusal refusal) {
+  if (reject_api_request(request_id, api::error_of(refusal))) return;
+  answer(request_id, {.outcome = NodeOutcome::kRefused});
 }
-void NodeServer::on_kept_alive(node::Ticket ticket, std::span<const int64_t> ttl_ms) {
-  if (is_api_request(ticket)) {
-    if (api::Waiter* waiter = context_->redeem(ticket)) waiter->on_kept_alive(ticket, ttl_ms);
+void NodeServer::on_kept_alive(node::RequestId request_id, std::span<const int64_t> ttl_ms) {
+  if (is_api_request(request_id)) {
+    if (api::Waiter* waiter = context_->requests().take_waiter(request_id)) waiter->on_kept_alive(request_id, ttl_ms);
     return;
   }
-  answer(ticket, {.outcome = NodeOutcome::kDone, .ttl_ms = ttl_ms.front()});
+  answer(request_id, {.outcome = NodeOutcome::kDone, .ttl_ms = ttl_ms.front()});
 }
 
-void NodeServer::on_change_done(node::Ticket ticket) {
-  answer(ticket, {.outcome = NodeOutcome::kDone});
+void NodeServer::on_change_done(node::RequestId request_id) {
+  answer(request_id, {.outcome = NodeOutcome::kDone});
 }
-void NodeServer::on_change_refused(node::Ticket ticket, node::ChangeRefusal) {
-  answer(ticket, {.outcome = NodeOutcome::kRefused});
+void NodeServer::on_change_refused(node::RequestId request_id, node::ChangeRefusal) {
+  answer(request_id, {.outcome = NodeOutcome::kRefused});
 }
-void NodeServer::on_change_unknown(node::Ticket ticket) {
-  answer(ticket, {.outcome = NodeOutcome::kUnknown});
+void NodeServer::on_change_unknown(node::RequestId request_id) {
+  answer(request_id, {.outcome = NodeOutcome::kUnknown});
 }
 
-void NodeServer::on_read_ready(node::Ticket ticket) {
-  if (is_api_request(ticket)) {
-    if (api::Waiter* waiter = context_->redeem(ticket)) waiter->on_ready(ticket);
+void NodeServer::on_read_ready(node::RequestId request_id) {
+  if (is_api_request(request_id)) {
+    if (api::Waiter* waiter = context_->requests().take_waiter(request_id)) waiter->on_ready(request_id);
     return;
   }
-  const auto request = requests_.find(ticket);
+  const auto request = requests_.find(request_id);
   const keyspace::KeyspaceView view(replica_->keyspace());
   NodeResponse read{.outcome = NodeOutcome::kDone, .revision = view.revision().value()};
   if (request != requests_.end()) {
@@ -597,12 +597,12 @@ void NodeServer::on_read_ready(node::Ticket ticket) {
       read.mod_revision = found->mod.value();
     }
   }
-  answer(ticket, read);
+  answer(request_id, read);
 }
 
 LockView NodeServer::read_lock_view(const Request& request) {
   LockView view{.own = first_claim_in({.key = request.key, .limit = 1}).first};
-  const std::string end = end_of(request.prefix);
+  const std::string end = prefix_range_end(request.prefix);
   keyspace::RangeRequest claims{.key = request.prefix,
                                 .range_end = end,
                                 .limit = 1,
@@ -621,7 +621,7 @@ std::pair<int64_t, std::string> NodeServer::first_claim_in(const keyspace::Range
   etcdserverpb::RangeResponse response;
   const keyspace::ErrorId error = replica_->keyspace().range(range, body);
   if (error != keyspace::ErrorId::kNone || !response.ParseFromString(body)) {
-    check_.violate(fmt::format("reading a lock failed: {}", keyspace::error_text(error)));
+    check_.report_violation(fmt::format("reading a lock failed: {}", keyspace::error_text(error)));
     return {};
   }
   if (response.kvs_size() == 0) return {};
@@ -652,7 +652,7 @@ void NodeServer::send_session_request(layers::StreamId stream, const v1::Session
 
 void NodeServer::identify_session(layers::StreamId stream, const v1::SessionIdentity& identity) {
   if (dead_ || !session_sinks_.contains(stream)) return;
-  sessions_->introduce(stream, identity);
+  sessions_->attach_for_call(stream, identity);
   schedule_turn();
 }
 
@@ -723,11 +723,11 @@ void NodeServer::unwatch(WatchSink& sink) {
 
 void NodeServer::on_state_loaded() {
   context_->on_state_loaded();
-  api::Alarms anew;
-  anew.refresh(replica_->keyspace());
+  api::Alarms reloaded;
+  reloaded.refresh(replica_->keyspace());
   const api::Alarms& known = context_->alarms();
-  if (known.standing() != anew.standing() || known.quota_bytes() != anew.quota_bytes()) {
-    check_.violate(fmt::format("server {} still uses the quota or alarms of its previous state", id_));
+  if (known.active() != reloaded.active() || known.quota_bytes() != reloaded.quota_bytes()) {
+    check_.report_violation(fmt::format("server {} still uses the quota or alarms of its previous state", id_));
   }
 }
 
@@ -741,7 +741,7 @@ void NodeServer::on_state_replaced() {
   }
 }
 
-void NodeServer::send_watches() {
+void NodeServer::send_watch_responses() {
   // As in a real server, a stream is polled when it is new, when the hub reports it ready, and while it has more to
   // send.
   for (const keyspace::WatchStream* named : replica_->keyspace().watches().take_ready()) {

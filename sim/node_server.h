@@ -99,7 +99,7 @@ struct NodeKnobs {
   bool runs_full_api = false;
 };
 
-class NodeServer final : public env::NetworkReceiver, private node::ReplicaWorld, private node::ReplicaClients {
+class NodeServer final : public env::NetworkReceiver, private node::ReplicaHost, private node::ReplicaClients {
  public:
   using Done = std::function<void(const NodeResponse&)>;
 
@@ -143,7 +143,7 @@ class NodeServer final : public env::NetworkReceiver, private node::ReplicaWorld
   void transfer();
   // Begins a graceful shutdown.
   void retire();
-  void administer(const node::MemberChange& change, Done done);
+  void change_members(const node::MemberChange& change, Done done);
   // Opens a session stream, which lasts until close_session_stream() or until the server ends it. Returns zero on
   // failure.
   [[nodiscard]] layers::StreamId open_session_stream(std::shared_ptr<SessionSink> sink);
@@ -194,31 +194,31 @@ class NodeServer final : public env::NetworkReceiver, private node::ReplicaWorld
     bool needs_poll = false;  // the stream may have a response to send
   };
 
-  // node::ReplicaWorld
+  // node::ReplicaHost
   void store(node::StorageJob job) override;
   void send(NodeId to, env::Lane lane, std::string frame) override;
   void on_diverged(LogIndex index) override;
   void on_outdated(uint64_t level) override;
   // node::ReplicaClients
-  void on_write_applied(node::Ticket ticket, const keyspace::Reply& reply) override;
-  void on_write_refused(node::Ticket ticket, node::RequestRefusal refusal) override;
-  void on_write_unknown(node::Ticket ticket) override;
-  void on_read_ready(node::Ticket ticket) override;
-  void on_read_refused(node::Ticket ticket, node::RequestRefusal refusal) override;
-  void on_kept_alive(node::Ticket ticket, std::span<const int64_t> ttl_ms) override;
-  void on_keep_alive_refused(node::Ticket ticket, node::RequestRefusal refusal) override;
-  void on_change_done(node::Ticket ticket) override;
-  void on_change_refused(node::Ticket ticket, node::ChangeRefusal refusal) override;
-  void on_change_unknown(node::Ticket ticket) override;
+  void on_write_applied(node::RequestId request_id, const keyspace::Reply& reply) override;
+  void on_write_refused(node::RequestId request_id, node::RequestRefusal refusal) override;
+  void on_write_unknown(node::RequestId request_id) override;
+  void on_read_ready(node::RequestId request_id) override;
+  void on_read_refused(node::RequestId request_id, node::RequestRefusal refusal) override;
+  void on_kept_alive(node::RequestId request_id, std::span<const int64_t> ttl_ms) override;
+  void on_keep_alive_refused(node::RequestId request_id, node::RequestRefusal refusal) override;
+  void on_change_done(node::RequestId request_id) override;
+  void on_change_refused(node::RequestId request_id, node::ChangeRefusal refusal) override;
+  void on_change_unknown(node::RequestId request_id) override;
   void on_applied(const keyspace::Effects& effects) override;
   void on_state_replaced() override;
   void on_state_loaded() override;
-  void on_role_changed(const raft::Status& status) override { context_->on_role_changed(status); }
+  void on_role_changed(const raft::Status& status) override { context_->role().update(context_->now(), status); }
 
   [[nodiscard]] Instant now() { return world_.machine(node_).clock.now(); }
   void crash_and_restart();
   bool continue_or_crash(const Error& error);
-  void begin(node::FoundReplica found);
+  void begin(node::RecoveredReplica found);
   void schedule_turn(Duration after = {});
   void turn();
   // Returns whether work is left for another turn.
@@ -226,16 +226,16 @@ class NodeServer final : public env::NetworkReceiver, private node::ReplicaWorld
   void arm_timer();
   [[nodiscard]] Instant next_deadline() const;
   void run_storage_jobs();
-  void disk_done(std::vector<node::StorageResult> results);
+  void on_disk_jobs_done(std::vector<node::StorageResult> results);
   void schedule_idle_work(Duration after);
-  void send_watches();
+  void send_watch_responses();
   void serve_groups();
-  void answer(node::Ticket ticket, const NodeResponse& answer);
+  void answer(node::RequestId request_id, const NodeResponse& answer);
   // Returns whether the API layer issued the request, as opposed to a simulated client.
-  [[nodiscard]] static bool is_api_request(node::Ticket ticket);
+  [[nodiscard]] static bool is_api_request(node::RequestId request_id);
   // Forwards a rejection to the API layer. Returns false if the request is not from that layer.
-  bool reject_api_request(node::Ticket ticket, keyspace::ErrorId error);
-  node::Ticket add_request(Request request);
+  bool reject_api_request(node::RequestId request_id, keyspace::ErrorId error);
+  node::RequestId add_request(Request request);
   void write(const keyspace::CommandHeader& header, const std::string& body, Done done,
              Request::Kind kind = Request::Kind::kWrite);
   void watch(WatchSink& sink, const keyspace::WatchCreate& create);
@@ -271,8 +271,8 @@ class NodeServer final : public env::NetworkReceiver, private node::ReplicaWorld
   EventHandle deadline_event_;
   Instant deadline_at_ = kNever;
 
-  std::map<node::Ticket, Request> requests_;
-  node::Ticket last_ticket_ = 0;
+  std::map<node::RequestId, Request> requests_;
+  node::RequestId last_request_id_ = 0;
   std::vector<Watch> watches_;
 };
 

@@ -65,8 +65,8 @@ NodeKnobs draw_node_knobs(const SwarmParameters& parameters) {
   knobs.replica.reads_per_turn = kReads[random.below(3)];
   // These rates are low enough to delay expiries, but high enough to avoid a growing backlog.
   if (random.chance(1, 3)) {
-    knobs.replica.leases.ends_per_second = random.between(uint64_t{10}, 100);
-    knobs.replica.leases.inherited_ends_per_second = random.between(uint64_t{2}, 20);
+    knobs.replica.leases.expiries_per_second = random.between(uint64_t{10}, 100);
+    knobs.replica.leases.inherited_expiries_per_second = random.between(uint64_t{2}, 20);
   }
   knobs.spare = draw_knobs(parameters).spare;
   if (random.coin()) knobs.membership_per_thousand = static_cast<uint32_t>(random.between(uint64_t{10}, 200));
@@ -103,14 +103,14 @@ RunResult run_node_cluster(RunContext& context, const SwarmParameters& parameter
   result.parameters = describe(parameters) + describe(knobs);
   NodeServer::set_verbose(context.verbose);
   World world(parameters, *context.decisions);
-  NodeCluster cluster(world, knobs, options.calm, result);
+  NodeCluster cluster(world, knobs, options.is_fault_free, result);
   Nemesis nemesis(world);
   cluster.install();
   cluster.start_clients();
   TwoPhases phases = make_phases(cluster, parameters, context.time,
                                  std::max<Duration>(seconds(60), 30 * knobs.replica.raft.election_timeout));
-  phases.liveness_extra = [&] { return cluster.catch_up_time(); };
-  if (options.heals_all) {
+  phases.extra_liveness_time = [&] { return cluster.catch_up_time(); };
+  if (options.heals_all_nodes) {
     phases.choose_machines_to_heal = [&] { return std::vector<bool>(cluster.choose_machines_to_heal().size(), true); };
   }
   run_two_phases(world, nemesis, phases, result);
@@ -135,7 +135,7 @@ RunResult run_node(RunContext& context) {
     knobs.mean_think_time = milliseconds(80);
     // Use small segments, or zero-filling them on the simulated disk would dominate the measurement.
     knobs.storage.segment_bytes = uint64_t{1} << 20;
-    return run_node_cluster(context, parameters, knobs, {.calm = true});
+    return run_node_cluster(context, parameters, knobs, {.is_fault_free = true});
   }
   const SwarmParameters parameters = draw_swarm(context.seed, SwarmLimits::everything());
   return run_node_cluster(context, parameters, draw_node_knobs(parameters), {});
@@ -163,7 +163,7 @@ RunResult run_damage(RunContext& context) {
   NodeKnobs knobs = draw_node_knobs(parameters);
   knobs.membership_per_thousand = 0;
   knobs.spare.assign(parameters.nodes, false);
-  return run_node_cluster(context, parameters, knobs, {.heals_all = true});
+  return run_node_cluster(context, parameters, knobs, {.heals_all_nodes = true});
 }
 
 }  // namespace

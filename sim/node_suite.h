@@ -10,8 +10,8 @@ namespace conclave::sim {
 void add_node_suite();
 
 struct NodeRunOptions {
-  bool heals_all = false;  // heal every machine for the liveness phase, not just a quorum
-  bool calm = false;       // inject no faults
+  bool heals_all_nodes = false;  // heal every machine for the liveness phase, not just a quorum
+  bool is_fault_free = false;    // inject no faults
 };
 [[nodiscard]] NodeKnobs draw_node_knobs(const SwarmParameters& parameters);
 [[nodiscard]] RunResult run_node_cluster(RunContext& context, const SwarmParameters& parameters, const NodeKnobs& knobs,

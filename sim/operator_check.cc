@@ -13,11 +13,11 @@ void OperatorCheck::on_command(const NodeCheck::AppliedCommand& command) {
   is_kill_ = command.header.kind == keyspace::CommandKind::kLeaseExpire && command.header.term == Term();
   std::vector<LeaseId> leases;
   if (is_kill_ && !keyspace::decode_expire(command.body, leases))
-    check_.violate("a lease expiry command cannot be decoded");
+    check_.report_violation("a lease expiry command cannot be decoded");
   for (const LeaseId lease : leases) {
-    ++killed_;
+    ++killed_session_count_;
     if (!kill_requests_.contains(lease.value()))
-      check_.violate(fmt::format("{} was killed without an operator request", lease));
+      check_.report_violation(fmt::format("{} was killed without an operator request", lease));
   }
   for (const NodeCheck::RecordChange& change : command.records) {
     layers::RequestRecord record;
@@ -25,7 +25,7 @@ void OperatorCheck::on_command(const NodeCheck::AppliedCommand& command) {
     const std::string key = change.key.substr(layers::kRequestRecords.size());
     const std::string name = ClaimHistory::name_of(key);
     if (!layers::decode(change.value, record)) {
-      check_.violate(fmt::format("the record of a request of {} cannot be read", key));
+      check_.report_violation(fmt::format("the record of a request of {} cannot be read", key));
       continue;
     }
     const Claim claim{name, record.token};
@@ -33,34 +33,36 @@ void OperatorCheck::on_command(const NodeCheck::AppliedCommand& command) {
     const bool is_force_requested = forces != force_requests_.end() && forces->second.contains(record.note);
     // A forced release with a grace period first writes a release request.
     const bool is_asked =
-        record.forced ? is_force_requested : is_force_requested || requests_.contains({name, record.note});
+        record.forced ? is_force_requested : is_force_requested || release_requests_.contains({name, record.note});
     if (!is_asked) {
-      check_.violate(fmt::format("{} with token {} was {} as '{}' without an operator request", key, record.token,
-                                 record.forced ? "forced" : "requested", record.note));
+      check_.report_violation(fmt::format("{} with token {} was {} as '{}' without an operator request", key,
+                                          record.token, record.forced ? "forced" : "requested", record.note));
     }
     if (record.forced) {
-      forced_.emplace(claim, record.note);
+      forced_release_reasons_.emplace(claim, record.note);
     } else {
-      requested_.emplace(claim, record.note);
+      recorded_release_requests_.emplace(claim, record.note);
     }
   }
 }
 
 void OperatorCheck::check_lost(int64_t session, const client::ClaimLost& lost) {
-  const auto forced = forced_.find({lost.name, lost.token});
+  const auto forced = forced_release_reasons_.find({lost.name, lost.token});
   const bool is_caught_up = lost.reason == v1::Lost::FORCED;
   if (is_caught_up) ++force_notifications_;
-  if (is_caught_up != (forced != forced_.end()) || (is_caught_up && forced->second != lost.note)) {
-    check_.violate(fmt::format("session {:x} was told that it lost {} with token {} as {} '{}', and it was {}", session,
-                               lost.name, lost.token, v1::Lost::Reason_Name(lost.reason), lost.note,
-                               forced == forced_.end() ? "not forced" : "forced as '" + forced->second + "'"));
+  if (is_caught_up != (forced != forced_release_reasons_.end()) || (is_caught_up && forced->second != lost.note)) {
+    check_.report_violation(
+        fmt::format("session {:x} was told that it lost {} with token {} as {} '{}', and it was {}", session, lost.name,
+                    lost.token, v1::Lost::Reason_Name(lost.reason), lost.note,
+                    forced == forced_release_reasons_.end() ? "not forced" : "forced as '" + forced->second + "'"));
   }
 }
 
 void OperatorCheck::check_release_request(int64_t session, const client::ReleaseWanted& wanted) {
-  if (requested_.contains({{wanted.name, wanted.token}, wanted.note})) return;
-  check_.violate(fmt::format("session {:x} was asked to release {} with token {} as '{}' without an operator request",
-                             session, wanted.name, wanted.token, wanted.note));
+  if (recorded_release_requests_.contains({{wanted.name, wanted.token}, wanted.note})) return;
+  check_.report_violation(
+      fmt::format("session {:x} was asked to release {} with token {} as '{}' without an operator request", session,
+                  wanted.name, wanted.token, wanted.note));
 }
 
 }  // namespace conclave::sim

@@ -19,11 +19,11 @@ class OperatorCheck {
   explicit OperatorCheck(NodeCheck& check) : check_(check) {}
 
   // --- Operator requests. Each may take effect at any later time, or never.
-  void note_kill(int64_t session) { kill_requests_.insert(session); }
-  void note_force(const std::string& name, int64_t token, const std::string& reason) {
+  void note_kill_request(int64_t session) { kill_requests_.insert(session); }
+  void note_force_request(const std::string& name, int64_t token, const std::string& reason) {
     force_requests_[{name, token}].insert(reason);
   }
-  void note_request(const std::string& name, const std::string& note) { requests_.insert({name, note}); }
+  void note_request(const std::string& name, const std::string& note) { release_requests_.insert({name, note}); }
 
   // Checks the next committed command.
   void on_command(const NodeCheck::AppliedCommand& command);
@@ -37,8 +37,8 @@ class OperatorCheck {
   void check_lost(int64_t session, const client::ClaimLost& lost);
   void check_release_request(int64_t session, const client::ReleaseWanted& wanted);
 
-  [[nodiscard]] uint64_t killed() const { return killed_; }
-  [[nodiscard]] uint64_t forced() const { return forced_.size(); }
+  [[nodiscard]] uint64_t killed() const { return killed_session_count_; }
+  [[nodiscard]] uint64_t forced() const { return forced_release_reasons_.size(); }
   [[nodiscard]] uint64_t force_notifications() const { return force_notifications_; }
 
  private:
@@ -47,11 +47,11 @@ class OperatorCheck {
   NodeCheck& check_;
   std::set<int64_t> kill_requests_;
   std::map<Claim, std::set<std::string>> force_requests_;  // the reasons given in the requests for each claim
-  std::set<std::pair<std::string, std::string>> requests_;
-  std::map<Claim, std::string> forced_;                // force-released claims and their reasons
-  std::set<std::pair<Claim, std::string>> requested_;  // committed release requests and their notes
+  std::set<std::pair<std::string, std::string>> release_requests_;
+  std::map<Claim, std::string> forced_release_reasons_;                // force-released claims and their reasons
+  std::set<std::pair<Claim, std::string>> recorded_release_requests_;  // committed release requests and their notes
   bool is_kill_ = false;
-  uint64_t killed_ = 0;
+  uint64_t killed_session_count_ = 0;
   uint64_t force_notifications_ = 0;
 };
 

@@ -17,13 +17,13 @@ class OperatorCheckTest : public testing::Test {
     keyspace::encode_expire(leases, body);
     operators.on_command({.header = {.kind = keyspace::CommandKind::kLeaseExpire, .term = term}, .body = body});
   }
-  void record(int64_t token, bool forced, const std::string& note) {
+  void apply_operator_record(int64_t token, bool forced, const std::string& note) {
     operators.on_command(
         {.records = {{.key = layers::request_record_key(ClaimHistory::key_of("a", 10)),
                       .value = layers::encode(layers::RequestRecord{.token = token, .forced = forced, .note = note}),
                       .is_put = true}}});
   }
-  void lose(int64_t token, v1::Lost::Reason reason, const std::string& note = "") {
+  void report_claim_lost(int64_t token, v1::Lost::Reason reason, const std::string& note = "") {
     operators.check_lost(10, {.name = "a", .token = token, .reason = reason, .note = note});
   }
   [[nodiscard]] bool reports_violation(const std::string& what) const {
@@ -35,19 +35,19 @@ class OperatorCheckTest : public testing::Test {
 };
 
 TEST_F(OperatorCheckTest, AcceptsRequestedActions) {
-  operators.note_kill(10);
+  operators.note_kill_request(10);
   end_sessions({LeaseId(10)});
   EXPECT_TRUE(operators.is_kill());
   operators.note_request("a", "please");
-  record(5, false, "please");
+  apply_operator_record(5, false, "please");
   operators.check_release_request(10, {.name = "a", .token = 5, .note = "please"});
-  operators.note_force("a", 5, "now");
+  operators.note_force_request("a", 5, "now");
   EXPECT_TRUE(operators.is_force_requested("a", 5));
   EXPECT_FALSE(operators.is_force_requested("a", 6));
-  record(5, false, "now");
-  record(5, true, "now");
-  lose(5, v1::Lost::FORCED, "now");
-  lose(6, v1::Lost::DELETED);
+  apply_operator_record(5, false, "now");
+  apply_operator_record(5, true, "now");
+  report_claim_lost(5, v1::Lost::FORCED, "now");
+  report_claim_lost(6, v1::Lost::DELETED);
   EXPECT_EQ(check.violation(), "");
   EXPECT_EQ(operators.killed(), 1U);
   EXPECT_EQ(operators.forced(), 1U);
@@ -61,27 +61,27 @@ TEST_F(OperatorCheckTest, ExpiryIsNotAKill) {
 }
 
 TEST_F(OperatorCheckTest, DetectsAKillThatNobodyAskedFor) {
-  operators.note_kill(10);
+  operators.note_kill_request(10);
   end_sessions({LeaseId(10), LeaseId(11)});
   EXPECT_TRUE(reports_violation("11 was killed without an operator request")) << check.violation();
 }
 
 TEST_F(OperatorCheckTest, DetectsAForcedReleaseOfAnotherToken) {
-  operators.note_force("a", 5, "now");
-  record(6, true, "now");
+  operators.note_force_request("a", 5, "now");
+  apply_operator_record(6, true, "now");
   EXPECT_TRUE(reports_violation("a/a with token 6 was forced as 'now' without an operator request"))
       << check.violation();
 }
 
 TEST_F(OperatorCheckTest, DetectsAForcedReleaseWhereARequestWasAskedFor) {
   operators.note_request("a", "please");
-  record(5, true, "please");
+  apply_operator_record(5, true, "please");
   EXPECT_TRUE(reports_violation("a/a with token 5 was forced as 'please' without an operator request"))
       << check.violation();
 }
 
 TEST_F(OperatorCheckTest, DetectsARequestThatNobodyAskedFor) {
-  record(5, false, "please");
+  apply_operator_record(5, false, "please");
   EXPECT_TRUE(reports_violation("a/a with token 5 was requested as 'please' without an operator request"))
       << check.violation();
 }
@@ -93,22 +93,22 @@ TEST_F(OperatorCheckTest, DetectsARequestThatIsToldWithoutARecord) {
 }
 
 TEST_F(OperatorCheckTest, DetectsUnreportedForcedRelease) {
-  operators.note_force("a", 5, "now");
-  record(5, true, "now");
-  lose(5, v1::Lost::DELETED);
+  operators.note_force_request("a", 5, "now");
+  apply_operator_record(5, true, "now");
+  report_claim_lost(5, v1::Lost::DELETED);
   EXPECT_TRUE(reports_violation("lost a with token 5 as DELETED '', and it was forced as 'now'")) << check.violation();
 }
 
 TEST_F(OperatorCheckTest, DetectsWrongForceReason) {
-  operators.note_force("a", 5, "now");
-  record(5, true, "now");
-  lose(5, v1::Lost::FORCED, "soon");
+  operators.note_force_request("a", 5, "now");
+  apply_operator_record(5, true, "now");
+  report_claim_lost(5, v1::Lost::FORCED, "soon");
   EXPECT_TRUE(reports_violation("lost a with token 5 as FORCED 'soon', and it was forced as 'now'"))
       << check.violation();
 }
 
 TEST_F(OperatorCheckTest, DetectsFalselyReportedForcedRelease) {
-  lose(5, v1::Lost::FORCED, "now");
+  report_claim_lost(5, v1::Lost::FORCED, "now");
   EXPECT_TRUE(reports_violation("lost a with token 5 as FORCED 'now', and it was not forced")) << check.violation();
 }
 

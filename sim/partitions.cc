@@ -29,7 +29,7 @@ Connectivity Connectivity::undirected(size_t size, uint64_t bits) {
   return graph;
 }
 
-size_t Connectivity::mutual_degree(size_t node) const {
+size_t Connectivity::two_way_link_count(size_t node) const {
   size_t degree = 0;
   for (size_t other = 0; other < size_; ++other) degree += open(node, other) && open(other, node) ? 1 : 0;
   return degree;
@@ -37,7 +37,7 @@ size_t Connectivity::mutual_degree(size_t node) const {
 
 bool Connectivity::has_node_reaching_quorum() const {
   for (size_t node = 0; node < size_; ++node) {
-    if (mutual_degree(node) > size_ / 2) return true;
+    if (two_way_link_count(node) > size_ / 2) return true;
   }
   return false;
 }

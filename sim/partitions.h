@@ -27,7 +27,7 @@ class Connectivity {
     set(b, a, open);
   }
   // Returns how many nodes are connected to `node` in both directions, including itself.
-  [[nodiscard]] size_t mutual_degree(size_t node) const;
+  [[nodiscard]] size_t two_way_link_count(size_t node) const;
   // Returns whether some node is connected in both directions to a majority.
   [[nodiscard]] bool has_node_reaching_quorum() const;
   // Returns the number of missing directed edges.

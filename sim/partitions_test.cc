@@ -15,7 +15,7 @@ TEST(Connectivity, GraphsAreNumberedByTheirBits) {
   const Connectivity edge = Connectivity::undirected(5, 1U << 4);  // bits 0-3 are the edges of node 0, and bit 4 is 1-2
   EXPECT_TRUE(edge.open(1, 2) && edge.open(2, 1));
   EXPECT_EQ(edge.closed_count(), 18U);
-  EXPECT_EQ(edge.mutual_degree(1), 2U);
+  EXPECT_EQ(edge.two_way_link_count(1), 2U);
 }
 
 TEST(Connectivity, AQuorumCentreReachesAMajorityBothWays) {
@@ -43,7 +43,7 @@ TEST(Partition, EachShapeIsWhatItsNameSays) {
 
       const auto hubs = [size](const Connectivity& graph) {
         size_t count = 0;
-        for (size_t node = 0; node < size; ++node) count += graph.mutual_degree(node) == size ? 1 : 0;
+        for (size_t node = 0; node < size; ++node) count += graph.two_way_link_count(node) == size ? 1 : 0;
         return count;
       };
       EXPECT_EQ(hubs(make_partition(FaultKind::kPartitionBridge, size, random)), 1U);
@@ -54,8 +54,8 @@ TEST(Partition, EachShapeIsWhatItsNameSays) {
       const Connectivity ring = make_partition(FaultKind::kPartitionRing, size, random);
       size_t ends = 0;
       for (size_t node = 0; node < size; ++node) {
-        EXPECT_LE(ring.mutual_degree(node), 3U);
-        ends += ring.mutual_degree(node) == 2 ? 1 : 0;
+        EXPECT_LE(ring.two_way_link_count(node), 3U);
+        ends += ring.two_way_link_count(node) == 2 ? 1 : 0;
       }
       EXPECT_EQ(ends, size == 3 ? 2U : 0U);
 

@@ -9,10 +9,10 @@ namespace {
 
 using std::chrono::seconds;
 
-// An item whose owner is lost within this time is reassigned with a backoff. After kLossesMax such losses, the backoff
-// is longer than a run.
+// An item whose owner is lost within this time is reassigned with a backoff. After kOwnerLossesMax such losses, the
+// backoff is longer than a run.
 constexpr Duration kQuickLossWindow = seconds(62);
-constexpr uint32_t kLossesMax = 5;
+constexpr uint32_t kOwnerLossesMax = 5;
 
 }  // namespace
 
@@ -27,7 +27,7 @@ void PoolCheck::on_command(const NodeCheck::AppliedCommand& command) {
     const Name name{std::string(worker->pool), std::string(worker->worker)};
     workers_.erase(name);
     if (change.is_put && !layers::decode(change.value, workers_[name])) {
-      check_.violate(fmt::format("the record of worker {} of {} cannot be read", name.second, name.first));
+      check_.report_violation(fmt::format("the record of worker {} of {} cannot be read", name.second, name.first));
     }
   }
 }
@@ -61,7 +61,7 @@ void PoolCheck::on_owner(int64_t revision, const Name& name, const NodeCheck::Ev
     return;
   }
   const bool by_leader = command_.header.kind == keyspace::CommandKind::kInternal;
-  if (!by_leader) check_.violate(fmt::format("a client wrote the owner of {} of {}", name.second, name.first));
+  if (!by_leader) check_.report_violation(fmt::format("a client wrote the owner of {} of {}", name.second, name.first));
   if (before == owners_.end()) {
     const Owner owner{.token = revision, .lease = event.lease, .value = event.value, .since = command_.now};
     owners_[name] = owner;
@@ -71,8 +71,8 @@ void PoolCheck::on_owner(int64_t revision, const Name& name, const NodeCheck::Ev
   const layers::OwnerValue was = layers::owner_value_of(before->second.value);
   const layers::OwnerValue is = layers::owner_value_of(event.value);
   if (event.lease != before->second.lease || is.worker != was.worker) {
-    check_.violate(fmt::format("{} of {} was {}'s and is taken by {}", name.second, name.first, before->second.value,
-                               event.value));
+    check_.report_violation(fmt::format("{} of {} was {}'s and is taken by {}", name.second, name.first,
+                                        before->second.value, event.value));
   }
   if (was.next.empty() && !is.next.empty()) ++return_requests_;
   before->second.value = event.value;
@@ -81,7 +81,7 @@ void PoolCheck::on_owner(int64_t revision, const Name& name, const NodeCheck::Ev
 void PoolCheck::on_grant(const Name& name, const Owner& owner) {
   ++grants_;
   const auto complain = [&](const std::string& what) {
-    check_.violate(fmt::format("{} of {} was given to {}, {}", name.second, name.first, owner.value, what));
+    check_.report_violation(fmt::format("{} of {} was given to {}, {}", name.second, name.first, owner.value, what));
   };
   if (command_.header.term.value() == 0) complain("but not by a leader");
   if (!items_.contains(name)) complain("and there is no such item");
@@ -112,8 +112,8 @@ void PoolCheck::check_ended_ownerships() {
     const bool is_returned = asked != pending_returns_.end() && asked->second.pool() == name.first &&
                              asked->second.item() == name.second && asked->second.token() == owner.token;
     if (!is_returned) {
-      check_.violate(fmt::format("{} of {} was taken from {} with token {}, and it had not given it back", name.second,
-                                 name.first, owner.value, owner.token));
+      check_.report_violation(fmt::format("{} of {} was taken from {} with token {}, and it had not given it back",
+                                          name.second, name.first, owner.value, owner.token));
     }
     const bool was_asked = !layers::owner_value_of(owner.value).next.empty();
     const bool is_soon = command_.now < owner.since + kQuickLossWindow;
@@ -160,8 +160,8 @@ void PoolCheck::note_work_started(const std::string& pool, const std::string& it
   if (options_.unbounded_clock_drift || !owner.is_safe() || revoked_leases_.contains(LeaseId(session))) return;
   if (const std::optional<OwnershipBeliefs::ConflictingOwner> rival =
           beliefs_.find_conflicting_owner({pool, item}, token, revoked_leases_)) {
-    check_.violate(fmt::format("sessions {:x} and {:x} both rely on {} of {}, with tokens {} and {}", session,
-                               rival->session, item, pool, token, rival->token));
+    check_.report_violation(fmt::format("sessions {:x} and {:x} both rely on {} of {}, with tokens {} and {}", session,
+                                        rival->session, item, pool, token, rival->token));
   }
 }
 
@@ -176,7 +176,7 @@ void PoolCheck::note_write(const std::string& pool, const std::string& item, int
     return;
   }
   if (token == resource.highest && resource.writer != session) {
-    check_.violate(
+    check_.report_violation(
         fmt::format("sessions {:x} and {:x} wrote to {} of {} under one token", session, resource.writer, item, pool));
   }
   resource = {.highest = token, .writer = session};
@@ -207,7 +207,7 @@ std::string PoolCheck::describe_pending_assignment() const {
       for (const auto& [item, revision] : items_) {
         const auto losses = losses_.find(item);
         if (item.first != pool || owners_.contains(item)) continue;
-        if (losses != losses_.end() && losses->second >= kLossesMax) continue;
+        if (losses != losses_.end() && losses->second >= kOwnerLossesMax) continue;
         return fmt::format("{} of {} has no owner, and worker {} has room", item.second, pool, worker.second);
       }
       for (const auto& [other, others] : workers) {

@@ -24,7 +24,7 @@ bool PoolWorker::is_safe() const {
 }
 
 bool PoolWorker::is_worker(const std::string& name) {
-  const std::optional<v1::Membership> membership = client::membership_in(name);
+  const std::optional<v1::Membership> membership = client::parse_member_name(name);
   return membership && membership->group().ends_with(layers::kWorkersSuffix);
 }
 
@@ -35,7 +35,7 @@ void PoolWorker::do_random_action(uint64_t pools) {
     if (!items_.owned().empty() || !stale_item_returns_.empty()) return;
     // Draw in separate statements, because compilers evaluate arguments in different orders.
     const bool if_free = random_.chance(1, 3);
-    const std::string worker = fmt::format("w{}", random_.below(kWorkerNames));
+    const std::string worker = fmt::format("w{}", random_.below(kWorkerNameCount));
     serve(fmt::format("pool{}", random_.below(pools)), worker, if_free);
   } else if (token_ == 0) {
     if (random_.chance(1, 8)) owner_.session_core().cancel(owner_.now(), join_operation_);
@@ -65,7 +65,7 @@ void PoolWorker::serve(const std::string& pool, const std::string& worker, bool 
 }
 
 void PoolWorker::handle_event(const client::SessionEvent& event) {
-  if (const auto* told = std::get_if<client::ItemsTold>(&event)) {
+  if (const auto* told = std::get_if<client::ItemsUpdated>(&event)) {
     if (!told->items.pool().starts_with("pool")) return;
     if (told->items.pool() == pool_) {
       apply_item_changes(items_.take(told->items));
@@ -98,8 +98,8 @@ void PoolWorker::handle_event(const client::SessionEvent& event) {
   }
 }
 
-void PoolWorker::apply_item_changes(const std::vector<client::ItemBook::Change>& changes) {
-  using Kind = client::ItemBook::Change::Kind;
+void PoolWorker::apply_item_changes(const std::vector<client::OwnedItems::Change>& changes) {
+  using Kind = client::OwnedItems::Change::Kind;
   for (const auto& [kind, item] : changes) {
     if (kind == Kind::kLost) {
       check_.note_work_stopped(pool_, item.name, item.token);

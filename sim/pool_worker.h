@@ -7,7 +7,7 @@
 #include <string>
 
 #include "base/random.h"
-#include "client/item_book.h"
+#include "client/owned_items.h"
 #include "client/session_core.h"
 #include "sim/pool_check.h"
 #include "sim/world.h"
@@ -15,7 +15,7 @@
 namespace conclave::sim {
 
 // The set of worker names is small, so that workers often replace each other.
-inline constexpr uint64_t kWorkerNames = 6;
+inline constexpr uint64_t kWorkerNameCount = 6;
 
 class PoolWorker final : public OwnershipBeliefs::ClientView {
  public:
@@ -48,7 +48,7 @@ class PoolWorker final : public OwnershipBeliefs::ClientView {
 
  private:
   void serve(const std::string& pool, const std::string& worker, bool if_free);
-  void apply_item_changes(const std::vector<client::ItemBook::Change>& changes);
+  void apply_item_changes(const std::vector<client::OwnedItems::Change>& changes);
   void work(const client::PoolItem& item);
   void give_back(const std::string& item, int64_t token);
 
@@ -61,7 +61,7 @@ class PoolWorker final : public OwnershipBeliefs::ClientView {
   uint64_t join_operation_ = 0;  // the id of the pending join operation, or zero
   int64_t token_ = 0;            // the token of the worker's membership, or zero
   bool is_cooperative_ = false;
-  client::ItemBook items_;
+  client::OwnedItems items_;
   std::map<uint64_t, std::pair<std::string, int64_t>>
       pending_returns_;                    // the (item, token) of each pending return operation
   std::set<uint64_t> stale_item_returns_;  // pending operations that return items of a pool that the worker has left

@@ -19,12 +19,12 @@ void QueueCheck::on_command(const NodeCheck::AppliedCommand& command) {
   check_last_command();
   command_ = command;
   for (const NodeCheck::RecordChange& change : command.records) {
-    const std::optional<layers::TaskName> name = layers::split_task(change.key, layers::kLaterRecords);
+    const std::optional<layers::TaskName> name = layers::split_task(change.key, layers::kDelayRecords);
     if (!name) continue;
     const Name task{std::string(name->queue), std::string(name->task)};
     delayed_tasks_.erase(task);
     if (!change.is_put) continue;
-    delayed_tasks_[task] = layers::decode_later(change.value).value_or(Revision());
+    delayed_tasks_[task] = layers::decode_delay_record(change.value).value_or(Revision());
     if (const auto found = tasks_.find(task); found != tasks_.end()) found->second.is_new = false;
   }
 }
@@ -51,7 +51,7 @@ void QueueCheck::on_event(int64_t revision, const NodeCheck::Event& event) {
                      .written = revision,
                      .is_new = !delayed_tasks_.contains(*name) && !owners_.contains(*name)};
   } else if (found != tasks_.end()) {
-    ended_.insert(*found);
+    ended_tasks_.insert(*found);
     tasks_.erase(found);
   }
 }
@@ -60,12 +60,13 @@ void QueueCheck::on_owner(int64_t revision, const Name& name, const NodeCheck::E
   const auto before = owners_.find(name);
   if (!event.is_put) {
     if (before == owners_.end()) return;
-    released_.insert(*before);
+    released_owners_.insert(*before);
     owners_.erase(before);
     return;
   }
   if (before != owners_.end()) {
-    check_.violate(fmt::format("{} of {} already has an owner, but was assigned again", name.second, name.first));
+    check_.report_violation(
+        fmt::format("{} of {} already has an owner, but was assigned again", name.second, name.first));
   }
   const Owner owner{.token = revision, .lease = event.lease};
   owners_[name] = owner;
@@ -73,9 +74,10 @@ void QueueCheck::on_owner(int64_t revision, const Name& name, const NodeCheck::E
 }
 
 void QueueCheck::on_assigned(const Name& name, const Owner& owner) {
-  ++assigned_;
+  ++assigned_count_;
   const auto complain = [&](const std::string& what) {
-    check_.violate(fmt::format("{} of {} was handed to {:x}, {}", name.second, name.first, owner.lease.value(), what));
+    check_.report_violation(
+        fmt::format("{} of {} was handed to {:x}, {}", name.second, name.first, owner.lease.value(), what));
   };
   if (command_.header.term.value() == 0) complain("but not by a leader");
   const auto task = tasks_.find(name);
@@ -103,19 +105,19 @@ void QueueCheck::on_assigned(const Name& name, const Owner& owner) {
 void QueueCheck::on_lease_ended(LeaseId lease, bool expired) {
   // An operator's kill uses the expiry command, but without a term.
   if (!expired || command_.header.term.value() == 0) revoked_leases_.insert(lease);
-  std::erase_if(released_, [lease](const auto& each) { return each.second.lease == lease; });
+  std::erase_if(released_owners_, [lease](const auto& each) { return each.second.lease == lease; });
 }
 
 // Checks that each task deleted or released by the last command was ended legitimately.
 void QueueCheck::check_last_command() {
-  const std::map<Name, Owner> released = std::exchange(released_, {});
-  for (const auto& [name, task] : std::exchange(ended_, {})) {
+  const std::map<Name, Owner> released = std::exchange(released_owners_, {});
+  for (const auto& [name, task] : std::exchange(ended_tasks_, {})) {
     const auto owner = released.find(name);
     const bool was_its =
         owner != released.end() && current_report() != nullptr && current_report()->token == owner->second.token;
     if (was_its && task.written > owner->second.token) {
-      check_.violate(fmt::format("{} of {} was put again, but was deleted before the new version was completed",
-                                 name.second, name.first));
+      check_.report_violation(fmt::format(
+          "{} of {} was put again, but was deleted before the new version was completed", name.second, name.first));
     }
     check_task_deletion(name);
   }
@@ -123,11 +125,11 @@ void QueueCheck::check_last_command() {
   moved_to_dead_queue_.clear();
   // Update the consumers last, because the command that assigns tasks to a one-shot consumer also deletes its record.
   for (const NodeCheck::RecordChange& change : std::exchange(command_.records, {})) {
-    const std::optional<LeaseId> lease = layers::consumer_in(change.key);
+    const std::optional<LeaseId> lease = layers::parse_consumer_key(change.key);
     if (!lease) continue;
     consumers_.erase(*lease);
     if (change.is_put && !layers::decode(change.value, consumers_[*lease])) {
-      check_.violate(fmt::format("the record of consumer {:x} cannot be read", lease->value()));
+      check_.report_violation(fmt::format("the record of consumer {:x} cannot be read", lease->value()));
     }
   }
 }
@@ -155,9 +157,9 @@ void QueueCheck::check_task_deletion(const Name& name) {
   }
   const TaskReport* const by = current_report();
   if (by != nullptr && by->kind == TaskReport::Kind::kDone && by->name == name) {
-    ++done_;
+    ++done_count_;
   } else {
-    check_.violate(fmt::format("{} of {} was deleted without being completed", name.second, name.first));
+    check_.report_violation(fmt::format("{} of {} was deleted without being completed", name.second, name.first));
   }
 }
 
@@ -167,8 +169,8 @@ void QueueCheck::check_task_release(const Name& name, const Owner& owner) {
   const auto task = tasks_.find(name);
   const bool is_over = task == tasks_.end() || task->second.created > owner.token;
   if (command_.header.term.value() != 0 && is_over) return;
-  check_.violate(fmt::format("{} of {} was taken from {:x} with token {}, which works on it", name.second, name.first,
-                             owner.lease.value(), owner.token));
+  check_.report_violation(fmt::format("{} of {} was taken from {:x} with token {}, which works on it", name.second,
+                                      name.first, owner.lease.value(), owner.token));
 }
 
 size_t QueueCheck::held_by(LeaseId lease) const {
@@ -203,8 +205,8 @@ void QueueCheck::note_work_started(const std::string& queue, const std::string& 
   if (known == tasks_.end()) return;
   if (const auto rival =
           beliefs_.find_conflicting_owner({queue, task}, token, revoked_leases_, known->second.created)) {
-    check_.violate(fmt::format("sessions {:x} and {:x} both rely on {} of {}, with tokens {} and {}", session,
-                               rival->session, task, queue, token, rival->token));
+    check_.report_violation(fmt::format("sessions {:x} and {:x} both rely on {} of {}, with tokens {} and {}", session,
+                                        rival->session, task, queue, token, rival->token));
   }
 }
 

@@ -42,8 +42,8 @@ class QueueCheck final : public NodeCheck::Observer {
 
   // Describes a task that waits although a consumer has spare capacity, or returns "".
   [[nodiscard]] std::string describe_pending_assignment() const;
-  [[nodiscard]] uint64_t assigned() const { return assigned_; }
-  [[nodiscard]] uint64_t done() const { return done_; }
+  [[nodiscard]] uint64_t assigned() const { return assigned_count_; }
+  [[nodiscard]] uint64_t done() const { return done_count_; }
   [[nodiscard]] uint64_t done_by_transaction() const { return done_by_transaction_; }
   [[nodiscard]] uint64_t dead_lettered() const { return dead_lettered_; }
 
@@ -83,14 +83,14 @@ class QueueCheck final : public NodeCheck::Observer {
   std::set<LeaseId> revoked_leases_;        // leases that were revoked or killed, as opposed to expired
   std::map<std::pair<int64_t, uint64_t>, TaskReport> reports_;
   OwnershipBeliefs beliefs_;
-  uint64_t assigned_ = 0;
-  uint64_t done_ = 0;
+  uint64_t assigned_count_ = 0;
+  uint64_t done_count_ = 0;
   uint64_t done_by_transaction_ = 0;
   uint64_t dead_lettered_ = 0;
 
   // The tasks that the last command deleted or released, which are still to be checked.
-  std::map<Name, Task> ended_;
-  std::map<Name, Owner> released_;
+  std::map<Name, Task> ended_tasks_;
+  std::map<Name, Owner> released_owners_;
   std::set<Name> moved_to_dead_queue_;  // tasks moved to the dead-letter queue
 };
 

@@ -29,7 +29,7 @@ bool QueueWorker::is_safe() const {
 }
 
 void QueueWorker::ask(v1::SessionRequest request, const std::string& queue) {
-  owner_.note_pool_operation(owner_.session_core().ask_queue(owner_.now(), std::move(request)),
+  owner_.note_pool_operation(owner_.session_core().submit_queue_request(owner_.now(), std::move(request)),
                              client::worker_name(queue, "w"));
 }
 
@@ -59,7 +59,7 @@ void QueueWorker::consume(uint64_t queues) {
 }
 
 void QueueWorker::handle_event(const client::SessionEvent& event) {
-  if (const auto* told = std::get_if<client::ItemsTold>(&event)) {
+  if (const auto* told = std::get_if<client::ItemsUpdated>(&event)) {
     if (told->items.pool().starts_with("queue"))
       apply_item_changes(told->items.pool(), tasks_by_queue_[told->items.pool()].take(told->items));
   } else if (const auto* state = std::get_if<client::StateChanged>(&event)) {
@@ -75,9 +75,9 @@ void QueueWorker::handle_event(const client::SessionEvent& event) {
   }
 }
 
-void QueueWorker::apply_item_changes(const std::string& queue, const std::vector<client::ItemBook::Change>& changes) {
+void QueueWorker::apply_item_changes(const std::string& queue, const std::vector<client::OwnedItems::Change>& changes) {
   for (const auto& [kind, item] : changes) {
-    if (kind == client::ItemBook::Change::Kind::kLost) {
+    if (kind == client::OwnedItems::Change::Kind::kLost) {
       check_.note_work_stopped(queue, item.name, item.token);
       continue;
     }
@@ -90,7 +90,7 @@ void QueueWorker::apply_item_changes(const std::string& queue, const std::vector
 }
 
 void QueueWorker::end(const Task& task) {
-  client::ItemBook& book = tasks_by_queue_[task.queue];
+  client::OwnedItems& book = tasks_by_queue_[task.queue];
   if (book.token_of(task.item.name) != task.item.token) return;
   if (random_.chance(1, 6)) {
     end_by_transaction(task);
@@ -117,7 +117,7 @@ void QueueWorker::end(const Task& task) {
   }
   book.begin_return(task.item.name, task.item.token);
   check_.note_work_stopped(task.queue, task.item.name, task.item.token);
-  const uint64_t operation = owner_.session_core().ask_queue(owner_.now(), std::move(request));
+  const uint64_t operation = owner_.session_core().submit_queue_request(owner_.now(), std::move(request));
   pending_reports_[operation] = task;
   owner_.note_pool_operation(operation, client::worker_name(task.queue, "w"));
 }

@@ -6,7 +6,7 @@
 #include <string>
 
 #include "base/random.h"
-#include "client/item_book.h"
+#include "client/owned_items.h"
 #include "client/session_core.h"
 #include "sim/pool_worker.h"
 #include "sim/queue_check.h"
@@ -39,7 +39,7 @@ class QueueWorker final : public OwnershipBeliefs::ClientView {
   };
   void ask(v1::SessionRequest request, const std::string& queue);
   void consume(uint64_t queues);
-  void apply_item_changes(const std::string& queue, const std::vector<client::ItemBook::Change>& changes);
+  void apply_item_changes(const std::string& queue, const std::vector<client::OwnedItems::Change>& changes);
   void end(const Task& task);
   void end_by_transaction(const Task& task);
 
@@ -48,7 +48,7 @@ class QueueWorker final : public OwnershipBeliefs::ClientView {
   PoolWorker::Owner& owner_;
   Random random_;
   bool is_cooperative_ = false;
-  std::map<std::string, client::ItemBook> tasks_by_queue_;  // keyed by queue name
+  std::map<std::string, client::OwnedItems> tasks_by_queue_;  // keyed by queue name
   std::map<uint64_t, Task> pending_reports_;  // tasks whose result is being reported, keyed by operation id
 };
 

@@ -46,9 +46,9 @@ void RaftCheck::note_durable(NodeId id) {
 
 void RaftCheck::note_boot(NodeId id, Boot boot) {
   Server& server = servers_[id];
-  if (boot <= server.boot) violate(fmt::format("server {}: boot {} after {}", id, boot, server.boot));
+  if (boot <= server.boot) report_violation(fmt::format("server {}: boot {} after {}", id, boot, server.boot));
   server.boot = boot;
-  server.commit_checked = LogIndex();
+  server.commit_checked_through = LogIndex();
   server.was_leader = false;
 }
 
@@ -58,13 +58,14 @@ void RaftCheck::note_recovered(NodeId id, const Recovered& recovered, bool damag
   server.lost = false;
   if (recovered.certainty != Certainty::kCertain) {
     if (server.durable.vote.incarnation.value() != 0 && !damaged) {
-      violate(fmt::format("server {}: its log reports {} of an undamaged disk", id, to_string(recovered.certainty)));
+      report_violation(
+          fmt::format("server {}: its log reports {} of an undamaged disk", id, to_string(recovered.certainty)));
     }
   } else {
     const bool in_flight = server.has_written && !is_behind(recovered, server.written);
     const bool behind = !in_flight && is_behind(recovered, server.durable);
     if (behind && !damaged) {
-      violate(fmt::format(
+      report_violation(fmt::format(
           "server {}: its log reports term {} vote {} last ({},{}) of an undamaged disk that held term {} vote "
           "{} last ({},{})",
           id, recovered.vote.term, recovered.vote.candidate, recovered.last.term, recovered.last.index,
@@ -81,7 +82,7 @@ void RaftCheck::note_recovered(NodeId id, const Recovered& recovered, bool damag
           return entry.type == EntryType::kHole && entry.index > recovered.snapshot.last.index;
         })) {
       // Holes are expected on a damaged disk, but an undamaged disk must have none.
-      violate(fmt::format("server {}: its log reports a hole on an undamaged disk", id));
+      report_violation(fmt::format("server {}: its log reports a hole on an undamaged disk", id));
     }
   }
   // The recovered state is the new baseline.
@@ -104,11 +105,11 @@ void RaftCheck::check_entry(NodeId id, const Entry& entry, Term before) {
   for (SeenEntry& known : entries_[at]) {
     if (known.term != entry.term) continue;
     if (known.hash != hash) {
-      violate(fmt::format("server {}: another entry ({},{}) than elsewhere", id, entry.term, entry.index));
+      report_violation(fmt::format("server {}: another entry ({},{}) than elsewhere", id, entry.term, entry.index));
     }
     if (before.value() != 0 && known.before.value() != 0 && known.before != before) {
-      violate(fmt::format("server {}: ({},{}) follows an entry of term {}, elsewhere of term {}", id, entry.term,
-                          entry.index, before, known.before));
+      report_violation(fmt::format("server {}: ({},{}) follows an entry of term {}, elsewhere of term {}", id,
+                                   entry.term, entry.index, before, known.before));
     }
     if (known.before.value() == 0) known.before = before;
     return;
@@ -127,19 +128,19 @@ void RaftCheck::note_step(const raft::Raft& raft, const raft::Output& output) {
         const Entry& entry = (*slices)[i];
         const LogIndex before = entry.index.prev();
         // The previous entry's term is unconfirmed if the log has a gap before it.
-        const bool known = before >= log.start().index && before <= log.contiguous_last();
+        const bool known = before >= log.start().index && before <= log.last_contiguous_index();
         check_entry(id, entry, known && before.value() > 0 ? log.term_at(before) : Term());
       }
     }
   }
-  if (server.lost && status.proven && status.incarnation == server.lost_identity && silent_loss_.empty()) {
+  if (server.lost && status.identity_proven && status.incarnation == server.lost_identity && silent_loss_.empty()) {
     REACHED(sim_raft_silent_loss_believed);
     silent_loss_ = fmt::format("server {} lost what it had acknowledged and no quorum detected the loss", id);
   }
   if (status.incarnation != server.lost_identity) server.lost = false;
   for (const raft::Outgoing& outgoing : output.messages) {
     const raft::Header& header = outgoing.message.header;
-    if (header.boot != server.boot) violate(fmt::format("server {}: a message of boot {}", id, header.boot));
+    if (header.boot != server.boot) report_violation(fmt::format("server {}: a message of boot {}", id, header.boot));
   }
   if (status.role == raft::Role::kLeader) {
     if (!server.was_leader || server.term != status.term) check_leader(raft, status.term);
@@ -148,7 +149,7 @@ void RaftCheck::note_step(const raft::Raft& raft, const raft::Output& output) {
   } else {
     server.was_leader = false;
   }
-  if (status.commit > server.commit_checked) check_commit(raft, server);
+  if (status.commit > server.commit_checked_through) check_commit(raft, server);
   server.membership = raft.membership();
 }
 
@@ -157,11 +158,11 @@ void RaftCheck::note_sent(const raft::Message& message) {
   NodeId candidate;
   Term term;
   if (const auto* reply = std::get_if<raft::VoteReply>(&message.body)) {
-    if (reply->pre || !reply->granted) return;
+    if (reply->pre_vote || !reply->granted) return;
     candidate = header.to;
     term = reply->campaign_term;
   } else if (const auto* request = std::get_if<raft::VoteRequest>(&message.body)) {
-    if (request->pre) return;
+    if (request->pre_vote) return;
     candidate = header.from;
     term = request->campaign_term;
   } else {
@@ -169,8 +170,8 @@ void RaftCheck::note_sent(const raft::Message& message) {
   }
   const auto [known, first] = votes_.try_emplace({term, header.from, header.incarnation}, candidate);
   if (!first && known->second != candidate) {
-    violate(fmt::format("server {}/{} voted for {} and for {} in term {}", header.from, header.incarnation,
-                        known->second, candidate, term));
+    report_violation(fmt::format("server {}/{} voted for {} and for {} in term {}", header.from, header.incarnation,
+                                 known->second, candidate, term));
   }
 }
 
@@ -178,7 +179,7 @@ void RaftCheck::check_leader(const raft::Raft& raft, Term term) {
   const NodeId id = raft.options().self;
   const auto [known, first] = leaders_.try_emplace(term, id);
   if (!first && known->second != id) {
-    violate(fmt::format("two leaders of term {}: {} and {}", term, known->second, id));
+    report_violation(fmt::format("two leaders of term {}: {} and {}", term, known->second, id));
   }
   // The leader must have the last entry committed in an earlier term. Log matching then implies all earlier ones.
   size_t last = commit_terms_.size();
@@ -188,8 +189,8 @@ void RaftCheck::check_leader(const raft::Raft& raft, Term term) {
   const raft::Log& log = raft.log();
   if (entry.index < log.start().index) return;
   if (log.last_index() < entry.index || log.term_at(entry.index) != entry.term) {
-    violate(fmt::format("leader {} of term {} lacks the committed entry ({},{}): its log ends at ({},{})", id, term,
-                        entry.term, entry.index, log.last().term, log.last().index));
+    report_violation(fmt::format("leader {} of term {} lacks the committed entry ({},{}): its log ends at ({},{})", id,
+                                 term, entry.term, entry.index, log.last().term, log.last().index));
   }
 }
 
@@ -197,20 +198,21 @@ void RaftCheck::check_commit(const raft::Raft& raft, Server& server) {
   const NodeId id = raft.options().self;
   const raft::Status status = raft.status();
   const raft::Log& log = raft.log();
-  LogIndex at = std::max(server.commit_checked.next(), log.first_index());
-  server.commit_checked = status.commit;
+  LogIndex at = std::max(server.commit_checked_through.next(), log.first_index());
+  server.commit_checked_through = status.commit;
   if (at > LogIndex(committed_.size() + 1)) {
-    violate(fmt::format("server {}: commits {} where {} are known to be committed", id, at, committed_.size()));
+    report_violation(
+        fmt::format("server {}: commits {} where {} are known to be committed", id, at, committed_.size()));
     return;
   }
   bool fresh = false;
-  for (; at <= std::min(status.commit, log.contiguous_last()); ++at) {
+  for (; at <= std::min(status.commit, log.last_contiguous_index()); ++at) {
     const Entry& entry = log.entry(at);
     if (at.value() <= committed_.size()) {
       const Entry& known = committed_[at.value() - 1];
       if (!(known.term == entry.term && known.type == entry.type && known.payload == entry.payload)) {
-        violate(fmt::format("server {}: commits ({},{}), elsewhere ({},{}) is committed", id, entry.term, at,
-                            known.term, at));
+        report_violation(fmt::format("server {}: commits ({},{}), elsewhere ({},{}) is committed", id, entry.term, at,
+                                     known.term, at));
         return;
       }
       continue;
@@ -239,7 +241,8 @@ void RaftCheck::check_quorum_durable(const Membership& membership, NodeId leader
       hold += holds || it->second.damaged ? 1 : 0;
     }
     if (hold <= voters / 2) {
-      violate(fmt::format("leader {} commits {}, which {} of {} voters have durable", leader, index, hold, voters));
+      report_violation(
+          fmt::format("leader {} commits {}, which {} of {} voters have durable", leader, index, hold, voters));
     }
   }
 }
@@ -249,7 +252,7 @@ void RaftCheck::note_state(NodeId id, LogIndex index, uint64_t digest) {
   if (digests_.size() <= at) digests_.resize(at + 1);
   auto& [known, value] = digests_[at];
   if (known && value != digest) {
-    violate(fmt::format("server {}: state {:016x} at index {}, elsewhere {:016x}", id, digest, index, value));
+    report_violation(fmt::format("server {}: state {:016x} at index {}, elsewhere {:016x}", id, digest, index, value));
   }
   known = true;
   value = digest;

@@ -19,7 +19,7 @@ class RaftCheck {
  public:
   // Returns the first violation, or "". Later violations are ignored, since they usually follow from the first.
   [[nodiscard]] const std::string& violation() const { return violation_; }
-  void violate(std::string what) {
+  void report_violation(std::string what) {
     // After undetectable data loss, no invariant can be expected to hold.
     if (violation_.empty() && silent_loss_.empty()) violation_ = std::move(what);
   }
@@ -64,7 +64,7 @@ class RaftCheck {
     bool lost = false;  // recovery lost durable data without noticing
     Incarnation lost_identity;
     Boot boot;
-    LogIndex commit_checked;
+    LogIndex commit_checked_through;
     bool was_leader = false;
     Term term;
     Membership membership;  // the membership before the step, which determines the step's quorums

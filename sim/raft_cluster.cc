@@ -126,7 +126,7 @@ void RaftCluster::begin_operation(uint32_t at) {
   Command& command = operation.command;
   command.client = client.id;
   command.sequence = ++client.sequence;
-  command.register_index = static_cast<uint8_t>(random_.below(kRegisters));
+  command.register_index = static_cast<uint8_t>(random_.below(kRegisterCount));
   operation.is_read = random_.chance(knobs_.read_percent, 100);
   if (!operation.is_read) {
     command.kind = static_cast<CommandKind>(1 + random_.below(3));
@@ -198,13 +198,13 @@ void RaftCluster::handle_reply(const ClientReply& reply) {
 
 void RaftCluster::start_administration() {
   administration_enabled_ = true;
-  administer();
+  change_members();
   if (knobs_.hostile) send_mutated_message();
 }
 
-void RaftCluster::administer() {
+void RaftCluster::change_members() {
   if (!administration_enabled_) return;
-  const auto wants = [this](uint32_t per_thousand) { return random_.chance(per_thousand, 1000); };
+  const auto wants = [this](uint32_t faults_per_thousand) { return random_.chance(faults_per_thousand, 1000); };
   const bool transfers = wants(knobs_.transfer_per_thousand);
   const bool changes = wants(knobs_.membership_per_thousand);
   const bool renews = wants(knobs_.replace_per_thousand);
@@ -229,7 +229,7 @@ void RaftCluster::administer() {
                     .value = random_.chance(2, 3) ? uint64_t{1} : 0});
     }
   }
-  world_.scheduler().schedule(world_.now() + random_.exponential(kMeanAdminInterval), [this] { administer(); });
+  world_.scheduler().schedule(world_.now() + random_.exponential(kMeanAdminInterval), [this] { change_members(); });
 }
 
 void RaftCluster::change_membership(RaftServer& leader) {

@@ -67,7 +67,7 @@ class RaftCluster final : public Host, public RaftHost {
     size_t operation = SIZE_MAX;  // the index of the operation in flight, or SIZE_MAX
     uint64_t done_since_heal = 0;
     int consecutive_rejections = 0;  // consecutive rejected requests
-    uint64_t seen[kRegisters] = {};
+    uint64_t seen[kRegisterCount] = {};
   };
 
   void initialize_disk(size_t node, bool voter);
@@ -77,7 +77,7 @@ class RaftCluster final : public Host, public RaftHost {
   void handle_reply(const ClientReply& reply);
   [[nodiscard]] size_t pick_server();
 
-  void administer();
+  void change_members();
   void change_membership(RaftServer& leader);
   [[nodiscard]] std::vector<NodeId> current_ids() const;
   void replace_machine(RaftServer& leader);

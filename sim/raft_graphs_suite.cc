@@ -19,7 +19,7 @@ constexpr uint64_t kDirectedGraphs = 4096;
 constexpr uint64_t kUndirectedGraphs = 1024;
 constexpr int64_t kElectionTimeoutsAllowed = 5;
 constexpr Duration kPollInterval = milliseconds(10);
-constexpr Duration kWriteEvery = milliseconds(50);
+constexpr Duration kWriteInterval = milliseconds(50);
 // A leader counts as making progress if it commits a write at least this often.
 constexpr Duration kCommitGapMax = milliseconds(500);
 // The client id for this suite's writes. No regular client uses it.
@@ -93,7 +93,7 @@ class GraphRun {
 
   void look() {
     const bool writes = world_.now() >= write_at_;
-    if (writes) write_at_ = world_.now() + kWriteEvery;
+    if (writes) write_at_ = world_.now() + kWriteInterval;
     for (size_t node = 0; node < world_.size(); ++node) {
       RaftServer& server = *cluster_.server(node);
       if (server.core() == nullptr) continue;

@@ -36,7 +36,7 @@ RaftKnobs draw_knobs(const SwarmParameters& parameters) {
   while (options.inflight_messages_max * per_message < in_flight) options.inflight_messages_max *= 2;
   options.reads_pending_max = random.chance(1, 4) ? 2 : 256;
   options.disk_stall_min = random.between(milliseconds(50), Duration(milliseconds(1000)));
-  options.disk_handover_interval = random.between(milliseconds(500), Duration(milliseconds(10000)));
+  options.disk_stall_transfer_interval = random.between(milliseconds(500), Duration(milliseconds(10000)));
 
   knobs.spare.assign(parameters.nodes, false);
   knobs.voters = parameters.nodes;
@@ -68,7 +68,7 @@ RaftKnobs draw_knobs(const SwarmParameters& parameters) {
   knobs.operation_timeout =
       std::max<Duration>(random.between(milliseconds(500), Duration(milliseconds(3000))), 2 * options.election_timeout);
   knobs.read_percent = random.between(uint64_t{10}, 80);
-  knobs.scrub_every = random.between(milliseconds(200), Duration(milliseconds(3000)));
+  knobs.scrub_interval = random.between(milliseconds(200), Duration(milliseconds(3000)));
   if (random.chance(2, 3)) knobs.transfer_per_thousand = static_cast<uint32_t>(random.between(uint64_t{10}, 200));
   if (random.chance(2, 3)) knobs.membership_per_thousand = static_cast<uint32_t>(random.between(uint64_t{20}, 300));
   if (random.coin()) knobs.replace_per_thousand = static_cast<uint32_t>(random.between(uint64_t{10}, 60));

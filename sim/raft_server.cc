@@ -25,7 +25,7 @@ constexpr Duration kEmptyBatchDelay = milliseconds(20);
 // The delay before a crashed process restarts.
 constexpr Duration kRestartDelay = milliseconds(100);
 // The delay before retrying a snapshot that failed on a full disk.
-constexpr Duration kSpaceRetry = milliseconds(500);
+constexpr Duration kNoSpaceRetryDelay = milliseconds(500);
 constexpr size_t kScrubEntries = 8;
 // The maximum number of pending proposals or reads.
 constexpr size_t kWaitingMax = 4096;
@@ -35,7 +35,7 @@ constexpr size_t kDeferredMessagesMax = 8192;
 env::Lane lane_of(const raft::Body& body) {
   const bool bulk = std::holds_alternative<raft::SnapshotChunk>(body) ||
                     std::holds_alternative<raft::SnapshotReply>(body) ||
-                    std::holds_alternative<raft::PullRequest>(body) || std::holds_alternative<raft::PullReply>(body);
+                    std::holds_alternative<raft::FetchRequest>(body) || std::holds_alternative<raft::FetchReply>(body);
   return bulk ? env::Lane::kBulk : env::Lane::kConsensus;
 }
 
@@ -122,7 +122,8 @@ void RaftServer::crash_and_restart() {
 bool RaftServer::continue_or_crash(const Error& error) {
   if (error.code == ErrorCode::kNoSpace) return true;
   if (error.code == ErrorCode::kForeign) {
-    check_.violate(fmt::format("server {}: its disk was rejected as another server's: {}", id_, error.message));
+    check_.report_violation(
+        fmt::format("server {}: its disk was rejected as another server's: {}", id_, error.message));
   }
   crash_and_restart();
   return false;
@@ -133,7 +134,7 @@ bool RaftServer::continue_or_crash(const Error& error) {
 void RaftServer::start() {
   auto lock = disk().lock();
   if (!lock) {
-    if (lock.error().code == ErrorCode::kLocked) check_.violate("the lock outlived its process");
+    if (lock.error().code == ErrorCode::kLocked) check_.report_violation("the lock outlived its process");
     crash_and_restart();
     return;
   }
@@ -154,7 +155,7 @@ void RaftServer::start() {
   log_ = std::move(opened->log);
   recovered_ = std::move(opened->recovered);
   newest_snapshot_ = recovered_.snapshot;
-  for (const SnapshotMark& mark : *marks) {
+  for (const SnapshotMetadata& mark : *marks) {
     if (mark.last.index >= newest_snapshot_.last.index) break;
     if (recovered_.entries.empty() || mark.last.index.next() < recovered_.entries.front().index) continue;
     older_snapshot_ = mark;
@@ -213,15 +214,16 @@ void RaftServer::step_once(const raft::Input& input) {
   if (watches_refusals && output_.refused != raft::Refusal::kNone) {
     host_.on_refused();
     if (fingerprint(*raft_) != print || output_.write || !output_.messages.empty()) {
-      check_.violate(fmt::format("server {}: a message refused as '{}' changed it", id_, to_string(output_.refused)));
+      check_.report_violation(
+          fmt::format("server {}: a message refused as '{}' changed it", id_, to_string(output_.refused)));
     }
   }
   if (is_verbose) log_step(input);
   check_step(before, !knobs_.hostile);
   if (deferred_messages_.size() > kDeferredMessagesMax || reads_.size() > kWaitingMax ||
       proposals_.size() > kWaitingMax) {
-    check_.violate(fmt::format("server {}: {} messages held, {} reads, {} proposals wait", id_,
-                               deferred_messages_.size(), reads_.size(), proposals_.size()));
+    check_.report_violation(fmt::format("server {}: {} messages held, {} reads, {} proposals wait", id_,
+                                        deferred_messages_.size(), reads_.size(), proposals_.size()));
   }
   send_outputs();
 }
@@ -229,10 +231,10 @@ void RaftServer::step_once(const raft::Input& input) {
 void RaftServer::check_step(const raft::Invariants::State& before, bool judged) {
   if (!judged) return;
   if (const std::string wrong = raft::Invariants::check(*raft_); !wrong.empty()) {
-    check_.violate(fmt::format("server {}: {}", id_, wrong));
+    check_.report_violation(fmt::format("server {}: {}", id_, wrong));
   }
   if (const std::string wrong = raft::Invariants::check_step(before, *raft_, output_); !wrong.empty()) {
-    check_.violate(fmt::format("server {}: {}", id_, wrong));
+    check_.report_violation(fmt::format("server {}: {}", id_, wrong));
   }
   check_.note_step(*raft_, output_);
 }
@@ -243,7 +245,7 @@ void RaftServer::send_outputs() {
     pending_install_ = output_.install;
     install_after_ = output_.write->sequence;
   }
-  if (output_.write) log_->submit(*output_.write, raft_->floors());
+  if (output_.write) log_->submit(*output_.write, raft_->watermarks());
   for (raft::Outgoing& outgoing : output_.messages) {
     std::string bytes;
     if (auto* piece = std::get_if<raft::SnapshotChunk>(&outgoing.message.body)) {
@@ -271,7 +273,7 @@ void RaftServer::send_outputs() {
   }
   apply();
   if (chunk && !dead_) store_chunk(*chunk);
-  if (!dead_) write_next();
+  if (!dead_) write_next_batch();
 }
 
 void RaftServer::send(NodeId to, env::Lane lane, std::string frame) {
@@ -309,7 +311,8 @@ void RaftServer::on_frame(NodeId, ByteView frame) {
     if (message) {
       step(raft::Receive{message->message()});
     } else if (!knobs_.hostile) {
-      check_.violate(fmt::format("server {}: a frame from a correct peer is {}", id_, message.error().message));
+      check_.report_violation(
+          fmt::format("server {}: a frame from a correct peer is {}", id_, message.error().message));
     }
     return;
   }
@@ -341,20 +344,20 @@ void RaftServer::on_link_broken(NodeId peer) {
 
 // --- The log.
 
-void RaftServer::write_next() {
+void RaftServer::write_next_batch() {
   if (writing_ || dead_ || !log_->has_submitted()) return;
   const Result<WriteSequence> sequence = log_->write_batch();
   // Record the write even if it failed, because it may still have reached the disk.
   check_.note_written(id_, log_->directory());
   if (!sequence) {
-    if (continue_or_crash(sequence.error())) check_.violate("the preallocated log ran out of space");
+    if (continue_or_crash(sequence.error())) check_.report_violation("the preallocated log ran out of space");
     return;
   }
   writing_ = true;
-  world_.schedule_after_disk(node_, [this, done = *sequence] { batch_done(done); });
+  world_.schedule_after_disk(node_, [this, done = *sequence] { on_batch_durable(done); });
 }
 
-void RaftServer::batch_done(WriteSequence sequence) {
+void RaftServer::on_batch_durable(WriteSequence sequence) {
   if (dead_) return;
   writing_ = false;
   ++batches_;
@@ -391,14 +394,14 @@ void RaftServer::schedule_empty_batch() {
     writing_ = true;
     world_.schedule_after_disk(node_, [this] {
       writing_ = false;
-      if (!dead_) write_next();
+      if (!dead_) write_next_batch();
     });
   });
 }
 
 void RaftServer::schedule_scrub() {
   if (dead_) return;
-  world_.schedule_at_local_time(node_, now() + knobs_.scrub_every, [this] {
+  world_.schedule_at_local_time(node_, now() + knobs_.scrub_interval, [this] {
     scrub();
     schedule_scrub();
   });
@@ -416,7 +419,7 @@ void RaftServer::scrub() {
   for (LogIndex index : *lost) {
     if (raft_ == nullptr || dead_) return;
     if (!disk().was_ever_damaged())
-      check_.violate(fmt::format("server {}: an undamaged disk lost entry {}", id_, index));
+      check_.report_violation(fmt::format("server {}: an undamaged disk lost entry {}", id_, index));
     if (index >= raft_->log().first_index() && index <= raft_->log().last_index()) {
       step(raft::HoleFound{.from = index, .to = index});
     }
@@ -426,7 +429,7 @@ void RaftServer::scrub() {
 bool RaftServer::corrupt_entries(uint64_t count, bool detect_while_running, Random& random) {
   if (dead_ || raft_ == nullptr || writing_ || log_->has_submitted() || pending_install_) return false;
   const LogIndex first = raft_->log().first_index();
-  const LogIndex last = raft_->log().contiguous_last();
+  const LogIndex last = raft_->log().last_contiguous_index();
   if (last < first) return false;
   const LogIndex from = first + random.below(last - first + 1);
   LogIndex to;
@@ -463,8 +466,8 @@ void RaftServer::take_snapshot() {
   const bool due = at - raft_->snapshot().last.index >= knobs_.snapshot_interval_of(node_);
   if ((!due && !snapshot_wanted_) || now() < snapshot_not_before_) return;
   // Do not snapshot beyond a gap in the log, where the leader has not confirmed the terms.
-  if (raft_->log().contiguous_last() < at) return;
-  const SnapshotMark mark{.last = raft_->log().position_at(at), .membership = raft_->membership_at(at)};
+  if (raft_->log().last_contiguous_index() < at) return;
+  const SnapshotMetadata mark{.last = raft_->log().position_at(at), .membership = raft_->membership_at(at)};
   // The initial membership is in no log entry. A server that joined later cannot take a snapshot until it has received
   // a configuration entry.
   if (mark.membership.empty()) {
@@ -472,7 +475,7 @@ void RaftServer::take_snapshot() {
     return;
   }
   if (const Status written = snapshots_.write(mark, machine_.encode_state()); !written) {
-    if (continue_or_crash(written.error())) snapshot_not_before_ = now() + kSpaceRetry;
+    if (continue_or_crash(written.error())) snapshot_not_before_ = now() + kNoSpaceRetryDelay;
     return;
   }
   snapshotting_ = true;
@@ -480,11 +483,11 @@ void RaftServer::take_snapshot() {
   world_.schedule_after_disk(node_, [this, mark] {
     if (dead_) return;
     snapshotting_ = false;
-    snapshot_done(mark);
+    on_snapshot_durable(mark);
   });
 }
 
-void RaftServer::snapshot_done(const SnapshotMark& mark) {
+void RaftServer::on_snapshot_durable(const SnapshotMetadata& mark) {
   if (mark.last.index <= raft_->snapshot().last.index) {
     // A snapshot received from a peer has superseded this one.
     if (mark.last != raft_->snapshot().last) {
@@ -503,7 +506,7 @@ void RaftServer::snapshot_done(const SnapshotMark& mark) {
 }
 
 void RaftServer::install() {
-  const SnapshotMark mark = *pending_install_;
+  const SnapshotMetadata mark = *pending_install_;
   const Result<std::string> state = snapshots_.load(mark.last);
   Result<RegisterMachine> machine = fail(ErrorCode::kMalformed, "not read");
   if (state) machine = RegisterMachine::decode_state(*state);
@@ -577,7 +580,7 @@ void RaftServer::store_chunk(const raft::ChunkToStore& chunk) {
 void RaftServer::apply() {
   if (pending_install_) return;
   const raft::Log& log = raft_->log();
-  const LogIndex end = std::min(raft_->status().commit, log.contiguous_last());
+  const LogIndex end = std::min(raft_->status().commit, log.last_contiguous_index());
   while (machine_.applied() < end) {
     const LogIndex next = machine_.applied().next();
     ASSERT_CMP(next, >=, log.first_index());
@@ -665,7 +668,7 @@ void RaftServer::reply(NodeId origin, const ClientReply& reply) {
 
 void RaftServer::read(uint32_t client, uint64_t sequence, uint8_t register_index) {
   if (dead_ || raft_ == nullptr || pending_read_indexes_.size() >= kWaitingMax) return;
-  const uint64_t context = ++last_context_;
+  const uint64_t context = ++last_read_context_;
   pending_read_indexes_[context] = {.client = client, .sequence = sequence, .register_index = register_index};
   step(raft::Read{.context = context});
 }

@@ -13,8 +13,8 @@
 #include <vector>
 
 #include "raft/codec.h"
-#include "raft/invariants.h"
 #include "raft/raft.h"
+#include "raft/testing/invariants.h"
 #include "sim/minimal_log.h"
 #include "sim/raft_check.h"
 #include "sim/raft_knobs.h"
@@ -126,8 +126,8 @@ class RaftServer final : public env::NetworkReceiver {
   void answer_reads();
   void arm_timer();
 
-  void write_next();
-  void batch_done(WriteSequence sequence);
+  void write_next_batch();
+  void on_batch_durable(WriteSequence sequence);
   void schedule_empty_batch();
   void schedule_scrub();
   void scrub();
@@ -136,7 +136,7 @@ class RaftServer final : public env::NetworkReceiver {
   void apply();
   void applied(const Entry& entry, const ApplyResult& result);
   void take_snapshot();
-  void snapshot_done(const SnapshotMark& mark);
+  void on_snapshot_durable(const SnapshotMetadata& mark);
 
   void propose(const Command& command, NodeId origin);
   void reply(NodeId origin, const ClientReply& reply);
@@ -165,13 +165,13 @@ class RaftServer final : public env::NetworkReceiver {
   uint64_t batches_ = 0;
   WriteSequence durable_;
 
-  SnapshotMark newest_snapshot_;  // the newer of the two retained snapshots
-  SnapshotMark older_snapshot_;
+  SnapshotMetadata newest_snapshot_;  // the newer of the two retained snapshots
+  SnapshotMetadata older_snapshot_;
   bool snapshotting_ = false;
   bool snapshot_wanted_ = false;  // set when a retained snapshot is found damaged
   Instant snapshot_not_before_ = Instant::min();
   WriteSequence compact_after_;  // if nonzero, old snapshots are deleted once this write is durable
-  std::optional<SnapshotMark> pending_install_;
+  std::optional<SnapshotMetadata> pending_install_;
   WriteSequence install_after_;
 
   EventHandle deadline_event_;
@@ -179,7 +179,7 @@ class RaftServer final : public env::NetworkReceiver {
 
   std::map<LogIndex, Proposal> proposals_;
   std::map<uint64_t, WaitingRead> pending_read_indexes_;  // keyed by read context
-  uint64_t last_context_ = 0;
+  uint64_t last_read_context_ = 0;
   std::vector<WaitingRead> reads_;
 };
 

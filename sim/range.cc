@@ -43,13 +43,13 @@ void send_to_parent(int descriptor, ByteView body) {
 }
 
 constexpr uint8_t kBegun = 1;
-constexpr uint8_t kEnded = 2;
+constexpr uint8_t kSeedEndedRecord = 2;
 constexpr uint8_t kCrashed = 3;
 
 std::string encode(const RunResult& result) {
   std::string body;
   ByteWriter writer(body);
-  writer.fixed(kEnded);
+  writer.fixed(kSeedEndedRecord);
   writer.varint(result.seed);
   writer.fixed(static_cast<uint8_t>(result.verdict));
   writer.sized(result.message);
@@ -66,7 +66,7 @@ std::string encode(const RunResult& result) {
   writer.varint(static_cast<uint64_t>(result.time_under_load.count()));
   writer.varint(result.events);
   writer.varint(result.decisions_fired);
-  for (size_t i = 0; i < kFaultKinds; ++i) writer.varint(result.faults[static_cast<FaultKind>(i)]);
+  for (size_t i = 0; i < kFaultKindCount; ++i) writer.varint(result.faults[static_cast<FaultKind>(i)]);
   writer.varint(result.marks.size());
   for (uint64_t hits : result.marks) writer.varint(hits);
   return body;
@@ -90,7 +90,7 @@ RunResult decode(ByteReader& reader) {
   result.time_under_load = Duration(static_cast<int64_t>(reader.varint()));
   result.events = reader.varint();
   result.decisions_fired = reader.varint();
-  for (size_t i = 0; i < kFaultKinds; ++i) result.faults[static_cast<FaultKind>(i)] = reader.varint();
+  for (size_t i = 0; i < kFaultKindCount; ++i) result.faults[static_cast<FaultKind>(i)] = reader.varint();
   const uint64_t marks = reader.varint();
   for (uint64_t i = 0; i < marks && reader.ok(); ++i) result.marks.push_back(reader.varint());
   ASSERT(reader.finished());
@@ -156,12 +156,12 @@ struct Worker {
   std::string received;
   uint64_t next = 0;  // the first seed that the worker has not started
   uint64_t stride = 1;
-  bool in_seed = false;
+  bool is_running_seed = false;
   uint64_t seed = 0;
   bool ended = false;
 };
 
-[[noreturn]] void work(const RangeOptions& options, uint64_t first, uint64_t stride, int pipe) {
+[[noreturn]] void run_worker_seeds(const RangeOptions& options, uint64_t first, uint64_t stride, int pipe) {
   crash_report.worker_pipe = pipe;
   install_crash_handlers();
   for (uint64_t seed = first; seed <= options.last; seed += stride) {
@@ -178,7 +178,7 @@ struct Worker {
   _exit(0);
 }
 
-void launch(const RangeOptions& options, Worker& worker) {
+void launch_worker(const RangeOptions& options, Worker& worker) {
   int ends[2];
   ASSERT(::pipe(ends) == 0);
   std::fflush(nullptr);
@@ -186,11 +186,11 @@ void launch(const RangeOptions& options, Worker& worker) {
   ASSERT(worker.process >= 0);
   if (worker.process == 0) {
     ::close(ends[0]);
-    work(options, worker.next, worker.stride, ends[1]);
+    run_worker_seeds(options, worker.next, worker.stride, ends[1]);
   }
   ::close(ends[1]);
   worker.pipe = ends[0];
-  worker.in_seed = false;
+  worker.is_running_seed = false;
   worker.received.clear();
 }
 
@@ -205,18 +205,18 @@ void parse_records(Worker& worker, std::map<uint64_t, RunResult>& results) {
     const auto kind = reader.fixed<uint8_t>();
     if (kind == kBegun) {
       worker.seed = reader.varint();
-      worker.in_seed = true;
+      worker.is_running_seed = true;
       worker.next = worker.seed + worker.stride;
-    } else if (kind == kEnded) {
+    } else if (kind == kSeedEndedRecord) {
       RunResult result = decode(reader);
-      worker.in_seed = false;
+      worker.is_running_seed = false;
       results[result.seed] = std::move(result);
     } else {
       RunResult result;
       result.seed = reader.varint();
       result.message = reader.sized();
       result.verdict = Verdict::kCrash;
-      worker.in_seed = false;
+      worker.is_running_seed = false;
       results[result.seed] = std::move(result);
     }
   }
@@ -230,7 +230,7 @@ void reap_worker(const RangeOptions& options, Worker& worker, std::map<uint64_t,
   int status = 0;
   while (::waitpid(worker.process, &status, 0) < 0 && errno == EINTR) {
   }
-  if (worker.in_seed) {
+  if (worker.is_running_seed) {
     RunResult result;
     result.seed = worker.seed;
     result.verdict = Verdict::kCrash;
@@ -242,7 +242,7 @@ void reap_worker(const RangeOptions& options, Worker& worker, std::map<uint64_t,
   if (finished || worker.next > options.last) {
     worker.ended = true;
   } else {
-    launch(options, worker);
+    launch_worker(options, worker);
   }
 }
 
@@ -253,7 +253,7 @@ std::map<uint64_t, RunResult> run_workers(const RangeOptions& options) {
   for (uint64_t i = 0; i < count; ++i) {
     workers[i].next = options.first + i;
     workers[i].stride = count;
-    launch(options, workers[i]);
+    launch_worker(options, workers[i]);
   }
   for (;;) {
     std::vector<pollfd> polled;
@@ -314,7 +314,7 @@ Summary summarize(const RangeOptions& options, const std::map<uint64_t, RunResul
     for (const auto& [name, count] : result.counts) sum.counts[name] += count;
     digest.add(seed);
     digest.add(result.digest);
-    for (size_t i = 0; i < kFaultKinds; ++i) {
+    for (size_t i = 0; i < kFaultKindCount; ++i) {
       const auto kind = static_cast<FaultKind>(i);
       sum.fires[kind] += result.faults[kind];
       sum.seeds[kind] += result.faults[kind] > 0 ? 1 : 0;
@@ -322,10 +322,10 @@ Summary summarize(const RangeOptions& options, const std::map<uint64_t, RunResul
     for (size_t i = 0; i < result.marks.size(); ++i) sum.marks[i] += result.marks[i];
   }
   sum.digest = digest.value();
-  for (size_t i = 0; i < kFaultKinds; ++i) {
+  for (size_t i = 0; i < kFaultKindCount; ++i) {
     const auto kind = static_cast<FaultKind>(i);
     if (!options.suite->expected[kind]) continue;
-    if (sum.fires[kind] < options.coverage_fires || sum.seeds[kind] < options.coverage_seeds) {
+    if (sum.fires[kind] < options.min_fires_per_fault || sum.seeds[kind] < options.min_seeds_per_fault) {
       sum.uncovered.push_back(
           fmt::format("fault {} fired {} times in {} seeds", to_string(kind), sum.fires[kind], sum.seeds[kind]));
     }
@@ -334,7 +334,7 @@ Summary summarize(const RangeOptions& options, const std::map<uint64_t, RunResul
     const bool expected = std::ranges::any_of(options.suite->mark_files, [&](const std::string& part) {
       return std::string_view(marks[i]->file).find(part) != std::string_view::npos;
     });
-    const bool waived = sum.runs < kLongRange &&
+    const bool waived = sum.runs < kLongRangeSeeds &&
                         std::ranges::find(options.suite->rare_marks, marks[i]->name) != options.suite->rare_marks.end();
     if (expected && !waived && sum.marks[i] == 0)
       sum.uncovered.push_back(fmt::format("mark {} was never reached", marks[i]->name));
@@ -347,7 +347,7 @@ Summary summarize(const RangeOptions& options, const std::map<uint64_t, RunResul
 }
 
 // Formats value / 1000 with three decimals, without floating point.
-std::string thousandths(uint64_t value) {
+std::string format_thousandths(uint64_t value) {
   return fmt::format("{}.{:03}", value / 1000, value % 1000);
 }
 
@@ -368,10 +368,10 @@ void print_summary(const RangeOptions& options, const std::map<uint64_t, RunResu
   fmt::print("suite {} seeds {}-{} commit {}\n", options.suite->name, options.first, options.last, build_commit());
   fmt::print(
       "simulated {} s, wall {} s, {} x real time, {} events, {} operations ({} acknowledged, {} a simulated second)\n",
-      thousandths(simulated_ms), thousandths(wall_milliseconds), speed, sum.events, sum.attempted, sum.acknowledged,
-      per_second);
+      format_thousandths(simulated_ms), format_thousandths(wall_milliseconds), speed, sum.events, sum.attempted,
+      sum.acknowledged, per_second);
   fmt::print("{:<24}{:>12}{:>8}\n", "fault", "fired", "seeds");
-  for (size_t i = 0; i < kFaultKinds; ++i) {
+  for (size_t i = 0; i < kFaultKindCount; ++i) {
     const auto kind = static_cast<FaultKind>(i);
     if (sum.fires[kind] == 0 && !options.suite->expected[kind]) continue;
     fmt::print("{:<24}{:>12}{:>8}\n", to_string(kind), sum.fires[kind], sum.seeds[kind]);
@@ -388,7 +388,7 @@ void print_summary(const RangeOptions& options, const std::map<uint64_t, RunResu
         options.suite->name, build_commit(), options.first, options.last, sum.runs, sum.failed, sum.invalid,
         to_string(verdict), simulated_ms, wall_milliseconds, speed, sum.events, sum.attempted, sum.acknowledged,
         sum.digest);
-    for (size_t i = 0; i < kFaultKinds; ++i) {
+    for (size_t i = 0; i < kFaultKindCount; ++i) {
       const auto kind = static_cast<FaultKind>(i);
       json += fmt::format(R"({}"{}":[{},{}])", i == 0 ? "" : ",", to_string(kind), sum.fires[kind], sum.seeds[kind]);
     }
@@ -420,8 +420,8 @@ void print_summary(const RangeOptions& options, const std::map<uint64_t, RunResu
   }
   fmt::print(
       "{}: suite {}, {} seeds, {} failed, {} invalid, {} s simulated in {} s ({} x), {} operations, digest {:016x}\n",
-      to_string(verdict), options.suite->name, sum.runs, sum.failed, sum.invalid, thousandths(simulated_ms),
-      thousandths(wall_milliseconds), speed, sum.attempted, sum.digest);
+      to_string(verdict), options.suite->name, sum.runs, sum.failed, sum.invalid, format_thousandths(simulated_ms),
+      format_thousandths(wall_milliseconds), speed, sum.attempted, sum.digest);
 }
 
 }  // namespace

@@ -22,8 +22,8 @@ struct RangeOptions {
   uint64_t jobs = 1;
   bool twice = false;  // run each seed again and compare
   bool coverage = false;
-  uint64_t coverage_fires = 1;  // each expected kind of fault must fire at least this often
-  uint64_t coverage_seeds = 1;  // each expected kind of fault must fire in at least this many seeds
+  uint64_t min_fires_per_fault = 1;  // each expected kind of fault must fire at least this often
+  uint64_t min_seeds_per_fault = 1;  // each expected kind of fault must fire in at least this many seeds
   bool json = false;
   std::string program;  // argv[0], for printing the command that reproduces a failure
 };

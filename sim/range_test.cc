@@ -10,7 +10,7 @@ namespace conclave::sim {
 namespace {
 
 // A fake suite whose kind of failure depends on the seed.
-RunResult misbehave(RunContext& context) {
+RunResult run_misbehaving_suite(RunContext& context) {
   RunResult result;
   result.simulated = std::chrono::seconds(1);
   result.operations_attempted = 60;
@@ -44,7 +44,7 @@ RunResult misbehave(RunContext& context) {
   return result;
 }
 
-const Suite kSuite{.name = "misbehave", .run = &misbehave, .requires_load = true};
+const Suite kSuite{.name = "misbehave", .run = &run_misbehaving_suite, .requires_load = true};
 
 struct Outcome {
   Verdict verdict;

@@ -27,7 +27,7 @@ Result<Command> decode_command(ByteView bytes) {
   command.value = reader.varint();
   command.expected = reader.varint();
   if (!reader.finished() || client >= kRegisterClientsMax || kind < 1 || kind > 4 ||
-      command.register_index >= kRegisters) {
+      command.register_index >= kRegisterCount) {
     return fail(ErrorCode::kMalformed, "not a command");
   }
   command.client = static_cast<uint32_t>(client);

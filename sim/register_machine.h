@@ -15,7 +15,7 @@
 
 namespace conclave::sim {
 
-inline constexpr size_t kRegisters = 6;
+inline constexpr size_t kRegisterCount = 6;
 // Commands from clients with ids beyond this limit are ignored.
 inline constexpr size_t kRegisterClientsMax = 64;
 
@@ -64,7 +64,7 @@ class RegisterMachine {
 
  private:
   LogIndex applied_;
-  std::array<uint64_t, kRegisters> registers_{};
+  std::array<uint64_t, kRegisterCount> registers_{};
   std::vector<uint64_t> sequences_;  // the last applied sequence number of each client
   bool clock_lease_ = false;
 };

@@ -135,7 +135,8 @@ void run_two_phases(World& world, Nemesis& nemesis, const TwoPhases& phases, Run
   }
   if (phases.on_healed) phases.on_healed(core);
   if (!phases.has_converged) return finish();
-  const Duration liveness_max = phases.liveness_max + (phases.liveness_extra ? phases.liveness_extra() : Duration());
+  const Duration liveness_max =
+      phases.liveness_max + (phases.extra_liveness_time ? phases.extra_liveness_time() : Duration());
   const Instant live_until = world.now() + liveness_max;
   while (!phases.has_converged()) {
     if (world.now() >= live_until) {

@@ -69,7 +69,7 @@ struct RunResult {
 // False for a run that proves nothing: fewer than 50 operations a simulated second, or less than half acknowledged.
 [[nodiscard]] bool has_enough_load(const RunResult& result);
 
-inline constexpr uint64_t kLongRange = 1000;
+inline constexpr uint64_t kLongRangeSeeds = 1000;
 
 struct Suite {
   std::string name;
@@ -78,7 +78,7 @@ struct Suite {
   // For --coverage: the kinds of fault that must fire, and path fragments of the files whose REACHED marks must be hit.
   FaultSet expected;
   std::vector<std::string> mark_files;
-  // Marks that only a long range must hit (kLongRange seeds or more).
+  // Marks that only a long range must hit (kLongRangeSeeds seeds or more).
   std::vector<std::string> rare_marks;
   // Names in RunResult::counts whose sums must be above zero.
   std::vector<std::string> expected_counts;
@@ -97,10 +97,10 @@ void add_suite(Suite suite);
 
 struct TwoPhases {
   Duration safety = std::chrono::seconds(60);
-  // After healing, the cluster must converge within liveness_max plus liveness_extra(). The optional callback allows
-  // for the size of the state and is called once, at healing.
+  // After healing, the cluster must converge within liveness_max plus extra_liveness_time(). The optional callback
+  // allows for the size of the state and is called once, at healing.
   Duration liveness_max = std::chrono::seconds(30);
-  std::function<Duration()> liveness_extra;
+  std::function<Duration()> extra_liveness_time;
   // How often `violation` and `has_converged` are polled. Checks that must see every event belong in the harness.
   Duration poll_interval = std::chrono::milliseconds(50);
   // The first violated invariant, or empty.

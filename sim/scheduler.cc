@@ -30,7 +30,7 @@ void Gate::thaw() {
   for (uint32_t slot : waiting_) {
     if (!scheduler_.slots_[slot].callback) {
       scheduler_.release(slot);  // the event was cancelled while the gate was frozen
-      if (scheduler_.cancelled_ > 0) --scheduler_.cancelled_;
+      if (scheduler_.cancelled_count_ > 0) --scheduler_.cancelled_count_;
     } else {
       scheduler_.push(scheduler_.now_, slot);
     }
@@ -85,19 +85,19 @@ bool Scheduler::cancel(EventHandle handle) {
   // The slot is freed lazily when it reaches the top of the heap, which is cheaper than removing it now.
   slot.callback.reset();
   --pending_count_;
-  ++cancelled_;
-  if (cancelled_ > 1024 && cancelled_ > heap_.size() / 2) sweep_cancelled();
+  ++cancelled_count_;
+  if (cancelled_count_ > 1024 && cancelled_count_ > heap_.size() / 2) remove_cancelled_events();
   return true;
 }
 
-void Scheduler::sweep_cancelled() {
+void Scheduler::remove_cancelled_events() {
   std::erase_if(heap_, [this](const Entry& entry) {
     if (slots_[entry.slot].callback) return false;
     release(entry.slot);
     return true;
   });
   std::ranges::make_heap(heap_, later);
-  cancelled_ = 0;
+  cancelled_count_ = 0;
 }
 
 bool Scheduler::run_one(Instant end) {
@@ -108,7 +108,7 @@ bool Scheduler::run_one(Instant end) {
     Slot& slot = slots_[entry.slot];
     if (!slot.callback) {
       release(entry.slot);
-      if (cancelled_ > 0) --cancelled_;
+      if (cancelled_count_ > 0) --cancelled_count_;
       continue;
     }
     if (Gate* gate = slot.gate; gate != nullptr) {

@@ -26,10 +26,10 @@ class Callback {
     if constexpr (sizeof(Function) <= kInlineBytes && alignof(Function) <= alignof(void*) &&
                   std::is_nothrow_move_constructible_v<Function>) {
       ::new (static_cast<void*>(storage_)) Function(std::forward<F>(function));
-      operations_ = &kInline<Function>;
+      operations_ = &kInlineOperations<Function>;
     } else {
       ::new (static_cast<void*>(storage_)) Function*(new Function(std::forward<F>(function)));
-      operations_ = &kHeap<Function>;
+      operations_ = &kHeapOperations<Function>;
     }
   }
   Callback(Callback&& other) noexcept : operations_(other.operations_) {
@@ -64,7 +64,7 @@ class Callback {
     void (*destroy)(void*);
   };
   template <class Function>
-  static constexpr Operations kInline = {
+  static constexpr Operations kInlineOperations = {
       [](void* at) { (*static_cast<Function*>(at))(); },
       [](void* to, void* from) {
         ::new (to) Function(std::move(*static_cast<Function*>(from)));
@@ -73,7 +73,7 @@ class Callback {
       [](void* at) { static_cast<Function*>(at)->~Function(); },
   };
   template <class Function>
-  static constexpr Operations kHeap = {
+  static constexpr Operations kHeapOperations = {
       [](void* at) { (**static_cast<Function**>(at))(); },
       [](void* to, void* from) { ::new (to) Function*(*static_cast<Function**>(from)); },
       [](void* at) { delete *static_cast<Function**>(at); },
@@ -171,13 +171,13 @@ class Scheduler {
   static bool later(const Entry& a, const Entry& b) { return a.at != b.at ? a.at > b.at : a.sequence > b.sequence; }
   void push(Instant at, uint32_t slot);
   void release(uint32_t slot);
-  void sweep_cancelled();
+  void remove_cancelled_events();
 
   Instant now_ = kStart;
   uint64_t sequence_ = 0;
   uint64_t events_run_ = 0;
   size_t pending_count_ = 0;
-  size_t cancelled_ = 0;  // entries of the heap whose event was cancelled
+  size_t cancelled_count_ = 0;  // entries of the heap whose event was cancelled
   std::vector<Entry> heap_;
   std::vector<Slot> slots_;
   uint32_t first_free_slot_ = UINT32_MAX;

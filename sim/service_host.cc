@@ -10,7 +10,7 @@ namespace {
 
 constexpr Duration kAnswerDelay = std::chrono::microseconds(100);
 // Long enough that rules and passwords sometimes change while a password is hashed.
-constexpr Duration kHashingMean = std::chrono::milliseconds(20);
+constexpr Duration kPasswordHashMeanTime = std::chrono::milliseconds(20);
 
 }  // namespace
 
@@ -90,7 +90,7 @@ api::AccessOptions ServiceHost::access_options() {
   options.run_in_background = [this](std::function<void()> work, std::function<void()> done) {
     Gate& gate = world_.machine(node_).gate;
     if (!gate.is_open()) return;
-    world_.scheduler().schedule(gate, world_.now() + random_.exponential(kHashingMean),
+    world_.scheduler().schedule(gate, world_.now() + random_.exponential(kPasswordHashMeanTime),
                                 [this, work = std::move(work), done = std::move(done)] {
                                   work();
                                   done();
@@ -132,10 +132,10 @@ void ServiceHost::cancel(uint64_t id) {
 // --- Event loop
 
 bool ServiceHost::turn_end(Instant now) {
-  if (service_->has_leisure_work()) service_->work_at_leisure();
+  if (service_->has_low_priority_work()) service_->run_low_priority_work();
   service_->turn_end(now);
   std::erase_if(calls_, [](const auto& entry) { return entry.second->has_ended; });
-  return service_->has_work() || service_->has_leisure_work();
+  return service_->has_work() || service_->has_low_priority_work();
 }
 
 Instant ServiceHost::next_deadline() const {
@@ -144,34 +144,34 @@ Instant ServiceHost::next_deadline() const {
 
 // --- Replica callbacks
 
-void ServiceHost::on_write_applied(node::Ticket ticket, const keyspace::Reply& reply) {
+void ServiceHost::on_write_applied(node::RequestId ticket, const keyspace::Reply& reply) {
   service_->on_write_applied(ticket, reply);
 }
-void ServiceHost::on_write_refused(node::Ticket ticket, node::RequestRefusal refusal) {
+void ServiceHost::on_write_refused(node::RequestId ticket, node::RequestRefusal refusal) {
   service_->on_write_refused(ticket, refusal);
 }
-void ServiceHost::on_write_unknown(node::Ticket ticket) {
+void ServiceHost::on_write_unknown(node::RequestId ticket) {
   service_->on_write_unknown(ticket);
 }
-void ServiceHost::on_read_ready(node::Ticket ticket) {
+void ServiceHost::on_read_ready(node::RequestId ticket) {
   service_->on_read_ready(ticket);
 }
-void ServiceHost::on_read_refused(node::Ticket ticket, node::RequestRefusal refusal) {
+void ServiceHost::on_read_refused(node::RequestId ticket, node::RequestRefusal refusal) {
   service_->on_read_refused(ticket, refusal);
 }
-void ServiceHost::on_kept_alive(node::Ticket ticket, std::span<const int64_t> ttl_ms) {
+void ServiceHost::on_kept_alive(node::RequestId ticket, std::span<const int64_t> ttl_ms) {
   service_->on_kept_alive(ticket, ttl_ms);
 }
-void ServiceHost::on_keep_alive_refused(node::Ticket ticket, node::RequestRefusal refusal) {
+void ServiceHost::on_keep_alive_refused(node::RequestId ticket, node::RequestRefusal refusal) {
   service_->on_keep_alive_refused(ticket, refusal);
 }
-void ServiceHost::on_change_done(node::Ticket ticket) {
+void ServiceHost::on_change_done(node::RequestId ticket) {
   service_->on_change_done(ticket);
 }
-void ServiceHost::on_change_refused(node::Ticket ticket, node::ChangeRefusal refusal) {
+void ServiceHost::on_change_refused(node::RequestId ticket, node::ChangeRefusal refusal) {
   service_->on_change_refused(ticket, refusal);
 }
-void ServiceHost::on_change_unknown(node::Ticket ticket) {
+void ServiceHost::on_change_unknown(node::RequestId ticket) {
   service_->on_change_unknown(ticket);
 }
 void ServiceHost::on_applied(const keyspace::Effects& effects) {

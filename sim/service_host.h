@@ -60,16 +60,16 @@ class ServiceHost final : private node::ReplicaClients {
  private:
   class SimulatedCall;
 
-  void on_write_applied(node::Ticket ticket, const keyspace::Reply& reply) override;
-  void on_write_refused(node::Ticket ticket, node::RequestRefusal refusal) override;
-  void on_write_unknown(node::Ticket ticket) override;
-  void on_read_ready(node::Ticket ticket) override;
-  void on_read_refused(node::Ticket ticket, node::RequestRefusal refusal) override;
-  void on_kept_alive(node::Ticket ticket, std::span<const int64_t> ttl_ms) override;
-  void on_keep_alive_refused(node::Ticket ticket, node::RequestRefusal refusal) override;
-  void on_change_done(node::Ticket ticket) override;
-  void on_change_refused(node::Ticket ticket, node::ChangeRefusal refusal) override;
-  void on_change_unknown(node::Ticket ticket) override;
+  void on_write_applied(node::RequestId ticket, const keyspace::Reply& reply) override;
+  void on_write_refused(node::RequestId ticket, node::RequestRefusal refusal) override;
+  void on_write_unknown(node::RequestId ticket) override;
+  void on_read_ready(node::RequestId ticket) override;
+  void on_read_refused(node::RequestId ticket, node::RequestRefusal refusal) override;
+  void on_kept_alive(node::RequestId ticket, std::span<const int64_t> ttl_ms) override;
+  void on_keep_alive_refused(node::RequestId ticket, node::RequestRefusal refusal) override;
+  void on_change_done(node::RequestId ticket) override;
+  void on_change_refused(node::RequestId ticket, node::ChangeRefusal refusal) override;
+  void on_change_unknown(node::RequestId ticket) override;
   void on_applied(const keyspace::Effects& effects) override;
   void on_state_replaced() override;
   void on_state_loaded() override;

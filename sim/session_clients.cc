@@ -107,7 +107,7 @@ void SessionClients::delete_claim_or_session() {
       context_.cluster.call(node, [lease = LeaseId(owner.id())](NodeServer& server) {
         server.revoke(lease, [](const NodeResponse&) {});
       });
-    } else if (const auto held = owner.draw_held()) {
+    } else if (const auto held = owner.draw_held_claim()) {
       ++context_.result.counts["claims deleted by hand"];
       context_.cluster.call(node, [key = ClaimHistory::key_of(held->name, owner.id())](NodeServer& server) {
         server.erase(key, [](const NodeResponse&) {});
@@ -122,7 +122,7 @@ void SessionClients::mutate_pools() {
   const uint64_t draw = context_.closing ? 0 : context_.random.below(32);
   const std::string pool = fmt::format("pool{}", context_.random.below(context_.knobs.pools));
   const std::string item = fmt::format("i{}", context_.random.below(context_.knobs.items));
-  const std::string worker = fmt::format("w{}", context_.random.below(kWorkerNames));
+  const std::string worker = fmt::format("w{}", context_.random.below(kWorkerNameCount));
   const std::string value = NodeCheck::kRepeatableValuePrefix + context_.cluster.next_value();
   v1::PoolSettings settings;
   settings.set_delay_ms(static_cast<uint32_t>(to_milliseconds(context_.knobs.pool_delay)));
@@ -237,7 +237,7 @@ void SessionClients::count(RunResult& result) const {
   result.counts["vacancies seen"] = layers_.leaders().vacancies_seen();
   result.counts["leaders that may have been missed"] = layers_.leaders().skips();
   result.counts["elections judged"] = layers_.candidates().elections();
-  result.counts["candidates passed over"] = layers_.candidates().passed_over();
+  result.counts["candidates passed over"] = layers_.candidates().passed_over_count();
   result.counts["candidates back from the line"] = layers_.candidates().restored_candidacies();
   result.counts["sessions killed"] = layers_.operators().killed();
   result.counts["claims forced"] = layers_.operators().forced();

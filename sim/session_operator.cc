@@ -21,14 +21,14 @@ bool is_done(const NodeResponse& answer) {
 }  // namespace
 
 std::string SessionOperator::next_note() {
-  return fmt::format("note {}", ++notes_);
+  return fmt::format("note {}", ++note_counter_);
 }
 
 void SessionOperator::do_random_action(SessionOwner& owner) {
   const uint64_t draw = random_.below(16);
   if (draw == 0) {
     kill(owner.id());
-  } else if (const std::optional<client::HeldClaim> held = owner.draw_held(); held && draw < 9) {
+  } else if (const std::optional<client::HeldClaim> held = owner.draw_held_claim(); held && draw < 9) {
     // Sometimes use a wrong token, which must have no effect.
     const int64_t token = random_.chance(1, 10) ? held->token - 1 : held->token;
     force_release({.name = held->name,
@@ -45,7 +45,7 @@ void SessionOperator::do_random_action(SessionOwner& owner) {
 void SessionOperator::kill(int64_t session) {
   ++context_.result.counts["kills of sessions asked for"];
   context_.log_verbose(fmt::format("{:x} is to be killed", session));
-  context_.layers.operators().note_kill(session);
+  context_.layers.operators().note_kill_request(session);
   const size_t node = context_.cluster.pick_server();
   context_.cluster.call(node, [this, session](NodeServer& server) {
     server.inspect([this, session, &server](const keyspace::View& view) {
@@ -80,7 +80,7 @@ void SessionOperator::force_release(ForcedRelease force) {
   ++context_.result.counts["forced releases asked for"];
   context_.log_verbose(fmt::format("{} with token {} is to be forced{}: {}", force.name, force.token,
                                    force.now ? " now" : "", force.reason));
-  context_.layers.operators().note_force(force.name, force.token, force.reason);
+  context_.layers.operators().note_force_request(force.name, force.token, force.reason);
   const size_t node = context_.cluster.pick_server();
   context_.cluster.call(node, [this, node, force = std::move(force)](NodeServer& server) {
     server.inspect(
@@ -94,7 +94,7 @@ void SessionOperator::inspect_owner(const ForcedRelease& force, NodeServer& serv
   if (!claim || claim->create.value() != force.token) return;
   const std::optional<keyspace::LeaseInfo> lease = view.lease(claim->lease);
   if (force.now || !lease) {
-    write_force(force, server, *claim);
+    write_forced_release(force, server, *claim);
     return;
   }
   const Duration time = std::chrono::milliseconds(lease->ttl_ms);
@@ -114,11 +114,12 @@ void SessionOperator::wait(const ForcedRelease& force, size_t node, const layers
   context_.world.scheduler().schedule(context_.world.machine(node).gate, context_.world.now() + time,
                                       [this, force, node, claim] {
                                         if (!context_.closing)
-                                          write_force(force, *context_.cluster.server(node), claim);
+                                          write_forced_release(force, *context_.cluster.server(node), claim);
                                       });
 }
 
-void SessionOperator::write_force(const ForcedRelease& force, NodeServer& server, const layers::OwnedClaim& claim) {
+void SessionOperator::write_forced_release(const ForcedRelease& force, NodeServer& server,
+                                           const layers::OwnedClaim& claim) {
   server.command({.kind = CommandKind::kInternal}, layers::encode_forced_release(claim, force.reason),
                  context_.cluster.with_response_delay([this, claim](const NodeResponse& answer) {
                    if (is_done(answer)) context_.layers.note_forced(claim.key, claim.create.value());

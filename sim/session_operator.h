@@ -35,13 +35,13 @@ class SessionOperator {
   void force_release(ForcedRelease force);
   void inspect_owner(const ForcedRelease& force, NodeServer& server, size_t node, const keyspace::View& view);
   void wait(const ForcedRelease& force, size_t node, const layers::OwnedClaim& claim, Duration time);
-  void write_force(const ForcedRelease& force, NodeServer& server, const layers::OwnedClaim& claim);
+  void write_forced_release(const ForcedRelease& force, NodeServer& server, const layers::OwnedClaim& claim);
   // Returns a text that is unique within the run.
   [[nodiscard]] std::string next_note();
 
   SessionContext& context_;
   Random random_;
-  uint64_t notes_ = 0;
+  uint64_t note_counter_ = 0;
 };
 
 }  // namespace conclave::sim

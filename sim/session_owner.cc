@@ -17,7 +17,7 @@ using std::chrono::seconds;
 constexpr Duration kMeanThinkTime = milliseconds(200);
 constexpr Duration kMeanHoldTime = milliseconds(250);
 constexpr size_t kOperationsMax = 5;
-constexpr size_t kBurst = 70;
+constexpr size_t kBurstOperations = 70;
 // How long a closed session keeps trying to notify a server.
 constexpr Duration kCloseTimeout = seconds(3);
 
@@ -86,7 +86,7 @@ std::string SessionOwner::describe() const {
                      client::to_string(core_.state()), operations_.size(), held_.size());
 }
 
-std::optional<client::HeldClaim> SessionOwner::draw_held() {
+std::optional<client::HeldClaim> SessionOwner::draw_held_claim() {
   if (held_.empty()) return std::nullopt;
   auto one = held_.begin();
   std::advance(one, random_.below(held_.size()));
@@ -148,14 +148,14 @@ void SessionOwner::start_random_operation() {
   } else if (draw < 36) {
     if (able) campaign();
   } else if (draw < 42) {
-    cancel_one();
+    cancel_random_operation();
   } else if (draw < 48) {
-    proclaim_one();
+    proclaim_random_election();
   } else if (draw < 52) {
-    observe_one();
+    observe_random_election();
   } else if (draw == 52) {
     core_.close(process_.now());
-  } else if (draw == 53 && random_.chance(1, 8) && context_.knobs.replica.writes_pending_max > kBurst) {
+  } else if (draw == 53 && random_.chance(1, 8) && context_.knobs.replica.writes_pending_max > kBurstOperations) {
     acquire_many();
   }
 }
@@ -184,7 +184,7 @@ void SessionOwner::acquire() {
 
 // Starts more operations than a session may have in flight.
 void SessionOwner::acquire_many() {
-  for (size_t i = 0; i < kBurst; ++i) {
+  for (size_t i = 0; i < kBurstOperations; ++i) {
     const std::string name = fmt::format("many{}", i);
     note(core_.acquire(process_.now(), {.names = {name}, .try_once = true}), {.names = {name}, .try_once = true});
   }
@@ -229,7 +229,7 @@ void SessionOwner::change_membership() {
 
 std::string SessionOwner::describe_stale_membership() const {
   for (const auto& [name, token] : memberships_) {
-    const std::optional<v1::Membership> membership = client::membership_in(name);
+    const std::optional<v1::Membership> membership = client::parse_member_name(name);
     if (context_.groups.lease_of(membership->group(), membership->member()) == id()) continue;
     return fmt::format("session {:x} is not {} of {} any more, and does not know", id(), membership->member(),
                        membership->group());
@@ -237,7 +237,7 @@ std::string SessionOwner::describe_stale_membership() const {
   return {};
 }
 
-void SessionOwner::cancel_one() {
+void SessionOwner::cancel_random_operation() {
   std::vector<uint64_t> able;
   for (const auto& [number, spec] : operations_) {
     if (spec.creates_claim() || spec.kind == OperationSpec::Kind::kMember) able.push_back(number);
@@ -247,7 +247,7 @@ void SessionOwner::cancel_one() {
   core_.cancel(process_.now(), able[random_.below(able.size())]);
 }
 
-void SessionOwner::observe_one() {
+void SessionOwner::observe_random_election() {
   const std::string name = random_.chance(3, 4) ? context_.draw_election() : context_.draw_lock();
   if (observed_.erase(name) == 1) {
     context_.layers.note_stopped(id(), name);
@@ -259,7 +259,7 @@ void SessionOwner::observe_one() {
   }
 }
 
-void SessionOwner::proclaim_one() {
+void SessionOwner::proclaim_random_election() {
   for (const auto& [name, held] : held_) {
     if (!held.leads || random_.coin()) continue;
     const std::string value = NodeCheck::kRepeatableValuePrefix + context_.cluster.next_value();

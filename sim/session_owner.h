@@ -83,7 +83,7 @@ class SessionOwner final : public LayersCheck::ClientView, public PoolWorker::Ow
   [[nodiscard]] bool is_done() const;
   // Returns whether the session has acquired and released its final lock.
   [[nodiscard]] bool is_idle() const { return operations_.empty() && held_.empty() && acquired_final_lock_; }
-  [[nodiscard]] std::optional<client::HeldClaim> draw_held();
+  [[nodiscard]] std::optional<client::HeldClaim> draw_held_claim();
   [[nodiscard]] std::string describe() const;
   // Describes a group membership that the client wrongly believes it has, or returns "".
   [[nodiscard]] std::string describe_stale_membership() const;
@@ -110,9 +110,9 @@ class SessionOwner final : public LayersCheck::ClientView, public PoolWorker::Ow
   void acquire_many();
   void acquire_final_lock();
   void campaign();
-  void cancel_one();
-  void observe_one();
-  void proclaim_one();
+  void cancel_random_operation();
+  void observe_random_election();
+  void proclaim_random_election();
   void join();
   void change_membership();
   void hold(const std::string& name, const HeldLock& held);

@@ -68,7 +68,7 @@ void SessionProcess::after(Duration pause, std::function<void()> what) {
 
 void SessionProcess::step(const std::function<void()>& what) {
   if (is_paused_) {
-    waiting_.push_back(what);
+    deferred_steps_.push_back(what);
     return;
   }
   what();
@@ -186,7 +186,7 @@ void SessionProcess::on_link_response(const v1::SessionResponse& response) {
     owner->core().on_response(now(), response);
   }
   flush_sessions();
-  if (client::asks_to_move(response)) {
+  if (client::is_move_request(response)) {
     ++context_.result.counts["clients asked to move"];
     switch_server();
   }
@@ -288,18 +288,18 @@ void SessionProcess::handle_keep_alive_response(const v1::SessionResponse& respo
   if (found == keep_alives_.end()) return;
   const KeepAlive sent = std::move(found->second);
   keep_alives_.erase(found);
-  using Kept = client::SessionCore::Kept;
+  using KeepAliveResult = client::SessionCore::KeepAliveResult;
   const auto names = [](const auto& sessions, int64_t id) { return std::ranges::find(sessions, id) != sessions.end(); };
   bool failed = false;
   for (const int64_t id : sent.sessions) {
     SessionOwner* owner = find(id);
     if (owner == nullptr) continue;
-    Kept kept = Kept::kRenewed;
-    if (names(response.kept().failed(), id)) kept = Kept::kFailed;
-    if (names(response.kept().gone(), id)) kept = Kept::kGone;
-    if (kept == Kept::kGone) context_.layers.note_reported_gone(id);
-    failed = failed || kept == Kept::kFailed;
-    owner->core().on_kept(now(), sent.sent, kept);
+    KeepAliveResult kept = KeepAliveResult::kRenewed;
+    if (names(response.kept().failed(), id)) kept = KeepAliveResult::kFailed;
+    if (names(response.kept().gone(), id)) kept = KeepAliveResult::kGone;
+    if (kept == KeepAliveResult::kGone) context_.layers.note_reported_gone(id);
+    failed = failed || kept == KeepAliveResult::kFailed;
+    owner->core().on_keep_alive_result(now(), sent.sent, kept);
   }
   // After a failure, sometimes try another server.
   if (failed && random_.chance(1, 3)) after(Duration(), [this] { switch_server(); });
@@ -396,18 +396,18 @@ void SessionProcess::pause(Duration time) {
   if (std::exchange(is_paused_, true)) return;
   ++context_.result.counts["clients paused"];
   arm_timer();
-  after(time, [this, number = ++pauses_] {
-    if (number == pauses_) resume();
+  after(time, [this, number = ++pause_count_] {
+    if (number == pause_count_) resume();
   });
 }
 
 // Ends a pause. Expired timers and received messages are handled in either order.
 void SessionProcess::resume() {
   if (!std::exchange(is_paused_, false)) return;
-  ++pauses_;
+  ++pause_count_;
   if (random_.coin()) wake();
   if (const std::shared_ptr<SessionLink> link = link_) link->pump();
-  for (const std::function<void()>& what : std::exchange(waiting_, {})) what();
+  for (const std::function<void()>& what : std::exchange(deferred_steps_, {})) what();
   wake();
 }
 
@@ -415,8 +415,8 @@ void SessionProcess::resume() {
 void SessionProcess::restart() {
   ++context_.result.counts["clients begun anew"];
   is_paused_ = false;
-  ++pauses_;
-  waiting_.clear();
+  ++pause_count_;
+  deferred_steps_.clear();
   for (const auto& owner : owners_) context_.layers.note_forgotten(owner->id());
   owners_.clear();
   if (link_ != nullptr) link_->disconnect();

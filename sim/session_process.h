@@ -96,8 +96,8 @@ class SessionProcess final : public SessionLink::Client, public SessionOwner::Pr
   bool is_flushing_ = false;
   bool is_paused_ = false;
   bool faults_stopped_ = false;
-  uint64_t pauses_ = 0;
-  std::vector<std::function<void()>> waiting_;  // steps that came due during a pause
+  uint64_t pause_count_ = 0;
+  std::vector<std::function<void()>> deferred_steps_;  // steps that came due during a pause
 };
 
 }  // namespace conclave::sim

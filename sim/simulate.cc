@@ -128,8 +128,8 @@ int simulate_main(int argc, char** argv) {
   app.add_flag("--twice", options.twice, "run each seed twice and compare digests");
   app.add_flag("--json", options.json, "print one JSON object as the last line");
   app.add_flag("--coverage", options.coverage, "fail if an expected fault or mark never happened");
-  app.add_option("--coverage-fires", options.coverage_fires, "how often each expected fault must fire");
-  app.add_option("--coverage-seeds", options.coverage_seeds, "in how many seeds each expected fault must fire");
+  app.add_option("--coverage-fires", options.min_fires_per_fault, "how often each expected fault must fire");
+  app.add_option("--coverage-seeds", options.min_seeds_per_fault, "in how many seeds each expected fault must fire");
   app.add_flag("--shrink", shrinks, "find the fewest decisions that make --seed fail");
   app.add_option("--out", shrink_path, "file that --shrink writes");
   app.add_option("--replay", replay_path, "replay the fault decisions in this file");

@@ -16,7 +16,7 @@ constexpr size_t kDataBytes = kSectorBytes - kHeaderBytes;
 // Allows one transfer from the leader and one repair from another peer at the same time.
 constexpr size_t kTransfersMax = 2;
 
-std::string file_of(Position last, ByteView content) {
+std::string encode_snapshot_file(Position last, ByteView content) {
   std::string file;
   uint64_t number = 0;
   for (size_t at = 0; at == 0 || at < content.size(); at += kDataBytes) {
@@ -56,7 +56,7 @@ bool parse_name(std::string_view name, std::string_view kind, Position& last) {
 }
 
 constexpr std::string_view kWhole = "snapshot-";
-constexpr std::string_view kPartial = "partial-";
+constexpr std::string_view kPartialFileKind = "partial-";
 
 bool is_gone(const Status& status) {
   return status || status.error().code == ErrorCode::kNotFound;
@@ -68,7 +68,7 @@ std::string SnapshotStore::name_of(Position last, std::string_view kind) {
   return fmt::format("{}{}-{}", kind, last.index, last.term);
 }
 
-Result<std::string> SnapshotStore::check(const std::string& path, Position last, SnapshotMark* mark) {
+Result<std::string> SnapshotStore::check(const std::string& path, Position last, SnapshotMetadata* mark) {
   ASSIGN_OR_RETURN(const auto file, disk_.open(path, {}));
   ASSIGN_OR_RETURN(const uint64_t size, file->size());
   if (size == 0 || size % kSectorBytes != 0) return fail(ErrorCode::kMalformed, "{}: {} bytes", path, size);
@@ -96,14 +96,14 @@ Result<std::string> SnapshotStore::check(const std::string& path, Position last,
   return std::string(reader.rest());
 }
 
-Result<std::vector<SnapshotMark>> SnapshotStore::open() {
-  std::vector<SnapshotMark> marks;
-  partial_.clear();
+Result<std::vector<SnapshotMetadata>> SnapshotStore::open() {
+  std::vector<SnapshotMetadata> marks;
+  partial_transfers_.clear();
   ASSIGN_OR_RETURN(const std::vector<std::string> names, disk_.list(""));
   for (const std::string& name : names) {
     Position last;
     const bool whole = parse_name(name, kWhole, last);
-    const bool partial = !whole && parse_name(name, kPartial, last);
+    const bool partial = !whole && parse_name(name, kPartialFileKind, last);
     if (!whole && !partial) {
       if (name.ends_with(".new")) {
         if (Status removed = disk_.remove(name); !is_gone(removed)) return std::unexpected(removed.error());
@@ -116,11 +116,11 @@ Result<std::vector<SnapshotMark>> SnapshotStore::open() {
     if (!file) return std::unexpected(file.error());
     RETURN_IF_ERROR((*file)->sync());
     if (partial) {
-      ASSIGN_OR_RETURN(partial_[last], (*file)->size());
+      ASSIGN_OR_RETURN(partial_transfers_[last], (*file)->size());
       REACHED(sim_snapshot_transfer_found);
       continue;
     }
-    SnapshotMark mark;
+    SnapshotMetadata mark;
     if (Result<std::string> state = check(name, last, &mark)) {
       marks.push_back(mark);
     } else if (state.error().code == ErrorCode::kCrashed || state.error().code == ErrorCode::kIo) {
@@ -131,11 +131,11 @@ Result<std::vector<SnapshotMark>> SnapshotStore::open() {
     }
   }
   RETURN_IF_ERROR(disk_.sync_directory(""));
-  std::ranges::sort(marks, {}, [](const SnapshotMark& mark) { return mark.last.index; });
+  std::ranges::sort(marks, {}, [](const SnapshotMetadata& mark) { return mark.last.index; });
   return marks;
 }
 
-Status SnapshotStore::write(const SnapshotMark& mark, ByteView state) {
+Status SnapshotStore::write(const SnapshotMetadata& mark, ByteView state) {
   ASSERT(!mark.membership.empty());
   std::string content;
   std::string membership;
@@ -147,7 +147,7 @@ Status SnapshotStore::write(const SnapshotMark& mark, ByteView state) {
   const std::string beside = name + ".new";
   auto write_beside = [&]() -> Status {
     ASSIGN_OR_RETURN(auto file, disk_.open(beside, {.mode = env::OpenMode::kCreate}));
-    RETURN_IF_ERROR(file->write(0, file_of(mark.last, content)));
+    RETURN_IF_ERROR(file->write(0, encode_snapshot_file(mark.last, content)));
     return file->sync();
   };
   if (Status written = write_beside(); !written) {
@@ -196,30 +196,30 @@ Status SnapshotStore::remove_before(LogIndex index) {
   for (const std::string& name : names) {
     Position last;
     const bool whole = parse_name(name, kWhole, last) && last.index < index;
-    const bool partial = !whole && parse_name(name, kPartial, last) && last.index <= index;
+    const bool partial = !whole && parse_name(name, kPartialFileKind, last) && last.index <= index;
     if (!whole && !partial) continue;
-    if (partial) partial_.erase(last);
+    if (partial) partial_transfers_.erase(last);
     if (Status removed = disk_.remove(name); !is_gone(removed)) return removed;
   }
   return {};
 }
 
 uint64_t SnapshotStore::received(Position last) const {
-  const auto it = partial_.find(last);
-  return it == partial_.end() ? 0 : it->second;
+  const auto it = partial_transfers_.find(last);
+  return it == partial_transfers_.end() ? 0 : it->second;
 }
 
-Result<bool> SnapshotStore::receive(const SnapshotMark& mark, uint64_t offset, uint64_t total, ByteView bytes) {
-  const std::string name = name_of(mark.last, kPartial);
+Result<bool> SnapshotStore::receive(const SnapshotMetadata& mark, uint64_t offset, uint64_t total, ByteView bytes) {
+  const std::string name = name_of(mark.last, kPartialFileKind);
   const uint64_t have = received(mark.last);
   if (offset != have && have <= total) return false;
   if (have == 0) {
-    while (partial_.size() >= kTransfersMax) {
-      const Position oldest = partial_.begin()->first;
-      if (Status removed = disk_.remove(name_of(oldest, kPartial)); !is_gone(removed)) {
+    while (partial_transfers_.size() >= kTransfersMax) {
+      const Position oldest = partial_transfers_.begin()->first;
+      if (Status removed = disk_.remove(name_of(oldest, kPartialFileKind)); !is_gone(removed)) {
         return std::unexpected(removed.error());
       }
-      partial_.erase(oldest);
+      partial_transfers_.erase(oldest);
     }
   }
   if (have <= total) {
@@ -227,16 +227,16 @@ Result<bool> SnapshotStore::receive(const SnapshotMark& mark, uint64_t offset, u
     if (!file && file.error().code == ErrorCode::kNotFound) {
       file = disk_.open(name, {.mode = env::OpenMode::kCreate});
       // If the file disappeared during the transfer, start over.
-      if (have > 0) partial_[mark.last] = 0;
+      if (have > 0) partial_transfers_[mark.last] = 0;
       if (have > 0 && file) return false;
     }
     if (!file) return std::unexpected(file.error());
     RETURN_IF_ERROR((*file)->write(offset, bytes));
     RETURN_IF_ERROR((*file)->sync());
-    partial_[mark.last] = have + bytes.size();
+    partial_transfers_[mark.last] = have + bytes.size();
     if (have + bytes.size() < total) return false;
   }
-  SnapshotMark found;
+  SnapshotMetadata found;
   Result<std::string> state = check(name, mark.last, &found);
   if (state && !(found == mark)) state = fail(ErrorCode::kMalformed, "{}: another membership", name);
   if (!state) {
@@ -244,11 +244,11 @@ Result<bool> SnapshotStore::receive(const SnapshotMark& mark, uint64_t offset, u
       return std::unexpected(state.error());
     }
     REACHED(sim_snapshot_transfer_damaged);
-    partial_.erase(mark.last);
+    partial_transfers_.erase(mark.last);
     if (Status removed = disk_.remove(name); !is_gone(removed)) return std::unexpected(removed.error());
     return fail(ErrorCode::kMalformed, "{}", state.error().message);
   }
-  partial_.erase(mark.last);
+  partial_transfers_.erase(mark.last);
   RETURN_IF_ERROR(disk_.rename(name, name_of(mark.last, kWhole)));
   RETURN_IF_ERROR(disk_.sync_directory(""));
   return true;

@@ -97,7 +97,7 @@ uint32_t nemesis_rate_max(FaultKind kind) {
 
 SwarmLimits SwarmLimits::everything() {
   SwarmLimits limits;
-  for (size_t i = 0; i < kFaultKinds; ++i) limits.allowed[static_cast<FaultKind>(i)] = true;
+  for (size_t i = 0; i < kFaultKindCount; ++i) limits.allowed[static_cast<FaultKind>(i)] = true;
   return limits;
 }
 
@@ -123,7 +123,7 @@ SwarmParameters draw_swarm(uint64_t seed, const SwarmLimits& limits) {
   // Runs enable few, half or most of the fault kinds, with equal probability.
   static constexpr uint64_t kOnPercent[] = {15, 50, 80};
   const uint64_t on_percent = kOnPercent[random.below(3)];
-  for (size_t i = 0; i < kFaultKinds; ++i) {
+  for (size_t i = 0; i < kFaultKindCount; ++i) {
     const auto kind = static_cast<FaultKind>(i);
     const bool on = random.chance(on_percent, 100) && limits.allowed[kind];
     const uint32_t percent = static_cast<uint32_t>(1 + random.below(100));
@@ -133,7 +133,7 @@ SwarmParameters draw_swarm(uint64_t seed, const SwarmLimits& limits) {
     const uint32_t scale = percent * percent;
     parameters.network.per_million[kind] = parameters.disk.per_million[kind] =
         rate_max(kind) == 0 ? 0 : 1 + rate_max(kind) / 10'000 * scale + rate_max(kind) % 10'000 * scale / 10'000;
-    parameters.nemesis.per_thousand[kind] =
+    parameters.nemesis.faults_per_thousand[kind] =
         nemesis_rate_max(kind) == 0 ? 0 : 1 + nemesis_rate_max(kind) * percent / 100;
   }
 
@@ -187,13 +187,13 @@ std::string describe(const SwarmParameters& parameters) {
       to_milliseconds(parameters.nemesis.tick_mean), to_milliseconds(parameters.nemesis.mean_fault_duration),
       to_milliseconds(parameters.nemesis.mean_downtime), parameters.network.queue_frames_max);
   for (bool damageable : parameters.damageable) text += damageable ? '1' : '0';
-  for (size_t i = 0; i < kFaultKinds; ++i) {
+  for (size_t i = 0; i < kFaultKindCount; ++i) {
     const auto kind = static_cast<FaultKind>(i);
     if (!parameters.enabled[kind]) continue;
     text += fmt::format(" {}", to_string(kind));
     if (parameters.network.per_million[kind] > 0) text += fmt::format("={}ppm", parameters.network.per_million[kind]);
-    if (parameters.nemesis.per_thousand[kind] > 0)
-      text += fmt::format("~{}/1000", parameters.nemesis.per_thousand[kind]);
+    if (parameters.nemesis.faults_per_thousand[kind] > 0)
+      text += fmt::format("~{}/1000", parameters.nemesis.faults_per_thousand[kind]);
   }
   return text;
 }

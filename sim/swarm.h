@@ -15,7 +15,7 @@ namespace conclave::sim {
 // How often the nemesis (nemesis.h) starts a fault, and how long faults last.
 struct NemesisOptions {
   Duration tick_mean = std::chrono::milliseconds(500);  // the mean time between chances to start a fault
-  PerFault<uint32_t> per_thousand;                      // the probability of each kind of fault per tick
+  PerFault<uint32_t> faults_per_thousand;               // the probability of each kind of fault per tick
   Duration mean_fault_duration = std::chrono::seconds(2);
   Duration mean_downtime = std::chrono::milliseconds(500);  // how long a machine stays down
   int32_t drift_beyond_ppm = 50'000;

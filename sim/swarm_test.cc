@@ -21,14 +21,14 @@ TEST(Swarm, TheSeedChoosesAllAndSeedsDiffer) {
     size_t damageable = 0;
     for (bool each : drawn.damageable) damageable += each ? 1 : 0;
     EXPECT_TRUE(!drawn.bounded || 2 * damageable < drawn.nodes);
-    for (size_t i = 0; i < kFaultKinds; ++i) {
+    for (size_t i = 0; i < kFaultKindCount; ++i) {
       const auto kind = static_cast<FaultKind>(i);
       on[kind] += drawn.enabled[kind] ? 1 : 0;
     }
   }
   EXPECT_EQ(sizes, std::set<size_t>({1, 2, 3, 4, 5, 6, 7}));
   EXPECT_EQ(worlds.size(), 200U);
-  for (size_t i = 0; i < kFaultKinds; ++i) {
+  for (size_t i = 0; i < kFaultKindCount; ++i) {
     EXPECT_GT(on[static_cast<FaultKind>(i)], 50U) << to_string(static_cast<FaultKind>(i));
     EXPECT_LT(on[static_cast<FaultKind>(i)], 150U) << to_string(static_cast<FaultKind>(i));
   }
@@ -47,12 +47,12 @@ TEST(Swarm, DisallowedFaultsAreNeverEnabled) {
 
 TEST(Faults, NamesRoundTrip) {
   std::set<std::string_view> names;
-  for (size_t i = 0; i < kFaultKinds; ++i) {
+  for (size_t i = 0; i < kFaultKindCount; ++i) {
     const auto kind = static_cast<FaultKind>(i);
     names.insert(to_string(kind));
     EXPECT_EQ(parse_fault_kind(to_string(kind)), kind);
   }
-  EXPECT_EQ(names.size(), kFaultKinds);
+  EXPECT_EQ(names.size(), kFaultKindCount);
   EXPECT_EQ(parse_fault_kind("earthquake"), std::nullopt);
 }
 

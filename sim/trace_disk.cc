@@ -60,12 +60,12 @@ class TraceFile final : public env::File {
   Status write_durable(uint64_t offset, ByteView bytes) override {
     RETURN_IF_ERROR(put(offset, bytes));
     RETURN_IF_ERROR(disk_.begin("write_durable"));
-    settle();
+    make_durable();
     return {};
   }
   Status sync() override {
     RETURN_IF_ERROR(disk_.begin("sync"));
-    settle();
+    make_durable();
     return {};
   }
   Result<uint64_t> size() override { return inode_->current.size(); }
@@ -89,7 +89,7 @@ class TraceFile final : public env::File {
       inode_->unsynced_sectors.insert(sector);
     return {};
   }
-  void settle() {
+  void make_durable() {
     inode_->durable = inode_->current;
     inode_->unsynced_sectors.clear();
     inode_->unsynced_size = false;
@@ -113,9 +113,9 @@ TraceDisk::TraceDisk(const TraceImage& image)
 
 Status TraceDisk::begin(std::string_view call) {
   ++calls_;
-  if (fail_in_ >= 0) {
-    const bool fails = fail_in_ == 0;
-    --fail_in_;
+  if (calls_until_failure_ >= 0) {
+    const bool fails = calls_until_failure_ == 0;
+    --calls_until_failure_;
     if (fails) return fail(fail_code_, "{}: made to fail", call);
   }
   if (hook_) hook_(call);

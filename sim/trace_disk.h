@@ -53,7 +53,7 @@ class TraceDisk final : public env::Disk {
   void make_unreadable(std::string_view path, size_t sector) { unreadable_.emplace(std::string(path), sector); }
   // Lets `count` more storage calls succeed and fails the next with `code`. Unsynced changes are kept.
   void fail_after(uint64_t count, ErrorCode code) {
-    fail_in_ = static_cast<int64_t>(count);
+    calls_until_failure_ = static_cast<int64_t>(count);
     fail_code_ = code;
   }
 
@@ -97,7 +97,7 @@ class TraceDisk final : public env::Disk {
   std::function<void(std::string_view)> hook_;
   uint64_t calls_ = 0;
   uint64_t capacity_ = UINT64_MAX;
-  int64_t fail_in_ = -1;
+  int64_t calls_until_failure_ = -1;
   ErrorCode fail_code_ = ErrorCode::kIo;
   bool locked_ = false;
   std::set<std::pair<std::string, size_t>> unreadable_;

@@ -125,8 +125,8 @@ class UpkeepScenario {
       const size_t leads = cluster_.leader();
       if (leads == SIZE_MAX) return fail(Verdict::kLiveness, "there is no leader");
       const size_t gone = i == 0 ? leads : (leads + 1) % parameters_.nodes;
-      cluster_.server(leads)->administer({.kind = node::MemberChangeKind::kRemove, .id = SimNetwork::id_of(gone)},
-                                         [](const NodeResponse&) {});
+      cluster_.server(leads)->change_members({.kind = node::MemberChangeKind::kRemove, .id = SimNetwork::id_of(gone)},
+                                             [](const NodeResponse&) {});
       run_and_track_stalls(seconds(5));
     }
     check_availability("when members were removed");

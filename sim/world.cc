@@ -15,7 +15,7 @@ World::World(const SwarmParameters& parameters, Decisions& decisions)
   for (size_t node = 0; node < parameters_.nodes; ++node) {
     DiskOptions options = parameters_.disk;
     if (!parameters_.damageable[node]) {
-      for (size_t i = 0; i < kFaultKinds; ++i) {
+      for (size_t i = 0; i < kFaultKindCount; ++i) {
         const auto kind = static_cast<FaultKind>(i);
         if (destroys_durable_data(kind)) options.per_million[kind] = 0;
       }

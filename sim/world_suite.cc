@@ -15,7 +15,7 @@ namespace {
 using std::chrono::milliseconds;
 
 constexpr uint64_t kRecordBytes = 64;
-constexpr uint64_t kSnapshotEvery = 8;
+constexpr uint64_t kRecordsPerSnapshot = 8;
 constexpr size_t kReadBytes = 16384;
 
 // Every word of a record depends on its node and number, so misplaced data is detected.
@@ -78,7 +78,7 @@ class WorldCheck final : public Host {
   }
   void on_stop(size_t node) override { machines_[node].appender.reset(); }
 
-  void violate(std::string message) {
+  void report_violation(std::string message) {
     if (violation_.empty()) violation_ = std::move(message);
   }
   [[nodiscard]] const std::string& violation() const { return violation_; }
@@ -131,17 +131,18 @@ void WorldCheck::check_file(size_t node, env::File& file, const std::string& pat
     pristine.resize(got.size());
     const uint64_t misdirected = world_.decisions().counters()[FaultKind::kMisdirectedRead];
     const Status status = file.read(offset, std::span<char>(got));
-    if (!disk.truth(path, offset, std::span<char>(pristine)))
-      violate(fmt::format("node {}: {} has no pristine content", node, path));
+    if (!disk.read_undamaged(path, offset, std::span<char>(pristine)))
+      report_violation(fmt::format("node {}: {} has no pristine content", node, path));
     const bool damaged = disk.is_damaged(path, offset, got.size());
     if (!status) {
       if (status.error().code == ErrorCode::kCrashed) return;
-      if (!damaged) violate(fmt::format("node {}: {} at {} unreadable, but no fault is recorded", node, path, offset));
+      if (!damaged)
+        report_violation(fmt::format("node {}: {} at {} unreadable, but no fault is recorded", node, path, offset));
       REACHED(sim_world_read_damage);
     } else if (world_.decisions().counters()[FaultKind::kMisdirectedRead] == misdirected &&
                (got == pristine) == damaged) {
-      violate(fmt::format("node {}: {} at {} reads {}, the fault overlay says {}", node, path, offset,
-                          got == pristine ? "well" : "wrong", damaged ? "damaged" : "sound"));
+      report_violation(fmt::format("node {}: {} at {} reads {}, the fault overlay says {}", node, path, offset,
+                                   got == pristine ? "well" : "wrong", damaged ? "damaged" : "sound"));
     }
   }
 }
@@ -154,15 +155,15 @@ void WorldCheck::check_recovered(size_t node, uint64_t records, uint64_t snapsho
   const bool whole = disk.whole_disk_fault() != WholeDiskFault::kNone;
   if (records < machine.acknowledged) {
     if (!log_missing && !whole) {
-      violate(fmt::format("node {}: {} records acknowledged, {} left, and no fault that may lose them", node,
-                          machine.acknowledged, records));
+      report_violation(fmt::format("node {}: {} records acknowledged, {} left, and no fault that may lose them", node,
+                                   machine.acknowledged, records));
     }
     machine.acknowledged = records;
   }
   if (snapshot < machine.snapshot) {
     if (!snapshot_damaged && !whole && disk.per_million()[FaultKind::kMisdirectedRead] == 0) {
-      violate(fmt::format("node {}: snapshot {} acknowledged, {} found, and no fault that may lose it", node,
-                          machine.snapshot, snapshot));
+      report_violation(fmt::format("node {}: snapshot {} acknowledged, {} found, and no fault that may lose it", node,
+                                   machine.snapshot, snapshot));
     }
     machine.snapshot = snapshot;
   }
@@ -182,7 +183,7 @@ bool Appender::recover() {
   SimDisk& disk = check_.world_.machine(node_).disk;
   auto lock = disk.lock();
   if (!lock) {
-    check_.violate(fmt::format("node {}: the lock outlived its process", node_));
+    check_.report_violation(fmt::format("node {}: the lock outlived its process", node_));
     return false;
   }
   lock_ = std::move(*lock);
@@ -191,18 +192,19 @@ bool Appender::recover() {
     check_.check_file(node_, **file, "snapshot");
     char raw[8];
     // The file was synced before its rename, so it must not be empty.
-    if (disk.pristine_size("snapshot").value_or(0) < sizeof(raw)) {
-      check_.violate(fmt::format("node {}: the snapshot was renamed after its sync, but is empty", node_));
+    if (disk.undamaged_size("snapshot").value_or(0) < sizeof(raw)) {
+      check_.report_violation(fmt::format("node {}: the snapshot was renamed after its sync, but is empty", node_));
     }
     if ((*file)->read(0, raw)) snapshot = load_le<uint64_t>(raw);
     // Unless the file is damaged, use its true content, because the read above may have been faulty.
-    if (disk.truth("snapshot", 0, raw) && !disk.is_damaged("snapshot", 0, 8)) snapshot = load_le<uint64_t>(raw);
+    if (disk.read_undamaged("snapshot", 0, raw) && !disk.is_damaged("snapshot", 0, 8))
+      snapshot = load_le<uint64_t>(raw);
   }
   auto log = disk.open("log", {.mode = env::OpenMode::kWrite});
   if (log) {
     log_ = std::move(*log);
     check_.check_file(node_, *log_, "log");
-    records_ = disk.pristine_size("log").value_or(0) / kRecordBytes;
+    records_ = disk.undamaged_size("log").value_or(0) / kRecordBytes;
     check_.check_recovered(node_, records_, snapshot);
   } else if (log.error().code == ErrorCode::kNotFound) {
     check_.check_recovered(node_, 0, snapshot);
@@ -224,7 +226,7 @@ bool Appender::recover() {
 void Appender::schedule_tick() {
   World& world = check_.world_;
   const Instant local = world.machine(node_).clock.now();
-  if (local < last_seen_) check_.violate(fmt::format("node {}: its clock went back", node_));
+  if (local < last_seen_) check_.report_violation(fmt::format("node {}: its clock went back", node_));
   last_seen_ = local;
   world.schedule_at_local_time(node_, local + milliseconds(10), [this] { tick(); });
 }
@@ -232,7 +234,7 @@ void Appender::schedule_tick() {
 void Appender::check_may_receive() {
   const Gate& gate = check_.world_.machine(node_).gate;
   if (gate.is_frozen() || !gate.is_open())
-    check_.violate(fmt::format("node {}: heard something while frozen or dead", node_));
+    check_.report_violation(fmt::format("node {}: heard something while frozen or dead", node_));
 }
 
 void Appender::tick() {
@@ -267,7 +269,7 @@ void Appender::append() {
   if (!continue_or_crash(status)) return;
   if (!status) return;  // the disk is full; retry on the next tick
   ++records_;
-  if (records_ % kSnapshotEvery == 0) snapshot();
+  if (records_ % kRecordsPerSnapshot == 0) snapshot();
   writing_ = true;
   world.schedule_after_disk(node_, [this] {
     check_may_receive();
@@ -309,19 +311,20 @@ void Appender::on_frame(NodeId from_id, ByteView frame) {
   const size_t from = SimNetwork::index_of(from_id);
   // Skip this check if machines can freeze, because a buffered frame may be delivered after its link has closed.
   if (!world.parameters().enabled[FaultKind::kFreeze] && !world.network().is_open(from, node_)) {
-    check_.violate(fmt::format("node {}: heard {} over a closed link", node_, from));
+    check_.report_violation(fmt::format("node {}: heard {} over a closed link", node_, from));
   }
   ByteReader reader(frame);
   const auto number = reader.fixed<uint64_t>();
   if (reader.fixed<uint64_t>() != ~number || !reader.ok()) {
-    check_.violate(fmt::format("node {}: a frame changed in flight was delivered", node_));
+    check_.report_violation(fmt::format("node {}: a frame changed in flight was delivered", node_));
   }
   const size_t pair = from * world.size() + node_;
   const FaultSet& enabled = world.parameters().enabled;
   const bool ordered = !enabled[FaultKind::kMessageReordered] && !enabled[FaultKind::kMessageReplayed];
   if (reader.finished()) {  // a ping; an echo has one byte more
     if (ordered && number <= check_.last_number_[pair]) {
-      check_.violate(fmt::format("node {}: frame {} of {} after {}", node_, number, from, check_.last_number_[pair]));
+      check_.report_violation(
+          fmt::format("node {}: frame {} of {} after {}", node_, number, from, check_.last_number_[pair]));
     }
     check_.last_number_[pair] = number;
     std::string echo(frame);
@@ -348,7 +351,7 @@ RunResult run(RunContext& context, bool acknowledges_early) {
   SwarmParameters parameters = draw_swarm(context.seed, limits);
   if (acknowledges_early) {
     parameters.enabled[FaultKind::kPowerLoss] = true;
-    parameters.nemesis.per_thousand[FaultKind::kPowerLoss] = 500;
+    parameters.nemesis.faults_per_thousand[FaultKind::kPowerLoss] = 500;
   }
   if (context.setting("calm", 0) != 0) {
     parameters = fault_free_parameters(context.seed, context.setting("nodes", 3));

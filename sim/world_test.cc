@@ -79,7 +79,7 @@ TEST(Nemesis, HealingMendsTheCoreAndLeavesTheRest) {
   for (FaultKind kind : {FaultKind::kPowerLossAll, FaultKind::kFreeze, FaultKind::kPartition, FaultKind::kLinkCut,
                          FaultKind::kHungDisk, FaultKind::kNoSpace}) {
     parameters.enabled[kind] = true;
-    parameters.nemesis.per_thousand[kind] = 500;
+    parameters.nemesis.faults_per_thousand[kind] = 500;
   }
   parameters.nemesis.mean_fault_duration = seconds(100);
   parameters.nemesis.mean_downtime = seconds(100);
@@ -136,9 +136,9 @@ TEST(WorldSuite, KeepingAllDecisionsIsTheSameRun) {
     const RunResult first = run_seed(suite("world"), context, nullptr, &replay.decisions);
     EXPECT_EQ(run_seed(suite("world"), context, &replay).digest, first.digest) << seed;
     replay.decisions.clear();
-    const RunResult calm = run_seed(suite("world"), context, &replay);
-    EXPECT_EQ(calm.decisions_fired, 0U);
-    EXPECT_EQ(calm.verdict, Verdict::kOk);
+    const RunResult is_fault_free = run_seed(suite("world"), context, &replay);
+    EXPECT_EQ(is_fault_free.decisions_fired, 0U);
+    EXPECT_EQ(is_fault_free.verdict, Verdict::kOk);
   }
 }
 

@@ -5,13 +5,13 @@
 #include "layers/claim_record.h"
 #include "layers/command_builder.h"
 #include "layers/owned_claim.h"
-#include "layers/testing/session_world.h"
+#include "layers/testing/fake_backend.h"
 
 namespace conclave::client {
 namespace {
 
+using layers::FakeBackend;
 using layers::StreamId;
-using layers::TestWorld;
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
@@ -20,7 +20,7 @@ constexpr Duration kTtl = seconds(9);
 // Connects SessionCore to the real server-side session logic, over a stream that the test can break.
 class SessionCoreTest : public testing::Test {
  protected:
-  SessionCoreTest() { world_.sessions().set_leading(Term(1)); }
+  SessionCoreTest() { backend_.sessions().set_leading(Term(1)); }
 
   struct Peer {
     explicit Peer(int64_t id, Instant now)
@@ -29,32 +29,32 @@ class SessionCoreTest : public testing::Test {
     StreamId stream = 0;
   };
   void connect(Peer& peer) {
-    peer.stream = world_.sessions().open_stream();
-    peer.core.on_connected(world_.now);
+    peer.stream = backend_.sessions().open_stream();
+    peer.core.on_connected(backend_.now);
   }
   void disconnect(Peer& peer) {
-    world_.sent.erase(peer.stream);
-    world_.sessions().close_stream(peer.stream);
+    backend_.sent.erase(peer.stream);
+    backend_.sessions().close_stream(peer.stream);
     peer.stream = 0;
-    peer.core.on_disconnected(world_.now);
+    peer.core.on_disconnected(backend_.now);
   }
   // Delivers the client's pending requests.
   void deliver(Peer& peer) {
     for (const v1::SessionRequest& request : peer.core.take_requests()) {
       sent_.push_back(request);
-      if (peer.stream != 0) world_.sessions().request(world_.now, peer.stream, request);
+      if (peer.stream != 0) backend_.sessions().request(backend_.now, peer.stream, request);
     }
   }
   void hear(Peer& peer) {
-    for (const v1::SessionResponse& response : std::exchange(world_.sent[peer.stream], {})) {
-      peer.core.on_response(world_.now, response);
+    for (const v1::SessionResponse& response : std::exchange(backend_.sent[peer.stream], {})) {
+      peer.core.on_response(backend_.now, response);
     }
   }
   // Exchanges messages until none are pending.
   void settle(std::initializer_list<Peer*> peers) {
     for (int round = 0; round < 10; ++round) {
       for (Peer* peer : peers) deliver(*peer);
-      world_.settle();
+      backend_.settle();
       for (Peer* peer : peers) {
         if (peer->stream != 0) hear(*peer);
       }
@@ -62,9 +62,9 @@ class SessionCoreTest : public testing::Test {
   }
   void settle() { settle({&one_}); }
   void pass(Duration time, std::initializer_list<Peer*> peers) {
-    world_.now += time;
-    for (Peer* peer : peers) peer->core.tick(world_.now);
-    world_.sessions().tick(world_.now);
+    backend_.now += time;
+    for (Peer* peer : peers) peer->core.tick(backend_.now);
+    backend_.sessions().tick(backend_.now);
   }
   // Returns the client's new events as text, such as "safe; done 1 orders@2; lost orders@2".
   static std::string told(Peer& peer) {
@@ -98,21 +98,21 @@ class SessionCoreTest : public testing::Test {
     EXPECT_EQ(told(peer), "safe");
   }
   void keep_alive(Peer& peer) {
-    const Instant sent = world_.now;
+    const Instant sent = backend_.now;
     peer.core.on_keep_alive_sent(sent);
-    peer.core.on_kept(world_.now, sent, SessionCore::Kept::kRenewed);
+    peer.core.on_keep_alive_result(backend_.now, sent, SessionCore::KeepAliveResult::kRenewed);
   }
   int64_t create_of(const std::string& key) {
-    const auto value = world_.view().get(key);
+    const auto value = backend_.view().get(key);
     return value ? value->create.value() : 0;
   }
   OperationId acquire(Peer& peer, const std::string& name, Duration timeout = {}) {
-    return peer.core.acquire(world_.now, {.names = {name}, .timeout = timeout});
+    return peer.core.acquire(backend_.now, {.names = {name}, .timeout = timeout});
   }
 
-  TestWorld world_;
-  Peer one_{1, world_.now};
-  Peer two_{2, world_.now};
+  FakeBackend backend_;
+  Peer one_{1, backend_.now};
+  Peer two_{2, backend_.now};
   std::vector<v1::SessionRequest> sent_;
 };
 
@@ -126,7 +126,7 @@ TEST_F(SessionCoreTest, LocksAndLetsGo) {
   EXPECT_EQ(told(one_), "1 done orders@2");
   EXPECT_TRUE(one_.core.holds("orders", 2));
   EXPECT_EQ(told(two_), "");
-  (void)one_.core.release(world_.now, "orders", 2);
+  (void)one_.core.release(backend_.now, "orders", 2);
   EXPECT_FALSE(one_.core.holds("orders", 2));  // even before the server has responded
   settle({&one_, &two_});
   EXPECT_EQ(told(one_), "2 done held");
@@ -137,17 +137,17 @@ TEST_F(SessionCoreTest, LocksAndLetsGo) {
 TEST_F(SessionCoreTest, TrustCountsFromTheSending) {
   connect(one_);
   deliver(one_);
-  const Instant asked = world_.now;
-  world_.settle();
-  world_.now += seconds(2);
+  const Instant asked = backend_.now;
+  backend_.settle();
+  backend_.now += seconds(2);
   hear(one_);
   EXPECT_EQ(one_.core.safe_until(), asked + kTtl);
   EXPECT_EQ(one_.core.keep_alive_at(), asked + kTtl / 3);
-  const Instant sent = world_.now;
+  const Instant sent = backend_.now;
   one_.core.on_keep_alive_sent(sent);
   EXPECT_EQ(one_.core.keep_alive_at(), sent + kTtl / 3);
-  world_.now += seconds(5);
-  one_.core.on_kept(world_.now, sent, SessionCore::Kept::kRenewed);
+  backend_.now += seconds(5);
+  one_.core.on_keep_alive_result(backend_.now, sent, SessionCore::KeepAliveResult::kRenewed);
   EXPECT_EQ(one_.core.safe_until(), sent + kTtl);
 }
 
@@ -157,17 +157,17 @@ TEST_F(SessionCoreTest, ARetriedOpenUsesANewId) {
   connect(one_);
   (void)acquire(one_, "before");
   deliver(one_);
-  world_.settle();
+  backend_.settle();
   EXPECT_EQ(one_.core.id(), 1);
   disconnect(one_);
-  world_.now += seconds(4);
+  backend_.now += seconds(4);
   connect(one_);
   settle();
   EXPECT_NE(one_.core.id(), 1);
   EXPECT_GT(one_.core.id(), 0);
-  EXPECT_EQ(one_.core.safe_until(), world_.now + kTtl);
+  EXPECT_EQ(one_.core.safe_until(), backend_.now + kTtl);
   EXPECT_EQ(told(), "safe; 1 done before@2");
-  EXPECT_TRUE(world_.view().session(SessionId(static_cast<uint64_t>(one_.core.id()))));
+  EXPECT_TRUE(backend_.view().session(SessionId(static_cast<uint64_t>(one_.core.id()))));
   // Once the session is open, its id stays the same.
   const int64_t id = one_.core.id();
   disconnect(one_);
@@ -182,14 +182,14 @@ TEST_F(SessionCoreTest, JeopardyThenSafeAgainThenTheEnd) {
   settle();
   (void)told();
   EXPECT_EQ(one_.core.next_deadline(), one_.core.safe_until());
-  EXPECT_FALSE(one_.core.is_safe(world_.now + kTtl));  // even without a tick
+  EXPECT_FALSE(one_.core.is_safe(backend_.now + kTtl));  // even without a tick
   pass(kTtl, {&one_});
   EXPECT_EQ(told(), "jeopardy");
   EXPECT_TRUE(one_.core.holds("orders", 2));
   keep_alive(one_);
   EXPECT_EQ(told(), "safe");
   pass(kTtl, {&one_});
-  one_.core.on_kept(world_.now, world_.now, SessionCore::Kept::kGone);
+  one_.core.on_keep_alive_result(backend_.now, backend_.now, SessionCore::KeepAliveResult::kGone);
   EXPECT_EQ(told(), "jeopardy; expired SESSION_EXPIRED");
   EXPECT_FALSE(one_.core.holds("orders", 2));
   EXPECT_EQ(acquire(one_, "more"), 2U);
@@ -210,7 +210,7 @@ TEST_F(SessionCoreTest, AnUnansweredOperationIsResent) {
   open(one_);
   (void)acquire(one_, "orders");
   deliver(one_);
-  world_.settle();
+  backend_.settle();
   disconnect(one_);
   EXPECT_EQ(create_of("orders/1"), 2);
   sent_.clear();
@@ -232,7 +232,7 @@ TEST_F(SessionCoreTest, AWaiterSurvivesAFailover) {
   settle({&one_, &two_});
   (void)told(one_);
   disconnect(two_);
-  (void)one_.core.release(world_.now, "orders", 2);
+  (void)one_.core.release(backend_.now, "orders", 2);
   settle({&one_});
   connect(two_);
   settle({&one_, &two_});
@@ -249,8 +249,8 @@ TEST_F(SessionCoreTest, ClaimsLostWhileDisconnectedAreReported) {
   (void)told(one_);
   disconnect(one_);
   disconnect(two_);
-  world_.erase("a/1");
-  world_.erase("a/2");
+  backend_.erase("a/1");
+  backend_.erase("a/2");
   connect(one_);
   connect(two_);
   settle({&one_, &two_});
@@ -266,24 +266,24 @@ TEST_F(SessionCoreTest, AnUnknownOutcomeIsRetriedAfterReattaching) {
   open(one_);
   (void)acquire(one_, "orders");
   deliver(one_);
-  world_.delay_write();
+  backend_.delay_write();
   settle();
   EXPECT_EQ(told(), "1 done orders@2");
-  world_.apply_late();  // The delayed request has an older incarnation.
+  backend_.apply_delayed_writes();  // The delayed request has an older incarnation.
   EXPECT_EQ(create_of("orders/1"), 2);
   EXPECT_EQ(sent_[2].attach().incarnation(), 2U);
 }
 
 TEST_F(SessionCoreTest, TransientErrorsAreRetried) {
   open(one_);
-  world_.refuses_writes = true;
+  backend_.refuses_writes = true;
   (void)acquire(one_, "orders");
   settle();
   EXPECT_EQ(told(), "");
-  world_.refuses_writes = false;
+  backend_.refuses_writes = false;
   settle();
   EXPECT_EQ(create_of("orders/1"), 0);
-  EXPECT_EQ(one_.core.next_deadline(), world_.now + milliseconds(200));
+  EXPECT_EQ(one_.core.next_deadline(), backend_.now + milliseconds(200));
   pass(milliseconds(200), {&one_});
   settle();
   EXPECT_EQ(told(), "1 done orders@2");
@@ -296,8 +296,8 @@ TEST_F(SessionCoreTest, CancelAndTimeLimitTakeBack) {
   settle({&one_});
   const OperationId waits = acquire(two_, "orders");
   settle({&two_});
-  two_.core.cancel(world_.now, waits);
-  two_.core.cancel(world_.now, waits);
+  two_.core.cancel(backend_.now, waits);
+  two_.core.cancel(backend_.now, waits);
   settle({&two_});
   EXPECT_EQ(told(two_), "1 cancelled CANCELLED");
   EXPECT_EQ(create_of("orders/2"), 0);
@@ -314,7 +314,7 @@ TEST_F(SessionCoreTest, ATimeLimitWhileCutOff) {
   open(one_);
   (void)acquire(one_, "orders", seconds(1));
   deliver(one_);
-  world_.settle();
+  backend_.settle();
   disconnect(one_);
   (void)acquire(one_, "never", seconds(1));
   pass(seconds(1), {&one_});
@@ -334,10 +334,10 @@ TEST_F(SessionCoreTest, OperationsOnANameAreSerialized) {
   open(one_);
   const OperationId first = acquire(one_, "orders");
   const OperationId second = acquire(one_, "orders");
-  const OperationId tries = one_.core.acquire(world_.now, {.names = {"orders"}, .try_once = true});
+  const OperationId tries = one_.core.acquire(backend_.now, {.names = {"orders"}, .try_once = true});
   settle();
   EXPECT_EQ(told(), fmt::format("{} rejected WOULD_BLOCK; {} done orders@2", tries, first));
-  (void)one_.core.release(world_.now, "orders", 2);
+  (void)one_.core.release(backend_.now, "orders", 2);
   settle();
   EXPECT_EQ(told(), fmt::format("4 done held; {} done orders@4", second));
 }
@@ -347,11 +347,11 @@ TEST_F(SessionCoreTest, SeveralNamesAreGrantedTogetherOrLostTogether) {
   open(two_);
   (void)acquire(two_, "b");
   settle({&two_});
-  (void)one_.core.acquire(world_.now, {.names = {"a", "b"}});
+  (void)one_.core.acquire(backend_.now, {.names = {"a", "b"}});
   settle({&one_, &two_});
   EXPECT_EQ(told(one_), "");
   EXPECT_FALSE(one_.core.holds("a", 3));
-  world_.erase("b/1");
+  backend_.erase("b/1");
   settle({&one_});
   EXPECT_EQ(told(one_), "1 lost CLAIM_LOST");
   EXPECT_EQ(create_of("a/1"), 0);
@@ -370,26 +370,26 @@ TEST_F(SessionCoreTest, NoSequenceIsSentWhileTheOneAWindowBeforeIsUnanswered) {
 TEST_F(SessionCoreTest, ElectionsEndToEnd) {
   open(one_);
   open(two_);
-  one_.core.observe(world_.now, "boss");
-  (void)one_.core.campaign(world_.now, "boss", "a", 0);
+  one_.core.observe(backend_.now, "boss");
+  (void)one_.core.campaign(backend_.now, "boss", "a", 0);
   settle({&one_, &two_});
   EXPECT_EQ(told(one_), "1 done boss@2; leads boss@2 a");
-  (void)two_.core.campaign(world_.now, "boss", "b", 0);
+  (void)two_.core.campaign(backend_.now, "boss", "b", 0);
   settle({&one_, &two_});
-  (void)one_.core.transfer(world_.now, "boss", 2, 9);
+  (void)one_.core.transfer(backend_.now, "boss", 2, 9);
   EXPECT_FALSE(one_.core.holds("boss", 2));
   settle({&one_, &two_});
   EXPECT_EQ(told(one_), "2 rejected NO_CANDIDATE");
   EXPECT_TRUE(one_.core.holds("boss", 2));  // The term continues.
-  (void)one_.core.proclaim(world_.now, "boss", 2, "c");
+  (void)one_.core.proclaim(backend_.now, "boss", 2, "c");
   settle({&one_, &two_});
   EXPECT_EQ(told(one_), "3 done held; leads boss@2 c");
-  (void)one_.core.transfer(world_.now, "boss", 2, 2);
+  (void)one_.core.transfer(backend_.now, "boss", 2, 2);
   settle({&one_, &two_});
   EXPECT_EQ(told(one_), "4 done held; leads boss@4 b");
   EXPECT_EQ(told(two_), "1 done boss@4");
   disconnect(one_);
-  (void)two_.core.resign(world_.now, "boss", 4);
+  (void)two_.core.resign(backend_.now, "boss", 4);
   settle({&two_});
   connect(one_);
   settle({&one_});
@@ -399,11 +399,11 @@ TEST_F(SessionCoreTest, ElectionsEndToEnd) {
 TEST_F(SessionCoreTest, CandidatesAreReportedForAKnownLeader) {
   open(one_);
   open(two_);
-  one_.core.observe(world_.now, "boss", true);
-  (void)one_.core.campaign(world_.now, "boss", "a", 0);
+  one_.core.observe(backend_.now, "boss", true);
+  (void)one_.core.campaign(backend_.now, "boss", "a", 0);
   settle();
   EXPECT_EQ(told(one_), "1 done boss@2; leads boss@2 a, 0 wait");
-  (void)two_.core.campaign(world_.now, "boss", "b", 0);
+  (void)two_.core.campaign(backend_.now, "boss", "b", 0);
   settle({&one_, &two_});
   pass(milliseconds(100), {&one_, &two_});
   settle({&one_, &two_});
@@ -412,7 +412,7 @@ TEST_F(SessionCoreTest, CandidatesAreReportedForAKnownLeader) {
   connect(one_);
   settle();
   EXPECT_EQ(told(one_), "leads boss@2 a as before, 1 wait") << "with them after a break, too";
-  one_.core.observe(world_.now, "boss", false);
+  one_.core.observe(backend_.now, "boss", false);
   settle();
   EXPECT_EQ(told(one_), "");
 }
@@ -421,14 +421,14 @@ TEST_F(SessionCoreTest, CandidatesAreReportedForAKnownLeader) {
 // although the attach response does not repeat it.
 TEST_F(SessionCoreTest, ATermRevokedDuringATransferReportsForced) {
   open(one_);
-  (void)one_.core.campaign(world_.now, "boss", "a", 0);
+  (void)one_.core.campaign(backend_.now, "boss", "a", 0);
   settle();
   EXPECT_EQ(told(), "1 done boss@2");
   disconnect(one_);
-  const auto claim = layers::owned_claim_of(world_.view(), "boss");
+  const auto claim = layers::owned_claim_of(backend_.view(), "boss");
   ASSERT_TRUE(claim);
-  world_.apply({.kind = keyspace::CommandKind::kInternal}, layers::encode_forced_release(*claim, "enough"));
-  (void)one_.core.transfer(world_.now, "boss", 2, 9);
+  backend_.apply({.kind = keyspace::CommandKind::kInternal}, layers::encode_forced_release(*claim, "enough"));
+  (void)one_.core.transfer(backend_.now, "boss", 2, 9);
   connect(one_);
   settle();
   EXPECT_EQ(told(), "2 rejected NOT_OWNER; lost boss@2 FORCED");
@@ -439,16 +439,16 @@ TEST_F(SessionCoreTest, ATermRevokedDuringATransferReportsForced) {
 TEST_F(SessionCoreTest, NotificationsOfAnOldSubscriptionAreDropped) {
   open(one_);
   open(two_);
-  one_.core.observe(world_.now, "boss");
+  one_.core.observe(backend_.now, "boss");
   settle();
   EXPECT_EQ(told(), "leads boss@0 ");
-  (void)two_.core.campaign(world_.now, "boss", "a", 0);
+  (void)two_.core.campaign(backend_.now, "boss", "a", 0);
   settle({&two_});  // The notification to the first client is still in flight.
-  one_.core.stop_observing(world_.now, "boss");
-  one_.core.observe(world_.now, "boss");
+  one_.core.stop_observing(backend_.now, "boss");
+  one_.core.observe(backend_.now, "boss");
   hear(one_);
   EXPECT_EQ(told(), "");
-  (void)two_.core.resign(world_.now, "boss", 2);
+  (void)two_.core.resign(backend_.now, "boss", 2);
   settle({&one_, &two_});
   EXPECT_EQ(told(), "leads boss@0 ");
 }
@@ -459,14 +459,14 @@ TEST_F(SessionCoreTest, ACloseIsSentAfterReconnecting) {
   settle();
   (void)told();
   disconnect(one_);
-  one_.core.close(world_.now);
+  one_.core.close(backend_.now);
   EXPECT_EQ(told(), "closed");
   EXPECT_TRUE(one_.core.wants_stream());
   connect(one_);
   settle();
   EXPECT_FALSE(one_.core.wants_stream());
   EXPECT_EQ(create_of("orders/1"), 0);
-  EXPECT_FALSE(world_.view().lease(LeaseId(1)));
+  EXPECT_FALSE(backend_.view().lease(LeaseId(1)));
 }
 
 TEST_F(SessionCoreTest, AMovedSessionIsAttachedAgain) {
@@ -474,9 +474,9 @@ TEST_F(SessionCoreTest, AMovedSessionIsAttachedAgain) {
   (void)acquire(one_, "orders");
   settle();
   (void)told();
-  world_.sessions().on_state_replaced(world_.now);
-  ASSERT_EQ(world_.sent[one_.stream].size(), 1U);
-  EXPECT_TRUE(asks_to_move(world_.sent[one_.stream][0]));
+  backend_.sessions().on_state_replaced(backend_.now);
+  ASSERT_EQ(backend_.sent[one_.stream].size(), 1U);
+  EXPECT_TRUE(is_move_request(backend_.sent[one_.stream][0]));
   hear(one_);
   (void)acquire(one_, "more");
   EXPECT_TRUE(one_.core.take_requests().empty()) << "it waits for another stream";
@@ -494,11 +494,11 @@ TEST_F(SessionCoreTest, ARequestInFlightDuringAMoveIsAppliedOnce) {
   open(one_);
   (void)acquire(one_, "orders");
   deliver(one_);
-  world_.sessions().set_lagging(world_.now, true);
-  world_.sessions().tick(world_.now);
+  backend_.sessions().set_lagging(backend_.now, true);
+  backend_.sessions().tick(backend_.now);
   hear(one_);
   disconnect(one_);
-  world_.settle();
+  backend_.settle();
   EXPECT_NE(create_of("orders/1"), 0);
   connect(one_);
   settle();
@@ -507,17 +507,17 @@ TEST_F(SessionCoreTest, ARequestInFlightDuringAMoveIsAppliedOnce) {
 
 // The server withdraws the candidacy while cleaning up after an earlier call.
 TEST_F(SessionCoreTest, ACandidacyThatIsLostEnds) {
-  Peer two(2, world_.now);
+  Peer two(2, backend_.now);
   open(one_);
   open(two);
-  (void)one_.core.campaign(world_.now, "boss", "one", 0);
+  (void)one_.core.campaign(backend_.now, "boss", "one", 0);
   settle({&one_, &two});
-  const OperationId waits = two.core.campaign(world_.now, "boss", "two", 0);
+  const OperationId waits = two.core.campaign(backend_.now, "boss", "two", 0);
   settle({&one_, &two});
   (void)told(two);
   layers::CommandBuilder command;
   command.erase_record(layers::candidate_record_key("boss", SessionId(2)));
-  world_.apply({.kind = keyspace::CommandKind::kInternal}, command.build());
+  backend_.apply({.kind = keyspace::CommandKind::kInternal}, command.build());
   settle({&one_, &two});
   EXPECT_EQ(told(two), fmt::format("{} lost CLAIM_LOST", waits));
 }
@@ -528,9 +528,9 @@ TEST_F(SessionCoreTest, AReleaseWithoutAnAnswerIsUnknownWhenTheSessionEnds) {
   (void)acquire(one_, "orders");
   settle();
   (void)told();
-  const OperationId asked = one_.core.release(world_.now, "orders", 2);
+  const OperationId asked = one_.core.release(backend_.now, "orders", 2);
   (void)one_.core.take_requests();
-  world_.expire(1);
+  backend_.expire(1);
   hear(one_);
   EXPECT_EQ(told(), fmt::format("expired SESSION_EXPIRED; {} outcome unknown SESSION_EXPIRED", asked));
 }
@@ -541,9 +541,9 @@ TEST_F(SessionCoreTest, AMoveDoesNotCloseASession) {
   (void)acquire(one_, "orders");
   settle();
   (void)told();
-  one_.core.close(world_.now);
-  world_.sessions().set_lagging(world_.now, true);
-  world_.sessions().tick(world_.now);
+  one_.core.close(backend_.now);
+  backend_.sessions().set_lagging(backend_.now, true);
+  backend_.sessions().tick(backend_.now);
   hear(one_);
   EXPECT_TRUE(one_.core.wants_stream());
   disconnect(one_);
@@ -555,12 +555,12 @@ TEST_F(SessionCoreTest, AMoveDoesNotCloseASession) {
 
 TEST_F(SessionCoreTest, AnotherWithTheSameSecretTakesOver) {
   open(one_);
-  const StreamId other = world_.sessions().open_stream();
+  const StreamId other = backend_.sessions().open_stream();
   v1::SessionRequest attach;
   attach.set_session(1);
   attach.mutable_attach()->set_secret("0123456789abcdef");
   attach.mutable_attach()->set_incarnation(9);
-  world_.sessions().request(world_.now, other, attach);
+  backend_.sessions().request(backend_.now, other, attach);
   settle();
   EXPECT_EQ(told(), "expired TAKEN_OVER");
 }

@@ -31,7 +31,8 @@ KNOWN = set(ALLOWED) | {"proto"}
 # The core: owns no clock, socket, thread or randomness of the world.
 PURE = {"base", "access", "raft", "keyspace", "wal", "layers", "node"}
 # And of rooms with IO what the simulator runs too.
-PURE_FILES = {"client/session_core.h", "client/session_core.cc"}
+PURE_FILES = {f"client/{name}.{suffix}" for suffix in ("h", "cc")
+              for name in ("observed_elections", "owned_items", "session_core", "session_operations", "session_outbox")}
 FORBIDDEN_IN_CORE = re.compile(
     r"#\s*include\s*<(thread|mutex|condition_variable|future|random|unistd\.h|sys/socket\.h|sys/epoll\.h|time\.h|ctime)>"
     r"|\b(steady_clock|system_clock)::now\b|\brandom_device\b|\bgetenv\b"

@@ -14,7 +14,7 @@ ErrorId Change::enable() {
   if (root == nullptr) return ErrorId::kRootUserMissing;
   if (!root->is_root) return ErrorId::kRootRoleMissing;
   state_.enabled = true;
-  takes_away_ = true;
+  revokes_access_ = true;
   return ErrorId::kNone;
 }
 
@@ -28,7 +28,7 @@ ErrorId Change::initialise(User root) {
   root.roles.emplace(kRoot, state_.root_role);
   if (rules_.role(kRoot) == nullptr) write(role_key(kRoot), encode(Role{.id = state_.root_role}));
   state_.enabled = true;
-  takes_away_ = true;
+  revokes_access_ = true;
   return add_user(kRoot, std::move(root));
 }
 
@@ -46,7 +46,7 @@ ErrorId Change::add_user(std::string_view name, User user) {
 ErrorId Change::delete_user(std::string_view name) {
   if (state_.enabled && name == kRoot) return ErrorId::kInvalidAuthManagement;
   if (rules_.user(name) == nullptr) return ErrorId::kUserNotFound;
-  takes_away_ = true;
+  revokes_access_ = true;
   return write(user_key(name), {});
 }
 
@@ -55,7 +55,7 @@ ErrorId Change::sign_out(std::string_view name, const std::optional<std::string>
   if (!user) return ErrorId::kUserNotFound;
   if (password_hash && !user->no_password) user->password_hash = *password_hash;
   user->since = state_.revision;
-  takes_away_ = true;
+  revokes_access_ = true;
   return write(user_key(name), encode(*user));
 }
 
@@ -74,7 +74,7 @@ ErrorId Change::revoke_role(std::string_view name, const std::string& role) {
   std::optional<User> user = find_user(name);
   if (!user) return ErrorId::kUserNotFound;
   if (user->roles.erase(role) == 0) return ErrorId::kRoleNotGranted;
-  takes_away_ = true;
+  revokes_access_ = true;
   return write(user_key(name), encode(*user));
 }
 
@@ -100,7 +100,7 @@ ErrorId Change::delete_role(std::string_view name) {
   if (state_.enabled && name == kRoot) return ErrorId::kInvalidAuthManagement;
   if (rules_.role(name) == nullptr) return ErrorId::kRoleNotFound;
   if (name == kRoot) state_.root_role = state_.revision;
-  takes_away_ = true;
+  revokes_access_ = true;
   return write(role_key(name), {});
 }
 
@@ -116,7 +116,7 @@ ErrorId Change::grant_permission(std::string_view name, const Permission& permis
     role.permissions.insert(same_range, permission);
   } else {
     // The new type replaces the old one, so granting READ takes WRITE away.
-    takes_away_ = same_range->type != permission.type && permission.type != Permission::Type::kReadWrite;
+    revokes_access_ = same_range->type != permission.type && permission.type != Permission::Type::kReadWrite;
     same_range->type = permission.type;
   }
   std::string value = encode(role);
@@ -130,7 +130,7 @@ ErrorId Change::revoke_permission(std::string_view name, ByteView key, ByteView 
   Role role = *found;
   const auto is_meant = [&](const Permission& each) { return each.key == key && each.range_end == range_end; };
   if (std::erase_if(role.permissions, is_meant) == 0) return ErrorId::kPermissionNotGranted;
-  takes_away_ = true;
+  revokes_access_ = true;
   return write(role_key(name), encode(role));
 }
 
@@ -145,7 +145,7 @@ ErrorId Change::write(const std::string& key, std::string value) {
 keyspace::InternalCommand Change::command() {
   using Kind = keyspace::InternalOperation::Kind;
   records_[std::string(kStateRecord)] = encode(state_);
-  if (takes_away_ && state_.enabled) {
+  if (revokes_access_ && state_.enabled) {
     records_[std::string(keyspace::kRulesRecord)] = keyspace::encode_number_record(rules_.number() + 1);
   }
   keyspace::InternalCommand out;

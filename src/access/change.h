@@ -48,7 +48,7 @@ class Change {
 
   const Rules& rules_;
   State state_;
-  bool takes_away_ = false;  // if set, commands that were checked before this change must fail after it
+  bool revokes_access_ = false;  // if set, commands that were checked before this change must fail after it
   std::map<std::string, std::string> records_;
 };
 

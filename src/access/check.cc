@@ -58,7 +58,7 @@ std::string describe(std::string_view verb, LeaseId lease) {
   return fmt::format("{} lease {:x}", verb, lease.value());
 }
 
-std::string nothing() {
+std::string empty_description() {
   return {};
 }
 
@@ -67,31 +67,31 @@ std::string nothing() {
 template <class IsMet, class Describe>
 Check& Check::need(IsMet is_met, Describe description) {
   if (!allows() || allows_everything() || (rights_ != nullptr && is_met())) return *this;
-  error_ = rights_ == nullptr ? if_unknown_ : ErrorId::kPermissionDenied;
-  unmet_ = description();
+  error_ = rights_ == nullptr ? unknown_user_error_ : ErrorId::kPermissionDenied;
+  unmet_requirement_ = description();
   return *this;
 }
 
 // ---- The caller ----
 
 Check& Check::need_valid_credentials() {
-  return if_unknown_ == ErrorId::kInvalidAuthToken ? need_user() : *this;
+  return unknown_user_error_ == ErrorId::kInvalidAuthToken ? need_user() : *this;
 }
 
 Check& Check::need_user() {
-  return need([] { return true; }, nothing);
+  return need([] { return true; }, empty_description);
 }
 
 Check& Check::need_root() {
-  return need([] { return false; }, nothing);
+  return need([] { return false; }, empty_description);
 }
 
-Check& Check::need_to_be(std::string_view user) {
-  return need([&] { return rights_->name == user; }, nothing);
+Check& Check::need_user_named(std::string_view user) {
+  return need([&] { return rights_->name == user; }, empty_description);
 }
 
 Check& Check::need_role(std::string_view role) {
-  return need([&] { return std::ranges::count(rights_->roles, role) > 0; }, nothing);
+  return need([&] { return std::ranges::count(rights_->roles, role) > 0; }, empty_description);
 }
 
 // ---- Keys ----

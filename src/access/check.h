@@ -19,13 +19,13 @@ class Check {
   // `rights` is null if the caller is not a known user. Every requirement then fails with `if_unknown`.
   Check(const keyspace::Tables& tables, const Rights* rights,
         keyspace::ErrorId if_unknown = keyspace::ErrorId::kPermissionDenied)
-      : tables_(&tables), rights_(rights), if_unknown_(if_unknown) {}
+      : tables_(&tables), rights_(rights), unknown_user_error_(if_unknown) {}
 
   // No credentials are needed, but invalid ones are refused.
   Check& need_valid_credentials();
   Check& need_user();
   Check& need_root();
-  Check& need_to_be(std::string_view user);
+  Check& need_user_named(std::string_view user);
   Check& need_role(std::string_view role);
 
   Check& need_read(const keyspace::KeyRange& range);
@@ -49,7 +49,7 @@ class Check {
   [[nodiscard]] bool allows() const { return error_ == keyspace::ErrorId::kNone; }
   [[nodiscard]] keyspace::ErrorId error() const { return error_; }
   // Describes the failed requirement for the audit trail, for example "write [a, b)".
-  [[nodiscard]] const std::string& unmet() const { return unmet_; }
+  [[nodiscard]] const std::string& unmet() const { return unmet_requirement_; }
   // Returns true if access control is disabled or the caller is root, so that checking can be skipped.
   [[nodiscard]] bool allows_everything() const {
     return tables_ == nullptr || (rights_ != nullptr && rights_->is_root);
@@ -68,9 +68,9 @@ class Check {
 
   const keyspace::Tables* tables_ = nullptr;
   const Rights* rights_ = nullptr;
-  keyspace::ErrorId if_unknown_ = keyspace::ErrorId::kNone;
+  keyspace::ErrorId unknown_user_error_ = keyspace::ErrorId::kNone;
   keyspace::ErrorId error_ = keyspace::ErrorId::kNone;
-  std::string unmet_;
+  std::string unmet_requirement_;
   std::optional<keyspace::KeySet> lease_keys_;
 };
 

@@ -17,21 +17,21 @@ class AccessTest : public testing::AccessFixture {
  protected:
   // Sends the request to a follower that has missed `change`, and then lets the follower catch up.
   template <class Change>
-  std::unique_ptr<testing::FakeCall> ask_behind(Change change, const std::string& user, Method method,
-                                                const std::string& request) {
+  std::unique_ptr<testing::FakeCall> call_lagging_follower(Change change, const std::string& user, Method method,
+                                                           const std::string& request) {
     const uint64_t follower = cluster_.follower();
     cluster_.server(follower).cut_off = true;
     change();
-    const uint64_t leader = std::exchange(at_, follower);
+    const uint64_t leader = std::exchange(server_id_, follower);
     auto asked = send(user, method, request);
-    at_ = leader;
+    server_id_ = leader;
     cluster_.server(follower).cut_off = false;
     cluster_.advance(2s);
     return asked;
   }
   void open_session(const std::string& user, int64_t session) {
-    must(user, kSessionsOpen,
-         fmt::format("session: {} secret: '{}' ttl_ms: 60000", session, testing::secret_of(session)));
+    call_expecting_ok(user, kSessionsOpen,
+                      fmt::format("session: {} secret: '{}' ttl_ms: 60000", session, testing::secret_of(session)));
   }
   static std::string identity(int64_t session) {
     return fmt::format("session: {} secret: '{}' incarnation: 1", session, testing::secret_of(session));
@@ -48,7 +48,7 @@ class AccessTest : public testing::AccessFixture {
     return held.claims().empty() ? 0 : held.claims(0).token();
   }
   std::string owner_of(const std::string& item) {
-    const auto owner = keyspace::KeyspaceView(cluster_.keyspace(at_)).get("/.conclave/owned/" + item);
+    const auto owner = keyspace::KeyspaceView(cluster_.keyspace(server_id_)).get("/.conclave/owned/" + item);
     return owner ? std::string(owner->value) : "nobody";
   }
 
@@ -60,40 +60,43 @@ TEST_F(AccessTest, AServerThatLagsAllowsNothingByARightThatIsGone) {
   for (const auto& [method, request] :
        {std::pair(kPut, "key: 'a/1'"), {kRange, "key: 'a/1'"}, {kLock, "name: 'a'"}, {kCampaign, "name: 'a'"}}) {
     grant("ann", "a");
-    const std::string told = ask_behind([&] { revoke("ann", "a"); }, "ann", method, request)->outcome();
+    const std::string told = call_lagging_follower([&] { revoke("ann", "a"); }, "ann", method, request)->outcome();
     EXPECT_TRUE(told.ends_with("permission denied")) << told;
   }
-  EXPECT_EQ(cluster_.keyspace(at_).revision(), Revision(1));
+  EXPECT_EQ(cluster_.keyspace(server_id_).revision(), Revision(1));
 }
 
 TEST_F(AccessTest, AServerThatLagsDoesNotMissTheEnabling) {
-  EXPECT_EQ(ask_behind([&] { enable(); }, "", kPut, "key: 'a/1'")->outcome(), "3 etcdserver: user name is empty");
+  EXPECT_EQ(call_lagging_follower([&] { enable(); }, "", kPut, "key: 'a/1'")->outcome(),
+            "3 etcdserver: user name is empty");
   EXPECT_FALSE(exists("a/1"));
 }
 
 TEST_F(AccessTest, AServerThatLagsRefusesNeitherANewTokenNorANewRight) {
-  EXPECT_EQ(ask_behind([&] { enable(); }, "ann", kPut, "key: 'a/1'")->outcome(), "OK");
-  EXPECT_EQ(ask_behind([&] { grant("ann", "c"); }, "ann", kPut, "key: 'c/1'")->outcome(), "OK");
-  EXPECT_EQ(ask_behind([&] { revoke("bob", "b"); }, "ann", kLock, "name: 'c/lock'")->outcome(), "OK");
+  EXPECT_EQ(call_lagging_follower([&] { enable(); }, "ann", kPut, "key: 'a/1'")->outcome(), "OK");
+  EXPECT_EQ(call_lagging_follower([&] { grant("ann", "c"); }, "ann", kPut, "key: 'c/1'")->outcome(), "OK");
+  EXPECT_EQ(call_lagging_follower([&] { revoke("bob", "b"); }, "ann", kLock, "name: 'c/lock'")->outcome(), "OK");
 }
 
 TEST_F(AccessTest, AServerThatLagsClosesASessionAcrossTheEnabling) {
   open_session("", 5);
-  EXPECT_EQ(ask_behind([&] { enable(); }, "", kSessionsClose, identity(5))->outcome(), "OK");
-  EXPECT_EQ(cluster_.keyspace(at_).session(SessionId(5)), nullptr);
+  EXPECT_EQ(call_lagging_follower([&] { enable(); }, "", kSessionsClose, identity(5))->outcome(), "OK");
+  EXPECT_EQ(cluster_.keyspace(server_id_).session(SessionId(5)), nullptr);
 }
 
 TEST_F(AccessTest, ALeaseThatGainedAnotherUsersKeyIsNotRevoked) {
   enable();
-  must("ann", kLeaseGrant, "ID: 7 TTL: 60");
-  EXPECT_EQ(ask_behind([&] { must("bob", kPut, "key: 'b/1' lease: 7"); }, "ann", kLeaseRevoke, "ID: 7")->outcome(),
+  call_expecting_ok("ann", kLeaseGrant, "ID: 7 TTL: 60");
+  EXPECT_EQ(call_lagging_follower([&] { call_expecting_ok("bob", kPut, "key: 'b/1' lease: 7"); }, "ann", kLeaseRevoke,
+                                  "ID: 7")
+                ->outcome(),
             kDenied);
   EXPECT_TRUE(exists("b/1"));
 }
 
 TEST_F(AccessTest, ConcurrentPutsOnOneLeaseInManyRangesAllSucceed) {
   enable();
-  must("ann", kLeaseGrant, "ID: 7 TTL: 60");
+  call_expecting_ok("ann", kLeaseGrant, "ID: 7 TTL: 60");
   const std::vector<std::string> names = {"c", "d", "e", "f", "g", "h"};
   for (const std::string& name : names) grant("ann", name);
   std::map<std::string, std::unique_ptr<testing::FakeCall>> puts;
@@ -107,21 +110,21 @@ TEST_F(AccessTest, AWatchOutlivesItsTokenButNotItsPermission) {
   const auto watch = call("ann", kWatch, "create_request { key: 'b/1' }");
   EXPECT_EQ(watch->answer<etcdserverpb::WatchResponse>().cancel_reason(),
             "rpc error: code = PermissionDenied desc = etcdserver: permission denied");
-  watch->say(testing::encode_request(kWatch, "create_request { key: 'a/1' }"));
-  must("root", kAuthSignOut, "name: 'ann'");
+  watch->send_request(testing::encode_request(kWatch, "create_request { key: 'a/1' }"));
+  call_expecting_ok("root", kAuthSignOut, "name: 'ann'");
   EXPECT_EQ(outcome("ann", kPut, "key: 'a/1'"), kInvalidToken);
-  must("root", kPut, "key: 'a/1'");
+  call_expecting_ok("root", kPut, "key: 'a/1'");
   EXPECT_EQ(watch->answer<etcdserverpb::WatchResponse>(2).events_size(), 1);
   grant("ann", "a", "WRITE");
-  must("root", kPut, "key: 'a/1'");
+  call_expecting_ok("root", kPut, "key: 'a/1'");
   EXPECT_EQ(watch->outcome(), "14 etcdserver: leader changed");
   EXPECT_EQ(watch->sent.size(), 3U);
 }
 
 TEST_F(AccessTest, ARevokedTokenOpensNoLastingStreamAtAServerThatLags) {
   enable();
-  const auto sign_out = [&] { must("root", kAuthSignOut, "name: 'ann'"); };
-  EXPECT_TRUE(ask_behind(sign_out, "ann", kWatch, "create_request { key: 'a/1' }")->ended());
+  const auto sign_out = [&] { call_expecting_ok("root", kAuthSignOut, "name: 'ann'"); };
+  EXPECT_TRUE(call_lagging_follower(sign_out, "ann", kWatch, "create_request { key: 'a/1' }")->ended());
 }
 
 TEST_F(AccessTest, ObserversHearNothingAfterTheyLostTheRight) {
@@ -131,7 +134,7 @@ TEST_F(AccessTest, ObserversHearNothingAfterTheyLostTheRight) {
       call("ann", kGroupsWatch, "group: 'a'"), call("ann", kSessionsSession, "observe { name: 'a' }")};
   for (const auto& stream : streams) EXPECT_EQ(stream->outcome(), "open");
   revoke("ann", "a");
-  must("root", kCampaign, "name: 'a' value: 'confidential'");
+  call_expecting_ok("root", kCampaign, "name: 'a' value: 'confidential'");
   cluster_.advance(1s);
   for (const auto& stream : streams) {
     EXPECT_TRUE(stream->ended()) << stream->path();
@@ -141,20 +144,20 @@ TEST_F(AccessTest, ObserversHearNothingAfterTheyLostTheRight) {
 
 TEST_F(AccessTest, ARoleOrUserThatIsAddedAgainInheritsNothing) {
   enable();
-  must("root", kRoleDelete, "role: 'ann'");
-  must("root", kRoleAdd, "name: 'ann'");
+  call_expecting_ok("root", kRoleDelete, "role: 'ann'");
+  call_expecting_ok("root", kRoleAdd, "name: 'ann'");
   grant("ann", "a");
   EXPECT_EQ(outcome("ann", kPut, "key: 'a/1'"), kDenied);
   EXPECT_EQ(call("ann", kUserGet, "name: 'ann'")->answer<etcdserverpb::AuthUserGetResponse>().roles_size(), 0);
-  must("root", kUserDelete, "name: 'bob'");
-  must("root", kUserAdd, "name: 'bob' password: 'bob'");
+  call_expecting_ok("root", kUserDelete, "name: 'bob'");
+  call_expecting_ok("root", kUserAdd, "name: 'bob' password: 'bob'");
   EXPECT_EQ(outcome("bob", kStatus, ""), kInvalidToken);
 }
 
 TEST_F(AccessTest, ConcurrentChangesAreAllMade) {
   enable();
   std::map<int, std::unique_ptr<testing::FakeCall>> changes;
-  for (int i = 0; i < 20; ++i) must("root", kRoleAdd, fmt::format("name: 'r{}'", i));
+  for (int i = 0; i < 20; ++i) call_expecting_ok("root", kRoleAdd, fmt::format("name: 'r{}'", i));
   for (int i = 0; i < 20; ++i) changes[i] = send("root", kRoleDelete, fmt::format("role: 'r{}'", i));
   cluster_.settle();
   for (const auto& [i, change] : changes) EXPECT_EQ(change->outcome(), "OK") << i;
@@ -163,8 +166,8 @@ TEST_F(AccessTest, ConcurrentChangesAreAllMade) {
 
 TEST_F(AccessTest, ReservedKeysAreReadByThoseWhoMayReadWhatTheyAreAbout) {
   enable();
-  must("ann", kRange, "key: '/.conclave/pools/a'");
-  must("ann", kRange, "key: '/.conclave/owned/a/' range_end: '/.conclave/owned/a0'");
+  call_expecting_ok("ann", kRange, "key: '/.conclave/pools/a'");
+  call_expecting_ok("ann", kRange, "key: '/.conclave/owned/a/' range_end: '/.conclave/owned/a0'");
   for (const char* range : {"key: '/.conclave/owned/b/1'", "key: '/.conclave/owned/a/' range_end: '\\0'",
                             "key: '/.conclave/owned/a/' range_end: '/.conclave/pools/a0'"}) {
     EXPECT_EQ(outcome("ann", kRange, range), kDenied) << range;
@@ -176,14 +179,14 @@ TEST_F(AccessTest, ASessionFromBeforeKeepsItsLockAndBecomesItsFirstUsers) {
   const int64_t token = acquire("", 5);
   enable();
   const std::string keep = "identity { " + identity(5) + " }";
-  must("", kSessionsKeepAlive, keep);
+  call_expecting_ok("", kSessionsKeepAlive, keep);
   EXPECT_EQ(reason("", kLocksAcquire, operation(5, "acquire { names: 'a/2' }")), "UNAUTHENTICATED");
   EXPECT_EQ(outcome("ann", kLeaseRevoke, "ID: 5"), kDenied) << "she has not shown the secret";
-  must("ann", kSessionsKeepAlive, keep);
+  call_expecting_ok("ann", kSessionsKeepAlive, keep);
   EXPECT_EQ(reason("bob", kSessionsKeepAlive, keep), "PERMISSION_DENIED");
   EXPECT_TRUE(exists("a/5"));
-  must("root", kUserDelete, "name: 'ann'");
-  must("ann", kLocksRelease, operation(5, fmt::format("release {{ name: 'a' token: {} }}", token)));
+  call_expecting_ok("root", kUserDelete, "name: 'ann'");
+  call_expecting_ok("ann", kLocksRelease, operation(5, fmt::format("release {{ name: 'a' token: {} }}", token)));
   EXPECT_FALSE(exists("a/5"));
 }
 
@@ -198,11 +201,11 @@ TEST_F(AccessTest, ARepeatOfWhatWasDoneSucceedsWithoutTheRight) {
 
 TEST_F(AccessTest, GivingBackDeletesNoKeyThatIsNamedLikeAClaim) {
   enable();
-  must("bob", kPut, "key: 'b/5'");
+  call_expecting_ok("bob", kPut, "key: 'b/5'");
   const auto stream = call("ann", kSessionsSession, testing::SessionStream::open_request(5).ShortDebugString());
   for (const char* request : {"sequence: 1 release { name: 'b' token: 2 }", "sequence: 2 resign { name: 'b' token: 2 }",
                               "sequence: 3 cancel { operation: 1 names: 'b' }"}) {
-    stream->say(testing::encode_request(kSessionsSession, std::string("session: 5 ") + request));
+    stream->send_request(testing::encode_request(kSessionsSession, std::string("session: 5 ") + request));
     cluster_.settle();
     EXPECT_TRUE(exists("b/5")) << request;
   }
@@ -212,8 +215,8 @@ TEST_F(AccessTest, GivingBackDeletesNoKeyThatIsNamedLikeAClaim) {
 TEST_F(AccessTest, TheSessionOfADeletedUserIsNotRenewed) {
   enable();
   const auto stream = call("ann", kSessionsSession, testing::SessionStream::open_request(5).ShortDebugString());
-  must("root", kUserDelete, "name: 'ann'");
-  stream->say(testing::encode_request(kSessionsSession, "keep_alive { id: 1 }"));
+  call_expecting_ok("root", kUserDelete, "name: 'ann'");
+  stream->send_request(testing::encode_request(kSessionsSession, "keep_alive { id: 1 }"));
   cluster_.settle();
   EXPECT_EQ(stream->answer<v1::SessionResponse>(1).kept().failed_size(), 1);
 }
@@ -221,10 +224,10 @@ TEST_F(AccessTest, TheSessionOfADeletedUserIsNotRenewed) {
 TEST_F(AccessTest, AConsumerWithoutTheRightGetsNoTaskUntilItIsBack) {
   enable();
   open_session("ann", 5);
-  must("ann", kQueuesConsume, operation(5, "consume { queues: 'a' capacity: 5 worker: 'w' }"));
-  must("root", kPut, "key: 'a/1' value: 'confidential'");
+  call_expecting_ok("ann", kQueuesConsume, operation(5, "consume { queues: 'a' capacity: 5 worker: 'w' }"));
+  call_expecting_ok("root", kPut, "key: 'a/1' value: 'confidential'");
   revoke("ann", "a");
-  must("root", kPut, "key: 'a/2'");
+  call_expecting_ok("root", kPut, "key: 'a/2'");
   EXPECT_EQ(owner_of("a/2"), "nobody");
   const auto items = call("ann", kSessionsEvents, identity(5))->answer<v1::SessionResponse>(1).items();
   ASSERT_EQ(items.yours_size(), 1);
@@ -245,14 +248,14 @@ TEST_F(AccessTest, ATakeIsRefusedHoweverShortItsWait) {
 TEST_F(AccessTest, AWorkerWithoutTheRightIsAskedForItsItems) {
   enable();
   grant("ann", "a.workers", "WRITE");
-  must("ann", kPoolsCreate, "name: 'a'");
-  must("ann", kPut, "key: 'a/1'");
+  call_expecting_ok("ann", kPoolsCreate, "name: 'a'");
+  call_expecting_ok("ann", kPut, "key: 'a/1'");
   open_session("ann", 5);
-  must("ann", kPoolsServe, operation(5, "serve { pool: 'a' worker: 'w' }"));
+  call_expecting_ok("ann", kPoolsServe, operation(5, "serve { pool: 'a' worker: 'w' }"));
   cluster_.advance(1s);
   EXPECT_EQ(owner_of("a/1"), "w");
   revoke("ann", "a");
-  must("root", kPut, "key: 'a/2'");
+  call_expecting_ok("root", kPut, "key: 'a/2'");
   cluster_.advance(1s);
   EXPECT_EQ(owner_of("a/1"), "w -");
   EXPECT_EQ(owner_of("a/2"), "nobody");
@@ -261,8 +264,8 @@ TEST_F(AccessTest, AWorkerWithoutTheRightIsAskedForItsItems) {
 TEST_F(AccessTest, TheAuditTrailNamesChangesAndRefusalsButNoSecrets) {
   enable();
   cluster_.audit.clear();
-  must("root", kUserChangePassword, "name: 'bob' password: 'confidential'");
-  must("ann", kPut, "key: 'a/1' value: 'confidential'");
+  call_expecting_ok("root", kUserChangePassword, "name: 'bob' password: 'confidential'");
+  call_expecting_ok("ann", kPut, "key: 'a/1' value: 'confidential'");
   EXPECT_EQ(outcome("ann", kPut, "key: 'b/1' value: 'confidential'"), kDenied);
   EXPECT_FALSE(authenticate("confidential", "ann")->ok());
   send("root", kRoleDelete, "role: 'bob'")->cancel();

@@ -8,28 +8,28 @@ namespace conclave::api {
 namespace {
 
 // The alarm is cleared only when an eighth of the quota is free, so that it does not flap.
-constexpr uint64_t kRoomDivisor = 8;
+constexpr uint64_t kHeadroomDivisor = 8;
 
 }  // namespace
 
 AlarmKeeper::AlarmKeeper(Context& context) : context_(context) {
   context_.alarms().refresh(context_.keyspace());
-  context_.timers().set(*this, context_.now() + kOwnRetry);
+  context_.timers().set(*this, context_.now() + kInternalRetryDelay);
 }
 
 AlarmKeeper::~AlarmKeeper() {
-  context_.requests().forget(ticket_);
+  context_.requests().forget(request_id_);
   context_.timers().stop(*this);
 }
 
-void AlarmKeeper::on_time(Instant now) {
-  if (ticket_ == 0 && context_.role().has_leader()) look();
-  context_.timers().set(*this, now + kOwnRetry);
+void AlarmKeeper::on_timer(Instant now) {
+  if (request_id_ == 0 && context_.role().has_leader()) check_quota();
+  context_.timers().set(*this, now + kInternalRetryDelay);
 }
 
-void AlarmKeeper::look() {
+void AlarmKeeper::check_quota() {
   Alarms& alarms = context_.alarms();
-  if (alarms.take_exceeded()) {
+  if (alarms.take_quota_exceeded()) {
     REACHED(alarm_raised);
     const std::string key = alarm_record_key(AlarmKind::kNoSpace, context_.options().self);
     write({.kind = keyspace::InternalOperation::Kind::kRecordPut, .key = key, .value = kRaisedByServer});
@@ -38,10 +38,10 @@ void AlarmKeeper::look() {
   // The leader clears the alarm, because the server that raised it may be down.
   if (!context_.role().is_leader()) return;
   const uint64_t quota = alarms.quota_bytes();
-  if (quota != 0 && live_bytes(context_.keyspace()) > quota - quota / kRoomDivisor) return;
+  if (quota != 0 && live_bytes(context_.keyspace()) > quota - quota / kHeadroomDivisor) return;
   const auto over = std::ranges::find_if(
-      alarms.standing(), [](const Alarm& alarm) { return alarm.kind == AlarmKind::kNoSpace && alarm.by_server; });
-  if (over == alarms.standing().end()) return;
+      alarms.active(), [](const Alarm& alarm) { return alarm.kind == AlarmKind::kNoSpace && alarm.by_server; });
+  if (over == alarms.active().end()) return;
   REACHED(alarm_cleared);
   const std::string key = alarm_record_key(over->kind, over->member);
   write({.kind = keyspace::InternalOperation::Kind::kRecordDelete, .key = key});
@@ -50,17 +50,17 @@ void AlarmKeeper::look() {
 void AlarmKeeper::write(const keyspace::InternalOperation& operation) {
   keyspace::InternalCommand command;
   command.operations.push_back(operation);
-  ticket_ = context_.requests().issue(*this);
-  context_.requests().write(ticket_, Permit::of_cluster(), command);
+  request_id_ = context_.requests().register_waiter(*this);
+  context_.requests().write(request_id_, Permit::of_cluster(), command);
 }
 
-void AlarmKeeper::on_applied(node::Ticket, const keyspace::Reply&) {
-  ticket_ = 0;
+void AlarmKeeper::on_applied(node::RequestId, const keyspace::Reply&) {
+  request_id_ = 0;
 }
 
 // The next periodic check proposes the change again if it is still needed.
-void AlarmKeeper::on_refused(node::Ticket, keyspace::ErrorId) {
-  ticket_ = 0;
+void AlarmKeeper::on_refused(node::RequestId, keyspace::ErrorId) {
+  request_id_ = 0;
 }
 
 }  // namespace conclave::api

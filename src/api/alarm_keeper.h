@@ -7,23 +7,23 @@
 
 namespace conclave::api {
 
-class AlarmKeeper final : public Waiter, public Timed {
+class AlarmKeeper final : public Waiter, public TimerTarget {
  public:
   explicit AlarmKeeper(Context& context);
   ~AlarmKeeper() override;
   AlarmKeeper(const AlarmKeeper&) = delete;
   AlarmKeeper& operator=(const AlarmKeeper&) = delete;
 
-  void on_time(Instant now) override;
-  void on_applied(node::Ticket ticket, const keyspace::Reply& reply) override;
-  void on_refused(node::Ticket ticket, keyspace::ErrorId error) override;
+  void on_timer(Instant now) override;
+  void on_applied(node::RequestId request_id, const keyspace::Reply& reply) override;
+  void on_refused(node::RequestId request_id, keyspace::ErrorId error) override;
 
  private:
-  void look();
+  void check_quota();
   void write(const keyspace::InternalOperation& operation);
 
   Context& context_;
-  node::Ticket ticket_ = 0;  // the proposal in flight; zero if there is none
+  node::RequestId request_id_ = 0;  // the proposal in flight; zero if there is none
 };
 
 }  // namespace conclave::api

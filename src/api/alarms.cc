@@ -45,7 +45,7 @@ size_t growth_of_internal(ByteView body) {
 }
 
 // Returns whether an internal command writes user data, such as a task, rather than only coordination state.
-bool brings_data(ByteView internal) {
+bool writes_user_data(ByteView internal) {
   keyspace::InternalCommand command;
   if (keyspace::decode(internal, command) != ErrorId::kNone) return false;
   return std::ranges::any_of(command.operations, [](const keyspace::InternalOperation& operation) {
@@ -55,7 +55,7 @@ bool brings_data(ByteView internal) {
 }
 
 // Returns an upper bound on the bytes that the command adds.
-size_t growth_of(CommandKind kind, ByteView canonical) {
+size_t estimate_growth_bytes(CommandKind kind, ByteView canonical) {
   switch (kind) {
     case CommandKind::kPut:
       return canonical.size() + kKeyOverhead;
@@ -102,13 +102,13 @@ uint64_t quota_bytes(const keyspace::Keyspace& keyspace) {
 }
 
 void Alarms::refresh(const keyspace::Keyspace& keyspace) {
-  standing_.clear();
+  active_.clear();
   const auto& records = keyspace.tables().records();
   const auto take = [&](AlarmKind kind, std::string_view prefix) {
     for (auto at = records.lower_bound(prefix); at != records.end() && at->first.starts_with(prefix); ++at) {
       uint64_t member = 0;
       if (!parse_number(std::string_view(at->first).substr(prefix.size()), 16, member)) continue;
-      standing_.push_back({.member = NodeId(member), .kind = kind, .by_server = at->second.value == kRaisedByServer});
+      active_.push_back({.member = NodeId(member), .kind = kind, .by_server = at->second.value == kRaisedByServer});
     }
   };
   take(AlarmKind::kNoSpace, kNoSpaceRecords);
@@ -116,27 +116,30 @@ void Alarms::refresh(const keyspace::Keyspace& keyspace) {
   quota_bytes_ = api::quota_bytes(keyspace);
 }
 
-bool Alarms::stands(AlarmKind kind) const {
-  return std::ranges::any_of(standing_, [kind](const Alarm& alarm) { return alarm.kind == kind; });
+bool Alarms::is_active(AlarmKind kind) const {
+  return std::ranges::any_of(active_, [kind](const Alarm& alarm) { return alarm.kind == kind; });
 }
 
-bool Alarms::fits(const keyspace::Keyspace& keyspace, size_t bytes, Share share) const {
-  const uint64_t reserve = share == Share::kOrder ? kOrderReserveBytes : 0;
+bool Alarms::fits(const keyspace::Keyspace& keyspace, size_t bytes, QuotaClass quota_class) const {
+  const uint64_t reserve = quota_class == QuotaClass::kCoordination ? kCoordinationReserveBytes : 0;
   return quota_bytes_ == 0 || live_bytes(keyspace) + bytes <= quota_bytes_ + reserve;
 }
 
-ErrorId Alarms::refusal_of(const keyspace::Keyspace& keyspace, CommandKind kind, ByteView canonical, Share share) {
+ErrorId Alarms::refusal_of(const keyspace::Keyspace& keyspace, CommandKind kind, ByteView canonical,
+                           QuotaClass quota_class) {
   // Fast path: with no alarm and plenty of room, the command need not be parsed.
   const size_t at_most = canonical.size() + keyspace::kTxnTotalMax * kKeyOverhead;
-  if (standing_.empty() && fits(keyspace, at_most, Share::kData)) return ErrorId::kNone;
-  if (stands(AlarmKind::kCorrupt)) return ErrorId::kCorrupt;
-  const size_t growth = growth_of(kind, canonical);
+  if (active_.empty() && fits(keyspace, at_most, QuotaClass::kData)) return ErrorId::kNone;
+  if (is_active(AlarmKind::kCorrupt)) return ErrorId::kCorrupt;
+  const size_t growth = estimate_growth_bytes(kind, canonical);
   if (growth == 0) return ErrorId::kNone;
-  if (kind == CommandKind::kInternal && brings_data(canonical)) share = Share::kData;
+  if (kind == CommandKind::kInternal && writes_user_data(canonical)) quota_class = QuotaClass::kData;
   // NOSPACE does not block writes that may use the reserve.
-  if ((share == Share::kOrder || !stands(AlarmKind::kNoSpace)) && fits(keyspace, growth, share)) return ErrorId::kNone;
+  if ((quota_class == QuotaClass::kCoordination || !is_active(AlarmKind::kNoSpace)) &&
+      fits(keyspace, growth, quota_class))
+    return ErrorId::kNone;
   REACHED(quota_refused);
-  exceeded_ = exceeded_ || !stands(AlarmKind::kNoSpace);
+  quota_exceeded_ = quota_exceeded_ || !is_active(AlarmKind::kNoSpace);
   return ErrorId::kNoSpace;
 }
 

@@ -25,15 +25,15 @@ inline constexpr std::string_view kQuotaRecord = "setting/quota-bytes";
 inline constexpr uint64_t kQuotaBytesDefault = uint64_t{2} << 30;  // the same default as etcd's
 inline constexpr uint64_t kQuotaBytesMin = uint64_t{1} << 20;
 // Sessions, locks and elections may exceed the quota by this much, which is room for about 200,000 claims.
-inline constexpr uint64_t kOrderReserveBytes = uint64_t{64} << 20;
+inline constexpr uint64_t kCoordinationReserveBytes = uint64_t{64} << 20;
 // The value of an alarm's record says who raised the alarm.
 inline constexpr std::string_view kRaisedByServer = "server";
 inline constexpr std::string_view kRaisedByClient = "client";
 
 // Determines whether a write may use the reserve beyond the quota.
-enum class Share : uint8_t {
-  kData,   // ordinary keys, which must fit into the quota
-  kOrder,  // sessions, locks and elections, which may use the reserve
+enum class QuotaClass : uint8_t {
+  kData,          // ordinary keys, which must fit into the quota
+  kCoordination,  // sessions, locks and elections, which may use the reserve
 };
 
 enum class AlarmKind : uint8_t { kNoSpace, kCorrupt };
@@ -60,22 +60,22 @@ class Alarms {
   // Reloads the alarms and the quota. Call this after one of their records changed or a snapshot was installed.
   void refresh(const keyspace::Keyspace& keyspace);
 
-  [[nodiscard]] const std::vector<Alarm>& standing() const { return standing_; }
-  [[nodiscard]] bool stands(AlarmKind kind) const;
+  [[nodiscard]] const std::vector<Alarm>& active() const { return active_; }
+  [[nodiscard]] bool is_active(AlarmKind kind) const;
   [[nodiscard]] uint64_t quota_bytes() const { return quota_bytes_; }
 
   // Returns the error with which a client's command must be refused, or kNone if it may be proposed.
   [[nodiscard]] keyspace::ErrorId refusal_of(const keyspace::Keyspace& keyspace, keyspace::CommandKind kind,
-                                             ByteView canonical, Share share);
+                                             ByteView canonical, QuotaClass quota_class);
   // Returns whether a write has exceeded the quota since the last call while NOSPACE was not active.
-  [[nodiscard]] bool take_exceeded() { return std::exchange(exceeded_, false); }
+  [[nodiscard]] bool take_quota_exceeded() { return std::exchange(quota_exceeded_, false); }
 
  private:
-  [[nodiscard]] bool fits(const keyspace::Keyspace& keyspace, size_t bytes, Share share) const;
+  [[nodiscard]] bool fits(const keyspace::Keyspace& keyspace, size_t bytes, QuotaClass quota_class) const;
 
-  std::vector<Alarm> standing_;  // sorted by kind and member
+  std::vector<Alarm> active_;  // sorted by kind and member
   uint64_t quota_bytes_ = kQuotaBytesDefault;
-  bool exceeded_ = false;
+  bool quota_exceeded_ = false;
 };
 
 }  // namespace conclave::api

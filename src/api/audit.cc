@@ -53,9 +53,9 @@ void Audit::record(const AuditEvent& event) const {
 void Audit::record_refusal(Instant now, const AuditEvent& event) {
   if (now >= window_end_) {
     window_end_ = now + std::chrono::seconds(1);
-    refusals_ = 0;
+    refusals_in_window_ = 0;
   }
-  if (++refusals_ <= kRefusalsPerSecondMax) record(event);
+  if (++refusals_in_window_ <= kRefusalsPerSecondMax) record(event);
 }
 
 }  // namespace conclave::api

@@ -27,7 +27,7 @@ class Audit {
  private:
   const AccessOptions& options_;
   Instant window_end_{};
-  uint32_t refusals_ = 0;  // the refusals logged in the current second
+  uint32_t refusals_in_window_ = 0;  // the refusals logged in the current second
 };
 
 }  // namespace conclave::api

@@ -25,7 +25,7 @@ class AuthenticateCall final : public UnaryCall {
     if (!parse(message, request)) return;
     login_ = {.user = request.name(), .password = request.password(), .client = wire().client()};
     // A flood of guesses is refused before it costs the other servers anything.
-    if (rules().enabled() && !logins().is_remembered(login_) && logins().refuses(login_)) {
+    if (rules().enabled() && !logins().is_login_cached(login_) && logins().refuses(login_)) {
       fail(ErrorId::kTooManyRequests);
     } else {
       read();
@@ -38,7 +38,7 @@ class AuthenticateCall final : public UnaryCall {
     } else if (user != nullptr && user->no_password) {
       (void)conclude_login(login_.user, {});
       fail(ErrorId::kNoPasswordUser);
-    } else if (user != nullptr && logins().is_remembered(login_)) {
+    } else if (user != nullptr && logins().is_login_cached(login_)) {
       on_password_checked(user->password_hash);
     } else if (logins().refuses(login_)) {
       fail(ErrorId::kTooManyRequests);
@@ -79,7 +79,7 @@ class AuthenticateCall final : public UnaryCall {
 };
 
 // Serves a linearizable query about users and roles.
-class AuthQuestionCall final : public UnaryCall {
+class AuthQueryCall final : public UnaryCall {
  public:
   using UnaryCall::UnaryCall;
 
@@ -88,15 +88,15 @@ class AuthQuestionCall final : public UnaryCall {
   void ready() override {
     switch (method()) {
       case Method::kAuthStatus:
-        return tell_status();
+        return respond_with_status();
       case Method::kUserList:
         return list_users();
       case Method::kRoleList:
         return list_roles();
       case Method::kUserGet:
-        return tell_user();
+        return respond_with_user();
       case Method::kRoleGet:
-        return tell_role();
+        return respond_with_role();
       default:
         return explain();
     }
@@ -107,7 +107,7 @@ class AuthQuestionCall final : public UnaryCall {
     answer(context().response() + response.SerializeAsString());
   }
 
-  void tell_status() {
+  void respond_with_status() {
     etcdserverpb::AuthStatusResponse response;
     response.set_enabled(rules().enabled());
     response.set_authrevision(rules().state().revision);
@@ -123,7 +123,7 @@ class AuthQuestionCall final : public UnaryCall {
     for (const auto& [name, role] : rules().roles()) response.add_roles(name);
     respond(response);
   }
-  void tell_user() {
+  void respond_with_user() {
     etcdserverpb::AuthUserGetRequest request;
     if (!parse(kept_request(), request)) return;
     const access::Rights* const rights = rules().rights(request.name());
@@ -132,7 +132,7 @@ class AuthQuestionCall final : public UnaryCall {
     for (const std::string& role : rights->roles) response.add_roles(role);
     respond(response);
   }
-  void tell_role() {
+  void respond_with_role() {
     etcdserverpb::AuthRoleGetRequest request;
     if (!parse(kept_request(), request)) return;
     const access::Role* const role = rules().role(request.role());
@@ -141,10 +141,10 @@ class AuthQuestionCall final : public UnaryCall {
         {.type = access::Permission::Type::kReadWrite, .range_end = std::string(1, '\0')}};
     etcdserverpb::AuthRoleGetResponse response;
     for (const access::Permission& permission : request.role() == access::kRoot ? everything : role->permissions) {
-      authpb::Permission& told = *response.add_perm();
-      told.set_permtype(static_cast<authpb::Permission::Type>(permission.type));
-      told.set_key(permission.key);
-      told.set_range_end(permission.range_end);
+      authpb::Permission& permission_message = *response.add_perm();
+      permission_message.set_permtype(static_cast<authpb::Permission::Type>(permission.type));
+      permission_message.set_key(permission.key);
+      permission_message.set_range_end(permission.range_end);
     }
     respond(response);
   }
@@ -171,12 +171,12 @@ class AuthQuestionCall final : public UnaryCall {
     for (const access::Permission& permission : rules().role(role)->permissions) {
       if (explanation.permissions_size() == static_cast<int>(access::kPermissionsMax)) return;
       if (!range.contains(permission.key) && !permission.range().contains(range.begin)) continue;
-      v1::RolePermission& told = *explanation.add_permissions();
-      told.set_role(role);
-      told.set_key(permission.key);
-      told.set_range_end(permission.range_end);
-      told.set_read(permission.reads());
-      told.set_write(permission.writes());
+      v1::RolePermission& permission_message = *explanation.add_permissions();
+      permission_message.set_role(role);
+      permission_message.set_key(permission.key);
+      permission_message.set_range_end(permission.range_end);
+      permission_message.set_read(permission.reads());
+      permission_message.set_write(permission.writes());
     }
   }
 };
@@ -193,7 +193,7 @@ std::unique_ptr<net::CallHandler> make_auth_call(Context& context, net::ServerCa
     case Method::kUserGet:
     case Method::kRoleGet:
     case Method::kAuthExplain:
-      return std::make_unique<AuthQuestionCall>(context, wire, method);
+      return std::make_unique<AuthQueryCall>(context, wire, method);
     default:
       return make_auth_change_call(context, wire, method);
   }

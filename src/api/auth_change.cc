@@ -20,15 +20,15 @@ using access::Change;
 using keyspace::ErrorId;
 
 // A new cluster needs a moment to reach its feature level, so a change waits this long for it.
-constexpr Duration kLevelPatience = std::chrono::seconds(2);
-constexpr Duration kLevelPoll = std::chrono::milliseconds(50);
+constexpr Duration kFeatureLevelTimeout = std::chrono::seconds(2);
+constexpr Duration kFeatureLevelPollInterval = std::chrono::milliseconds(50);
 
 // Hashes the new password if there is one, waits for a read round, and proposes the change. It retries after a conflict
 // with a concurrent change.
-class ChangeCall : public UnaryCall, public Timed {
+class ChangeCall : public UnaryCall, public TimerTarget {
  public:
   using UnaryCall::UnaryCall;
-  void on_time(Instant) final { ready(); }
+  void on_timer(Instant) final { ready(); }
 
  protected:
   [[nodiscard]] virtual ErrorId plan(Change& change) = 0;
@@ -37,13 +37,13 @@ class ChangeCall : public UnaryCall, public Timed {
   void hash_password(const std::string& password) {
     if (const ErrorId error = access::validate_password(password); error != ErrorId::kNone) return fail(error);
     if (password.empty()) return method() == Method::kAuthInit ? fail(ErrorId::kPasswordEmpty) : read();
-    hashing_ = context().logins().hash(password, [this](const std::string& hash) {
+    hash_wait_id_ = context().logins().hash(password, [this](const std::string& hash) {
       hash_ = hash;
       read();
     });
-    if (!hashing_) fail(ErrorId::kTooManyRequests);
+    if (!hash_wait_id_) fail(ErrorId::kTooManyRequests);
   }
-  void take_hash(const std::string& base64) {
+  void accept_password_hash(const std::string& base64) {
     hash_ = access::from_base64(base64).value_or("");
     if (!access::is_password_hash(hash_)) return fail(ErrorId::kPasswordHashInvalid);
     read();
@@ -95,8 +95,8 @@ class ChangeCall : public UnaryCall, public Timed {
       succeed();
     } else if (context().replica().feature_level() >= access::kAccessLevel) {
       write_as_root(change.command());
-    } else if (level_polls_++ < kLevelPatience / kLevelPoll) {
-      context().timers().set(*this, context().now() + kLevelPoll);
+    } else if (feature_level_polls_++ < kFeatureLevelTimeout / kFeatureLevelPollInterval) {
+      context().timers().set(*this, context().now() + kFeatureLevelPollInterval);
     } else {
       // An older server would not enforce access control, so no user may be created while one is a member.
       fail(ErrorId::kNotCapable);
@@ -108,7 +108,7 @@ class ChangeCall : public UnaryCall, public Timed {
     succeed();
   }
   void on_closed() final {
-    if (hashing_) context().logins().cancel(*hashing_);
+    if (hash_wait_id_) context().logins().cancel(*hash_wait_id_);
     context().timers().stop(*this);
     UnaryCall::on_closed();
   }
@@ -122,8 +122,8 @@ class ChangeCall : public UnaryCall, public Timed {
   }
 
   std::string hash_;
-  std::optional<Logins::WaitId> hashing_;
-  int level_polls_ = 0;
+  std::optional<Logins::WaitId> hash_wait_id_;
+  int feature_level_polls_ = 0;
 };
 
 template <class Request>
@@ -136,7 +136,7 @@ class ChangeCallOf final : public ChangeCall {
     if (!parse(message, request_)) return;
     if constexpr (requires { request_.hashedpassword(); }) {
       if (request_.password().empty() && !request_.hashedpassword().empty())
-        return take_hash(request_.hashedpassword());
+        return accept_password_hash(request_.hashedpassword());
     }
     if constexpr (requires { request_.password(); }) {
       hash_password(request_.password());

@@ -18,41 +18,45 @@ constexpr std::string_view kUnknownVerdict = "unknown";
 }  // namespace
 
 Call::Call(Context& context, net::ServerCall& wire, Method method)
-    : context_(context), wire_(&wire), method_(method), began_(context.now()), caller_(context.gate().identify(wire)) {
+    : context_(context),
+      server_call_(&wire),
+      method_(method),
+      started_at_(context.now()),
+      caller_(context.gate().identify(wire)) {
   ++context_.metrics().calls_open;
   ++context_.metrics().started[static_cast<size_t>(method)];
 }
 
 Call::~Call() {
   // The network layer destroys a handler only after its call has finished or was cancelled.
-  ASSERT(wire_ == nullptr);
+  ASSERT(server_call_ == nullptr);
 }
 
 void Call::on_cancel() {
-  if (wire_ == nullptr) return;
+  if (server_call_ == nullptr) return;
   ++context_.metrics().calls_cancelled;
   --context_.metrics().calls_open;
   on_cancelled();
-  wire_ = nullptr;
-  if (audit_) audit_->verdict = kUnknownVerdict;
+  server_call_ = nullptr;
+  if (audit_event_) audit_event_->verdict = kUnknownVerdict;
   close(false);
 }
 
 void Call::finish(const net::GrpcStatus& status) {
-  ASSERT(wire_ != nullptr);
-  context_.metrics().count(method_, status.code, context_.now() - began_);
+  ASSERT(server_call_ != nullptr);
+  context_.metrics().count(method_, status.code, context_.now() - started_at_);
   --context_.metrics().calls_open;
-  std::exchange(wire_, nullptr)->finish(status);
-  if (audit_ && status.code == static_cast<uint32_t>(keyspace::GrpcCode::kUnavailable))
-    audit_->verdict = kUnknownVerdict;
+  std::exchange(server_call_, nullptr)->finish(status);
+  if (audit_event_ && status.code == static_cast<uint32_t>(keyspace::GrpcCode::kUnavailable))
+    audit_event_->verdict = kUnknownVerdict;
   close(status.ok());
 }
 
 void Call::close(bool succeeded) {
-  if (held_) held_->close();
-  if (audit_) {
-    if (audit_->verdict.empty()) audit_->verdict = succeeded ? "done" : "failed";
-    context_.audit().record(*audit_);
+  if (held_requests_) held_requests_->close();
+  if (audit_event_) {
+    if (audit_event_->verdict.empty()) audit_event_->verdict = succeeded ? "done" : "failed";
+    context_.audit().record(*audit_event_);
   }
   on_closed();
 }
@@ -64,13 +68,13 @@ void Call::fail(keyspace::ErrorId error) {
 }
 
 void Call::answer(std::string message) {
-  wire_->send(std::move(message));
+  server_call_->send(std::move(message));
   finish({});
 }
 
 void Call::answer(std::vector<std::string> pieces) {
   if (pieces.size() == 1) return answer(std::move(pieces.front()));
-  wire_->send_pieces(pieces);
+  server_call_->send_pieces(pieces);
   finish({});
 }
 
@@ -78,16 +82,16 @@ void Call::answer(std::vector<std::string> pieces) {
 
 void Call::on_message(ByteView message) {
   if (!is_open()) return;
-  if ((!held_ || held_->empty()) && !has_unverified_password()) {
+  if ((!held_requests_ || held_requests_->empty()) && !has_unverified_password()) {
     const access::Check check = check_access(message);
     if (check.allows()) return admit(message, check);
   }
-  if (!held_) held_ = std::make_unique<HeldRequests>(*this);
-  held_->add(message);
+  if (!held_requests_) held_requests_ = std::make_unique<HeldRequests>(*this);
+  held_requests_->add(message);
 }
 
 void Call::on_half_close() {
-  if (held_ && !held_->empty()) return held_->half_close();
+  if (held_requests_ && !held_requests_->empty()) return held_requests_->half_close();
   on_requests_end();
 }
 
@@ -101,7 +105,7 @@ void Call::admit(ByteView message, const access::Check& check) {
   if (!request_ && served_by(method_) != ServedBy::kKv) {
     keep_request(message);
     if (is_audited(method_)) {
-      audit_ = std::make_unique<AuditEvent>(audit_event(check.rights(), describe_request(method_, message), {}));
+      audit_event_ = std::make_unique<AuditEvent>(audit_event(check.rights(), describe_request(method_, message), {}));
     }
   }
   on_caller_checked();
@@ -114,7 +118,7 @@ void Call::deny(const access::Check& check) {
 }
 
 void Call::record_denial(const access::Check& check) {
-  audit_.reset();
+  audit_event_.reset();
   ++context_.metrics().denials[static_cast<size_t>(method_)];
   if (!is_open()) return;
   const bool is_known = check.error() == keyspace::ErrorId::kPermissionDenied;
@@ -150,7 +154,7 @@ const access::User* Call::conclude_login(const std::string& name, const std::str
 
 AuditEvent Call::audit_event(const access::Rights* rights, std::string range, std::string_view verdict) {
   return {.user = rights == nullptr ? "" : rights->name,
-          .address = wire_->client(),
+          .address = server_call_->client(),
           .call = path_of(method_),
           .range = std::move(range),
           .verdict = verdict};
@@ -159,56 +163,56 @@ AuditEvent Call::audit_event(const access::Rights* rights, std::string range, st
 // ---- Calls with one request ----
 
 void UnaryCall::on_admitted(ByteView message) {
-  if (std::exchange(asked_, true) || !is_open()) return;
+  if (std::exchange(has_request_, true) || !is_open()) return;
   if (!context().role().has_leader() && requires_leader()) {
     fail(keyspace::ErrorId::kNoLeader);
     return;
   }
-  admitted_by_rules_ = rules().number();
+  rules_version_at_admission_ = rules().number();
   on_request(message);
 }
 
 void UnaryCall::on_requests_end() {
   // gRPC specifies UNIMPLEMENTED for a unary call with the wrong number of requests.
-  if (!asked_ && is_open()) fail(keyspace::GrpcCode::kUnimplemented, "the call ended without a request");
+  if (!has_request_ && is_open()) fail(keyspace::GrpcCode::kUnimplemented, "the call ended without a request");
 }
 
-void UnaryCall::on_applied(node::Ticket, const keyspace::Reply& reply) {
-  ticket_ = 0;
-  is_proven_ = true;
+void UnaryCall::on_applied(node::RequestId, const keyspace::Reply& reply) {
+  request_id_ = 0;
+  is_fresh_ = true;
   if (reply.error != keyspace::ErrorId::kAuthOldRevision) return applied(reply);
   REACHED(access_write_checked_again);
   ++retries_;
   check_and_propose(reply.header, reply.body);
 }
 
-void UnaryCall::on_kept_alive(node::Ticket, std::span<const int64_t> ttl_ms) {
-  ticket_ = 0;
-  lease_time_known(ttl_ms.front());
+void UnaryCall::on_kept_alive(node::RequestId, std::span<const int64_t> ttl_ms) {
+  request_id_ = 0;
+  on_lease_time(ttl_ms.front());
 }
 
-void UnaryCall::on_ready(node::Ticket) {
-  ticket_ = 0;
-  if (std::exchange(is_proven_, is_proven_ || is_proving_)) return ready();
+void UnaryCall::on_ready(node::RequestId) {
+  request_id_ = 0;
+  if (std::exchange(is_fresh_, is_fresh_ || has_started_read_round_)) return ready();
   // Permission to read a range depends only on the access rules, so no second check is needed if they are unchanged.
-  if (method() == Method::kRange && rules().number() == admitted_by_rules_) return ready();
+  if (method() == Method::kRange && rules().number() == rules_version_at_admission_) return ready();
   // Permissions may have changed during the read round, so check them again.
-  if (const access::Check check = check_again(); check.allows()) {
+  if (const access::Check check = recheck_access(); check.allows()) {
     ready();
-  } else if (is_proven_) {
+  } else if (is_fresh_) {
     deny(check);
   } else {
     read();
   }
 }
 
-void UnaryCall::on_change_done(node::Ticket) {
-  ticket_ = 0;
+void UnaryCall::on_change_done(node::RequestId) {
+  request_id_ = 0;
   changed();
 }
 
-void UnaryCall::on_refused(node::Ticket, keyspace::ErrorId error) {
-  ticket_ = 0;
+void UnaryCall::on_refused(node::RequestId, keyspace::ErrorId error) {
+  request_id_ = 0;
   refused(error);
 }
 
@@ -220,7 +224,7 @@ void UnaryCall::ready() {
   UNREACHABLE();
 }
 
-void UnaryCall::lease_time_known(int64_t) {
+void UnaryCall::on_lease_time(int64_t) {
   UNREACHABLE();
 }
 
@@ -234,17 +238,17 @@ UnaryCall::UnaryCall(Context& context, net::ServerCall& wire, Method method) : C
 
 void UnaryCall::on_closed() {
   --context().metrics().unary_calls_open;
-  context().requests().forget(std::exchange(ticket_, 0));
+  context().requests().forget(std::exchange(request_id_, 0));
 }
 
-void UnaryCall::write(const keyspace::CommandHeader& header, ByteView body, Share share) {
-  share_ = share;
+void UnaryCall::write(const keyspace::CommandHeader& header, ByteView body, QuotaClass quota_class) {
+  quota_class_ = quota_class;
   retries_ = 0;
   check_and_propose(header, body);
 }
 
 void UnaryCall::write_as_root(const keyspace::InternalCommand& command) {
-  share_.reset();
+  quota_class_.reset();
   retries_ = 0;
   std::string body;
   keyspace::encode(command, body);
@@ -254,46 +258,47 @@ void UnaryCall::write_as_root(const keyspace::InternalCommand& command) {
 // A denial needs no read round here, because the state either has just admitted the request or is known to be fresh.
 void UnaryCall::check_and_propose(const keyspace::CommandHeader& header, ByteView body) {
   Gate& gate = context().gate();
-  access::Check check = check_again();
+  access::Check check = recheck_access();
   const Gate::Admission admission =
-      share_ ? gate.admit(context().keyspace(), check,
-                          {.kind = header.kind, .canonical = body, .share = *share_, .retries = retries_})
-             : gate.admit_administration(check, retries_);
+      quota_class_
+          ? gate.admit(context().keyspace(), check,
+                       {.kind = header.kind, .canonical = body, .quota_class = *quota_class_, .retries = retries_})
+          : gate.admit_administration(check, retries_);
   if (!check.allows()) return deny(check);
   propose(admission, header, body);
 }
 
 void UnaryCall::propose(const Gate::Admission& admission, const keyspace::CommandHeader& header, ByteView body) {
-  ASSERT(ticket_ == 0);
+  ASSERT(request_id_ == 0);
   if (!admission) return refused(admission.error());
-  ticket_ = context().requests().issue(*this);
-  context().requests().write(ticket_, *admission, header, body);
+  request_id_ = context().requests().register_waiter(*this);
+  context().requests().write(request_id_, *admission, header, body);
 }
 
 void UnaryCall::read() {
-  ASSERT(ticket_ == 0);
-  is_proving_ = true;
-  ticket_ = context().requests().issue(*this);
-  context().requests().read(ticket_);
+  ASSERT(request_id_ == 0);
+  has_started_read_round_ = true;
+  request_id_ = context().requests().register_waiter(*this);
+  context().requests().read(request_id_);
 }
 
-void UnaryCall::read_here() {
-  ASSERT(ticket_ == 0);
+void UnaryCall::read_local() {
+  ASSERT(request_id_ == 0);
   if (context().replica().has_caught_up()) return ready();
-  ticket_ = context().requests().issue(*this);
-  context().requests().read_here(ticket_);
+  request_id_ = context().requests().register_waiter(*this);
+  context().requests().read_local(request_id_);
 }
 
 void UnaryCall::read_at_least(Revision revision) {
-  ASSERT(ticket_ == 0);
-  ticket_ = context().requests().issue(*this);
-  context().requests().read_at_least(ticket_, revision);
+  ASSERT(request_id_ == 0);
+  request_id_ = context().requests().register_waiter(*this);
+  context().requests().read_at_least(request_id_, revision);
 }
 
 void UnaryCall::read_serializable() {
   const std::string_view text = wire().header(kMinRevisionHeader);
   if (text.empty()) {
-    read_here();
+    read_local();
     return;
   }
   int64_t least = 0;
@@ -305,16 +310,16 @@ void UnaryCall::read_serializable() {
   read_at_least(Revision(least));
 }
 
-void UnaryCall::ask_lease_time(LeaseId lease) {
-  ASSERT(ticket_ == 0);
-  ticket_ = context().requests().issue(*this);
-  context().requests().lease_time(ticket_, lease);
+void UnaryCall::request_lease_time(LeaseId lease) {
+  ASSERT(request_id_ == 0);
+  request_id_ = context().requests().register_waiter(*this);
+  context().requests().lease_time_to_live(request_id_, lease);
 }
 
 void UnaryCall::change(const node::MemberChange& change) {
-  ASSERT(ticket_ == 0);
-  ticket_ = context().requests().issue(*this);
-  context().requests().administer(ticket_, change);
+  ASSERT(request_id_ == 0);
+  request_id_ = context().requests().register_waiter(*this);
+  context().requests().change_members(request_id_, change);
 }
 
 }  // namespace conclave::api

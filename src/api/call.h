@@ -48,12 +48,12 @@ class Call : public net::CallHandler, public Waiter {
   virtual void on_cancelled() {}
 
   [[nodiscard]] Context& context() { return context_; }
-  [[nodiscard]] bool is_open() const { return wire_ != nullptr; }
+  [[nodiscard]] bool is_open() const { return server_call_ != nullptr; }
   [[nodiscard]] Method method() const { return method_; }
   // The call must still be open.
-  [[nodiscard]] net::ServerCall& wire() { return *wire_; }
+  [[nodiscard]] net::ServerCall& wire() { return *server_call_; }
   // Returns whether the client prefers an immediate error to waiting for a leader.
-  [[nodiscard]] bool requires_leader() { return wire_->header("hasleader") == "true"; }
+  [[nodiscard]] bool requires_leader() { return server_call_->header("hasleader") == "true"; }
 
   // Ends the call.
   void finish(const net::GrpcStatus& status);
@@ -66,7 +66,7 @@ class Call : public net::CallHandler, public Waiter {
   [[nodiscard]] const access::Rules& rules() { return context_.gate().rules(); }
   [[nodiscard]] Caller& caller() { return caller_; }
   // Repeats the access check of the saved request against the current state.
-  [[nodiscard]] access::Check check_again() { return request_ ? check_access(*request_) : check_caller(); }
+  [[nodiscard]] access::Check recheck_access() { return request_ ? check_access(*request_) : check_caller(); }
   // Saves a copy of the request for later access checks, and returns a view that lives as long as the call. This
   // happens automatically except in the KV service, which avoids the copy for writes.
   ByteView keep_request(ByteView message) { return request_.emplace(message); }
@@ -87,13 +87,13 @@ class Call : public net::CallHandler, public Waiter {
   void close(bool succeeded);
 
   Context& context_;
-  net::ServerCall* wire_;
+  net::ServerCall* server_call_;
   Method method_;
-  Instant began_;
+  Instant started_at_;
   Caller caller_;
   std::optional<std::string> request_;
-  std::unique_ptr<HeldRequests> held_;  // null until a request has to wait
-  std::unique_ptr<AuditEvent> audit_;   // to be recorded when the call ends
+  std::unique_ptr<HeldRequests> held_requests_;  // null until a request has to wait
+  std::unique_ptr<AuditEvent> audit_event_;      // to be recorded when the call ends
 };
 
 // A call with one request and one response. It has at most one request to the replica pending at a time.
@@ -102,34 +102,34 @@ class UnaryCall : public Call {
   UnaryCall(Context& context, net::ServerCall& wire, Method method);
   void on_admitted(ByteView message) final;
   void on_requests_end() final;
-  void on_applied(node::Ticket ticket, const keyspace::Reply& reply) final;
-  void on_ready(node::Ticket ticket) final;
-  void on_kept_alive(node::Ticket ticket, std::span<const int64_t> ttl_ms) final;
-  void on_change_done(node::Ticket ticket) final;
-  void on_refused(node::Ticket ticket, keyspace::ErrorId error) final;
+  void on_applied(node::RequestId request_id, const keyspace::Reply& reply) final;
+  void on_ready(node::RequestId request_id) final;
+  void on_kept_alive(node::RequestId request_id, std::span<const int64_t> ttl_ms) final;
+  void on_change_done(node::RequestId request_id) final;
+  void on_refused(node::RequestId request_id, keyspace::ErrorId error) final;
 
  protected:
   virtual void on_request(ByteView message) = 0;
   virtual void applied(const keyspace::Reply& reply);
   virtual void ready();
-  virtual void lease_time_known(int64_t left_ms);
+  virtual void on_lease_time(int64_t left_ms);
   virtual void changed();
   virtual void refused(keyspace::ErrorId error) { fail(error); }
   void on_closed() override;
 
   // Proposes a client's command, or calls refused() if the gate rejects it.
-  void write(const keyspace::CommandHeader& header, ByteView body, Share share = Share::kData);
+  void write(const keyspace::CommandHeader& header, ByteView body, QuotaClass quota_class = QuotaClass::kData);
   // Proposes a change of users, members, settings or alarms, which requires the root role.
   void write_as_root(const keyspace::InternalCommand& command);
   // Proposes a command that the handler has already submitted to the gate.
   void propose(const Gate::Admission& admission, const keyspace::CommandHeader& header, ByteView body);
   void read();
   // Starts a read of the local state without contacting the leader. ready() may be called immediately.
-  void read_here();
+  void read_local();
   void read_at_least(Revision revision);
-  // Works like read_here(), but first waits for the revision in the conclave-min-revision header if there is one.
+  // Works like read_local(), but first waits for the revision in the conclave-min-revision header if there is one.
   void read_serializable();
-  void ask_lease_time(LeaseId lease);
+  void request_lease_time(LeaseId lease);
   void change(const node::MemberChange& change);
   // Ends the call with kMalformed and returns false if the request cannot be parsed.
   template <class Message>
@@ -142,14 +142,14 @@ class UnaryCall : public Call {
  private:
   void check_and_propose(const keyspace::CommandHeader& header, ByteView body);
 
-  bool asked_ = false;
-  bool is_proven_ = false;  // a read round or an applied entry has shown that the state is no older than the call
-  bool is_proving_ = false;
-  uint64_t admitted_by_rules_ = 0;
+  bool has_request_ = false;
+  bool is_fresh_ = false;  // a read round or an applied entry has shown that the state is no older than the call
+  bool has_started_read_round_ = false;
+  uint64_t rules_version_at_admission_ = 0;
   // The quota class of the pending write. It is unset for administrative writes, which bypass the quota.
-  std::optional<Share> share_;
+  std::optional<QuotaClass> quota_class_;
   uint32_t retries_ = 0;
-  node::Ticket ticket_ = 0;
+  node::RequestId request_id_ = 0;
 };
 
 }  // namespace conclave::api

@@ -17,7 +17,7 @@ struct Caller {
     kPassword,     // `name` and `secret` came by HTTP Basic and have not been verified yet
     kCertificate,  // a client certificate identifies the user called `name`
     kLogin,        // verified as `user`; valid until that user changes the password or is signed out
-    kSettled,      // verified as `user`; valid as long as that user exists
+    kConfirmed,    // verified as `user`; valid as long as that user exists
   };
   Kind kind = Kind::kNobody;
   access::UserId user = 0;

@@ -18,19 +18,19 @@ using keyspace::ErrorId;
 using layers::ClaimQueue;
 
 // The state machine of one claim. It deletes itself when it finishes, so nothing may follow a call that can finish it.
-class Claims::Claim final : public Waiter, public Timed {
+class Claims::Claim final : public Waiter, public TimerTarget {
  public:
-  Claim(Claims& claims, Id id, Wish wish, Owner& owner)
+  Claim(Claims& claims, Id id, ClaimRequest request, Owner& owner)
       : claims_(claims),
         id_(id),
         owner_(&owner),
-        prefix_(layers::claim_prefix(wish.name)),
-        name_(std::move(wish.name)),
-        value_(std::move(wish.value)),
-        lease_(wish.lease),
-        replaces_value_(wish.replaces_value) {}
+        prefix_(layers::claim_prefix(request.name)),
+        name_(std::move(request.name)),
+        value_(std::move(request.value)),
+        lease_(request.lease),
+        replaces_value_(request.replaces_value) {}
   ~Claim() override {
-    context().requests().forget(ticket_);
+    context().requests().forget(request_id_);
     context().timers().stop(*this);
   }
 
@@ -38,9 +38,9 @@ class Claims::Claim final : public Waiter, public Timed {
   void cancel();
   void decide(ClaimQueue::Outcome outcome);
 
-  void on_applied(node::Ticket, const keyspace::Reply& reply) override;
-  void on_refused(node::Ticket, ErrorId error) override;
-  void on_time(Instant now) override;
+  void on_applied(node::RequestId, const keyspace::Reply& reply) override;
+  void on_refused(node::RequestId, ErrorId error) override;
+  void on_timer(Instant now) override;
 
  private:
   enum class Stage : uint8_t { kLease, kPut, kWait, kRelease };
@@ -67,14 +67,14 @@ class Claims::Claim final : public Waiter, public Timed {
   LeaseId lease_;
   bool replaces_value_;
   std::string key_;
-  Revision create_;
+  Revision create_revision_;
   uint32_t retries_ = 0;
-  node::Ticket ticket_ = 0;
+  node::RequestId request_id_ = 0;
 };
 
 void Claims::Claim::write(const Permit& permit, const keyspace::CommandHeader& header, ByteView body) {
-  ticket_ = context().requests().issue(*this);
-  context().requests().write(ticket_, permit, header, body);
+  request_id_ = context().requests().register_waiter(*this);
+  context().requests().write(request_id_, permit, header, body);
 }
 
 std::string Claims::Claim::encode() const {
@@ -102,7 +102,7 @@ std::optional<Permit> Claims::Claim::admit() {
   check.need_read_name(name_).need_write_name(name_);
   const Gate::Admission admission = context().gate().admit(
       context().keyspace(), check,
-      {.kind = CommandKind::kTxn, .canonical = claim, .share = Share::kOrder, .retries = retries_});
+      {.kind = CommandKind::kTxn, .canonical = claim, .quota_class = QuotaClass::kCoordination, .retries = retries_});
   if (admission) return *admission;
   if (!check.allows()) std::exchange(owner_, nullptr)->deny(check);
   refuse(admission.error());
@@ -125,8 +125,8 @@ void Claims::Claim::put() {
   if (const std::optional<Permit> permit = admit()) write(*permit, {.kind = CommandKind::kTxn}, encode());
 }
 
-void Claims::Claim::on_applied(node::Ticket, const keyspace::Reply& reply) {
-  ticket_ = 0;
+void Claims::Claim::on_applied(node::RequestId, const keyspace::Reply& reply) {
+  request_id_ = 0;
   if (reply.error == ErrorId::kAuthOldRevision && owner_ != nullptr) {
     ++retries_;
     return stage_ == Stage::kLease ? grant_lease() : put();
@@ -162,7 +162,7 @@ void Claims::Claim::on_put(Revision revision) {
   const keyspace::KeyspaceView view(context().keyspace());
   const std::optional<keyspace::KeyValue> own = view.get(key_);
   ASSERT(own);
-  create_ = own->create;
+  create_revision_ = own->create;
   if (owner_ == nullptr) {
     REACHED(claim_cancelled_while_put);
     if (own->create == revision && own->version == 1) {
@@ -173,7 +173,7 @@ void Claims::Claim::on_put(Revision revision) {
     return;
   }
   stage_ = Stage::kWait;
-  const ClaimQueue::Outcome outcome = claims_.queue_.wait(view, id_, prefix_, key_, create_);
+  const ClaimQueue::Outcome outcome = claims_.queue_.wait(view, id_, prefix_, key_, create_revision_);
   if (outcome != ClaimQueue::Outcome::kWaiting) decide(outcome);
 }
 
@@ -181,7 +181,7 @@ void Claims::Claim::decide(ClaimQueue::Outcome outcome) {
   Owner& owner = *std::exchange(owner_, nullptr);
   if (outcome == ClaimQueue::Outcome::kGranted) {
     owner.on_claim_granted(
-        {.key = key_, .create = create_, .lease = lease_, .revision = context().keyspace().revision()});
+        {.key = key_, .create = create_revision_, .lease = lease_, .revision = context().keyspace().revision()});
   } else {
     owner.on_claim_lost(context().keyspace().lease(lease_).has_value());
   }
@@ -193,14 +193,14 @@ void Claims::Claim::refuse(ErrorId error) {
   end();
 }
 
-void Claims::Claim::on_refused(node::Ticket, ErrorId error) {
-  ticket_ = 0;
+void Claims::Claim::on_refused(node::RequestId, ErrorId error) {
+  request_id_ = 0;
   if (stage_ != Stage::kRelease) {
     refuse(error);
     return;
   }
   REACHED(claim_release_asked_again);
-  context().timers().set(*this, context().now() + kOwnRetry);
+  context().timers().set(*this, context().now() + kInternalRetryDelay);
 }
 
 void Claims::Claim::cancel() {
@@ -213,17 +213,17 @@ void Claims::Claim::cancel() {
 
 void Claims::Claim::release() {
   stage_ = Stage::kRelease;
-  write(Permit::of_cluster(), {.kind = CommandKind::kTxn}, layers::encode_release(key_, create_));
+  write(Permit::of_cluster(), {.kind = CommandKind::kTxn}, layers::encode_release(key_, create_revision_));
 }
 
-void Claims::Claim::on_time(Instant now) {
+void Claims::Claim::on_timer(Instant now) {
   if (context().keyspace().is_busy()) {
-    context().timers().set(*this, now + kOwnRetry);
+    context().timers().set(*this, now + kInternalRetryDelay);
     return;
   }
   const keyspace::KeyspaceView view(context().keyspace());
   const std::optional<keyspace::KeyValue> own = view.get(key_);
-  if (own && own->create == create_) {
+  if (own && own->create == create_revision_) {
     release();
   } else {
     end();  // the claim has already been deleted
@@ -236,14 +236,14 @@ Claims::~Claims() {
   context_.jobs().stop(recheck_);
 }
 
-Claims::Id Claims::make(Wish wish, Owner& owner) {
+Claims::Id Claims::make(ClaimRequest request, Owner& owner) {
   if (claims_.size() >= kClaimsMax) {
     REACHED(claims_refused);
     owner.on_claim_refused(ErrorId::kTooManyRequests);
     return 0;
   }
-  const Id id = ++last_;
-  Claim& claim = *claims_.emplace(id, std::make_unique<Claim>(*this, id, std::move(wish), owner)).first->second;
+  const Id id = ++last_id_;
+  Claim& claim = *claims_.emplace(id, std::make_unique<Claim>(*this, id, std::move(request), owner)).first->second;
   claim.begin();
   return id;
 }
@@ -263,7 +263,7 @@ void Claims::on_applied() {
     recheck_all();
     return;
   }
-  queue_.on_applied(keyspace::KeyspaceView(keyspace), keyspace::applied_of(keyspace));
+  queue_.on_applied(keyspace::KeyspaceView(keyspace), keyspace::last_applied_changes(keyspace));
   take_decisions();
 }
 

@@ -29,11 +29,11 @@ class Claims {
     using UnaryCall::UnaryCall;
     virtual void on_claim_granted(const Grant& grant) = 0;
     // The claim was deleted while it was waiting.
-    virtual void on_claim_lost(bool lease_stands) = 0;
+    virtual void on_claim_lost(bool lease_exists) = 0;
     virtual void on_claim_refused(keyspace::ErrorId error) = 0;
   };
 
-  struct Wish {
+  struct ClaimRequest {
     std::string name;
     LeaseId lease;  // if unset, a new lease of kSessionTtlSeconds is granted
     std::string value;
@@ -45,7 +45,7 @@ class Claims {
   Claims& operator=(const Claims&) = delete;
   ~Claims();
 
-  Id make(Wish wish, Owner& owner);
+  Id make(ClaimRequest request, Owner& owner);
   // Deletes a waiting claim whose caller has disconnected. Does nothing if it was already granted or lost.
   void cancel(Id id);
 
@@ -61,7 +61,7 @@ class Claims {
    public:
     explicit Recheck(Claims& claims) : claims_(claims) {}
     bool run(uint32_t& units) override;
-    [[nodiscard]] bool may_wait() const override { return false; }
+    [[nodiscard]] bool allows_low_priority() const override { return false; }
 
    private:
     Claims& claims_;
@@ -70,9 +70,9 @@ class Claims {
   void recheck_all();
 
   Context& context_;
-  layers::ClaimQueue queue_{layers::ClaimQueue::Line::kAllBelow};
+  layers::ClaimQueue queue_{layers::ClaimQueue::Scope::kWholePrefix};
   std::map<Id, std::unique_ptr<Claim>> claims_;
-  Id last_ = 0;
+  Id last_id_ = 0;
   Recheck recheck_;
 };
 

@@ -112,44 +112,44 @@ class SettingsCall final : public UnaryCall {
 
 // The base of membership changes, which go through some of the steps below. A change that has taken effect is reported
 // as a success even if the final read fails.
-class ChangingCall : public UnaryCall {
+class MembershipCall : public UnaryCall {
  public:
   using UnaryCall::UnaryCall;
 
  protected:
   enum class Step : uint8_t {
-    kLook,  // the linearizable read before the change
-    kRecord,
-    kChange,
-    kForget,    // deletes the record of a removed member
-    kWithdraw,  // deletes the record of a member that could not be added
-    kAnswer,    // the read before the response
+    kInitialRead,  // the linearizable read before the change
+    kWriteRecord,
+    kChangeMembership,
+    kDeleteRecord,    // deletes the record of a removed member
+    kRollBackRecord,  // deletes the record of a member that could not be added
+    kFinalRead,       // the read before the response
   };
 
-  void look() {
-    step_ = Step::kLook;
+  void read_state() {
+    step_ = Step::kInitialRead;
     read();
   }
   // `version` is the log index of the record to replace, or zero for a new one. When an operator overrides the peer
   // URL, `published_url` is the URL that the member had published itself.
-  void write_record(const etcdserverpb::Member& member, LogIndex version, const std::string& said = {}) {
-    step_ = Step::kRecord;
+  void write_record(const etcdserverpb::Member& member, LogIndex version, const std::string& published_url = {}) {
+    step_ = Step::kWriteRecord;
     const std::string key = member_record_key(NodeId(member.id()));
     const std::string value = member.SerializeAsString();
     keyspace::InternalCommand command;
     command.guards.push_back({.kind = keyspace::Guard::Kind::kRecordAt, .key = key, .number = version.value()});
     command.operations.push_back({.kind = keyspace::InternalOperation::Kind::kRecordPut, .key = key, .value = value});
-    const std::string moved = moved_record_key(NodeId(member.id()));
-    if (!said.empty()) {
+    const std::string moved = url_override_record_key(NodeId(member.id()));
+    if (!published_url.empty()) {
       command.operations.push_back(
-          {.kind = keyspace::InternalOperation::Kind::kRecordPut, .key = moved, .value = said});
+          {.kind = keyspace::InternalOperation::Kind::kRecordPut, .key = moved, .value = published_url});
     }
     write_as_root(command);
   }
   void erase_record(NodeId id, Step step) {
     step_ = step;
     const std::string key = member_record_key(id);
-    const std::string moved = moved_record_key(id);
+    const std::string moved = url_override_record_key(id);
     keyspace::InternalCommand command;
     command.operations.push_back({.kind = keyspace::InternalOperation::Kind::kRecordDelete, .key = key});
     if (context().keyspace().record(moved) != nullptr) {
@@ -158,64 +158,64 @@ class ChangingCall : public UnaryCall {
     write_as_root(command);
   }
   void begin_change(const node::MemberChange& change_wanted) {
-    step_ = Step::kChange;
+    step_ = Step::kChangeMembership;
     change(change_wanted);
   }
-  void look_again() {
-    step_ = Step::kAnswer;
+  void read_and_respond() {
+    step_ = Step::kFinalRead;
     read();
   }
   [[nodiscard]] Step step() const { return step_; }
 
   // Called when the state is at least as recent as the start of the call.
-  virtual void looked() { UNREACHABLE(); }
-  virtual void recorded() { UNREACHABLE(); }
+  virtual void on_state_read() { UNREACHABLE(); }
+  virtual void on_record_written() { UNREACHABLE(); }
   virtual void change_refused(ErrorId error) { fail(error); }
   // Sends the response, based on the local state.
   virtual void respond() = 0;
 
   void ready() final {
-    if (step_ == Step::kLook) {
-      looked();
+    if (step_ == Step::kInitialRead) {
+      on_state_read();
     } else {
       respond();
     }
   }
   void applied(const keyspace::Reply& reply) final {
-    if (step_ == Step::kRecord) {
+    if (step_ == Step::kWriteRecord) {
       if (reply.error == ErrorId::kNone) {
-        recorded();
+        on_record_written();
       } else {
         // A failed guard means that a concurrent call wrote the member's record.
         fail(reply.error == ErrorId::kGuardFailed ? ErrorId::kMemberExists : reply.error);
       }
-    } else if (step_ == Step::kWithdraw) {
+    } else if (step_ == Step::kRollBackRecord) {
       fail(error_);
     } else {
-      look_again();
+      read_and_respond();
     }
   }
   void refused(ErrorId error) final {
     switch (step_) {
-      case Step::kLook:
-      case Step::kRecord:
+      case Step::kInitialRead:
+      case Step::kWriteRecord:
         fail(error);
         return;
-      case Step::kChange:
+      case Step::kChangeMembership:
         change_refused(error);
         return;
-      case Step::kWithdraw:
+      case Step::kRollBackRecord:
         fail(error_);
         return;
-      case Step::kForget:
-      case Step::kAnswer:
+      case Step::kDeleteRecord:
+      case Step::kFinalRead:
         respond();
         return;
     }
   }
   void withdraw(NodeId id, ErrorId error) {
     error_ = error;
-    erase_record(id, Step::kWithdraw);
+    erase_record(id, Step::kRollBackRecord);
   }
 
   void respond_with_members() {
@@ -231,12 +231,12 @@ class ChangingCall : public UnaryCall {
   }
 
  private:
-  Step step_ = Step::kLook;
+  Step step_ = Step::kInitialRead;
   ErrorId error_ = ErrorId::kNone;
 };
 
 template <class Urls>
-bool are_valid(const Urls& urls) {
+bool are_valid_urls(const Urls& urls) {
   return !urls.empty() && urls.size() <= kUrlsMax && std::ranges::all_of(urls, [](const std::string& url) {
     // An IPv6 address in a URL must be enclosed in brackets.
     const bool is_url = url.find('[') != std::string::npos || std::ranges::count(url, ':') == 2;
@@ -246,7 +246,7 @@ bool are_valid(const Urls& urls) {
 
 // Returns whether a member other than `except` already uses one of the URLs.
 template <class Urls>
-bool is_taken(const std::vector<etcdserverpb::Member>& members, const Urls& urls, NodeId except) {
+bool is_any_url_in_use(const std::vector<etcdserverpb::Member>& members, const Urls& urls, NodeId except) {
   return std::ranges::any_of(members, [&](const etcdserverpb::Member& member) {
     return NodeId(member.id()) != except && std::ranges::any_of(member.peerurls(), [&](const std::string& url) {
              return std::ranges::find(urls, url) != urls.end();
@@ -255,14 +255,14 @@ bool is_taken(const std::vector<etcdserverpb::Member>& members, const Urls& urls
 }
 
 // Adds a member. Its record is written first, so that every server that learns of the member also knows its address.
-class AdditionCall : public ChangingCall {
+class AdditionCall : public MembershipCall {
  public:
-  using ChangingCall::ChangingCall;
+  using MembershipCall::MembershipCall;
 
  protected:
   // Fails if the URLs are invalid. If `replaced` is set, that member is removed in the same change.
   void add(etcdserverpb::Member member, node::MemberChangeKind kind, NodeId replaced = NodeId()) {
-    if (!are_valid(member.peerurls())) {
+    if (!are_valid_urls(member.peerurls())) {
       fail(ErrorId::kInvalidMemberUrls);
       return;
     }
@@ -270,11 +270,11 @@ class AdditionCall : public ChangingCall {
     const NodeId id = node_id_of(*address_of_url(member_.peerurls(0)));
     member_.set_id(id.value());
     change_ = {.kind = kind, .id = id, .replaced = replaced};
-    look();
+    read_state();
   }
   [[nodiscard]] NodeId id() const { return change_.id; }
 
-  void looked() override {
+  void on_state_read() override {
     const std::vector<etcdserverpb::Member> members = list_members(context());
     const auto is_same = [this](const etcdserverpb::Member& member) {
       const bool has_name = !member_.name().empty() && member.name() == member_.name();
@@ -283,7 +283,7 @@ class AdditionCall : public ChangingCall {
     const bool replaces = change_.replaced.is_set();
     if (replaces && !context().replica().raft().membership().contains(change_.replaced)) {
       fail(ErrorId::kMemberNotFound);
-    } else if (is_taken(members, member_.peerurls(), change_.replaced)) {
+    } else if (is_any_url_in_use(members, member_.peerurls(), change_.replaced)) {
       fail(ErrorId::kPeerUrlExists);
     } else if (std::ranges::any_of(members, is_same)) {
       fail(ErrorId::kMemberExists);
@@ -291,12 +291,12 @@ class AdditionCall : public ChangingCall {
       write_record(member_, version_of(id()));
     }
   }
-  void recorded() override { begin_change(change_); }
+  void on_record_written() override { begin_change(change_); }
   void changed() override {
     if (change_.replaced.is_set() && change_.replaced != context().options().self) {
-      erase_record(change_.replaced, Step::kForget);
+      erase_record(change_.replaced, Step::kDeleteRecord);
     } else {
-      look_again();
+      read_and_respond();
     }
   }
   void change_refused(ErrorId error) override {
@@ -397,9 +397,9 @@ class NamedAdditionCall final : public AdditionCall {
 };
 
 // Removes a member or promotes a learner.
-class MemberChangeCall final : public ChangingCall {
+class MemberChangeCall final : public MembershipCall {
  public:
-  using ChangingCall::ChangingCall;
+  using MembershipCall::MembershipCall;
 
  protected:
   void on_request(ByteView message) override {
@@ -429,10 +429,10 @@ class MemberChangeCall final : public ChangingCall {
       // A server that has removed itself can no longer propose, so its record stays. That is harmless.
       respond();
     } else if (removed) {
-      erase_record(change_.id, Step::kForget);
+      erase_record(change_.id, Step::kDeleteRecord);
     } else {
       if (context().role().is_leader()) ++context().metrics().promotions;
-      look_again();
+      read_and_respond();
     }
   }
   void respond() override { respond_with_members(); }
@@ -443,38 +443,38 @@ class MemberChangeCall final : public ChangingCall {
 
 // Overrides a member's peer URLs in its record. The old URL is remembered, so that the member does not publish it again
 // when it restarts with its old command line.
-class MemberUpdateCall final : public ChangingCall {
+class MemberUpdateCall final : public MembershipCall {
  public:
-  using ChangingCall::ChangingCall;
+  using MembershipCall::MembershipCall;
 
  protected:
   void on_request(ByteView message) override {
-    if (parse(message, request_)) look();
+    if (parse(message, request_)) read_state();
   }
-  void looked() override {
+  void on_state_read() override {
     const std::vector<etcdserverpb::Member> members = list_members(context());
     const auto found = std::ranges::find(members, request_.id(), &etcdserverpb::Member::id);
     // As in etcd, an unknown member is reported before invalid URLs.
     if (found == members.end()) {
       fail(ErrorId::kMemberNotFound);
-    } else if (!are_valid(request_.peerurls())) {
+    } else if (!are_valid_urls(request_.peerurls())) {
       fail(ErrorId::kInvalidMemberUrls);
-    } else if (is_taken(members, request_.peerurls(), NodeId(request_.id()))) {
+    } else if (is_any_url_in_use(members, request_.peerurls(), NodeId(request_.id()))) {
       fail(ErrorId::kPeerUrlExists);
     } else {
       etcdserverpb::Member member = *found;
       member.set_islearner(false);  // the role comes from the Raft configuration, not from the record
       // Find the URL that the server published itself, which an earlier override may have replaced.
       const NodeId id(member.id());
-      const keyspace::Record* const moved = context().keyspace().record(moved_record_key(id));
-      const std::string said = moved != nullptr            ? std::string(moved->value)
-                               : member.peerurls().empty() ? std::string()
-                                                           : member.peerurls(0);
+      const keyspace::Record* const moved = context().keyspace().record(url_override_record_key(id));
+      const std::string published_url = moved != nullptr            ? std::string(moved->value)
+                                        : member.peerurls().empty() ? std::string()
+                                                                    : member.peerurls(0);
       *member.mutable_peerurls() = request_.peerurls();
-      write_record(member, version_of(id), said);
+      write_record(member, version_of(id), published_url);
     }
   }
-  void recorded() override { look_again(); }
+  void on_record_written() override { read_and_respond(); }
   void respond() override { respond_with_members(); }
 
  private:

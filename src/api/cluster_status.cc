@@ -7,14 +7,14 @@ namespace {
 
 class ClusterStatusCall final : public net::CallHandler {
  public:
-  ClusterStatusCall(net::ServerCall& wire, const AskStatus& ask)
-      : wire_(std::make_shared<net::ServerCall*>(&wire)), ask_(ask) {}
+  ClusterStatusCall(net::ServerCall& wire, const StatusProvider& ask)
+      : wire_(std::make_shared<net::ServerCall*>(&wire)), status_provider_(ask) {}
   ~ClusterStatusCall() override { *wire_ = nullptr; }
 
   // The request has no fields.
   void on_message(ByteView) override {}
   void on_half_close() override {
-    ask_([wire = wire_](const v1::StatusResponse& status) {
+    status_provider_([wire = wire_](const v1::StatusResponse& status) {
       net::ServerCall* const call = std::exchange(*wire, nullptr);
       if (call == nullptr) return;
       call->send(status.SerializeAsString());
@@ -25,12 +25,12 @@ class ClusterStatusCall final : public net::CallHandler {
 
  private:
   std::shared_ptr<net::ServerCall*> wire_;  // points to null once the call has ended
-  const AskStatus& ask_;
+  const StatusProvider& status_provider_;
 };
 
 }  // namespace
 
-std::unique_ptr<net::CallHandler> make_cluster_status_call(net::ServerCall& wire, const AskStatus& ask) {
+std::unique_ptr<net::CallHandler> make_cluster_status_call(net::ServerCall& wire, const StatusProvider& ask) {
   return std::make_unique<ClusterStatusCall>(wire, ask);
 }
 

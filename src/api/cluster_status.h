@@ -14,9 +14,10 @@ namespace conclave::api {
 
 inline constexpr std::string_view kClusterStatusPath = "/conclave.v1.Cluster/Status";
 
-using AskStatus = std::function<void(std::function<void(const v1::StatusResponse&)> answer)>;
+using StatusProvider = std::function<void(std::function<void(const v1::StatusResponse&)> answer)>;
 
-[[nodiscard]] std::unique_ptr<net::CallHandler> make_cluster_status_call(net::ServerCall& wire, const AskStatus& ask);
+[[nodiscard]] std::unique_ptr<net::CallHandler> make_cluster_status_call(net::ServerCall& wire,
+                                                                         const StatusProvider& ask);
 
 // Converts a message to JSON in the same format as the HTTP API.
 [[nodiscard]] std::string json_of(const google::protobuf::Message& message);

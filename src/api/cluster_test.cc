@@ -55,7 +55,7 @@ TEST_F(ClusterTest, EveryServerListsAll) {
       etcdserverpb::MemberListRequest request;
       request.set_linearizable(linearizable);
       auto call = cluster_.open("/etcdserverpb.Cluster/MemberList", at);
-      call->say(request);
+      call->send_request(request);
       cluster_.advance(100ms);
       ASSERT_EQ(call->outcome(), "OK");
       const auto response = call->answer<etcdserverpb::MemberListResponse>();
@@ -90,7 +90,7 @@ TEST_F(ClusterTest, AServerWithoutALeaderPublishesLater) {
 template <class Response, class Request>
 Response change(Cluster& cluster, const std::string& method, const Request& request, uint64_t at) {
   auto call = cluster.open("/" + method, at);
-  call->say(request);
+  call->send_request(request);
   call->half_close();
   cluster.advance(1s);
   EXPECT_EQ(call->outcome(), "OK") << method;
@@ -120,20 +120,20 @@ TEST_F(ClusterTest, MembersComeAndGo) {
   EXPECT_EQ(member_record(cluster_.keyspace(at), NodeId(id))->peerurls(0), "http://n4:2480");
   // The member's own URL is remembered across several overrides, because it may publish that URL again after a restart.
   const auto replaced = [&] {
-    const keyspace::Record* record = cluster_.keyspace(at).record(moved_record_key(NodeId(id)));
+    const keyspace::Record* record = cluster_.keyspace(at).record(url_override_record_key(NodeId(id)));
     return record == nullptr ? std::string() : record->value;
   };
   EXPECT_EQ(replaced(), "http://n4:02380");
   update.set_peerurls(0, "http://::1:2480");
   auto odd = cluster_.open("/etcdserverpb.Cluster/MemberUpdate", at);
-  odd->say(update);
+  odd->send_request(update);
   cluster_.advance(1s);
   EXPECT_EQ(odd->outcome(), "3 etcdserver: given member URLs are invalid") << "no URL without brackets";
   update.set_peerurls(0, "http://[::1]:2480");
   (void)change<etcdserverpb::MemberUpdateResponse>(cluster_, "etcdserverpb.Cluster/MemberUpdate", update, at);
   EXPECT_EQ(replaced(), "http://n4:02380");
   auto again = cluster_.open("/etcdserverpb.Cluster/MemberAdd", at);
-  again->say(add);
+  again->send_request(add);
   cluster_.advance(1s);
   EXPECT_EQ(again->outcome(), "9 etcdserver: member ID already exist") << "its id is that of where it was";
 
@@ -171,7 +171,7 @@ TEST_F(ClusterTest, AMemberComesWithItsNameAndTakesAnothersPlace) {
                      "which is in sync with leader\"} 1\n"),
       std::string::npos);
   auto call = cluster_.open("/etcdserverpb.Cluster/MemberAdd");
-  call->say(second);
+  call->send_request(second);
   cluster_.advance(1s);
   EXPECT_EQ(call->outcome(), "9 etcdserver: too many learner members in cluster");
   EXPECT_FALSE(member_record(cluster_.keyspace(), node_id_of("n5:2380"))) << "withdrawn";
@@ -296,9 +296,9 @@ TEST_F(ClusterTest, ALargeHashIsMadeInSlices) {
   const uint32_t whole = hash_at(at, revision);
   etcdserverpb::HashKVRequest request;
   auto call = cluster_.open("/etcdserverpb.Maintenance/HashKV", at);
-  call->say(request);
+  call->send_request(request);
   auto cancelled = cluster_.open("/etcdserverpb.Maintenance/HashKV", at);
-  cancelled->say(request);
+  cancelled->send_request(request);
   EXPECT_EQ(call->outcome(), "open");
   cancelled->cancel();
   // Writes during the call do not affect its result.
@@ -317,7 +317,7 @@ TEST_F(ClusterTest, SnapshotsAreFilesThatClientsCheck) {
   cluster_.advance(1s);
   auto call = cluster_.open("/etcdserverpb.Maintenance/Snapshot");
   call->is_slow = true;
-  call->say(etcdserverpb::SnapshotRequest());
+  call->send_request(etcdserverpb::SnapshotRequest());
   call->half_close();
   cluster_.advance(1s);
   EXPECT_EQ(call->outcome(), "open") << "it waits for its reader";
@@ -360,14 +360,14 @@ TEST_F(ClusterTest, SnapshotsAreFewAndEndWithTheirReaders) {
   for (int i = 0; i < 5; ++i) {
     calls.push_back(cluster_.open("/etcdserverpb.Maintenance/Snapshot"));
     calls.back()->is_slow = true;
-    calls.back()->say(etcdserverpb::SnapshotRequest());
+    calls.back()->send_request(etcdserverpb::SnapshotRequest());
   }
   EXPECT_EQ(calls[4]->outcome(), "8 etcdserver: too many requests");
   calls[0]->cancel();
   cluster_.advance(2min);
   for (int i = 1; i < 4; ++i) EXPECT_EQ(calls[i]->outcome(), "14 etcdserver: request timed out");
   auto again = cluster_.open("/etcdserverpb.Maintenance/Snapshot");
-  again->say(etcdserverpb::SnapshotRequest());
+  again->send_request(etcdserverpb::SnapshotRequest());
   cluster_.advance(1s);
   EXPECT_EQ(again->outcome(), "OK");
 }
@@ -379,7 +379,7 @@ TEST_F(ClusterTest, LeadershipMoves) {
   request.set_targetid(target);
   EXPECT_EQ(outcome("/etcdserverpb.Maintenance/MoveLeader", request, target), "9 etcdserver: not leader");
   auto call = cluster_.open("/etcdserverpb.Maintenance/MoveLeader", before);
-  call->say(request);
+  call->send_request(request);
   cluster_.advance(500ms);
   EXPECT_EQ(call->outcome(), "OK");
   EXPECT_EQ(call->sent, std::vector<std::string>{""}) << "etcd's answer has no header";
@@ -391,7 +391,7 @@ TEST_F(ClusterTest, LeadershipMoves) {
   request.set_targetid(before);
   cluster_.server(before).cut_off = true;
   call = cluster_.open("/etcdserverpb.Maintenance/MoveLeader", target);
-  call->say(request);
+  call->send_request(request);
   cluster_.advance(10s);
   EXPECT_TRUE(call->outcome() == "14 etcdserver: request timed out" ||
               call->outcome() == "9 etcdserver: bad leader transferee")
@@ -471,12 +471,12 @@ TEST_F(ClusterTest, HealthIsWatched) {
   using grpc::health::v1::HealthCheckResponse;
   const uint64_t follower = cluster_.follower();
   auto watch = cluster_.open("/grpc.health.v1.Health/Watch", follower);
-  watch->say(HealthCheckRequest());
+  watch->send_request(HealthCheckRequest());
   watch->half_close();
   HealthCheckRequest other;
   other.set_service("other");
   auto unknown = cluster_.open("/grpc.health.v1.Health/Watch", follower);
-  unknown->say(other);
+  unknown->send_request(other);
   cluster_.advance(1s);
   ASSERT_EQ(watch->sent.size(), 1U);
   EXPECT_EQ(watch->answer<HealthCheckResponse>(0).status(), HealthCheckResponse::SERVING);
@@ -499,7 +499,7 @@ TEST_F(ClusterTest, Reflection) {
   for (const std::string version : {"v1", "v1alpha"}) {
     auto call = cluster_.open("/grpc.reflection." + version + ".ServerReflection/ServerReflectionInfo");
     auto ask = [&](const ServerReflectionRequest& request) {
-      call->say(request);
+      call->send_request(request);
       return call->answer<ServerReflectionResponse>(call->sent.size() - 1);
     };
     ServerReflectionRequest request;

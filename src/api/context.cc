@@ -28,8 +28,8 @@ Context::Context(ServiceOptions options, node::Replica& replica, env::Clock& clo
       logins_(std::make_unique<Logins>(*this)),
       token_keys_(std::make_unique<TokenKeys>(*this)) {
   gate_.load(keyspace());
-  keyspace::append_int64_field(header_head_, 1, static_cast<int64_t>(options_.cluster.value()));
-  keyspace::append_int64_field(header_head_, 2, static_cast<int64_t>(options_.self.value()));
+  keyspace::append_int64_field(header_prefix_, 1, static_cast<int64_t>(options_.cluster.value()));
+  keyspace::append_int64_field(header_prefix_, 2, static_cast<int64_t>(options_.self.value()));
 }
 
 Context::~Context() = default;
@@ -43,33 +43,29 @@ std::string Context::secret_bytes(size_t count) const {
   return bytes;
 }
 
-bool Context::follow_rules(const keyspace::Effects& effects) {
+bool Context::update_access_rules(const keyspace::Effects& effects) {
   const uint64_t number = gate_.rules().number();
   const bool changed = gate_.on_applied(keyspace(), effects);
-  tell_if_rules_changed(number);
+  notify_if_rules_changed(number);
   return changed;
 }
 
-void Context::tell_if_rules_changed(uint64_t number_before) {
+void Context::notify_if_rules_changed(uint64_t number_before) {
   if (gate_.rules().number() == number_before) return;
-  rules_listeners_.tell([](RulesListener& listener) { listener.on_rules_changed(); });
+  rules_listeners_.notify([](RulesListener& listener) { listener.on_rules_changed(); });
 }
 
 // ---- Responses ----
 
-void Context::append_header(Revision revision, std::string& out) const {
-  const size_t opened = out.size() + 2;
-  out.append("\x0a\0", 2);  // the tag of field 1 and a one-byte placeholder for its length
-  out.append(header_head_);
-  keyspace::append_int64_field(out, 3, revision.value());
-  keyspace::append_int64_field(out, 4, static_cast<int64_t>(role_.status().term.value()));
-  out[opened - 1] = static_cast<char>(out.size() - opened);
-}
-
 std::string Context::response(Revision revision, ByteView body) const {
   std::string out;
   out.reserve(kHeaderBytesMax + body.size());
-  append_header(revision, out);
+  const size_t opened = out.size() + 2;
+  out.append("\x0a\0", 2);  // the tag of field 1 and a one-byte placeholder for its length
+  out.append(header_prefix_);
+  keyspace::append_int64_field(out, 3, revision.value());
+  keyspace::append_int64_field(out, 4, static_cast<int64_t>(role_.status().term.value()));
+  out[opened - 1] = static_cast<char>(out.size() - opened);
   out.append(body);
   return out;
 }
@@ -92,24 +88,24 @@ int64_t Context::ttl_seconds_min() const {
 
 void Context::on_state_replaced() {
   REACHED(api_state_replaced);
-  state_users_.tell([](StateUser& user) { user.on_state_replaced(); });
+  keyspace_listeners_.notify([](KeyspaceListener& user) { user.on_state_replaced(); });
 }
 
 void Context::on_state_loaded() {
   alarms_.refresh(keyspace());
   const uint64_t number = gate_.rules().number();
   gate_.load(keyspace());
-  tell_if_rules_changed(number);
+  notify_if_rules_changed(number);
 }
 
 void Context::turn_end(Instant now) {
   turn_requested_ = false;
   timers_.fire_due(now);
   token_keys_->turn_end(now);
-  background_ = keyspace().run_background();
+  has_background_work_ = keyspace().run_background();
   streams_.run(keyspace().watches(), kStreamUnitsPerTurn);
   jobs_.turn_end();
-  background_ |= keyspace().watches().has_ready();
+  has_background_work_ |= keyspace().watches().has_ready();
 }
 
 }  // namespace conclave::api

@@ -50,7 +50,7 @@ class Context {
   [[nodiscard]] const ServiceOptions& options() const { return options_; }
   [[nodiscard]] Instant now() { return clock_.now(); }
   [[nodiscard]] const node::Replica& replica() const { return replica_; }
-  [[nodiscard]] node::Replica& operated_replica() { return replica_; }
+  [[nodiscard]] node::Replica& mutable_replica() { return replica_; }
   [[nodiscard]] keyspace::Keyspace& keyspace() { return replica_.keyspace(); }
   [[nodiscard]] ReplicaRequests& requests() { return requests_; }
   [[nodiscard]] RoleTracker& role() { return role_; }
@@ -75,12 +75,11 @@ class Context {
   // Unpredictable bytes for keys, salts and ids.
   [[nodiscard]] std::string secret_bytes(size_t count) const;
   // Call this first after each entry. Returns true if users or roles changed, or access control was switched on or off.
-  bool follow_rules(const keyspace::Effects& effects);
+  bool update_access_rules(const keyspace::Effects& effects);
 
   // ---- Encoded responses, which consist of etcd's ResponseHeader followed by `body` ----
   [[nodiscard]] std::string response(Revision revision, ByteView body = {}) const;
   [[nodiscard]] std::string response() { return response(keyspace().revision()); }
-  void append_header(Revision revision, std::string& out) const;
 
   // ---- Leases ----
   [[nodiscard]] LeaseId choose_lease();
@@ -96,7 +95,7 @@ class Context {
   [[nodiscard]] size_t& range_bytes() { return range_bytes_; }
   [[nodiscard]] Jobs& jobs() { return jobs_; }
   [[nodiscard]] Timers& timers() { return timers_; }
-  [[nodiscard]] Listeners<StateUser>& state_users() { return state_users_; }
+  [[nodiscard]] Listeners<KeyspaceListener>& keyspace_listeners() { return keyspace_listeners_; }
   // Makes the event loop run again at once, so that requests made during turn_end() are flushed.
   void request_turn() { turn_requested_ = true; }
 
@@ -105,17 +104,17 @@ class Context {
   void turn_end(Instant now);
   [[nodiscard]] Instant next_deadline() const { return timers_.next_deadline(); }
   [[nodiscard]] bool has_work() const {
-    return turn_requested_ || jobs_.has_work() || background_ || streams_.has_work();
+    return turn_requested_ || jobs_.has_work() || has_background_work_ || streams_.has_work();
   }
 
  private:
-  void tell_if_rules_changed(uint64_t number_before);
+  void notify_if_rules_changed(uint64_t number_before);
 
   ServiceOptions options_;
   node::Replica& replica_;
   env::Clock& clock_;
   Random random_;
-  std::string header_head_;  // the encoded cluster id and member id
+  std::string header_prefix_;  // the encoded cluster id and member id
   Metrics metrics_;
   RoleTracker role_;
   Jobs jobs_;
@@ -131,9 +130,9 @@ class Context {
   size_t held_request_bytes_ = 0;
 
   size_t range_bytes_ = 0;
-  bool background_ = false;
+  bool has_background_work_ = false;
   bool turn_requested_ = false;
-  Listeners<StateUser> state_users_;
+  Listeners<KeyspaceListener> keyspace_listeners_;
 };
 
 }  // namespace conclave::api

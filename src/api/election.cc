@@ -22,7 +22,7 @@ using keyspace::GrpcCode;
 
 // Extracts the single key of a RangeResponse and encodes it as field 2 of a LeaderResponse. Returns nullopt if there is
 // no key.
-std::optional<std::string> only_key(const std::vector<std::string>& pieces) {
+std::optional<std::string> extract_leader_key(const std::vector<std::string>& pieces) {
   std::string message;
   for (const std::string& piece : pieces) message.append(piece);
   etcdserverpb::RangeResponse range;
@@ -44,8 +44,8 @@ class CampaignCall final : public Claims::Owner {
     leader.set_lease(grant.lease.value());
     answer(context().response(grant.revision) + response.SerializeAsString());
   }
-  void on_claim_lost(bool lease_stands) override {
-    if (lease_stands) {
+  void on_claim_lost(bool lease_exists) override {
+    if (lease_exists) {
       fail(GrpcCode::kUnknown, kNotElectionLeader);
     } else {
       fail(ErrorId::kLeaseNotFound);
@@ -87,7 +87,7 @@ class LeaderTxnCall : public UnaryCall {
     } else if (canonical.size() > kRequestBytesMax) {
       fail(ErrorId::kRequestTooLarge);
     } else {
-      write({.kind = CommandKind::kTxn}, canonical, Share::kOrder);
+      write({.kind = CommandKind::kTxn}, canonical, QuotaClass::kCoordination);
     }
   }
 };
@@ -149,7 +149,7 @@ class LeaderCall final : public UnaryCall, public RangeWork::Owner {
       : UnaryCall(context, wire, Method::kLeader), work_(context, *this) {}
 
   void on_range(std::vector<std::string> pieces, Revision revision) override {
-    const std::optional<std::string> key = only_key(pieces);
+    const std::optional<std::string> key = extract_leader_key(pieces);
     if (!key) {
       fail(GrpcCode::kUnknown, kNoElectionLeader);
       return;
@@ -182,11 +182,11 @@ class LeaderCall final : public UnaryCall, public RangeWork::Owner {
 
 // Streams each leader and each value that it proclaims. It finds the oldest claim, watches that key until it is
 // deleted, and repeats. As in etcd, a slow client may miss short-lived leaders.
-class ObserveCall final : public StreamCall, public StreamOwner, public StateUser, public RangeWork::Owner {
+class ObserveCall final : public StreamCall, public StreamOwner, public KeyspaceListener, public RangeWork::Owner {
  public:
   ObserveCall(Context& context, net::ServerCall& wire)
       : StreamCall(context, wire, Method::kObserve), work_(context, *this) {
-    context.state_users().add(*this);
+    context.keyspace_listeners().add(*this);
   }
 
   void on_admitted(ByteView message) override {
@@ -198,8 +198,8 @@ class ObserveCall final : public StreamCall, public StreamOwner, public StateUse
     }
     prefix_ = layers::claim_prefix(request.name());
     prefix_end_ = layers::claim_prefix_end(prefix_);
-    ticket_ = context().requests().issue(*this);
-    context().requests().read(ticket_);
+    request_id_ = context().requests().register_waiter(*this);
+    context().requests().read(request_id_);
   }
   void on_requests_end() override {
     if (is_open() && prefix_.empty()) fail(GrpcCode::kUnimplemented, "the call ended without a request");
@@ -207,12 +207,12 @@ class ObserveCall final : public StreamCall, public StreamOwner, public StateUse
   void on_drained() override {
     if (is_open() && stream_) context().streams().wake(*this);
   }
-  void on_ready(node::Ticket) override {
-    ticket_ = 0;
-    look();
+  void on_ready(node::RequestId) override {
+    request_id_ = 0;
+    find_leader();
   }
-  void on_refused(node::Ticket, ErrorId error) override {
-    ticket_ = 0;
+  void on_refused(node::RequestId, ErrorId error) override {
+    request_id_ = 0;
     fail(error);
   }
   void on_state_replaced() override {
@@ -220,7 +220,7 @@ class ObserveCall final : public StreamCall, public StreamOwner, public StateUse
   }
 
   void on_range(std::vector<std::string> pieces, Revision revision) override {
-    const std::optional<std::string> oldest = only_key(pieces);
+    const std::optional<std::string> oldest = extract_leader_key(pieces);
     if (!oldest) {
       watch({}, revision);
       return;
@@ -245,16 +245,16 @@ class ObserveCall final : public StreamCall, public StreamOwner, public StateUse
 
  protected:
   void on_closed() override {
-    context().requests().forget(std::exchange(ticket_, 0));
+    context().requests().forget(std::exchange(request_id_, 0));
     work_.stop();
     unwatch();
-    context().state_users().remove(*this);
+    context().keyspace_listeners().remove(*this);
     StreamCall::on_closed();
   }
 
  private:
   // Finds the current leader. The local state is recent enough, because it includes every event seen so far.
-  void look() {
+  void find_leader() {
     unwatch();
     work_.start(layers::oldest_claim(prefix_, prefix_end_));
   }
@@ -288,7 +288,7 @@ class ObserveCall final : public StreamCall, public StreamOwner, public StateUse
     ASSERT(watched.ParseFromString(response.body));
     if (watched.canceled()) {
       REACHED(observe_fell_behind_history);
-      look();
+      find_leader();
       return false;
     }
     for (const mvccpb::Event& event : watched.events()) {
@@ -300,7 +300,7 @@ class ObserveCall final : public StreamCall, public StreamOwner, public StateUse
         return false;
       }
       if (event.type() == mvccpb::Event::DELETE) {
-        look();
+        find_leader();
         return false;
       }
       emit(event.kv().SerializeAsString(), response.revision);
@@ -309,7 +309,7 @@ class ObserveCall final : public StreamCall, public StreamOwner, public StateUse
   }
 
   RangeWork work_;
-  node::Ticket ticket_ = 0;
+  node::RequestId request_id_ = 0;
   std::string prefix_;
   std::string prefix_end_;
   std::string key_;  // the leader's key; empty if there is no leader

@@ -54,7 +54,7 @@ class ErrorsTest : public ::testing::Test {
   std::string outcome(const std::string& method, const std::string& request) {
     const std::string path = method.front() == '/' ? method : "/etcdserverpb." + method;
     auto call = cluster_.open(path);
-    call->say(encode(path, request));
+    call->send_request(encode(path, request));
     call->half_close();
     cluster_.advance(3s);
     return call->outcome();
@@ -196,7 +196,7 @@ TEST_F(ErrorsTest, OfALearner) {
   two.advance(500ms);
   auto outcome_at = [&](const std::string& path, const std::string& request) {
     auto call = two.open(path, 2);
-    call->say(encode(path, request));
+    call->send_request(encode(path, request));
     call->half_close();
     two.advance(3s);
     return call->outcome();
@@ -218,7 +218,7 @@ TEST_F(ErrorsTest, WithoutALeader) {
     std::map<std::string, std::string> headers;
     if (hasleader) headers["hasleader"] = "true";
     auto call = three.open(path, follower, headers);
-    call->say(encode(path, request));
+    call->send_request(encode(path, request));
     three.advance(10s);
     return call->outcome();
   };
@@ -232,7 +232,7 @@ TEST_F(ErrorsTest, WithoutALeader) {
   const uint64_t leader = three.leader();
   three.server(leader).cut_off = true;
   auto call = three.open("/etcdserverpb.KV/Put", leader);
-  call->say(encode("/etcdserverpb.KV/Put", "key: 'a'"));
+  call->send_request(encode("/etcdserverpb.KV/Put", "key: 'a'"));
   three.advance(10s);
   EXPECT_EQ(call->outcome(), "14 etcdserver: request timed out");
 }
@@ -242,7 +242,7 @@ TEST_F(ErrorsTest, OfMembersThatAreNotReady) {
   const uint64_t leader = three.elect();
   auto outcome_at_leader = [&](const std::string& path, const std::string& request) {
     auto call = three.open(path, leader);
-    call->say(encode(path, request));
+    call->send_request(encode(path, request));
     call->half_close();
     three.advance(3s);
     return call->outcome();
@@ -273,7 +273,7 @@ TEST_F(ErrorsTest, OfAFullDisk) {
 TEST_F(ErrorsTest, OfAStateThatIsReplaced) {
   const std::string path = "/etcdserverpb.Watch/Watch";
   auto watch = cluster_.open(path);
-  watch->say(encode(path, "create_request { key: 'a' }"));
+  watch->send_request(encode(path, "create_request { key: 'a' }"));
   cluster_.settle();
   cluster_.service().on_state_replaced();
   EXPECT_EQ(watch->outcome(), "14 etcdserver: leader changed");
@@ -285,7 +285,7 @@ TEST_F(ErrorsTest, OfAWatcher) {
   auto watch = cluster_.open(path);
   auto answer_to = [&](const std::string& create) {
     watch->sent.clear();
-    watch->say(encode(path, "create_request { " + create + " }"));
+    watch->send_request(encode(path, "create_request { " + create + " }"));
     cluster_.settle();
     return watch->answer<etcdserverpb::WatchResponse>(watch->sent.size() - 1);
   };
@@ -316,7 +316,7 @@ TEST_F(ErrorsTest, TooManyRequests) {
   std::vector<std::unique_ptr<testing::FakeCall>> calls;
   for (int i = 0; i < 3; ++i) {
     calls.push_back(cluster.open("/etcdserverpb.KV/Put"));
-    calls.back()->say(encode("/etcdserverpb.KV/Put", "key: 'a'"));
+    calls.back()->send_request(encode("/etcdserverpb.KV/Put", "key: 'a'"));
   }
   EXPECT_EQ(calls[2]->outcome(), "8 etcdserver: too many requests");
   EXPECT_FALSE(calls[0]->ended());
@@ -326,7 +326,7 @@ TEST_F(ErrorsTest, TooManyRequests) {
   std::set<Duration> hints;
   for (int i = 0; i < 10; ++i) {
     auto call = cluster.open("/etcdserverpb.KV/Put");
-    call->say(encode("/etcdserverpb.KV/Put", "key: 'a'"));
+    call->send_request(encode("/etcdserverpb.KV/Put", "key: 'a'"));
     hints.insert(call->status->retry_after);
   }
   EXPECT_GT(hints.size(), 5U);
@@ -338,7 +338,7 @@ TEST_F(ErrorsTest, OnlyOverloadHintsWhenToAskAgain) {
   cluster.elect();
   const auto refused = [&](const std::string& path, const std::string& text) {
     auto call = cluster.open(path);
-    call->say(encode(path, text));
+    call->send_request(encode(path, text));
     cluster.settle();
     EXPECT_TRUE(call->ended() && !call->ok()) << path;
     return call->status->retry_after;

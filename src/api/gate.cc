@@ -35,7 +35,7 @@ Caller caller_by_password(std::string_view encoded) {
 
 // Until access control is first enabled this changes nothing, so servers of earlier builds can read the command.
 void Permit::stamp(keyspace::CommandHeader& header, uint64_t rules) const {
-  header.rules = is_checked_ || rules == 0 ? rules_ : keyspace::kAnyRules;
+  header.rules = is_checked_ || rules == 0 ? rules_ : keyspace::kAnyRulesVersion;
   header.user = lease_keys_ || header.kind == CommandKind::kSessionOpen ? user_ : 0;
   header.lease_keys = lease_keys_;
 }
@@ -60,7 +60,7 @@ bool Gate::on_applied(const keyspace::Keyspace& keyspace, const keyspace::Effect
 
 Caller Gate::identify(const net::ServerCall& wire) const {
   const net::ClientIdentity identity = wire.identity();
-  if (identity.is_local) return {.kind = Caller::Kind::kSettled, .user = access::kLocalUser};
+  if (identity.is_local) return {.kind = Caller::Kind::kConfirmed, .user = access::kLocalUser};
   std::string_view token = wire.header("token");
   if (token.empty()) {
     token = wire.header("authorization");
@@ -90,7 +90,7 @@ access::Check Gate::check(const keyspace::Keyspace& keyspace, Caller& caller) {
       rights = rules_.rights(caller.user);
       if (rights != nullptr && rights->since != caller.since) rights = nullptr;
       break;
-    case Caller::Kind::kSettled:
+    case Caller::Kind::kConfirmed:
       rights = rules_.rights(caller.user);
       break;
     case Caller::Kind::kToken:
@@ -115,14 +115,14 @@ Gate::Admission Gate::admit_administration(access::Check& check, uint32_t retrie
 }
 
 Gate::Admission Gate::admit_unchecked(const keyspace::Keyspace& keyspace, const Proposal& proposal) {
-  Share share = proposal.share;
+  QuotaClass quota_class = proposal.quota_class;
   // Our own services build these commands, and they may write reserved keys.
   if (proposal.kind == CommandKind::kInternal || proposal.kind == CommandKind::kSessionOpen) {
-    share = Share::kOrder;
+    quota_class = QuotaClass::kCoordination;
   } else if (writes_reserved(keyspace, proposal.kind, proposal.canonical)) {
     return std::unexpected(ErrorId::kReservedKeys);
   }
-  const ErrorId refusal = alarms_.refusal_of(keyspace, proposal.kind, proposal.canonical, share);
+  const ErrorId refusal = alarms_.refusal_of(keyspace, proposal.kind, proposal.canonical, quota_class);
   if (refusal != ErrorId::kNone) return std::unexpected(refusal);
   return Permit();
 }

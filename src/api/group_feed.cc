@@ -12,7 +12,7 @@ namespace conclave::api {
 namespace {
 
 // Changes within this interval are sent in one message.
-constexpr Duration kTogether = std::chrono::milliseconds(20);
+constexpr Duration kBatchInterval = std::chrono::milliseconds(20);
 // No further revision is added to a message of this size, because gRPC clients accept only 4 MiB by default.
 constexpr size_t kMessageBytesMax = size_t{1} << 20;
 
@@ -56,44 +56,44 @@ void GroupChanges::add(const mvccpb::Event& event) {
     left.set_session(before);
     left.set_since(event.prev_kv().create_revision());
     left.set_changed(revision_);
-    revision_changes_.emplace_back(What::kLeft, std::move(left));
+    revision_changes_.emplace_back(Kind::kLeft, std::move(left));
   }
-  if (now != 0) revision_changes_.emplace_back(before == now ? What::kChanged : What::kJoined, member_of(key, prefix_));
+  if (now != 0) revision_changes_.emplace_back(before == now ? Kind::kChanged : Kind::kJoined, member_of(key, prefix_));
 }
 
 // A revision is never split. It starts a new message if it changes a member that the current message mentions.
 void GroupChanges::end_revision() {
-  const auto is_named = [this](const auto& change) { return named_.contains(change.second.name()); };
-  if (std::ranges::any_of(revision_changes_, is_named)) close(through_);
-  if (bytes_ >= kMessageBytesMax) close(through_);
+  const auto is_named = [this](const auto& change) { return mentioned_members_.contains(change.second.name()); };
+  if (std::ranges::any_of(revision_changes_, is_named)) close(last_revision_);
+  if (bytes_ >= kMessageBytesMax) close(last_revision_);
   for (auto& [what, member] : revision_changes_) {
-    named_.insert(member.name());
+    mentioned_members_.insert(member.name());
     bytes_ += member.ByteSizeLong();
-    auto& members = what == What::kJoined    ? *message_.mutable_joined()
-                    : what == What::kChanged ? *message_.mutable_changed()
+    auto& members = what == Kind::kJoined    ? *message_.mutable_joined()
+                    : what == Kind::kChanged ? *message_.mutable_changed()
                                              : *message_.mutable_left();
     *members.Add() = std::move(member);
   }
-  if (!revision_changes_.empty()) through_ = revision_;
+  if (!revision_changes_.empty()) last_revision_ = revision_;
   revision_changes_.clear();
 }
 
 void GroupChanges::close(int64_t number) {
   message_.set_number(number);
-  whole_.push_back(std::exchange(message_, {}));
-  named_.clear();
+  complete_messages_.push_back(std::exchange(message_, {}));
+  mentioned_members_.clear();
   bytes_ = 0;
 }
 
 std::vector<v1::GroupChange> GroupChanges::take(int64_t number) {
   end_revision();
   if (!is_empty(message_)) close(number);
-  return std::exchange(whole_, {});
+  return std::exchange(complete_messages_, {});
 }
 
 // ---- The watch of one group ----
 
-class GroupFeeds::Feed final : public StreamOwner, public Timed {
+class GroupFeeds::Feed final : public StreamOwner, public TimerTarget {
  public:
   Feed(Context& context, const std::string& group)
       : context_(context),
@@ -113,19 +113,19 @@ class GroupFeeds::Feed final : public StreamOwner, public Timed {
 
   // The watcher is subscribed once a progress notification shows that the watch has caught up.
   void join(GroupWatcher& watcher) {
-    joining_.push_back(&watcher);
+    joining_watchers_.push_back(&watcher);
     stream_.request_progress();
     context_.streams().wake(*this);
   }
   void leave(GroupWatcher& watcher) {
-    std::erase(joining_, &watcher);
+    std::erase(joining_watchers_, &watcher);
     watchers_.remove(watcher);
   }
   [[nodiscard]] bool has_ended() const { return has_ended_; }
-  [[nodiscard]] bool is_idle() const { return joining_.empty() && watchers_.empty(); }
+  [[nodiscard]] bool is_idle() const { return joining_watchers_.empty() && watchers_.empty(); }
   void end() {
-    for (GroupWatcher* const watcher : std::exchange(joining_, {})) watcher->on_feed_ended();
-    watchers_.tell([](GroupWatcher& watcher) { watcher.on_feed_ended(); });
+    for (GroupWatcher* const watcher : std::exchange(joining_watchers_, {})) watcher->on_feed_ended();
+    watchers_.notify([](GroupWatcher& watcher) { watcher.on_feed_ended(); });
   }
 
   bool pump(uint32_t& units) override {
@@ -140,14 +140,14 @@ class GroupFeeds::Feed final : public StreamOwner, public Timed {
     }
     if (changes_.empty()) return stream_.has_more() && units == 0;
     const Instant now = context_.now();
-    if (now >= tell_at_) {
-      tell(now);
+    if (now >= next_send_at_) {
+      notify(now);
     } else {
-      context_.timers().set(*this, tell_at_);
+      context_.timers().set(*this, next_send_at_);
     }
     return stream_.has_more() && units == 0;
   }
-  void on_time(Instant now) override { tell(now); }
+  void on_timer(Instant now) override { notify(now); }
 
  private:
   void take(const keyspace::WatchResponse& response) {
@@ -160,23 +160,23 @@ class GroupFeeds::Feed final : public StreamOwner, public Timed {
       has_ended_ = true;
       return;
     }
-    number_ = response.revision.value();
+    view_number_ = response.revision.value();
     for (const mvccpb::Event& event : message.events()) changes_.add(event);
-    if (message.events().empty() && !joining_.empty()) begin_joined();
+    if (message.events().empty() && !joining_watchers_.empty()) subscribe_joining_watchers();
   }
-  void begin_joined() {
-    tell(context_.now());
-    for (GroupWatcher* const watcher : std::exchange(joining_, {})) {
+  void subscribe_joining_watchers() {
+    notify(context_.now());
+    for (GroupWatcher* const watcher : std::exchange(joining_watchers_, {})) {
       watchers_.add(*watcher);
-      watcher->on_joined_feed(number_);
+      watcher->on_joined_feed(view_number_);
     }
   }
-  void tell(Instant now) {
+  void notify(Instant now) {
     if (changes_.empty()) return;
-    tell_at_ = now + kTogether;
-    for (const v1::GroupChange& change : changes_.take(number_)) {
+    next_send_at_ = now + kBatchInterval;
+    for (const v1::GroupChange& change : changes_.take(view_number_)) {
       const std::string message = change.SerializeAsString();
-      watchers_.tell([&](GroupWatcher& watcher) { watcher.on_change(message, change.number()); });
+      watchers_.notify([&](GroupWatcher& watcher) { watcher.on_change(message, change.number()); });
     }
   }
 
@@ -184,21 +184,21 @@ class GroupFeeds::Feed final : public StreamOwner, public Timed {
   const std::string prefix_;
   keyspace::WatchStream stream_;
   GroupChanges changes_;
-  int64_t number_ = 0;  // all events up to this revision have been read from the watch
-  Instant tell_at_{};   // the earliest time for the next message
+  int64_t view_number_ = 0;  // all events up to this revision have been read from the watch
+  Instant next_send_at_{};   // the earliest time for the next message
   bool has_ended_ = false;
-  std::vector<GroupWatcher*> joining_;
+  std::vector<GroupWatcher*> joining_watchers_;
   Listeners<GroupWatcher> watchers_;
 };
 
 // ---- All groups ----
 
 GroupFeeds::GroupFeeds(Context& context) : context_(context) {
-  context_.state_users().add(*this);
+  context_.keyspace_listeners().add(*this);
 }
 
 GroupFeeds::~GroupFeeds() {
-  context_.state_users().remove(*this);
+  context_.keyspace_listeners().remove(*this);
 }
 
 void GroupFeeds::join(const std::string& group, GroupWatcher& watcher) {
@@ -213,11 +213,11 @@ void GroupFeeds::leave(const std::string& group, GroupWatcher& watcher) {
   const auto found = feeds_.find(group);
   if (found == feeds_.end()) return;
   found->second->leave(watcher);
-  left_.push_back(group);
+  groups_to_check_.push_back(group);
 }
 
 void GroupFeeds::turn_end() {
-  for (const std::string& group : std::exchange(left_, {})) {
+  for (const std::string& group : std::exchange(groups_to_check_, {})) {
     const auto found = feeds_.find(group);
     if (found != feeds_.end() && found->second->is_idle()) feeds_.erase(found);
   }
@@ -226,7 +226,7 @@ void GroupFeeds::turn_end() {
 void GroupFeeds::on_state_replaced() {
   for (const auto& [group, feed] : feeds_) feed->end();
   feeds_.clear();
-  left_.clear();
+  groups_to_check_.clear();
 }
 
 }  // namespace conclave::api

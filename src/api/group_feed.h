@@ -27,24 +27,26 @@ class GroupChanges {
  public:
   explicit GroupChanges(std::string prefix) : prefix_(std::move(prefix)) {}
   void add(const mvccpb::Event& event);
-  [[nodiscard]] bool empty() const { return whole_.empty() && is_empty(message_) && revision_changes_.empty(); }
+  [[nodiscard]] bool empty() const {
+    return complete_messages_.empty() && is_empty(message_) && revision_changes_.empty();
+  }
   // Returns the pending messages. All events up to revision `number` must have been added.
   [[nodiscard]] std::vector<v1::GroupChange> take(int64_t number);
 
  private:
-  enum class What : uint8_t { kJoined, kChanged, kLeft };
+  enum class Kind : uint8_t { kJoined, kChanged, kLeft };
   [[nodiscard]] static bool is_empty(const v1::GroupChange& message);
   void end_revision();
   void close(int64_t number);
 
   const std::string prefix_;
-  std::vector<v1::GroupChange> whole_;
+  std::vector<v1::GroupChange> complete_messages_;
   v1::GroupChange message_;
-  std::set<std::string> named_;  // the members that message_ mentions
-  size_t bytes_ = 0;             // the approximate size of message_
-  int64_t through_ = 0;          // the newest revision in message_
-  int64_t revision_ = 0;         // the revision whose events are being added
-  std::vector<std::pair<What, v1::GroupMember>> revision_changes_;
+  std::set<std::string> mentioned_members_;  // the members that message_ mentions
+  size_t bytes_ = 0;                         // the approximate size of message_
+  int64_t last_revision_ = 0;                // the newest revision in message_
+  int64_t revision_ = 0;                     // the revision whose events are being added
+  std::vector<std::pair<Kind, v1::GroupMember>> revision_changes_;
 };
 
 class GroupWatcher {
@@ -58,10 +60,10 @@ class GroupWatcher {
 
  private:
   friend class Listeners<GroupWatcher>;
-  uint64_t place_ = 0;
+  uint64_t listener_id_ = 0;
 };
 
-class GroupFeeds final : public StateUser {
+class GroupFeeds final : public KeyspaceListener {
  public:
   explicit GroupFeeds(Context& context);
   GroupFeeds(const GroupFeeds&) = delete;
@@ -81,7 +83,7 @@ class GroupFeeds final : public StateUser {
   class Feed;
   Context& context_;
   std::map<std::string, std::unique_ptr<Feed>> feeds_;  // by group name
-  std::vector<std::string> left_;                       // the groups that lost a watcher in this turn
+  std::vector<std::string> groups_to_check_;            // the groups that lost a watcher in this turn
   size_t watchers_ = 0;
 };
 

@@ -22,7 +22,7 @@ using keyspace::ErrorId;
 using keyspace::GrpcCode;
 
 constexpr uint32_t kViewMembersMax = 10'000;
-constexpr uint32_t kViewMembers = 1000;  // the default page size
+constexpr uint32_t kDefaultPageSize = 1000;
 // Limits the changes buffered for a watcher during its initial read. On overflow the read starts again.
 constexpr size_t kWaitingBytesMax = kStreamBytesQueuedMax;
 // If replaying the history would take more than this, the watcher gets the full member list instead.
@@ -30,11 +30,11 @@ constexpr size_t kHistoryBytesMax = size_t{4} << 20;
 // A page ends early at this size, because gRPC clients accept only 4 MiB by default.
 constexpr size_t kPageBytesMax = size_t{1} << 20;
 
-std::optional<std::string_view> why_no_group(const std::string& group) {
+std::optional<std::string_view> validate_group_name(const std::string& group) {
   if (group.ends_with('/')) return "a group's name must not end with a slash";
   // The owners of a pool's items can be watched as a group.
-  if (group.starts_with(layers::kOwnedKeys)) return layers::why_no_pool_name(group.substr(layers::kOwnedKeys.size()));
-  return layers::why_no_name(group);
+  if (group.starts_with(layers::kOwnedKeys)) return layers::validate_pool_name(group.substr(layers::kOwnedKeys.size()));
+  return layers::validate_name(group);
 }
 
 v1::Error read_error(ErrorId error) {
@@ -53,11 +53,11 @@ class MembersRead {
  public:
   [[nodiscard]] ErrorId begin(Context& context, const std::string& group, const std::string& after, int64_t number) {
     prefix_ = layers::claim_prefix(group);
-    from_ = prefix_ + after;
-    if (!after.empty()) from_.push_back('\0');
+    scan_from_ = prefix_ + after;
+    if (!after.empty()) scan_from_.push_back('\0');
     end_ = layers::claim_prefix_end(prefix_);
     read_.emplace();
-    return read_->begin(context.keyspace().store(), {.key = from_, .range_end = end_, .revision = number});
+    return read_->begin(context.keyspace().store(), {.key = scan_from_, .range_end = end_, .revision = number});
   }
   // Appends the next members. Returns true when all have been read.
   [[nodiscard]] bool step(uint32_t& units, google::protobuf::RepeatedPtrField<v1::GroupMember>& members) {
@@ -66,9 +66,9 @@ class MembersRead {
     std::string part;
     const bool done = read_->step(left, part);
     units -= share - left;
-    int told = members.size();
+    int listed_count = members.size();
     append_members(part, prefix_, members);
-    for (; told < members.size(); ++told) bytes_ += members[told].ByteSizeLong();
+    for (; listed_count < members.size(); ++listed_count) bytes_ += members[listed_count].ByteSizeLong();
     return done;
   }
   // Returns the total size of the members read so far.
@@ -76,13 +76,13 @@ class MembersRead {
 
  private:
   std::string prefix_;
-  std::string from_;
+  std::string scan_from_;
   std::string end_;
   std::optional<keyspace::RangeRead> read_;  // refers to the strings above
   size_t bytes_ = 0;
 };
 
-class ViewGroupCall final : public UnaryCall, public Job, public StateUser {
+class ViewGroupCall final : public UnaryCall, public Job, public KeyspaceListener {
  public:
   using UnaryCall::UnaryCall;
 
@@ -104,13 +104,13 @@ class ViewGroupCall final : public UnaryCall, public Job, public StateUser {
   void on_request(ByteView message) override {
     if (!request_.ParseFromArray(message.data(), static_cast<int>(message.size()))) {
       fail(session_error(ErrorId::kMalformed));
-    } else if (const auto why = why_no_group(request_.group())) {
+    } else if (const auto why = validate_group_name(request_.group())) {
       fail(session_error(GrpcCode::kInvalidArgument, kInvalidNameReason, *why));
     } else if (request_.count() > kViewMembersMax || request_.number() < 0) {
       fail(session_error(GrpcCode::kInvalidArgument, kInvalidRequestReason,
                          "at most 10,000 members fit into one page, and the number must not be negative"));
     } else {
-      count_ = static_cast<int>(request_.count() == 0 ? kViewMembers : request_.count());
+      count_ = static_cast<int>(request_.count() == 0 ? kDefaultPageSize : request_.count());
       read();
     }
   }
@@ -123,13 +123,13 @@ class ViewGroupCall final : public UnaryCall, public Job, public StateUser {
       fail(read_error(error));
       return;
     }
-    context().state_users().add(*this);
+    context().keyspace_listeners().add(*this);
     if (!run(context().jobs().read_units())) context().jobs().start(*this);
   }
   void refused(ErrorId error) override { fail(session_error(error)); }
   void on_closed() override {
     context().jobs().stop(*this);
-    context().state_users().remove(*this);
+    context().keyspace_listeners().remove(*this);
     read_.reset();
     UnaryCall::on_closed();
   }
@@ -151,14 +151,14 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
   WatchGroupCall(Context& context, GroupFeeds& feeds, net::ServerCall& wire)
       : StreamCall(context, wire, Method::kGroupsWatch),
         feeds_(feeds),
-        patience_(context, [this] { fail(ErrorId::kTimeout); }) {}
+        slow_reader_timeout_(context, [this] { fail(ErrorId::kTimeout); }) {}
 
   void on_admitted(ByteView message) override {
     if (!is_open() || stage_ != Stage::kNew) return;
     v1::WatchGroup request;
     if (!request.ParseFromArray(message.data(), static_cast<int>(message.size()))) {
       fail(session_error(ErrorId::kMalformed));
-    } else if (const auto why = why_no_group(request.group())) {
+    } else if (const auto why = validate_group_name(request.group())) {
       fail(session_error(GrpcCode::kInvalidArgument, kInvalidNameReason, *why));
     } else if (request.number() < 0) {
       fail(session_error(GrpcCode::kInvalidArgument, kInvalidRequestReason, "the number must not be negative"));
@@ -167,28 +167,28 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
     } else {
       group_ = request.group();
       number_ = request.number();
-      stage_ = Stage::kProving;
-      proof_ = context().requests().issue(*this);
-      context().requests().read(proof_);
+      stage_ = Stage::kAwaitingReadRound;
+      read_request_id_ = context().requests().register_waiter(*this);
+      context().requests().read(read_request_id_);
     }
   }
   void on_requests_end() override {
     if (is_open() && stage_ == Stage::kNew) fail(GrpcCode::kUnimplemented, "the call ended without a request");
   }
-  void on_ready(node::Ticket) override {
-    proof_ = 0;
+  void on_ready(node::RequestId) override {
+    read_request_id_ = 0;
     join();
   }
-  void on_refused(node::Ticket, ErrorId error) override {
-    proof_ = 0;
+  void on_refused(node::RequestId, ErrorId error) override {
+    read_request_id_ = 0;
     fail(session_error(error));
   }
 
   // ---- GroupWatcher ----
   void on_joined_feed(int64_t number) override {
-    begins_at_ = number;
+    feed_start_revision_ = number;
     if (number_ == 0 || number_ > number) {
-      read_whole();
+      read_all_members();
     } else if (number_ == number) {
       go_live();
     } else {
@@ -202,13 +202,13 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
       REACHED(group_watcher_behind);
       leave();
       stage_ = Stage::kBehind;
-    } else if (!is_outrun_) {
-      waiting_bytes_ += message.size();
-      waiting_.emplace_back(message, number);
-      if (waiting_bytes_ <= kWaitingBytesMax) return;
+    } else if (!has_overflowed_) {
+      buffered_bytes_ += message.size();
+      buffered_changes_.emplace_back(message, number);
+      if (buffered_bytes_ <= kWaitingBytesMax) return;
       REACHED(group_watcher_outrun);
-      is_outrun_ = true;
-      drop_waiting();
+      has_overflowed_ = true;
+      drop_buffered_changes();
     }
   }
   void on_feed_ended() override { fail(ErrorId::kLeaderChanged); }
@@ -216,7 +216,7 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
   void on_drained() override {
     if (!is_open()) return;
     if (stage_ == Stage::kBehind) join();
-    if (stage_ == Stage::kWhole) context().jobs().start(*this);
+    if (stage_ == Stage::kSendingMembers) context().jobs().start(*this);
     if (stage_ == Stage::kHistory) context().streams().wake(*this);
   }
 
@@ -224,9 +224,9 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
   bool run(uint32_t& units) override {
     while (units > 0) {
       if (wire().queued_bytes() >= kStreamBytesQueuedMax) return true;  // on_drained() resumes sending
-      const bool done = whole_->step(units, *part_.mutable_joined());
+      const bool done = members_read_->step(units, *part_.mutable_joined());
       if (done) {
-        whole_.reset();
+        members_read_.reset();
         send_part(false);
         go_live();
         return true;
@@ -246,18 +246,18 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
       if (message.canceled() || history_bytes_ > kHistoryBytesMax) {
         REACHED(group_history_gone);
         end_history();
-        read_whole();
+        read_all_members();
         return false;
       }
       bool is_done = message.events().empty() && !message.created();
       for (const mvccpb::Event& event : message.events()) {
         // Later events come from the live feed.
-        is_done = event.kv().mod_revision() > begins_at_;
+        is_done = event.kv().mod_revision() > feed_start_revision_;
         if (is_done) break;
         changes_->add(event);
       }
       if (is_done) {
-        for (const v1::GroupChange& change : changes_->take(begins_at_))
+        for (const v1::GroupChange& change : changes_->take(feed_start_revision_))
           send(change.SerializeAsString(), change.number());
         end_history();
         go_live();
@@ -270,53 +270,53 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
 
  protected:
   void on_closed() override {
-    context().requests().forget(std::exchange(proof_, 0));
+    context().requests().forget(std::exchange(read_request_id_, 0));
     context().jobs().stop(*this);
-    patience_.stop();
+    slow_reader_timeout_.stop();
     leave();
     end_history();
-    whole_.reset();
+    members_read_.reset();
     StreamCall::on_closed();
   }
 
  private:
-  enum class Stage : uint8_t { kNew, kProving, kJoining, kWhole, kHistory, kLive, kBehind };
+  enum class Stage : uint8_t { kNew, kAwaitingReadRound, kJoining, kSendingMembers, kHistory, kLive, kBehind };
 
   using StreamCall::fail;
   void fail(const v1::Error& error) { finish(status_of(error)); }
 
   void join() {
     stage_ = Stage::kJoining;
-    is_outrun_ = false;
-    is_among_ = true;
+    has_overflowed_ = false;
+    is_subscribed_ = true;
     feeds_.join(group_, *this);
   }
   void leave() {
-    if (std::exchange(is_among_, false)) feeds_.leave(group_, *this);
-    drop_waiting();
+    if (std::exchange(is_subscribed_, false)) feeds_.leave(group_, *this);
+    drop_buffered_changes();
   }
-  void drop_waiting() {
-    waiting_.clear();
-    waiting_bytes_ = 0;
+  void drop_buffered_changes() {
+    buffered_changes_.clear();
+    buffered_bytes_ = 0;
   }
 
-  void read_whole() {
-    stage_ = Stage::kWhole;
-    whole_.emplace();
-    const ErrorId error = whole_->begin(context(), group_, {}, begins_at_);
+  void read_all_members() {
+    stage_ = Stage::kSendingMembers;
+    members_read_.emplace();
+    const ErrorId error = members_read_->begin(context(), group_, {}, feed_start_revision_);
     if (error != ErrorId::kNone) {
       fail(ErrorId::kLeaderChanged);  // the revision was compacted; this error makes the client retry
       return;
     }
     part_.set_whole(true);
-    patience_.begin();
+    slow_reader_timeout_.begin();
     context().jobs().start(*this);
   }
   void send_part(bool more) {
-    part_.set_number(begins_at_);
+    part_.set_number(feed_start_revision_);
     part_.set_more(more);
     wire().send(std::exchange(part_, {}).SerializeAsString());
-    patience_.begin();
+    slow_reader_timeout_.begin();
   }
 
   void read_history() {
@@ -330,7 +330,7 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
     history_->create({.key = prefix, .range_end = end, .start_revision = number_ + 1, .prev_kv = true});
     history_->request_progress();
     context().streams().wake(*this);
-    patience_.begin();
+    slow_reader_timeout_.begin();
   }
   void end_history() {
     if (!history_) return;
@@ -340,16 +340,16 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
   }
 
   void go_live() {
-    patience_.stop();
-    number_ = begins_at_;
-    if (is_outrun_) {
+    slow_reader_timeout_.stop();
+    number_ = feed_start_revision_;
+    if (has_overflowed_) {
       leave();
       join();
       return;
     }
     stage_ = Stage::kLive;
-    for (const auto& [message, number] : std::exchange(waiting_, {})) send(message, number);
-    waiting_bytes_ = 0;
+    for (const auto& [message, number] : std::exchange(buffered_changes_, {})) send(message, number);
+    buffered_bytes_ = 0;
   }
   void send(const std::string& message, int64_t number) {
     number_ = number;
@@ -359,19 +359,19 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
   GroupFeeds& feeds_;
   Stage stage_ = Stage::kNew;
   std::string group_;
-  int64_t number_ = 0;     // the last revision that the client has received, or zero
-  int64_t begins_at_ = 0;  // the feed delivers all changes after this revision
-  node::Ticket proof_ = 0;
-  bool is_among_ = false;
-  std::deque<std::pair<std::string, int64_t>> waiting_;  // live changes buffered during the initial read
-  size_t waiting_bytes_ = 0;
-  bool is_outrun_ = false;  // the buffer of live changes overflowed
-  std::optional<MembersRead> whole_;
+  int64_t number_ = 0;               // the last revision that the client has received, or zero
+  int64_t feed_start_revision_ = 0;  // the feed delivers all changes after this revision
+  node::RequestId read_request_id_ = 0;
+  bool is_subscribed_ = false;
+  std::deque<std::pair<std::string, int64_t>> buffered_changes_;  // live changes buffered during the initial read
+  size_t buffered_bytes_ = 0;
+  bool has_overflowed_ = false;  // the buffer of live changes overflowed
+  std::optional<MembersRead> members_read_;
   v1::GroupChange part_;
   std::optional<keyspace::WatchStream> history_;
   std::optional<GroupChanges> changes_;
   size_t history_bytes_ = 0;  // the amount of history replayed so far
-  ReaderPatience patience_;
+  SlowReaderTimeout slow_reader_timeout_;
 };
 
 }  // namespace

@@ -8,7 +8,7 @@ namespace {
 using namespace std::chrono_literals;
 using testing::Cluster;
 using testing::FakeCall;
-using testing::SingleCalls;
+using testing::UnaryClient;
 
 class GroupsTest : public ::testing::Test {
  protected:
@@ -42,7 +42,7 @@ class GroupsTest : public ::testing::Test {
     request.set_group("web");
     request.set_number(number);
     auto call = cluster_.open("/conclave.v1.Groups/Watch");
-    call->say(request);
+    call->send_request(request);
     cluster_.settle();
     return call;
   }
@@ -55,7 +55,7 @@ class GroupsTest : public ::testing::Test {
     return out;
   }
   // Returns the changes that the watcher has received since the last call.
-  std::string told(FakeCall& call) {
+  std::string received_changes(FakeCall& call) {
     cluster_.advance(50ms);
     std::string out;
     for (size_t& at = read_[&call]; at < call.sent.size(); ++at) {
@@ -66,7 +66,7 @@ class GroupsTest : public ::testing::Test {
   }
 
   Cluster cluster_;
-  SingleCalls calls_{cluster_, 7};
+  UnaryClient calls_{cluster_, 7};
   std::map<const FakeCall*, size_t> read_;
 };
 
@@ -96,22 +96,22 @@ TEST_F(GroupsTest, AViewHasTheMembersOfOneNumber) {
 TEST_F(GroupsTest, WatchersAreToldTheWholeAndThenEachChange) {
   EXPECT_EQ(join("w1", "a"), "OK");
   const auto first = watch();
-  EXPECT_EQ(told(*first), "2 whole +w1=a");
+  EXPECT_EQ(received_changes(*first), "2 whole +w1=a");
   EXPECT_EQ(join("w2", "b"), "OK");
-  EXPECT_EQ(told(*first), "3 +w2=b");
+  EXPECT_EQ(received_changes(*first), "3 +w2=b");
   EXPECT_EQ(join("w2", "c"), "OK");
   EXPECT_EQ(leave("w1"), "OK");
-  EXPECT_EQ(told(*first), "4 w2=c; 5 -w1");
+  EXPECT_EQ(received_changes(*first), "4 w2=c; 5 -w1");
   const auto second = watch(3);
-  EXPECT_EQ(told(*second), "5 -w1 w2=c") << "it goes on from where it was";
-  SingleCalls other(cluster_, 8);
+  EXPECT_EQ(received_changes(*second), "5 -w1 w2=c") << "it goes on from where it was";
+  UnaryClient other(cluster_, 8);
   ASSERT_EQ(other.open(), "OK");
   v1::JoinRequest request;
   request.mutable_join()->set_group("web");
   request.mutable_join()->set_member("w2");
   EXPECT_EQ(other.operate("Groups/Join", request)->outcome(), "OK");
-  EXPECT_EQ(told(*first), "6 -w2 +w2=") << "a new session under a name";
-  EXPECT_EQ(told(*second), "6 -w2 +w2=");
+  EXPECT_EQ(received_changes(*first), "6 -w2 +w2=") << "a new session under a name";
+  EXPECT_EQ(received_changes(*second), "6 -w2 +w2=");
 }
 
 TEST_F(GroupsTest, WhereHistoryIsGoneTheWholeComesAgain) {
@@ -120,7 +120,7 @@ TEST_F(GroupsTest, WhereHistoryIsGoneTheWholeComesAgain) {
   compact.set_revision(5);
   EXPECT_EQ(cluster_.call("/etcdserverpb.KV/Compact", compact)->outcome(), "OK");
   const auto call = watch(2);
-  EXPECT_EQ(told(*call), "6 whole +w1=v4");
+  EXPECT_EQ(received_changes(*call), "6 whole +w1=v4");
 }
 
 // Messages must stay below gRPC's 4 MiB limit, and a watcher that catches up must not use unbounded memory.
@@ -152,7 +152,7 @@ TEST_F(GroupsTest, LargeMembersComeInSeveralPagesAndMessages) {
 
 TEST_F(GroupsTest, AJoinThatWaitsIsAnsweredWhenTheNameIsFree) {
   EXPECT_EQ(join("w1"), "OK");
-  SingleCalls other(cluster_, 8);
+  UnaryClient other(cluster_, 8);
   ASSERT_EQ(other.open(), "OK");
   v1::JoinRequest request;
   request.mutable_join()->set_group("web");

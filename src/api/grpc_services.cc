@@ -21,7 +21,7 @@ namespace reflection = grpc::reflection::v1;
 using keyspace::ErrorId;
 using keyspace::GrpcCode;
 
-health::HealthCheckResponse::ServingStatus serving(Context& context) {
+health::HealthCheckResponse::ServingStatus serving_status_of(Context& context) {
   return context.role().has_leader() ? health::HealthCheckResponse::SERVING : health::HealthCheckResponse::NOT_SERVING;
 }
 
@@ -38,7 +38,7 @@ class HealthCheckCall final : public UnaryCall {
       return;
     }
     health::HealthCheckResponse response;
-    response.set_status(serving(context()));
+    response.set_status(serving_status_of(context()));
     answer(response.SerializeAsString());
   }
 };
@@ -47,28 +47,28 @@ class HealthCheckCall final : public UnaryCall {
 class HealthWatchCall final : public StreamCall {
  public:
   HealthWatchCall(Context& context, net::ServerCall& wire)
-      : StreamCall(context, wire, Method::kHealthWatch), role_(*this) {}
+      : StreamCall(context, wire, Method::kHealthWatch), role_listener_(*this) {}
 
   void on_admitted(ByteView message) override {
-    if (!is_open() || std::exchange(asked_, true)) return;
+    if (!is_open() || std::exchange(has_request_, true)) return;
     health::HealthCheckRequest request;
     if (!request.ParseFromArray(message.data(), static_cast<int>(message.size()))) {
       fail(ErrorId::kMalformed);
     } else if (!request.service().empty()) {
-      say(health::HealthCheckResponse::SERVICE_UNKNOWN);
+      send_status(health::HealthCheckResponse::SERVICE_UNKNOWN);
     } else {
-      say(serving(context()));
-      context().role().listeners().add(role_);
+      send_status(serving_status_of(context()));
+      context().role().listeners().add(role_listener_);
     }
   }
   void on_requests_end() override {
-    if (is_open() && !asked_) fail(GrpcCode::kUnimplemented, "the call ended without a request");
+    if (is_open() && !has_request_) fail(GrpcCode::kUnimplemented, "the call ended without a request");
   }
-  void on_refused(node::Ticket, ErrorId) override {}
+  void on_refused(node::RequestId, ErrorId) override {}
 
  protected:
   void on_closed() override {
-    context().role().listeners().remove(role_);
+    context().role().listeners().remove(role_listener_);
     StreamCall::on_closed();
   }
 
@@ -77,23 +77,24 @@ class HealthWatchCall final : public StreamCall {
    public:
     explicit Role(HealthWatchCall& call) : call_(call) {}
     void on_role_changed() override {
-      if (serving(call_.context()) != call_.said_) call_.say(serving(call_.context()));
+      if (serving_status_of(call_.context()) != call_.last_status_)
+        call_.send_status(serving_status_of(call_.context()));
     }
 
    private:
     HealthWatchCall& call_;
   };
 
-  void say(health::HealthCheckResponse::ServingStatus status) {
-    said_ = status;
+  void send_status(health::HealthCheckResponse::ServingStatus status) {
+    last_status_ = status;
     health::HealthCheckResponse response;
     response.set_status(status);
     wire().send(response.SerializeAsString());
   }
 
-  Role role_;
-  health::HealthCheckResponse::ServingStatus said_ = health::HealthCheckResponse::UNKNOWN;
-  bool asked_ = false;
+  Role role_listener_;
+  health::HealthCheckResponse::ServingStatus last_status_ = health::HealthCheckResponse::UNKNOWN;
+  bool has_request_ = false;
 };
 
 // Serves reflection from the linked descriptors. Versions v1 and v1alpha have the same wire format.
@@ -122,7 +123,7 @@ class ReflectionCall final : public StreamCall {
   void on_requests_end() override {
     if (is_open()) finish({});
   }
-  void on_refused(node::Ticket, ErrorId) override {}
+  void on_refused(node::RequestId, ErrorId) override {}
 
  private:
   using Request = reflection::ServerReflectionRequest;

@@ -29,25 +29,25 @@ void Call::HeldRequests::add(ByteView message) {
 
 void Call::HeldRequests::close() {
   Context& context = call_.context();
-  context.requests().forget(std::exchange(round_, 0));
+  context.requests().forget(std::exchange(read_request_id_, 0));
   context.logins().cancel(std::exchange(password_check_, 0));
   context.held_request_bytes() -= std::exchange(bytes_, 0);
   requests_.clear();
 }
 
 void Call::HeldRequests::run() {
-  while (!requests_.empty() && round_ == 0 && password_check_ == 0) {
+  while (!requests_.empty() && read_request_id_ == 0 && password_check_ == 0) {
     if (call_.has_unverified_password()) {
       verify_password();
       continue;
     }
     const access::Check check = call_.check_access(requests_.front());
-    if (!check.allows() && proven_ == 0) return prove();
+    if (!check.allows() && covered_by_read_round_ == 0) return start_read_round();
     const std::string message = std::move(requests_.front());
     requests_.pop_front();
     bytes_ -= memory_of(message);
     call_.context().held_request_bytes() -= memory_of(message);
-    if (proven_ > 0) --proven_;
+    if (covered_by_read_round_ > 0) --covered_by_read_round_;
     if (check.allows()) {
       call_.admit(message, check);
     } else {
@@ -57,22 +57,22 @@ void Call::HeldRequests::run() {
   if (call_.is_open() && requests_.empty() && std::exchange(is_half_closed_, false)) call_.on_requests_end();
 }
 
-void Call::HeldRequests::prove() {
+void Call::HeldRequests::start_read_round() {
   REACHED(access_refusal_waits_for_round);
   Context& context = call_.context();
   if (!context.role().has_leader() && call_.requires_leader()) return call_.fail_before_handling(ErrorId::kNoLeader);
-  proven_ = requests_.size();
-  round_ = context.requests().issue(*this);
-  context.requests().read(round_);
+  covered_by_read_round_ = requests_.size();
+  read_request_id_ = context.requests().register_waiter(*this);
+  context.requests().read(read_request_id_);
 }
 
-void Call::HeldRequests::on_ready(node::Ticket) {
-  round_ = 0;
+void Call::HeldRequests::on_ready(node::RequestId) {
+  read_request_id_ = 0;
   run();
 }
 
-void Call::HeldRequests::on_refused(node::Ticket, ErrorId error) {
-  round_ = 0;
+void Call::HeldRequests::on_refused(node::RequestId, ErrorId error) {
+  read_request_id_ = 0;
   call_.fail_before_handling(error);
 }
 
@@ -81,12 +81,12 @@ void Call::HeldRequests::on_refused(node::Ticket, ErrorId error) {
 void Call::HeldRequests::verify_password() {
   Context& context = call_.context();
   const Login login{.user = call_.caller_.name, .password = call_.caller_.secret, .client = call_.wire().client()};
-  if (context.logins().is_remembered(login)) {
+  if (context.logins().is_login_cached(login)) {
     on_password_checked(context.gate().rules().user(login.user)->password_hash);
   } else if (context.logins().refuses(login)) {
     call_.fail_before_handling(ErrorId::kTooManyRequests);
-  } else if (proven_ == 0 && context.role().has_leader()) {
-    prove();
+  } else if (covered_by_read_round_ == 0 && context.role().has_leader()) {
+    start_read_round();
   } else {
     password_check_ = context.logins().verify(login, [this](const std::string& hash) {
       password_check_ = 0;

@@ -22,20 +22,20 @@ class Call::HeldRequests final : public Waiter {
   // Drops the held requests because the call has ended.
   void close();
 
-  void on_ready(node::Ticket ticket) override;
-  void on_refused(node::Ticket ticket, keyspace::ErrorId error) override;
+  void on_ready(node::RequestId request_id) override;
+  void on_refused(node::RequestId request_id, keyspace::ErrorId error) override;
 
  private:
   void run();
-  void prove();
+  void start_read_round();
   void verify_password();
   void on_password_checked(const std::string& hash);
 
   Call& call_;
   std::deque<std::string> requests_;
   size_t bytes_ = 0;
-  size_t proven_ = 0;  // the number of requests that arrived before the last read round began
-  node::Ticket round_ = 0;
+  size_t covered_by_read_round_ = 0;  // the number of requests that arrived before the last read round began
+  node::RequestId read_request_id_ = 0;
   Logins::WaitId password_check_ = 0;
   bool is_half_closed_ = false;
 };

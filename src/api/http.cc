@@ -33,7 +33,7 @@ net::HttpResponse health(bool healthy, std::string_view reason) {
 }
 
 // Whether `query` has `name=value`, or `name` alone where value is empty.
-bool asks(std::string_view query, std::string_view name, std::string_view value) {
+bool query_has(std::string_view query, std::string_view name, std::string_view value) {
   while (!query.empty()) {
     const std::string_view part = query.substr(0, query.find('&'));
     query.remove_prefix(std::min(part.size() + 1, query.size()));
@@ -45,10 +45,10 @@ bool asks(std::string_view query, std::string_view name, std::string_view value)
 }
 
 // Returns etcd's text for the first active alarm that the query does not exclude, or an empty string.
-std::string alarm_besides(const Alarms& alarms, std::string_view query) {
-  for (const Alarm& alarm : alarms.standing()) {
+std::string first_alarm_not_excluded(const Alarms& alarms, std::string_view query) {
+  for (const Alarm& alarm : alarms.active()) {
     const std::string_view name = to_string(alarm.kind);
-    if (!asks(query, "exclude", name)) return fmt::format("ALARM {}", name);
+    if (!query_has(query, "exclude", name)) return fmt::format("ALARM {}", name);
   }
   return "";
 }
@@ -64,8 +64,8 @@ constexpr std::string_view kReadyChecks[] = {"data_corruption", "disk_space", "l
 
 // Extracts the check's name from a path such as "/readyz/non_learner". Returns an empty name for the bare prefix `all`,
 // and nullopt for an unknown path.
-std::optional<std::string_view> check_at(std::string_view path, std::string_view all,
-                                         std::span<const std::string_view> checks) {
+std::optional<std::string_view> check_name_in_path(std::string_view path, std::string_view all,
+                                                   std::span<const std::string_view> checks) {
   if (!path.starts_with(all)) return std::nullopt;
   path.remove_prefix(all.size());
   if (path.empty()) return path;
@@ -74,12 +74,12 @@ std::optional<std::string_view> check_at(std::string_view path, std::string_view
 }
 
 // Builds the response for the check called `only`, or for all checks if that is empty.
-net::HttpResponse checked(const std::vector<Check>& checks, std::string_view only, std::string_view query) {
+net::HttpResponse response_for_checks(const std::vector<Check>& checks, std::string_view only, std::string_view query) {
   std::string lines;
   bool good = true;
   Duration retry_after{};
   for (const Check& check : checks) {
-    if (only.empty() ? asks(query, "exclude", check.name) : check.name != only) continue;
+    if (only.empty() ? query_has(query, "exclude", check.name) : check.name != only) continue;
     good = good && check.failure.empty();
     if (is_overload(check.failure)) retry_after = net::kRetryAfter;
     lines += check.failure.empty() ? fmt::format("[+]{} ok\n", check.name)
@@ -87,7 +87,7 @@ net::HttpResponse checked(const std::vector<Check>& checks, std::string_view onl
   }
   const std::string_view word = good ? "ok\n" : "";
   return {.status = good ? 200 : 503,
-          .body = good && !asks(query, "verbose", "") ? std::string(word) : lines + std::string(word),
+          .body = good && !query_has(query, "verbose", "") ? std::string(word) : lines + std::string(word),
           .retry_after = retry_after};
 }
 
@@ -98,25 +98,25 @@ class Http::Probe final : public Waiter {
  public:
   Probe(Http& http, uint64_t id, std::function<void(bool, std::string_view)> done)
       : http_(http), id_(id), done_(std::move(done)) {}
-  ~Probe() override { http_.context_.requests().forget(ticket_); }
+  ~Probe() override { http_.context_.requests().forget(request_id_); }
 
   void begin() {
-    ticket_ = http_.context_.requests().issue(*this);
-    http_.context_.requests().read(ticket_);
+    request_id_ = http_.context_.requests().register_waiter(*this);
+    http_.context_.requests().read(request_id_);
   }
-  void on_ready(node::Ticket) override { finish(true, ""); }
-  void on_refused(node::Ticket, keyspace::ErrorId error) override { finish(false, error_text(error)); }
+  void on_ready(node::RequestId) override { finish(true, ""); }
+  void on_refused(node::RequestId, keyspace::ErrorId error) override { finish(false, error_text(error)); }
 
  private:
   void finish(bool healthy, std::string_view reason) {
-    ticket_ = 0;
+    request_id_ = 0;
     const auto self = http_.probes_.extract(id_);
     done_(healthy, reason);
   }
   Http& http_;
   uint64_t id_;
   std::function<void(bool, std::string_view)> done_;
-  node::Ticket ticket_ = 0;
+  node::RequestId request_id_ = 0;
 };
 
 Http::Http(Context& context, const SessionsHost& sessions) : context_(context), sessions_(sessions) {}
@@ -132,7 +132,7 @@ void Http::probe(std::function<void(bool healthy, std::string_view reason)> done
     done(false, error_text(keyspace::ErrorId::kTooManyRequests));
     return;
   }
-  const uint64_t id = ++last_;
+  const uint64_t id = ++last_id_;
   probes_.emplace(id, std::make_unique<Probe>(*this, id, std::move(done))).first->second->begin();
 }
 
@@ -140,8 +140,8 @@ void Http::serve(const net::HttpRequest& request, std::function<void(net::HttpRe
   const std::string_view target = request.target;
   const std::string_view path = target.substr(0, target.find('?'));
   const std::string_view query = path.size() < target.size() ? target.substr(path.size() + 1) : std::string_view();
-  const std::optional<std::string_view> live_check = check_at(path, "/livez", kLiveChecks);
-  const std::optional<std::string_view> ready_check = check_at(path, "/readyz", kReadyChecks);
+  const std::optional<std::string_view> live_check = check_name_in_path(path, "/livez", kLiveChecks);
+  const std::optional<std::string_view> ready_check = check_name_in_path(path, "/readyz", kReadyChecks);
   const bool known = live_check || ready_check || path == "/health" || path == "/version" || path == "/metrics";
   if (!known && method_of(path)) {
     answer({.status = 415, .body = "a method of gRPC: the request's content-type must be application/grpc\n"});
@@ -151,7 +151,7 @@ void Http::serve(const net::HttpRequest& request, std::function<void(net::HttpRe
     answer({.status = 405, .body = "only GET\n", .allow = "GET, HEAD"});
   } else if (live_check) {
     // Liveness does not depend on other servers.
-    answer(checked({{.name = "serializable_read"}}, *live_check, query));
+    answer(response_for_checks({{.name = "serializable_read"}}, *live_check, query));
   } else if (path == "/version") {
     answer({.content_type = std::string(kJson),
             .body = fmt::format(R"({{"etcdserver":"{0}","etcdcluster":"{1}","storage":"{1}"}})",
@@ -159,41 +159,41 @@ void Http::serve(const net::HttpRequest& request, std::function<void(net::HttpRe
   } else if (path == "/metrics") {
     answer({.content_type = std::string(kMetricsType), .body = metrics_text(context_, sessions_)});
   } else if (path == "/health") {
-    auto tell = [this, answer = std::move(answer)](bool healthy, std::string_view reason) {
+    auto notify = [this, answer = std::move(answer)](bool healthy, std::string_view reason) {
       ++(healthy ? context_.metrics().health_successes : context_.metrics().health_failures);
       answer(health(healthy, reason));
     };
     // Check in the same order as etcd: alarms, then the leader, then a read.
-    const std::string alarm = alarm_besides(context_.alarms(), query);
-    if (!alarm.empty() || asks(query, "serializable", "true")) {
-      tell(alarm.empty(), alarm);
+    const std::string alarm = first_alarm_not_excluded(context_.alarms(), query);
+    if (!alarm.empty() || query_has(query, "serializable", "true")) {
+      notify(alarm.empty(), alarm);
     } else if (!context_.role().has_leader()) {
-      tell(false, kNoLeader);
+      notify(false, kNoLeader);
     } else {
-      probe([tell = std::move(tell)](bool healthy, std::string_view reason) {
-        tell(healthy, healthy ? "" : fmt::format("RANGE ERROR:{}", reason));
+      probe([notify = std::move(notify)](bool healthy, std::string_view reason) {
+        notify(healthy, healthy ? "" : fmt::format("RANGE ERROR:{}", reason));
       });
     }
   } else {
-    auto tell = [this, answer = std::move(answer), query = std::string(query), check = *ready_check](
-                    bool, std::string_view reason) {
+    auto notify = [this, answer = std::move(answer), query = std::string(query), check = *ready_check](
+                      bool, std::string_view reason) {
       const bool learner = !context_.replica().raft().status().voter;
-      const bool corrupt = context_.alarms().stands(AlarmKind::kCorrupt);
+      const bool corrupt = context_.alarms().is_active(AlarmKind::kCorrupt);
       // With a full disk this server stops replicating, so clients should use another one.
       const bool is_full = context_.options().disk && context_.options().disk().full;
-      answer(checked({{.name = "data_corruption", .failure = corrupt ? "alarm activated: CORRUPT" : ""},
-                      {.name = "disk_space", .failure = is_full ? "the disk is full" : ""},
-                      {.name = "linearizable_read", .failure = reason},
-                      {.name = "non_learner", .failure = learner ? "this server is a learner" : ""},
-                      {.name = "serializable_read"}},
-                     check, query));
+      answer(response_for_checks({{.name = "data_corruption", .failure = corrupt ? "alarm activated: CORRUPT" : ""},
+                                  {.name = "disk_space", .failure = is_full ? "the disk is full" : ""},
+                                  {.name = "linearizable_read", .failure = reason},
+                                  {.name = "non_learner", .failure = learner ? "this server is a learner" : ""},
+                                  {.name = "serializable_read"}},
+                                 check, query));
     };
     const bool reads =
-        ready_check->empty() ? !asks(query, "exclude", "linearizable_read") : *ready_check == "linearizable_read";
+        ready_check->empty() ? !query_has(query, "exclude", "linearizable_read") : *ready_check == "linearizable_read";
     if (!reads) {
-      tell(true, "");
+      notify(true, "");
     } else {
-      probe(std::move(tell));
+      probe(std::move(notify));
     }
   }
 }

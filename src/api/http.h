@@ -29,7 +29,7 @@ class Http {
   Context& context_;
   const SessionsHost& sessions_;
   std::map<uint64_t, std::unique_ptr<Probe>> probes_;
-  uint64_t last_ = 0;
+  uint64_t last_id_ = 0;
 };
 
 }  // namespace conclave::api

@@ -24,7 +24,7 @@ using keyspace::GrpcCode;
 // The batch sizes of scans. A key costs one unit of work, and describing a claim costs more.
 constexpr uint32_t kKeysPerStep = 256;
 constexpr uint32_t kClaimsPerStep = 32;
-constexpr uint32_t kUnitsOfClaim = 8;
+constexpr uint32_t kWorkUnitsPerClaim = 8;
 
 constexpr std::string_view kNotHeldReason = "NOT_HELD";
 constexpr std::string_view kNotASessionReason = "NOT_A_SESSION";
@@ -48,25 +48,25 @@ class DescribeSessionCall final : public InspectionCall {
     scan_.emplace(session_);
     read();
   }
-  bool look(uint32_t& units) override {
+  bool run_step(uint32_t& units) override {
     if (!description_) {
       description_ = layers::describe_session(view(), session_);
       if (description_) {
-        ask_lease_time(LeaseId(static_cast<int64_t>(session_.value())));
+        request_lease_time(LeaseId(static_cast<int64_t>(session_.value())));
       } else {
         fail(no_such_session());
       }
       return true;
     }
     while (units > 0) {
-      spend(units, kClaimsPerStep * kUnitsOfClaim);
+      spend(units, kClaimsPerStep * kWorkUnitsPerClaim);
       if (!scan_->step(view(), kClaimsPerStep, *description_)) continue;
       answer(description_->SerializeAsString());
       return true;
     }
     return false;
   }
-  void lease_time_known(int64_t left_ms) override {
+  void on_lease_time(int64_t left_ms) override {
     description_->set_remaining_ms(left_ms);
     begin();
   }
@@ -91,7 +91,7 @@ class ListSessionsCall final : public InspectionCall {
     count_ = static_cast<int>(request.count() == 0 ? layers::kListedSessionsMax : request.count());
     read();
   }
-  bool look(uint32_t& units) override {
+  bool run_step(uint32_t& units) override {
     const auto& sessions = context().keyspace().tables().sessions();
     auto at = sessions.upper_bound(after_);
     for (; at != sessions.end() && units > 0; ++at) {
@@ -134,7 +134,7 @@ class KillSessionCall final : public InspectionCall {
     reason_ = request.reason();
     read();
   }
-  bool look(uint32_t&) override {
+  bool run_step(uint32_t&) override {
     const keyspace::Session* session = view().session(session_);
     if (session == nullptr) {
       fail(no_such_session());
@@ -150,7 +150,8 @@ class KillSessionCall final : public InspectionCall {
     if (reply.error != ErrorId::kNone) {
       fail(session_error(reply.error));
     } else {
-      tell({.event = "session_killed", .name = fmt::format("{} {}", session_, description_), .reason = reason_});
+      log_forced_action(
+          {.event = "session_killed", .name = fmt::format("{} {}", session_, description_), .reason = reason_});
       answer(v1::SessionKilled().SerializeAsString());
     }
   }
@@ -171,10 +172,10 @@ class NameCall : public InspectionCall {
 
  protected:
   void on_request(ByteView message) final {
-    if (parse_request(message, request_) && check_name(request_.name()) && is_acceptable()) read();
+    if (parse_request(message, request_) && check_name(request_.name()) && validate_request()) read();
   }
   // Validates the rest of the request. If it returns false, it must have ended the call.
-  [[nodiscard]] virtual bool is_acceptable() { return true; }
+  [[nodiscard]] virtual bool validate_request() { return true; }
   [[nodiscard]] const Request& request() const { return request_; }
 
  private:
@@ -186,7 +187,7 @@ class ValidateLockCall final : public NameCall<v1::ValidateLock> {
   using NameCall::NameCall;
 
  protected:
-  bool look(uint32_t&) override {
+  bool run_step(uint32_t&) override {
     answer(layers::validity_of(view(), request().name(), request().token()).SerializeAsString());
     return true;
   }
@@ -197,7 +198,7 @@ class LeaderOfElectionCall final : public NameCall<v1::GetLeader> {
   using NameCall::NameCall;
 
  protected:
-  bool look(uint32_t&) override {
+  bool run_step(uint32_t&) override {
     answer(layers::leadership_of(view(), request().name()).SerializeAsString());
     return true;
   }
@@ -208,7 +209,7 @@ class DescribeLockCall final : public NameCall<v1::DescribeLock> {
   using NameCall::NameCall;
 
  protected:
-  bool look(uint32_t& units) override {
+  bool run_step(uint32_t& units) override {
     if (!scan_) scan_.emplace(request().name());
     while (units > 0) {
       spend(units, kKeysPerStep);
@@ -220,7 +221,7 @@ class DescribeLockCall final : public NameCall<v1::DescribeLock> {
   }
 
  private:
-  std::optional<layers::LineScan> scan_;
+  std::optional<layers::ClaimScan> scan_;
 };
 
 class DescribeElectionCall final : public NameCall<v1::DescribeElection> {
@@ -228,17 +229,17 @@ class DescribeElectionCall final : public NameCall<v1::DescribeElection> {
   using NameCall::NameCall;
 
  protected:
-  bool look(uint32_t& units) override {
-    if (!line_) {
-      line_.emplace(request().name());
+  bool run_step(uint32_t& units) override {
+    if (!claim_scan_) {
+      claim_scan_.emplace(request().name());
       candidates_.emplace(request().name());
     }
     while (units > 0) {
       spend(units, kKeysPerStep);
-      if (!is_line_known_) {
-        is_line_known_ = line_->step(view(), kKeysPerStep);
+      if (!has_scanned_claims_) {
+        has_scanned_claims_ = claim_scan_->step(view(), kKeysPerStep);
       } else if (candidates_->step(view(), kKeysPerStep)) {
-        v1::ElectionDescription election = line_->election(view());
+        v1::ElectionDescription election = claim_scan_->election(view());
         candidates_->describe(view(), election);
         answer(election.SerializeAsString());
         return true;
@@ -248,9 +249,9 @@ class DescribeElectionCall final : public NameCall<v1::DescribeElection> {
   }
 
  private:
-  std::optional<layers::LineScan> line_;
+  std::optional<layers::ClaimScan> claim_scan_;
   std::optional<layers::CandidateScan> candidates_;
-  bool is_line_known_ = false;
+  bool has_scanned_claims_ = false;
 };
 
 // Lists locks or elections in order, each with its holder.
@@ -269,24 +270,25 @@ class ListNamesCall : public InspectionCall {
     const bool is_short = std::max(request.prefix().size(), request.after().size()) <= layers::kNameBytesMax;
     if (!check(is_short, "a name has at most 512 bytes")) return;
     if (!check(request.count() <= layers::kListedNamesMax, "at most 1,000 names fit into one page")) return;
-    scan_.emplace(layers::NameScan::Options{.what = what(),
-                                            .prefix = request.prefix(),
-                                            .after = request.after(),
-                                            .count = request.count() == 0 ? layers::kListedNames : request.count()});
+    scan_.emplace(
+        layers::NameScan::Options{.what = what(),
+                                  .prefix = request.prefix(),
+                                  .after = request.after(),
+                                  .count = request.count() == 0 ? layers::kDefaultPageSize : request.count()});
     read();
   }
-  bool look(uint32_t& units) final {
-    while (units > 0 && !is_found_) {
+  bool run_step(uint32_t& units) final {
+    while (units > 0 && !is_scan_complete_) {
       spend(units, kKeysPerStep);
       if (!scan_->step(view(), kKeysPerStep)) continue;
-      is_found_ = true;
+      is_scan_complete_ = true;
       found_ = scan_->found();
     }
-    for (; told_ < found_.size() && units > 0; ++told_) {
-      spend(units, kUnitsOfClaim);
-      add(found_[told_], list_);
+    for (; listed_count_ < found_.size() && units > 0; ++listed_count_) {
+      spend(units, kWorkUnitsPerClaim);
+      add(found_[listed_count_], list_);
     }
-    if (!is_found_ || told_ < found_.size()) return false;
+    if (!is_scan_complete_ || listed_count_ < found_.size()) return false;
     list_.set_more(scan_->has_more());
     answer(list_.SerializeAsString());
     return true;
@@ -295,8 +297,8 @@ class ListNamesCall : public InspectionCall {
  private:
   std::optional<layers::NameScan> scan_;
   std::vector<layers::NameScan::Found> found_;
-  size_t told_ = 0;
-  bool is_found_ = false;
+  size_t listed_count_ = 0;
+  bool is_scan_complete_ = false;
   List list_;
 };
 
@@ -329,11 +331,11 @@ class RequestReleaseCall final : public NameCall<v1::RequestReleaseOfLock> {
   using NameCall::NameCall;
 
  protected:
-  bool is_acceptable() override {
+  bool validate_request() override {
     return check(request().note().size() <= layers::kNoteBytesMax, "a note has at most 256 bytes") &&
            check(request().token() >= 0, "a token must be positive");
   }
-  bool look(uint32_t&) override {
+  bool run_step(uint32_t&) override {
     claim_ = layers::owned_claim_of(view(), request().name(), request().token());
     if (!claim_) {
       fail_as_not_held();
@@ -366,13 +368,13 @@ class RequestReleaseCall final : public NameCall<v1::RequestReleaseOfLock> {
 
 // Asks the holder to release the lock, waits for a grace period, and then deletes the claim. If the operator cancels
 // the call first, the claim stays.
-class ForceReleaseCall final : public NameCall<v1::ForceReleaseLock>, public Timed {
+class ForceReleaseCall final : public NameCall<v1::ForceReleaseLock>, public TimerTarget {
  public:
   using NameCall::NameCall;
 
-  void on_time(Instant now) override {
+  void on_timer(Instant now) override {
     if (context().keyspace().is_busy()) {
-      context().timers().set(*this, now + kReleaseCheck);
+      context().timers().set(*this, now + kReleasePollInterval);
       return;
     }
     const std::optional<keyspace::KeyValue> claim = view().get(claim_->key);
@@ -381,16 +383,16 @@ class ForceReleaseCall final : public NameCall<v1::ForceReleaseLock>, public Tim
     } else if (now >= force_at_) {
       force();
     } else {
-      context().timers().set(*this, std::min(now + kReleaseCheck, force_at_));
+      context().timers().set(*this, std::min(now + kReleasePollInterval, force_at_));
     }
   }
 
  protected:
-  bool is_acceptable() override {
+  bool validate_request() override {
     return check(request().token() > 0, "a token must be positive") &&
            check(request().reason().size() <= layers::kNoteBytesMax, "a reason has at most 256 bytes");
   }
-  bool look(uint32_t&) override {
+  bool run_step(uint32_t&) override {
     claim_ = layers::owned_claim_of(view(), request().name(), request().token());
     if (!claim_) {
       end(false);
@@ -401,7 +403,7 @@ class ForceReleaseCall final : public NameCall<v1::ForceReleaseLock>, public Tim
       force();
       return true;
     }
-    time_ = std::chrono::milliseconds(lease->ttl_ms);
+    grace_period_ = std::chrono::milliseconds(lease->ttl_ms);
     if (claim_->is_session) {
       write_command(layers::encode_release_request(*claim_, request().reason()));
     } else {
@@ -413,11 +415,11 @@ class ForceReleaseCall final : public NameCall<v1::ForceReleaseLock>, public Tim
     const bool is_gone = reply.error == ErrorId::kGuardFailed || reply.error == ErrorId::kLeaseNotFound;
     if (is_gone) {
       // The claim was released or lost after we read it.
-      end(is_asked_);
+      end(was_release_requested_);
     } else if (reply.error != ErrorId::kNone) {
       fail(session_error(reply.error));
     } else if (is_forced_) {
-      tell(
+      log_forced_action(
           {.event = "lock_forced", .name = request().name(), .token = request().token(), .reason = request().reason()});
       end(true);
     } else {
@@ -431,9 +433,9 @@ class ForceReleaseCall final : public NameCall<v1::ForceReleaseLock>, public Tim
 
  private:
   void wait() {
-    is_asked_ = true;
-    force_at_ = context().now() + time_;
-    context().timers().set(*this, context().now() + kReleaseCheck);
+    was_release_requested_ = true;
+    force_at_ = context().now() + grace_period_;
+    context().timers().set(*this, context().now() + kReleasePollInterval);
   }
   void force() {
     REACHED(claim_forced);
@@ -447,9 +449,9 @@ class ForceReleaseCall final : public NameCall<v1::ForceReleaseLock>, public Tim
   }
 
   std::optional<layers::OwnedClaim> claim_;
-  Duration time_{};
+  Duration grace_period_{};
   Instant force_at_ = kNever;
-  bool is_asked_ = false;  // the holder has been asked to release the lock
+  bool was_release_requested_ = false;  // the holder has been asked to release the lock
   bool is_forced_ = false;
 };
 

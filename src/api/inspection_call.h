@@ -16,11 +16,11 @@ class InspectionCall : public UnaryCall, public Job {
   using UnaryCall::UnaryCall;
 
   // Keys must not be read while a large entry is only partly applied.
-  bool run(uint32_t& units) final { return !context().keyspace().is_busy() && look(units); }
+  bool run(uint32_t& units) final { return !context().keyspace().is_busy() && run_step(units); }
 
  protected:
   // Does one slice of work. Returns true once the call has responded or started its next asynchronous step.
-  [[nodiscard]] virtual bool look(uint32_t& units) = 0;
+  [[nodiscard]] virtual bool run_step(uint32_t& units) = 0;
   void ready() final { begin(); }
   void begin() {
     if (!run(context().jobs().read_units())) context().jobs().start(*this);
@@ -43,9 +43,9 @@ class InspectionCall : public UnaryCall, public Job {
     write(header, body);
   }
   // Logs that an operator ended a session or lock by force.
-  void tell(Decision decision) {
+  void log_forced_action(ForcedAction decision) {
     decision.caller = wire().client();
-    if (context().options().decided) context().options().decided(decision);
+    if (context().options().on_forced_action) context().options().on_forced_action(decision);
   }
   void write_command(const std::string& internal) {
     write_command({.kind = keyspace::CommandKind::kInternal}, internal);
@@ -59,7 +59,7 @@ class InspectionCall : public UnaryCall, public Job {
     return false;
   }
   [[nodiscard]] bool check_name(const std::string& name) {
-    const std::optional<std::string_view> why = layers::why_no_name(name);
+    const std::optional<std::string_view> why = layers::validate_name(name);
     if (why) fail(session_error(keyspace::GrpcCode::kInvalidArgument, kInvalidNameReason, *why));
     return !why;
   }
@@ -77,7 +77,7 @@ class InspectionCall : public UnaryCall, public Job {
 };
 
 // A call that reads the state, proposes a guarded command, and starts over if a guard fails.
-class DecidedCall : public InspectionCall {
+class ReadModifyWriteCall : public InspectionCall {
  public:
   using InspectionCall::InspectionCall;
 

@@ -12,9 +12,9 @@ using namespace std::chrono_literals;
 using testing::Cluster;
 using testing::FakeCall;
 using testing::SessionStream;
-using testing::SingleCalls;
+using testing::UnaryClient;
 
-std::string brief(const FakeCall& call) {
+std::string code_and_reason(const FakeCall& call) {
   const std::string outcome = call.outcome();
   return outcome.substr(0, outcome.find(':'));
 }
@@ -30,14 +30,14 @@ class InspectionTest : public ::testing::Test {
   }
   template <class Request>
   std::string refusal(const std::string& method, const Request& request) {
-    return brief(*cluster_.call("/conclave.v1." + method, request));
+    return code_and_reason(*cluster_.call("/conclave.v1." + method, request));
   }
   v1::LockDescription describe(const std::string& name) {
     v1::DescribeLock request;
     request.set_name(name);
     return ask<v1::LockDescription>("Locks/Describe", request);
   }
-  bool stands(const std::string& key) { return cluster_.get(key).count() == 1; }
+  bool key_exists(const std::string& key) { return cluster_.get(key).count() == 1; }
   std::vector<std::string> locks(const std::string& prefix, const std::string& after = "", uint32_t count = 0,
                                  bool* more = nullptr) {
     v1::ListLocks request;
@@ -55,8 +55,8 @@ class InspectionTest : public ::testing::Test {
 
 TEST_F(InspectionTest, ALockIsDescribed) {
   EXPECT_FALSE(describe("orders").has_owner());
-  SingleCalls first(cluster_, 1);
-  SingleCalls second(cluster_, 2);
+  UnaryClient first(cluster_, 1);
+  UnaryClient second(cluster_, 2);
   ASSERT_EQ(first.open(60'000, "host a"), "OK");
   ASSERT_EQ(second.open(60'000, "host b"), "OK");
   v1::AcquireRequest request;
@@ -101,7 +101,7 @@ TEST_F(InspectionTest, ALockIsDescribed) {
 }
 
 TEST_F(InspectionTest, LocksAreListedInPages) {
-  SingleCalls calls(cluster_, 1);
+  UnaryClient calls(cluster_, 1);
   ASSERT_EQ(calls.open(600'000), "OK");
   const std::vector<std::string> names = {"a", "a!", "a-b", "a/b", "a/b/c", "a0", "b", "ä"};
   for (const std::string& name : names) calls.hold(name);
@@ -173,8 +173,8 @@ TEST_F(InspectionTest, AnElectionIsDescribed) {
     request.mutable_campaign()->set_name("e");
     request.mutable_campaign()->set_value("value " + std::to_string(i));
     request.mutable_campaign()->set_priority(priorities[i - 1]);
-    stream.say(request);
-    (void)stream.heard();
+    stream.send_request(request);
+    (void)stream.take_responses();
   }
   election = ask<v1::ElectionDescription>("Elections/Describe", describe);
   EXPECT_EQ(election.leader().value(), "value 1");
@@ -237,14 +237,15 @@ TEST_F(InspectionTest, SessionsAreDescribedListedAndKilled) {
 
   v1::KillSession kill;
   kill.set_session(10);
-  (void)stream.heard();
+  (void)stream.take_responses();
   EXPECT_EQ(cluster_.call("/conclave.v1.Sessions/Kill", kill)->outcome(), "OK");
-  const auto told = stream.heard();
+  const auto received = stream.take_responses();
   const auto ends = [](const v1::SessionResponse& each) {
     return each.session() == 10 && each.ended().reason() == v1::SessionEnded::EXPIRED;
   };
-  EXPECT_TRUE(std::ranges::any_of(told, ends));
-  EXPECT_TRUE(std::ranges::any_of(told, [](const auto& each) { return each.session() == 20 && each.has_granted(); }));
+  EXPECT_TRUE(std::ranges::any_of(received, ends));
+  EXPECT_TRUE(
+      std::ranges::any_of(received, [](const auto& each) { return each.session() == 20 && each.has_granted(); }));
   EXPECT_EQ(refusal("Sessions/Kill", kill), "5 SESSION_EXPIRED");
   kill.set_session(0);
   EXPECT_EQ(refusal("Sessions/Kill", kill), "3 INVALID_REQUEST");
@@ -252,8 +253,8 @@ TEST_F(InspectionTest, SessionsAreDescribedListedAndKilled) {
 
 TEST_F(InspectionTest, ManySessionsAndManyClaimsOfOne) {
   SessionStream stream(cluster_);
-  for (int64_t i = 1; i <= 2500; ++i) stream.say(SessionStream::open_request(i, 600'000));
-  (void)stream.heard();
+  for (int64_t i = 1; i <= 2500; ++i) stream.send_request(SessionStream::open_request(i, 600'000));
+  (void)stream.take_responses();
   v1::ListSessions list;
   auto page = ask<v1::SessionList>("Sessions/List", list);
   EXPECT_EQ(page.sessions_size(), 1000);
@@ -263,8 +264,8 @@ TEST_F(InspectionTest, ManySessionsAndManyClaimsOfOne) {
   EXPECT_EQ(page.sessions_size(), 500);
   EXPECT_FALSE(page.more());
   for (uint64_t i = 1; i <= 1200; ++i) {
-    stream.say(SessionStream::acquire_request(7, i, "many/" + std::to_string(i)));
-    if (i % 50 == 0) (void)stream.heard();
+    stream.send_request(SessionStream::acquire_request(7, i, "many/" + std::to_string(i)));
+    if (i % 50 == 0) (void)stream.take_responses();
   }
   v1::DescribeSession describe;
   describe.set_session(7);
@@ -282,10 +283,10 @@ TEST_F(InspectionTest, AnOwnerIsAskedToRelease) {
   const int64_t token = stream.ask(SessionStream::acquire_request(1, 1, "a")).claimed().claims(0).token();
   ask_for.set_note("maintenance at nine");
   EXPECT_EQ(ask<v1::ReleaseWasRequested>("Locks/RequestRelease", ask_for).token(), token);
-  const auto told = stream.answer();
-  EXPECT_EQ(told.release_requested().name(), "a");
-  EXPECT_EQ(told.release_requested().token(), token);
-  EXPECT_EQ(told.release_requested().note(), "maintenance at nine");
+  const auto received = stream.answer();
+  EXPECT_EQ(received.release_requested().name(), "a");
+  EXPECT_EQ(received.release_requested().token(), token);
+  EXPECT_EQ(received.release_requested().note(), "maintenance at nine");
   ask_for.set_note(std::string(257, 'n'));
   EXPECT_EQ(refusal("Locks/RequestRelease", ask_for), "3 INVALID_REQUEST");
   cluster_.grant(60, 0xabc);
@@ -314,7 +315,7 @@ class ForceReleaseTest : public InspectionTest {
   void keep() {
     v1::SessionRequest request;
     request.mutable_keep_alive();
-    stream_.say(request);
+    stream_.send_request(request);
   }
   SessionStream stream_{cluster_};
   int64_t token_ = 0;
@@ -324,13 +325,14 @@ TEST_F(ForceReleaseTest, AtOnce) {
   const auto forced = force(true);
   ASSERT_EQ(forced->outcome(), "OK");
   EXPECT_TRUE(forced->answer<v1::Released>().held());
-  const auto told = stream_.heard();
-  const auto lost = std::ranges::find_if(told, [](const auto& each) { return each.has_lost(); });
-  ASSERT_NE(lost, told.end());
+  const auto received = stream_.take_responses();
+  const auto lost = std::ranges::find_if(received, [](const auto& each) { return each.has_lost(); });
+  ASSERT_NE(lost, received.end());
   EXPECT_EQ(lost->session(), 1);
   EXPECT_EQ(lost->lost().reason(), v1::Lost::FORCED);
   EXPECT_EQ(lost->lost().note(), "it hangs");
-  EXPECT_TRUE(std::ranges::any_of(told, [](const auto& each) { return each.session() == 2 && each.has_granted(); }));
+  EXPECT_TRUE(
+      std::ranges::any_of(received, [](const auto& each) { return each.session() == 2 && each.has_granted(); }));
   EXPECT_FALSE(force(true)->answer<v1::Released>().held()) << "the token owns nothing any more";
 }
 
@@ -345,12 +347,12 @@ TEST_F(ForceReleaseTest, TheOwnerIsAskedFirstAndMayRelease) {
   release.set_sequence(2);
   release.mutable_release()->set_name("a");
   release.mutable_release()->set_token(token_);
-  stream_.say(release);
+  stream_.send_request(release);
   cluster_.advance(1s);
   ASSERT_EQ(forced->outcome(), "OK");
   EXPECT_TRUE(forced->answer<v1::Released>().held());
-  const auto told = stream_.heard();
-  EXPECT_FALSE(std::ranges::any_of(told, [](const auto& each) { return each.has_lost(); }));
+  const auto received = stream_.take_responses();
+  EXPECT_FALSE(std::ranges::any_of(received, [](const auto& each) { return each.has_lost(); }));
 }
 
 TEST_F(ForceReleaseTest, AnOwnerThatDoesNothingIsForcedWhenItsTimeIsOver) {
@@ -360,13 +362,13 @@ TEST_F(ForceReleaseTest, AnOwnerThatDoesNothingIsForcedWhenItsTimeIsOver) {
     keep();
   }
   EXPECT_EQ(forced->outcome(), "open");
-  EXPECT_TRUE(stands("a/1"));
+  EXPECT_TRUE(key_exists("a/1"));
   cluster_.advance(1100ms);
   ASSERT_EQ(forced->outcome(), "OK");
   EXPECT_TRUE(forced->answer<v1::Released>().held());
-  EXPECT_FALSE(stands("a/1"));
-  const auto told = stream_.heard();
-  EXPECT_TRUE(std::ranges::any_of(told, [](const auto& each) { return each.lost().reason() == v1::Lost::FORCED; }));
+  EXPECT_FALSE(key_exists("a/1"));
+  const auto received = stream_.take_responses();
+  EXPECT_TRUE(std::ranges::any_of(received, [](const auto& each) { return each.lost().reason() == v1::Lost::FORCED; }));
 }
 
 TEST_F(ForceReleaseTest, ACallThatIsEndedForcesNothing) {
@@ -377,7 +379,7 @@ TEST_F(ForceReleaseTest, ACallThatIsEndedForcesNothing) {
     cluster_.advance(1s);
     keep();
   }
-  EXPECT_TRUE(stands("a/1"));
+  EXPECT_TRUE(key_exists("a/1"));
 }
 
 TEST_F(ForceReleaseTest, WhatIsWrongWithIt) {
@@ -390,7 +392,7 @@ TEST_F(ForceReleaseTest, WhatIsWrongWithIt) {
   request.set_reason("");
   request.set_token(token_ + 1);
   EXPECT_FALSE(ask<v1::Released>("Locks/ForceRelease", request).held());
-  EXPECT_TRUE(stands("a/1"));
+  EXPECT_TRUE(key_exists("a/1"));
 }
 
 TEST_F(InspectionTest, SomebodyOfTheRecipeIsForcedWithoutBeingAsked) {
@@ -401,10 +403,10 @@ TEST_F(InspectionTest, SomebodyOfTheRecipeIsForcedWithoutBeingAsked) {
   request.set_token(token);
   request.set_now(true);
   EXPECT_TRUE(ask<v1::Released>("Locks/ForceRelease", request).held());
-  EXPECT_FALSE(stands("recipe/abc"));
+  EXPECT_FALSE(key_exists("recipe/abc"));
   request.set_token(cluster_.put("recipe/0", "on no lease"));
   EXPECT_FALSE(ask<v1::Released>("Locks/ForceRelease", request).held()) << "no claim, and nobody's lock";
-  EXPECT_TRUE(stands("recipe/0"));
+  EXPECT_TRUE(key_exists("recipe/0"));
 }
 
 // ---- Reserved keys ----

@@ -8,28 +8,29 @@
 namespace conclave::api {
 
 void Jobs::start(Job& job) {
-  if (job.among_ != nullptr) return;
-  job.among_ = job.used_ >= kPromptUnits && job.may_wait() ? &leisure_jobs_ : &jobs_;
-  job.place_ = job.among_->insert(job.among_->end(), &job);
+  if (job.run_queue_ != nullptr) return;
+  job.run_queue_ =
+      job.units_used_ >= kNormalPriorityUnitsMax && job.allows_low_priority() ? &low_priority_jobs_ : &jobs_;
+  job.position_ = job.run_queue_->insert(job.run_queue_->end(), &job);
 }
 
 void Jobs::stop(Job& job) {
-  if (job.among_ == nullptr) return;
-  std::exchange(job.among_, nullptr)->erase(job.place_);
+  if (job.run_queue_ == nullptr) return;
+  std::exchange(job.run_queue_, nullptr)->erase(job.position_);
 }
 
-uint32_t Jobs::run_next(std::list<Job*>& among, uint32_t units) {
-  Job* const job = among.front();
-  among.splice(among.end(), among, among.begin());
+uint32_t Jobs::run_next(std::list<Job*>& run_queue, uint32_t units) {
+  Job* const job = run_queue.front();
+  run_queue.splice(run_queue.end(), run_queue, run_queue.begin());
   uint32_t left = units;
   const bool done = job->run(left);
   const uint32_t used = std::max<uint32_t>(1, units - left);
   if (done) {
     // The job is still valid here even if it finished its call, because calls are destroyed later.
     stop(*job);
-  } else if (job->among_ != nullptr && job->used_ < kPromptUnits) {
-    job->used_ += used;
-    if (job->used_ >= kPromptUnits && job->may_wait()) {
+  } else if (job->run_queue_ != nullptr && job->units_used_ < kNormalPriorityUnitsMax) {
+    job->units_used_ += used;
+    if (job->units_used_ >= kNormalPriorityUnitsMax && job->allows_low_priority()) {
       REACHED(job_waits_for_time);
       stop(*job);
       start(*job);
@@ -42,13 +43,13 @@ void Jobs::turn_end() {
   // Reserve a minimum budget, so that many small reads cannot starve the long ones.
   read_units_ = std::max(read_units_, keyspace::kSliceUnits);
   for (size_t count = jobs_.size(); count > 0 && !jobs_.empty() && read_units_ > 0; --count) {
-    read_units_ -= run_next(jobs_, std::min(read_units_, kSharedUnits));
+    read_units_ -= run_next(jobs_, std::min(read_units_, kFairShareUnits));
   }
   read_units_ = kReadUnitsPerTurn;
 }
 
-void Jobs::work_at_leisure() {
-  if (!leisure_jobs_.empty()) run_next(leisure_jobs_, kLeisureUnits);
+void Jobs::run_low_priority_work() {
+  if (!low_priority_jobs_.empty()) run_next(low_priority_jobs_, kLowPrioritySliceUnits);
 }
 
 }  // namespace conclave::api

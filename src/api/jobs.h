@@ -7,20 +7,20 @@
 
 namespace conclave::api {
 
-// Work that runs in slices at the end of each turn. After kPromptUnits of work it continues at low priority.
+// Work that runs in slices at the end of each turn. After kNormalPriorityUnitsMax of work it continues at low priority.
 class Job {
  public:
   virtual ~Job() = default;
   // Runs one slice and subtracts its cost from `units`. Returns true when the job is finished.
   virtual bool run(uint32_t& units) = 0;
   // Returns whether the job may drop to low priority. A job that blocks other calls must not.
-  [[nodiscard]] virtual bool may_wait() const { return true; }
+  [[nodiscard]] virtual bool allows_low_priority() const { return true; }
 
  private:
   friend class Jobs;
-  std::list<Job*>* among_ = nullptr;  // null unless the job is scheduled
-  std::list<Job*>::iterator place_;
-  uint32_t used_ = 0;  // stops counting at kPromptUnits
+  std::list<Job*>* run_queue_ = nullptr;  // null unless the job is scheduled
+  std::list<Job*>::iterator position_;
+  uint32_t units_used_ = 0;  // stops counting at kNormalPriorityUnitsMax
 };
 
 class Jobs {
@@ -32,16 +32,16 @@ class Jobs {
 
   [[nodiscard]] bool has_work() const { return !jobs_.empty(); }
   void turn_end();
-  [[nodiscard]] bool has_leisure_work() const { return !leisure_jobs_.empty(); }
-  void work_at_leisure();
+  [[nodiscard]] bool has_low_priority_work() const { return !low_priority_jobs_.empty(); }
+  void run_low_priority_work();
 
  private:
   // Runs a slice of the first job and moves that job to the back. Returns the units of work used.
-  uint32_t run_next(std::list<Job*>& among, uint32_t units);
+  uint32_t run_next(std::list<Job*>& run_queue, uint32_t units);
 
   uint32_t read_units_ = kReadUnitsPerTurn;
   std::list<Job*> jobs_;
-  std::list<Job*> leisure_jobs_;
+  std::list<Job*> low_priority_jobs_;
 };
 
 }  // namespace conclave::api

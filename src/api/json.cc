@@ -83,7 +83,7 @@ constexpr Route kEtcdRoutes[] = {
 };
 
 // Derives our routes under /v1/ from the method names. For example, Locks.ForceRelease becomes "lock/force_release".
-std::unordered_map<std::string, Method> own_routes() {
+std::unordered_map<std::string, Method> native_routes() {
   constexpr std::string_view kPackage = "/conclave.v1.";
   std::unordered_map<std::string, Method> routes;
   for (size_t i = 0; i < kMethodCount; ++i) {
@@ -175,25 +175,25 @@ std::unique_ptr<protobuf::Message> make_message(const protobuf::Descriptor* type
 }
 
 // Returns whether all enum names in `object` are valid for the message type.
-bool knows_enums(const protobuf::Struct& object, const protobuf::Descriptor& type);
+bool has_valid_enums(const protobuf::Struct& object, const protobuf::Descriptor& type);
 
-bool knows_enums(const protobuf::Value& value, const protobuf::FieldDescriptor& field) {
+bool has_valid_enums(const protobuf::Value& value, const protobuf::FieldDescriptor& field) {
   if (value.has_list_value()) {
     return std::ranges::all_of(value.list_value().values(),
-                               [&field](const protobuf::Value& each) { return knows_enums(each, field); });
+                               [&field](const protobuf::Value& each) { return has_valid_enums(each, field); });
   }
   if (value.has_struct_value()) {
-    return field.message_type() == nullptr || knows_enums(value.struct_value(), *field.message_type());
+    return field.message_type() == nullptr || has_valid_enums(value.struct_value(), *field.message_type());
   }
   if (field.enum_type() == nullptr || value.kind_case() != protobuf::Value::kStringValue) return true;
   return field.enum_type()->FindValueByName(value.string_value()) != nullptr;
 }
 
-bool knows_enums(const protobuf::Struct& object, const protobuf::Descriptor& type) {
+bool has_valid_enums(const protobuf::Struct& object, const protobuf::Descriptor& type) {
   return std::ranges::all_of(object.fields(), [&type](const auto& entry) {
     const protobuf::FieldDescriptor* field = type.FindFieldByName(entry.first);
     if (field == nullptr) field = type.FindFieldByCamelcaseName(entry.first);
-    return field == nullptr || knows_enums(entry.second, *field);
+    return field == nullptr || has_valid_enums(entry.second, *field);
   });
 }
 
@@ -207,7 +207,7 @@ bool parse_json(std::string_view json, protobuf::Message& message) {
   lenient.ignore_unknown_fields = true;
   if (!protobuf::util::JsonStringToMessage(bytes, &message, lenient).ok()) return false;
   protobuf::Struct object;
-  return protobuf::util::JsonStringToMessage(bytes, &object).ok() && knows_enums(object, *message.GetDescriptor());
+  return protobuf::util::JsonStringToMessage(bytes, &object).ok() && has_valid_enums(object, *message.GetDescriptor());
 }
 
 // Removes and returns the first of several concatenated JSON objects. Returns all of `rest` if it is not an object.
@@ -245,17 +245,17 @@ std::string_view trim(std::string_view text) {
 }
 
 // Presents an HTTP request to a handler as if it were a gRPC call. When either side ends, it ends the other.
-class JsonCall final : public net::HttpHandler, public net::ServerCall, public Timed {
+class JsonCall final : public net::HttpHandler, public net::ServerCall, public TimerTarget {
  public:
-  JsonCall(Context& context, const net::HttpRequest& request, net::HttpAnswer& answer, Method method)
+  JsonCall(Context& context, const net::HttpRequest& request, net::HttpResponder& answer, Method method)
       : context_(context),
-        answer_(&answer),
+        responder_(&answer),
         descriptor_(*descriptor_of(method)),
         path_(path_of(method)),
         fields_(request.fields) {}
   JsonCall(const JsonCall&) = delete;
   JsonCall& operator=(const JsonCall&) = delete;
-  ~JsonCall() override { ASSERT(answer_ == nullptr); }
+  ~JsonCall() override { ASSERT(responder_ == nullptr); }
 
   void begin(net::Service& service, std::string_view body) {
     if (const std::string_view text = header("grpc-timeout"); !text.empty()) {
@@ -286,11 +286,11 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
     }
     if (!finished_) handler_->on_half_close();
   }
-  [[nodiscard]] bool is_answered() const { return answer_ == nullptr; }
+  [[nodiscard]] bool is_answered() const { return responder_ == nullptr; }
 
   // ---- net::HttpHandler ----
   void on_cancel() override {
-    answer_ = nullptr;
+    responder_ = nullptr;
     context_.timers().stop(*this);
     if (!std::exchange(finished_, true) && handler_) handler_->on_cancel();
   }
@@ -310,11 +310,11 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
     return {};
   }
   [[nodiscard]] Instant deadline() const override { return deadline_; }
-  [[nodiscard]] size_t queued_bytes() const override { return answer_->queued_bytes(); }
-  [[nodiscard]] std::string client() const override { return answer_->client(); }
-  [[nodiscard]] net::ClientIdentity identity() const override { return answer_->identity(); }
+  [[nodiscard]] size_t queued_bytes() const override { return responder_->queued_bytes(); }
+  [[nodiscard]] std::string client() const override { return responder_->client(); }
+  [[nodiscard]] net::ClientIdentity identity() const override { return responder_->identity(); }
   void send(std::string message) override {
-    if (broken_) return;
+    if (is_too_large_) return;
     if (!descriptor_.server_streaming()) {
       message_ = std::move(message);
       return;
@@ -322,12 +322,12 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
     std::string json;
     if (!to_json(message, json)) {
       // The handler is on the call stack, so a timer ends the call afterwards.
-      broken_ = true;
+      is_too_large_ = true;
       context_.timers().set(*this, context_.now());
       return;
     }
-    if (!std::exchange(begun_, true)) answer_->begin({.content_type = std::string(kJson)});
-    answer_->send("{\"result\":" + json + "}\n");
+    if (!std::exchange(response_started_, true)) responder_->begin({.content_type = std::string(kJson)});
+    responder_->send("{\"result\":" + json + "}\n");
   }
   void finish(const net::GrpcStatus& status) override {
     finished_ = true;
@@ -335,23 +335,23 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
     std::string json;
     if (!status.ok()) {
       finish_with(status);
-    } else if (broken_ || (!descriptor_.server_streaming() && !to_json(message_, json))) {
+    } else if (is_too_large_ || (!descriptor_.server_streaming() && !to_json(message_, json))) {
       finish_with(too_large());
     } else if (!descriptor_.server_streaming()) {
-      std::exchange(answer_, nullptr)->answer({.content_type = std::string(kJson), .body = std::move(json)});
+      std::exchange(responder_, nullptr)->answer({.content_type = std::string(kJson), .body = std::move(json)});
     } else {
-      if (!begun_) answer_->begin({.content_type = std::string(kJson)});
-      std::exchange(answer_, nullptr)->finish();
+      if (!response_started_) responder_->begin({.content_type = std::string(kJson)});
+      std::exchange(responder_, nullptr)->finish();
     }
   }
 
   // ---- TimerTarget ----
-  void on_time(Instant) override {
+  void on_timer(Instant) override {
     finished_ = true;
     handler_->on_cancel();
-    finish_with(broken_ ? too_large()
-                        : net::GrpcStatus{.code = static_cast<uint32_t>(GrpcCode::kDeadlineExceeded),
-                                          .message = "context deadline exceeded"});
+    finish_with(is_too_large_ ? too_large()
+                              : net::GrpcStatus{.code = static_cast<uint32_t>(GrpcCode::kDeadlineExceeded),
+                                                .message = "context deadline exceeded"});
   }
 
  private:
@@ -380,8 +380,8 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
   }
 
   void finish_with(const net::GrpcStatus& status) {
-    net::HttpAnswer& answer = *std::exchange(answer_, nullptr);
-    if (begun_) {
+    net::HttpResponder& answer = *std::exchange(responder_, nullptr);
+    if (response_started_) {
       answer.send(stream_error(status));
       answer.finish();
     } else {
@@ -393,16 +393,16 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
   }
 
   Context& context_;
-  net::HttpAnswer* answer_;  // null once the response is complete
+  net::HttpResponder* responder_;  // null once the response is complete
   const protobuf::MethodDescriptor& descriptor_;
   const std::string_view path_;
   const std::vector<std::pair<std::string, std::string>> fields_;
   std::unique_ptr<net::CallHandler> handler_;
   std::string message_;  // the response of a unary call
   Instant deadline_ = kNever;
-  bool begun_ = false;
+  bool response_started_ = false;
   bool finished_ = false;
-  bool broken_ = false;  // a response was too large, so the call ends after this turn
+  bool is_too_large_ = false;  // a response was too large, so the call ends after this turn
 };
 
 }  // namespace
@@ -416,13 +416,13 @@ std::optional<Method> json_method_of(std::string_view target) {
   }
   constexpr std::string_view kOwnPrefix = "/v1/";
   if (!path.starts_with(kOwnPrefix)) return std::nullopt;
-  static const auto* const kOwnRoutes = new std::unordered_map(own_routes());
+  static const auto* const kOwnRoutes = new std::unordered_map(native_routes());
   const auto found = kOwnRoutes->find(std::string(path.substr(kOwnPrefix.size())));
   return found == kOwnRoutes->end() ? std::nullopt : std::optional(found->second);
 }
 
 std::unique_ptr<net::HttpHandler> make_json_call(Context& context, net::Service& service,
-                                                 const net::HttpRequest& request, net::HttpAnswer& answer,
+                                                 const net::HttpRequest& request, net::HttpResponder& answer,
                                                  Method method) {
   if (request.method != "POST") {
     answer.answer({.status = 405,

@@ -17,8 +17,8 @@ namespace conclave::api {
 
 // Returns null if the request has already been answered.
 [[nodiscard]] std::unique_ptr<net::HttpHandler> make_json_call(Context& context, net::Service& service,
-                                                               const net::HttpRequest& request, net::HttpAnswer& answer,
-                                                               Method method);
+                                                               const net::HttpRequest& request,
+                                                               net::HttpResponder& answer, Method method);
 
 // Maps a gRPC status code to an HTTP status code.
 [[nodiscard]] int http_status_of(uint32_t grpc_code);

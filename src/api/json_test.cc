@@ -10,19 +10,20 @@ using namespace std::chrono_literals;
 using testing::Cluster;
 
 // Plays both the client and the connection for one HTTP request.
-class FakeHttp final : public net::HttpAnswer {
+class FakeHttp final : public net::HttpResponder {
  public:
-  FakeHttp(Cluster& cluster, const std::string& target, std::string said, std::string method = "POST",
+  FakeHttp(Cluster& cluster, const std::string& target, std::string request_body, std::string method = "POST",
            std::vector<std::pair<std::string, std::string>> fields = {}) {
     handler_ = cluster.service().open_http(
-        {.method = std::move(method), .target = target, .body = std::move(said), .fields = std::move(fields)}, *this);
-    is_served = handler_ != nullptr || over;
-    if (!over) cluster.settle();
+        {.method = std::move(method), .target = target, .body = std::move(request_body), .fields = std::move(fields)},
+        *this);
+    is_served = handler_ != nullptr || is_finished;
+    if (!is_finished) cluster.settle();
   }
   FakeHttp(const FakeHttp&) = delete;
   FakeHttp& operator=(const FakeHttp&) = delete;
   ~FakeHttp() override {
-    if (!over && handler_) handler_->on_cancel();
+    if (!is_finished && handler_) handler_->on_cancel();
   }
 
   void answer(const net::HttpResponse& response) override {
@@ -31,7 +32,7 @@ class FakeHttp final : public net::HttpAnswer {
     body = response.body;
     retry_after = response.retry_after;
     allow = response.allow;
-    over = true;
+    is_finished = true;
     EXPECT_EQ(response.content_type, "application/json");
   }
   void begin(const net::HttpResponse& head) override {
@@ -39,20 +40,20 @@ class FakeHttp final : public net::HttpAnswer {
     status = head.status;
   }
   void send(std::string_view piece) override {
-    ASSERT_FALSE(over);
+    ASSERT_FALSE(is_finished);
     EXPECT_TRUE(piece.ends_with('\n'));
     body += piece;
   }
   void finish() override {
-    ASSERT_FALSE(over);
-    over = true;
+    ASSERT_FALSE(is_finished);
+    is_finished = true;
   }
   [[nodiscard]] size_t queued_bytes() const override { return 0; }
-  [[nodiscard]] bool says(std::string_view part) const { return body.find(part) != std::string::npos; }
+  [[nodiscard]] bool body_contains(std::string_view part) const { return body.find(part) != std::string::npos; }
   [[nodiscard]] ptrdiff_t lines() const { return std::ranges::count(body, '\n'); }
 
   bool is_served = false;
-  bool over = false;
+  bool is_finished = false;
   int status = 0;
   std::string body;
   Duration retry_after{};
@@ -67,12 +68,12 @@ class JsonTest : public ::testing::Test {
   JsonTest() { cluster_.elect(); }
   std::string ask(const std::string& path, const std::string& body) {
     FakeHttp http(cluster_, "/v3/" + path, body);
-    EXPECT_TRUE(http.over) << path;
+    EXPECT_TRUE(http.is_finished) << path;
     return std::to_string(http.status) + " " + http.body;
   }
   // Returns the JSON response without its "header" field.
-  std::string body(const std::string& path, const std::string& said) {
-    std::string all = ask(path, said);
+  std::string body(const std::string& path, const std::string& request_body) {
+    std::string all = ask(path, request_body);
     const size_t end = all.find('}');
     if (!all.starts_with("200 {\"header\":{\"cluster_id\":\"193\",\"member_id\":\"1\",\"revision\":\"")) return all;
     return all.substr(end + 1);
@@ -221,15 +222,16 @@ TEST_F(JsonTest, AWatchIsLinesUntilTheClientLeaves) {
   EXPECT_EQ(watch->status, 200);
   EXPECT_EQ(watch->lines(), 2);
   EXPECT_TRUE(watch->body.starts_with(R"({"result":{"header":{"cluster_id":"193",)")) << watch->body;
-  EXPECT_TRUE(watch->says(R"("watch_id":"7","created":true}})")) << watch->body;
+  EXPECT_TRUE(watch->body_contains(R"("watch_id":"7","created":true}})")) << watch->body;
   cluster_.put("a", "1");
   cluster_.remove("a");
   cluster_.settle();
-  EXPECT_TRUE(watch->says(
+  EXPECT_TRUE(watch->body_contains(
       R"("events":[{"kv":{"key":"YQ==","create_revision":"2","mod_revision":"2","version":"1","value":"MQ=="}}]}})"))
       << watch->body;
-  EXPECT_TRUE(watch->says(R"("events":[{"type":"DELETE","kv":{"key":"YQ==","mod_revision":"3"}}]}})")) << watch->body;
-  EXPECT_FALSE(watch->over);
+  EXPECT_TRUE(watch->body_contains(R"("events":[{"type":"DELETE","kv":{"key":"YQ==","mod_revision":"3"}}]}})"))
+      << watch->body;
+  EXPECT_FALSE(watch->is_finished);
   EXPECT_EQ(cluster_.keyspace().watches().synced(), 2U);
   watch.reset();
   EXPECT_EQ(cluster_.keyspace().watches().synced(), 0U);
@@ -239,11 +241,11 @@ TEST_F(JsonTest, StreamsThatEnd) {
   const int64_t lease = cluster_.grant(60);
   FakeHttp keep(cluster_, "/v3/lease/keepalive", R"({"ID":")" + std::to_string(lease) + R"("}{"ID":5})");
   cluster_.advance(1s);
-  EXPECT_TRUE(keep.over);
+  EXPECT_TRUE(keep.is_finished);
   EXPECT_EQ(keep.lines(), 2);
-  EXPECT_TRUE(keep.says(R"("ID":")" + std::to_string(lease) + R"(","TTL":"60"}})" + "\n")) << keep.body;
-  EXPECT_TRUE(keep.says(R"("ID":"5"}})"
-                        "\n"))
+  EXPECT_TRUE(keep.body_contains(R"("ID":")" + std::to_string(lease) + R"(","TTL":"60"}})" + "\n")) << keep.body;
+  EXPECT_TRUE(keep.body_contains(R"("ID":"5"}})"
+                                 "\n"))
       << "an unknown one has no TTL: " << keep.body;
 
   FakeHttp malformed(cluster_, "/v3/lease/keepalive", R"({"ID":"x"})");
@@ -259,11 +261,11 @@ TEST_F(JsonTest, ASnapshotIsLines) {
   cluster_.put("a", "1");
   FakeHttp snapshot(cluster_, "/v3/maintenance/snapshot", "{}");
   cluster_.advance(1s);
-  EXPECT_TRUE(snapshot.over);
+  EXPECT_TRUE(snapshot.is_finished);
   EXPECT_EQ(snapshot.status, 200);
   EXPECT_GE(snapshot.lines(), 2) << "the content, and its hash";
-  EXPECT_TRUE(snapshot.says(R"("blob":")")) << snapshot.body;
-  EXPECT_FALSE(snapshot.says("error")) << snapshot.body;
+  EXPECT_TRUE(snapshot.body_contains(R"("blob":")")) << snapshot.body;
+  EXPECT_FALSE(snapshot.body_contains("error")) << snapshot.body;
 }
 
 // The HTTP status has already been sent, so a later error appears as the stream's last line.
@@ -271,7 +273,7 @@ TEST_F(JsonTest, AStreamThatFailsSaysSoInItsLastLine) {
   FakeHttp watch(cluster_, "/v3/watch", R"({"create_request":{"key":"YQ=="}})");
   EXPECT_EQ(watch.lines(), 1);
   cluster_.service().on_state_replaced();
-  EXPECT_TRUE(watch.over);
+  EXPECT_TRUE(watch.is_finished);
   EXPECT_EQ(watch.status, 200);
   EXPECT_EQ(watch.lines(), 2);
   EXPECT_TRUE(watch.body.ends_with(R"({"error":{"grpc_code":14,"http_code":503,"message":"etcdserver: leader changed",)"
@@ -284,8 +286,8 @@ TEST_F(JsonTest, AnElectionIsObserved) {
   FakeHttp observe(cluster_, "/v3/election/observe", R"({"name":"ZQ=="})");
   FakeHttp campaign(cluster_, "/v3/election/campaign", R"({"name":"ZQ==","value":"djE="})");
   cluster_.advance(1s);
-  EXPECT_TRUE(campaign.says(R"("leader":{"name":"ZQ==")")) << campaign.body;
-  EXPECT_TRUE(observe.says(R"("value":"djE=")")) << observe.body;
+  EXPECT_TRUE(campaign.body_contains(R"("leader":{"name":"ZQ==")")) << campaign.body;
+  EXPECT_TRUE(observe.body_contains(R"("value":"djE=")")) << observe.body;
   EXPECT_EQ(observe.lines(), 1);
 }
 
@@ -295,10 +297,10 @@ TEST_F(JsonTest, DeadlinesLeadersAndAnswersTooLarge) {
   cluster_.put("lock/6", "");
   FakeHttp lock(cluster_, "/v3/lock/lock", R"({"name":"bG9jaw=="})", "POST", {{"grpc-timeout", "2S"}});
   cluster_.advance(1s);
-  EXPECT_FALSE(lock.over);
+  EXPECT_FALSE(lock.is_finished);
   cluster_.advance(2s);
   EXPECT_EQ(lock.status, 504);
-  EXPECT_TRUE(lock.says(R"("message":"context deadline exceeded")")) << lock.body;
+  EXPECT_TRUE(lock.body_contains(R"("message":"context deadline exceeded")")) << lock.body;
   FakeHttp odd(cluster_, "/v3/kv/range", "{}", "POST", {{"grpc-timeout", "soon"}});
   EXPECT_EQ(odd.status, 400);
 
@@ -310,7 +312,7 @@ TEST_F(JsonTest, DeadlinesLeadersAndAnswersTooLarge) {
   Cluster three(Cluster::Options{.servers = 3});
   FakeHttp none(three, "/v3/kv/range", R"({"key":"YQ=="})", "POST", {{"grpc-metadata-hasleader", "true"}});
   EXPECT_EQ(none.status, 503);
-  EXPECT_TRUE(none.says(R"("error":"etcdserver: no leader","code":14)")) << none.body;
+  EXPECT_TRUE(none.body_contains(R"("error":"etcdserver: no leader","code":14)")) << none.body;
 }
 
 TEST_F(JsonTest, OverloadSaysWhenToAskAgain) {
@@ -322,7 +324,7 @@ TEST_F(JsonTest, OverloadSaysWhenToAskAgain) {
   const FakeHttp first(cluster, "/v3/kv/put", R"({"key":"YQ=="})");
   const FakeHttp second(cluster, "/v3/kv/put", R"({"key":"YQ=="})");
   const FakeHttp refused(cluster, "/v3/kv/put", R"({"key":"YQ=="})");
-  EXPECT_FALSE(second.over);
+  EXPECT_FALSE(second.is_finished);
   EXPECT_EQ(refused.status, 429);
   EXPECT_EQ(
       refused.body,
@@ -337,9 +339,9 @@ TEST_F(JsonTest, OverloadSaysWhenToAskAgain) {
 // ---- conclave.v1 ----
 
 TEST_F(JsonTest, SessionsLocksAndElections) {
-  const auto ask_v1 = [this](const std::string& path, const std::string& said) {
-    FakeHttp http(cluster_, "/v1/" + path, said);
-    EXPECT_TRUE(http.over) << path;
+  const auto ask_v1 = [this](const std::string& path, const std::string& request_body) {
+    FakeHttp http(cluster_, "/v1/" + path, request_body);
+    EXPECT_TRUE(http.is_finished) << path;
     return std::to_string(http.status) + " " + http.body;
   };
   const std::string secret = R"("secret":"MDEyMzQ1Njc4OWFiY2RlZg==")";
@@ -412,21 +414,21 @@ TEST_F(JsonTest, WhatHappensToASessionIsLines) {
   const std::string identity = R"({"session":"7","incarnation":"1","secret":"MDEyMzQ1Njc4OWFiY2RlZg=="})";
   EXPECT_TRUE(
       FakeHttp(cluster_, "/v1/session/open", R"({"session":"7","ttl_ms":"10000","secret":"MDEyMzQ1Njc4OWFiY2RlZg=="})")
-          .says("opened"));
+          .body_contains("opened"));
   FakeHttp events(cluster_, "/v1/session/events", identity);
   EXPECT_EQ(events.lines(), 1);
   EXPECT_TRUE(events.body.starts_with(R"({"result":{"session":"7","place":{)")) << events.body;
-  EXPECT_TRUE(events.says(R"("attached":{"ttl_ms":"10000"}}})")) << events.body;
+  EXPECT_TRUE(events.body_contains(R"("attached":{"ttl_ms":"10000"}}})")) << events.body;
   FakeHttp observe(cluster_, "/v1/election/observe", R"({"name":"e"})");
   EXPECT_TRUE(observe.body.starts_with(R"({"result":{"name":"e","mod_revision":"1","first":true}})")) << observe.body;
   FakeHttp candidates(cluster_, "/v1/election/observe", R"({"name":"e","candidates":true})");
-  EXPECT_TRUE(candidates.says(R"("first":true,"candidates":{}})")) << candidates.body;
+  EXPECT_TRUE(candidates.body_contains(R"("first":true,"candidates":{}})")) << candidates.body;
   FakeHttp campaign(cluster_, "/v1/election/campaign",
                     R"({"identity":)" + identity.substr(0, identity.size() - 1) +
                         R"(,"sequence":"1"},"campaign":{"name":"e","value":"djE="}})");
   EXPECT_EQ(campaign.status, 200) << campaign.body;
   EXPECT_EQ(observe.lines(), 2);
-  EXPECT_TRUE(observe.says(R"("value":"djE=")")) << observe.body;
+  EXPECT_TRUE(observe.body_contains(R"("value":"djE=")")) << observe.body;
   EXPECT_EQ(FakeHttp(cluster_, "/v1/session/open",
                      R"({"session":"8","ttl_ms":"60000","description":"other",)"
                      R"("secret":"MDEyMzQ1Njc4OWFiY2RlZg=="})")
@@ -436,19 +438,20 @@ TEST_F(JsonTest, WhatHappensToASessionIsLines) {
                  R"({"identity":{"session":"8","incarnation":"1","secret":"MDEyMzQ1Njc4OWFiY2RlZg==","sequence":"1"},)"
                  R"("campaign":{"name":"e","priority":3}})");
   cluster_.advance(200ms);
-  EXPECT_TRUE(
-      candidates.says(R"("candidates":{"best":[{"session":"8","description":"other","priority":3}],"waiting":"1"}}})"))
+  EXPECT_TRUE(candidates.body_contains(
+      R"("candidates":{"best":[{"session":"8","description":"other","priority":3}],"waiting":"1"}}})"))
       << candidates.body;
   EXPECT_EQ(observe.lines(), 2);
-  EXPECT_TRUE(events.says(R"("granted":{"name":"e","token":"2"})")) << events.body;
+  EXPECT_TRUE(events.body_contains(R"("granted":{"name":"e","token":"2"})")) << events.body;
   cluster_.advance(11s);
-  EXPECT_TRUE(events.over);
-  EXPECT_TRUE(events.says(R"("ended":{"reason":"EXPIRED"})")) << events.body;
+  EXPECT_TRUE(events.is_finished);
+  EXPECT_TRUE(events.body_contains(R"("ended":{"reason":"EXPIRED"})")) << events.body;
   EXPECT_EQ(waits.status, 200) << waits.body;
   EXPECT_EQ(observe.lines(), 4) << "a vacancy, and who came after it";
   FakeHttp gone(cluster_, "/v1/session/events", identity);
   EXPECT_EQ(gone.status, 404);
-  EXPECT_TRUE(gone.says(R"("details":[{"@type":"type.googleapis.com/google.rpc.ErrorInfo","reason":"SESSION_EXPIRED")"))
+  EXPECT_TRUE(gone.body_contains(
+      R"("details":[{"@type":"type.googleapis.com/google.rpc.ErrorInfo","reason":"SESSION_EXPIRED")"))
       << gone.body;
 }
 
@@ -458,10 +461,10 @@ TEST_F(JsonTest, TheStreamOfSessionsTakesAllAtOnce) {
                   R"({"session":"7","open":{"ttl_ms":"10000","secret":"MDEyMzQ1Njc4OWFiY2RlZg=="}})"
                   R"({"keep_alive":{"id":"5"}} {"session":"7","sequence":"1","acquire":{"names":["a"]}})");
   cluster_.advance(1s);
-  EXPECT_TRUE(stream.over);
+  EXPECT_TRUE(stream.is_finished);
   EXPECT_EQ(stream.lines(), 3) << stream.body;
-  EXPECT_TRUE(stream.says(R"("reason":"NOT_ATTACHED")")) << "before it was opened: " << stream.body;
-  EXPECT_TRUE(stream.says(R"("kept":{"id":"5"})")) << stream.body;
+  EXPECT_TRUE(stream.body_contains(R"("reason":"NOT_ATTACHED")")) << "before it was opened: " << stream.body;
+  EXPECT_TRUE(stream.body_contains(R"("kept":{"id":"5"})")) << stream.body;
 }
 
 }  // namespace

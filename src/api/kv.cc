@@ -33,7 +33,7 @@ class WriteCall : public UnaryCall {
       fail(error);
     } else if (canonical.size() > kRequestBytesMax) {
       fail(ErrorId::kRequestTooLarge);
-    } else if (is_answered_here(canonical)) {
+    } else if (try_serve_locally(canonical)) {
       return;
     } else {
       accepted(canonical);
@@ -41,7 +41,7 @@ class WriteCall : public UnaryCall {
     }
   }
   // Lets a subclass serve a read-only request without the log. Returns true if it has taken over the request.
-  [[nodiscard]] virtual bool is_answered_here(ByteView) { return false; }
+  [[nodiscard]] virtual bool try_serve_locally(ByteView) { return false; }
   virtual void accepted(ByteView) {}
   void applied(const keyspace::Reply& reply) override {
     if (reply.error != ErrorId::kNone) {
@@ -56,7 +56,7 @@ class WriteCall : public UnaryCall {
 };
 
 // A transaction with only serializable ranges is served from the local state and needs no leader.
-class TxnCall final : public WriteCall, public Job, public StateUser {
+class TxnCall final : public WriteCall, public Job, public KeyspaceListener {
  public:
   TxnCall(Context& context, net::ServerCall& wire, Method method)
       : WriteCall(context, wire, method, CommandKind::kTxn) {}
@@ -80,7 +80,7 @@ class TxnCall final : public WriteCall, public Job, public StateUser {
   void on_state_replaced() override { fail(ErrorId::kLeaderChanged); }
 
  protected:
-  bool is_answered_here(ByteView canonical) override {
+  bool try_serve_locally(ByteView canonical) override {
     if (!keyspace::TxnRead::has_only_ranges(canonical)) return false;
     if (keyspace::parse(keep_request(canonical), program_) != ErrorId::kNone) return false;
     if (!std::ranges::all_of(program_.ranges, &keyspace::RangeRequest::serializable)) return false;
@@ -90,12 +90,12 @@ class TxnCall final : public WriteCall, public Job, public StateUser {
   }
   void ready() override {
     read_.emplace(context().keyspace().store(), program_);
-    context().state_users().add(*this);
+    context().keyspace_listeners().add(*this);
     if (!run(context().jobs().read_units())) context().jobs().start(*this);
   }
   void on_closed() override {
     context().jobs().stop(*this);
-    context().state_users().remove(*this);
+    context().keyspace_listeners().remove(*this);
     context().range_bytes() -= std::exchange(bytes_counted_, 0);
     read_.reset();
     WriteCall::on_closed();
@@ -118,7 +118,7 @@ class CompactCall final : public WriteCall, public Job {
     answer(context().response());
     return true;
   }
-  [[nodiscard]] bool may_wait() const override { return false; }
+  [[nodiscard]] bool allows_low_priority() const override { return false; }
 
  protected:
   void accepted(ByteView canonical) override {
@@ -200,10 +200,10 @@ class RangeCall final : public RangeRequestCall, public RangeWork::Owner {
 
 // Streams a range of any size in key order. The header, `more` and `count` are in the last message. The read pins its
 // revision, so a client that stops reading is disconnected.
-class RangeStreamCall final : public RangeRequestCall, public Job, public StateUser {
+class RangeStreamCall final : public RangeRequestCall, public Job, public KeyspaceListener {
  public:
   RangeStreamCall(Context& context, net::ServerCall& wire, Method method)
-      : RangeRequestCall(context, wire, method), patience_(context, [this] { fail(ErrorId::kTimeout); }) {}
+      : RangeRequestCall(context, wire, method), slow_reader_timeout_(context, [this] { fail(ErrorId::kTimeout); }) {}
 
   void on_drained() override {
     if (is_open() && read_) context().jobs().start(*this);
@@ -248,14 +248,14 @@ class RangeStreamCall final : public RangeRequestCall, public Job, public StateU
       return;
     }
     revision_ = keyspace.revision();
-    context().state_users().add(*this);
+    context().keyspace_listeners().add(*this);
     context().jobs().start(*this);
-    patience_.begin();
+    slow_reader_timeout_.begin();
   }
   void on_closed() override {
     context().jobs().stop(*this);
-    patience_.stop();
-    context().state_users().remove(*this);
+    slow_reader_timeout_.stop();
+    context().keyspace_listeners().remove(*this);
     read_.reset();
     RangeRequestCall::on_closed();
   }
@@ -266,10 +266,10 @@ class RangeStreamCall final : public RangeRequestCall, public Job, public StateU
     keyspace::append_message_field(message, 1, range_response);
     part_.clear();
     wire().send(std::move(message));
-    patience_.begin();
+    slow_reader_timeout_.begin();
   }
 
-  ReaderPatience patience_;
+  SlowReaderTimeout slow_reader_timeout_;
   std::optional<keyspace::RangeRead> read_;
   std::string part_;  // the encoded keys that have not been sent yet
   Revision revision_;
@@ -294,19 +294,19 @@ void RangeWork::start(const keyspace::RangeRequest& request) {
   header_bytes_ = piece_.size();
   bytes_ = 0;
   uint32_t& left = context_.jobs().read_units();
-  const uint32_t share = std::min(left, kSharedUnits);
+  const uint32_t share = std::min(left, kFairShareUnits);
   uint32_t units = share;
   const bool done = run(units);
   left -= share - units;
   if (done) return;
   REACHED(range_in_slices);
   context_.jobs().start(*this);
-  context_.state_users().add(*this);
+  context_.keyspace_listeners().add(*this);
 }
 
 void RangeWork::stop() {
   context_.jobs().stop(*this);
-  context_.state_users().remove(*this);
+  context_.keyspace_listeners().remove(*this);
   context_.range_bytes() -= std::exchange(bytes_counted_, 0);
   read_.reset();
 }

@@ -11,7 +11,7 @@ namespace conclave::api {
 [[nodiscard]] std::unique_ptr<net::CallHandler> make_kv_call(Context& context, net::ServerCall& wire, Method method);
 
 // Reads a range at a pinned revision, in slices if it is large, and encodes the RangeResponse.
-class RangeWork final : public Job, public StateUser {
+class RangeWork final : public Job, public KeyspaceListener {
  public:
   class Owner {
    public:

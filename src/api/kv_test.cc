@@ -165,7 +165,7 @@ TEST_F(KvTest, ALargeRangeIsReadInSlicesAtOneRevision) {
     etcdserverpb::PutRequest request;
     request.set_key("key" + std::to_string(10'000 + i));
     request.set_value(value);
-    put->say(request);
+    put->send_request(request);
     if (i % 100 == 0) cluster_.settle();
     if (i % 100 != 0) put->cancel();  // the write takes effect despite the cancellation
   }
@@ -173,13 +173,13 @@ TEST_F(KvTest, ALargeRangeIsReadInSlicesAtOneRevision) {
   const int64_t before = cluster_.keyspace().revision().value();
   auto range = cluster_.open("/etcdserverpb.KV/Range");
   etcdserverpb::RangeRequest request = every_key();
-  range->say(request);
+  range->send_request(request);
   EXPECT_FALSE(range->ended()) << "too much for one turn";
   EXPECT_TRUE(cluster_.service().has_work());
   auto other = cluster_.open("/etcdserverpb.KV/Range");
   request.set_range_end("kez");
   request.set_count_only(true);
-  other->say(request);
+  other->send_request(request);
   cluster_.put("key10000", "changed");
   cluster_.settle();
   ASSERT_EQ(range->outcome(), "OK");
@@ -195,19 +195,19 @@ TEST_F(KvTest, ALargeRangeWaitsForTimeOnceItUsedItsShare) {
   for (int i = 0; i < 2'000; ++i) cluster_.put("key" + std::to_string(i), std::string(2'000, 'v'));
   etcdserverpb::RangeRequest request = every_key();
   auto range = cluster_.open("/etcdserverpb.KV/Range");
-  range->say(request);
+  range->send_request(request);
   while (cluster_.service().has_work()) cluster_.service().turn_end(cluster_.clock.instant);
   ASSERT_FALSE(range->ended());
-  EXPECT_TRUE(cluster_.service().has_leisure_work());
+  EXPECT_TRUE(cluster_.service().has_low_priority_work());
   // Other reads are served immediately while the large one continues.
   auto other = cluster_.open("/etcdserverpb.KV/Range");
   etcdserverpb::RangeRequest small;
   small.set_key("key7");
   small.set_serializable(true);
-  other->say(small);
+  other->send_request(small);
   EXPECT_EQ(other->outcome(), "OK");
   int pieces = 0;
-  for (; cluster_.service().has_leisure_work(); ++pieces) cluster_.service().work_at_leisure();
+  for (; cluster_.service().has_low_priority_work(); ++pieces) cluster_.service().run_low_priority_work();
   EXPECT_GT(pieces, 10);
   ASSERT_EQ(range->outcome(), "OK");
   EXPECT_EQ(range->answer<etcdserverpb::RangeResponse>().kvs_size(), 2'000);
@@ -218,14 +218,14 @@ TEST_F(KvTest, ACancelledRangeLetsGoOfWhatItPinned) {
   for (int i = 0; i < 1'000; ++i) cluster_.put("key" + std::to_string(i), std::string(4'000, 'v'));
   etcdserverpb::RangeRequest request = every_key();
   auto range = cluster_.open("/etcdserverpb.KV/Range");
-  range->say(request);
+  range->send_request(request);
   ASSERT_FALSE(range->ended());
   range->cancel();
   cluster_.settle();
   EXPECT_TRUE(range->sent.empty());
   // A snapshot replaces the keyspace in the middle of a read.
   range = cluster_.open("/etcdserverpb.KV/Range");
-  range->say(request);
+  range->send_request(request);
   ASSERT_FALSE(range->ended());
   cluster_.service().on_state_replaced();
   EXPECT_EQ(range->outcome(), "14 etcdserver: leader changed");
@@ -241,12 +241,12 @@ TEST_F(KvTest, AReadWaitsForItsRoundAndAStaleOneDoesNot) {
   etcdserverpb::RangeRequest request;
   request.set_key("a");
   auto linearizable = three.open("/etcdserverpb.KV/Range", follower);
-  linearizable->say(request);
+  linearizable->send_request(request);
   three.advance(500ms);
   EXPECT_FALSE(linearizable->ended());
   request.set_serializable(true);
   auto stale = three.open("/etcdserverpb.KV/Range", follower);
-  stale->say(request);
+  stale->send_request(request);
   EXPECT_EQ(stale->outcome(), "OK");
   three.advance(8s);
   EXPECT_EQ(linearizable->outcome(), "14 etcdserver: request timed out");
@@ -254,7 +254,7 @@ TEST_F(KvTest, AReadWaitsForItsRoundAndAStaleOneDoesNot) {
   auto put = three.open("/etcdserverpb.KV/Put", follower);
   etcdserverpb::PutRequest write;
   write.set_key("a");
-  put->say(write);
+  put->send_request(write);
   three.advance(8s);
   EXPECT_EQ(put->outcome(), "14 etcdserver: no leader");
   // A client that sets `hasleader` gets the error immediately.
@@ -276,7 +276,7 @@ TEST_F(KvTest, AStaleReadWaitsForTheRevisionItNames) {
   request.set_serializable(true);
   const auto ask = [&](const std::string& least) {
     auto call = three.open("/etcdserverpb.KV/Range", follower, {{"conclave-min-revision", least}});
-    call->say(request);
+    call->send_request(request);
     three.settle();
     return call;
   };
@@ -309,9 +309,9 @@ TEST_F(KvTest, ReadsRestOnTheClockLeaseWhereTheClusterIsSetSo) {
   const auto read_alone = [&] {
     for (uint64_t id = 1; id <= 3; ++id) three.server(id).cut_off = id != leader;
     auto read = three.open("/etcdserverpb.KV/Range", leader);
-    read->say(request);
+    read->send_request(request);
     auto keep_alive = three.open("/etcdserverpb.Lease/LeaseKeepAlive", leader);
-    keep_alive->say(renewal);
+    keep_alive->send_request(renewal);
     three.settle();
     const bool answered = read->ended();
     EXPECT_EQ(keep_alive->sent.size(), 0U) << "that rests on no clock but the lease's own";
@@ -366,7 +366,7 @@ TEST_F(KvTest, ATransactionOfSerializableRangesNeedsNoLeader) {
   three.advance(5s);
   const auto ask = [&](const etcdserverpb::TxnRequest& txn) {
     auto call = three.open("/etcdserverpb.KV/Txn", alone);
-    call->say(txn);
+    call->send_request(txn);
     return call;
   };
   const auto held = ask(serializable_txn("1"));
@@ -413,18 +413,18 @@ TEST_F(KvTest, ALargeTransactionThatOnlyReadsSeesOneRevision) {
   compare.set_value("v");
   for (int i = 0; i < 4; ++i) *txn.add_success()->mutable_request_range() = every_key();
   auto call = cluster_.open("/etcdserverpb.KV/Txn");
-  call->say(txn);
+  call->send_request(txn);
   ASSERT_FALSE(call->ended()) << "too much for one turn";
   etcdserverpb::PutRequest put;
   put.set_key("key12999");
   put.set_value("changed");
   auto write = cluster_.open("/etcdserverpb.KV/Put");
-  write->say(put);
+  write->send_request(put);
   etcdserverpb::CompactionRequest compact;
   compact.set_revision(before + 1);
   cluster_.settle();
   auto compaction = cluster_.open("/etcdserverpb.KV/Compact");
-  compaction->say(compact);
+  compaction->send_request(compact);
   cluster_.settle();
   ASSERT_EQ(call->outcome(), "OK");
   const auto response = call->answer<etcdserverpb::TxnResponse>();
@@ -445,7 +445,7 @@ TEST_F(KvTest, AWriteOfUnknownOutcomeTimesOut) {
   etcdserverpb::PutRequest write;
   write.set_key("a");
   auto put = three.open("/etcdserverpb.KV/Put", leader);
-  put->say(write);
+  put->send_request(write);
   three.advance(8s);
   EXPECT_EQ(put->outcome(), "14 etcdserver: request timed out");
 }
@@ -464,7 +464,7 @@ TEST_F(KvTest, AStreamedRangeIsTheRangeInParts) {
   etcdserverpb::RangeRequest request = everything();
   request.set_limit(250);
   auto stream = cluster_.open("/etcdserverpb.KV/RangeStream");
-  stream->say(request);
+  stream->send_request(request);
   stream->half_close();
   cluster_.turn();
   cluster_.put("k2000", "later");
@@ -527,7 +527,7 @@ TEST_F(KvTest, AStreamedRangeWaitsForItsReaderAndNotForEver) {
   for (int i = 0; i < 900; ++i) cluster_.put("k" + std::to_string(1000 + i), std::string(1000, 'v'));
   auto stream = cluster_.open("/etcdserverpb.KV/RangeStream");
   stream->is_slow = true;
-  stream->say(everything());
+  stream->send_request(everything());
   cluster_.settle();
   EXPECT_EQ(stream->outcome(), "open");
   EXPECT_LT(stream->queued_bytes(), 512U << 10) << "no more than a stream may have unsent";
@@ -542,7 +542,7 @@ TEST_F(KvTest, AStreamedRangeWaitsForItsReaderAndNotForEver) {
 
   auto read = cluster_.open("/etcdserverpb.KV/RangeStream");
   read->is_slow = true;
-  read->say(everything());
+  read->send_request(everything());
   for (int i = 0; i < 10 && !read->ended(); ++i) {
     cluster_.settle();
     read->drain();
@@ -550,7 +550,7 @@ TEST_F(KvTest, AStreamedRangeWaitsForItsReaderAndNotForEver) {
   EXPECT_EQ(read->outcome(), "OK");
   auto cancelled = cluster_.open("/etcdserverpb.KV/RangeStream");
   cancelled->is_slow = true;
-  cancelled->say(everything());
+  cancelled->send_request(everything());
   cluster_.settle();
   cancelled->cancel();
   cluster_.remove("a", "z");
@@ -571,7 +571,7 @@ TEST_F(KvTest, OverloadIsRefusedAtOnce) {
   std::vector<std::unique_ptr<FakeCall>> puts;
   for (int i = 0; i < 3; ++i) {
     puts.push_back(small.open("/etcdserverpb.KV/Put"));
-    puts.back()->say(write);
+    puts.back()->send_request(write);
   }
   EXPECT_EQ(puts[2]->outcome(), "8 etcdserver: too many requests");
   etcdserverpb::RangeRequest read;
@@ -579,7 +579,7 @@ TEST_F(KvTest, OverloadIsRefusedAtOnce) {
   std::vector<std::unique_ptr<FakeCall>> reads;
   for (int i = 0; i < 2; ++i) {
     reads.push_back(small.open("/etcdserverpb.KV/Range"));
-    reads.back()->say(read);
+    reads.back()->send_request(read);
   }
   EXPECT_EQ(reads[1]->outcome(), "8 etcdserver: too many requests");
   small.settle();
@@ -600,7 +600,7 @@ TEST_F(KvTest, ACancelledCallIsForgotten) {
   etcdserverpb::PutRequest write;
   write.set_key("a");
   auto put = cluster_.open("/etcdserverpb.KV/Put");
-  put->say(write);
+  put->send_request(write);
   put->cancel();
   cluster_.settle();
   EXPECT_TRUE(put->sent.empty());

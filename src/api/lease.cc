@@ -100,14 +100,14 @@ class KeepAliveCall final : public StreamCall {
       return;
     }
     const LeaseId lease(request.id());
-    const node::Ticket ticket = context().requests().issue(*this);
-    waiting_.push_back({.ticket = ticket, .lease = lease, .revision = context().keyspace().revision()});
+    const node::RequestId request_id = context().requests().register_waiter(*this);
+    waiting_.push_back({.request_id = request_id, .lease = lease, .revision = context().keyspace().revision()});
     if (is_hidden(context().keyspace(), lease)) {
-      context().requests().forget(ticket);
+      context().requests().forget(request_id);
       constexpr int64_t kNoTimeLeft[] = {0};
-      return on_kept_alive(ticket, kNoTimeLeft);
+      return on_kept_alive(request_id, kNoTimeLeft);
     }
-    context().requests().keep_alive(ticket, {lease});
+    context().requests().keep_alive(request_id, {lease});
   }
   void on_requests_end() override {
     ended_ = true;
@@ -117,30 +117,30 @@ class KeepAliveCall final : public StreamCall {
   void on_drained() override {
     if (is_open()) send_answers();
   }
-  void on_kept_alive(node::Ticket ticket, std::span<const int64_t> ttl_ms) override {
+  void on_kept_alive(node::RequestId request_id, std::span<const int64_t> ttl_ms) override {
     // The linear search is cheap, because the oldest request nearly always completes first.
-    const auto found = std::ranges::find(waiting_, ticket, &Waiting::ticket);
+    const auto found = std::ranges::find(waiting_, request_id, &PendingRenewal::request_id);
     ASSERT(found != waiting_.end());
-    found->ticket = 0;
+    found->request_id = 0;
     found->ttl_ms = ttl_ms.front();
-    while (!waiting_.empty() && waiting_.front().ticket == 0) {
+    while (!waiting_.empty() && waiting_.front().request_id == 0) {
       unsent_.push_back(waiting_.front());
       waiting_.pop_front();
     }
     send_answers();
   }
-  void on_refused(node::Ticket ticket, ErrorId error) override {
-    const auto found = std::ranges::find(waiting_, ticket, &Waiting::ticket);
+  void on_refused(node::RequestId request_id, ErrorId error) override {
+    const auto found = std::ranges::find(waiting_, request_id, &PendingRenewal::request_id);
     ASSERT(found != waiting_.end());
-    found->ticket = 0;
+    found->request_id = 0;
     fail(error);
   }
 
  protected:
   // Each keep-alive is checked when it arrives.
-  bool may_go_on() override { return true; }
+  bool is_still_authorized() override { return true; }
   void on_closed() override {
-    for (const Waiting& waiting : waiting_) context().requests().forget(waiting.ticket);
+    for (const PendingRenewal& waiting : waiting_) context().requests().forget(waiting.request_id);
     waiting_.clear();
     unsent_.clear();
     StreamCall::on_closed();
@@ -150,7 +150,7 @@ class KeepAliveCall final : public StreamCall {
   // Sends completed responses until the connection is full.
   void send_answers() {
     while (!unsent_.empty() && wire().queued_bytes() < kStreamBytesQueuedMax) {
-      const Waiting& first = unsent_.front();
+      const PendingRenewal& first = unsent_.front();
       std::string message = context().response(first.revision);
       keyspace::append_int64_field(message, 2, first.lease.value());
       keyspace::append_int64_field(message, 3, first.ttl_ms / 1000);
@@ -160,16 +160,16 @@ class KeepAliveCall final : public StreamCall {
     if (ended_ && waiting_.empty() && unsent_.empty()) finish({});
   }
 
-  struct Waiting {
-    node::Ticket ticket = 0;  // zero once the renewal has completed
+  struct PendingRenewal {
+    node::RequestId request_id = 0;  // zero once the renewal has completed
     LeaseId lease;
     // The revision at which the keep-alive arrived. A later revision could be one at which the lease is already
     // revoked.
     Revision revision;
     int64_t ttl_ms = 0;
   };
-  std::deque<Waiting> waiting_;
-  std::deque<Waiting> unsent_;  // completed renewals, in request order
+  std::deque<PendingRenewal> waiting_;
+  std::deque<PendingRenewal> unsent_;  // completed renewals, in request order
   bool ended_ = false;
 };
 
@@ -180,19 +180,19 @@ class TimeToLiveCall final : public UnaryCall, public Job {
 
   bool run(uint32_t& units) override {
     // The lease may have gained keys since the last slice.
-    if (const access::Check check = check_again(); !check.allows()) {
+    if (const access::Check check = recheck_access(); !check.allows()) {
       deny(check);
       return true;
     }
     while (units > 0) {
-      const std::vector<std::string> keys = context().keyspace().lease_keys(lease_, from_, kLeasesPerStep);
+      const std::vector<std::string> keys = context().keyspace().lease_keys(lease_, scan_from_, kLeasesPerStep);
       for (const std::string& key : keys) keyspace::append_message_field(body_, 5, key);
       units -= std::min(units, static_cast<uint32_t>(keys.size()) + 1);
       if (keys.size() < kLeasesPerStep) {
         answer(context().response(context().keyspace().revision(), body_));
         return true;
       }
-      from_ = keys.back() + '\0';
+      scan_from_ = keys.back() + '\0';
     }
     return false;
   }
@@ -208,12 +208,12 @@ class TimeToLiveCall final : public UnaryCall, public Job {
   void ready() override {
     if (context().keyspace().lease(lease_) && !is_hidden(context().keyspace(), lease_)) {
       // Only the leader knows the remaining time.
-      ask_lease_time(lease_);
+      request_lease_time(lease_);
     } else {
       answer_without_lease();
     }
   }
-  void lease_time_known(int64_t left_ms) override {
+  void on_lease_time(int64_t left_ms) override {
     const std::optional<keyspace::LeaseInfo> lease = context().keyspace().lease(lease_);
     if (!lease) {
       answer_without_lease();
@@ -243,7 +243,7 @@ class TimeToLiveCall final : public UnaryCall, public Job {
 
   LeaseId lease_;
   bool with_keys_ = false;
-  std::string from_;
+  std::string scan_from_;
   std::string body_;
 };
 
@@ -254,7 +254,7 @@ class LeasesCall final : public UnaryCall, public Job {
 
   bool run(uint32_t& units) override {
     access::Check check = check_caller();
-    while (units > 0 && !has_all_) {
+    while (units > 0 && !has_scanned_all_) {
       const std::vector<keyspace::LeaseInfo> leases = context().keyspace().leases(after_, kLeasesPerStep);
       for (const keyspace::LeaseInfo& lease : leases) {
         const keyspace::Lease& whole = *context().keyspace().tables().visible_lease(lease.id);
@@ -264,20 +264,20 @@ class LeasesCall final : public UnaryCall, public Job {
           return true;
         }
         // A lease whose expiry has been proposed has no time left.
-        ends_.emplace(context().replica().lease_clock().remaining_ms(lease.id, began_).value_or(0), lease.id);
+        expiries_.emplace(context().replica().lease_clock().remaining_ms(lease.id, started_at_).value_or(0), lease.id);
       }
       units -= std::min(units, static_cast<uint32_t>(leases.size()) + 1);
-      has_all_ = leases.size() < kLeasesPerStep;
-      if (!has_all_) after_ = leases.back().id;
+      has_scanned_all_ = leases.size() < kLeasesPerStep;
+      if (!has_scanned_all_) after_ = leases.back().id;
     }
     std::string status;
-    for (; units > 0 && !ends_.empty(); --units) {
+    for (; units > 0 && !expiries_.empty(); --units) {
       status.clear();
-      keyspace::append_int64_field(status, 1, ends_.top().second.value());
+      keyspace::append_int64_field(status, 1, expiries_.top().second.value());
       keyspace::append_message_field(body_, 2, status);
-      ends_.pop();
+      expiries_.pop();
     }
-    if (!has_all_ || !ends_.empty()) return false;
+    if (!has_scanned_all_ || !expiries_.empty()) return false;
     answer(context().response(context().keyspace().revision(), body_));
     return true;
   }
@@ -285,7 +285,7 @@ class LeasesCall final : public UnaryCall, public Job {
  protected:
   void on_request(ByteView) override { read(); }
   void ready() override {
-    began_ = context().now();
+    started_at_ = context().now();
     if (!run(context().jobs().read_units())) context().jobs().start(*this);
   }
   void on_closed() override {
@@ -294,11 +294,12 @@ class LeasesCall final : public UnaryCall, public Job {
   }
 
  private:
-  using End = std::pair<int64_t, LeaseId>;  // a lease's remaining milliseconds at the start of the call, and its id
-  Instant began_{};
+  using LeaseExpiry =
+      std::pair<int64_t, LeaseId>;  // a lease's remaining milliseconds at the start of the call, and its id
+  Instant started_at_{};
   LeaseId after_{INT64_MIN};
-  bool has_all_ = false;
-  std::priority_queue<End, std::vector<End>, std::greater<>> ends_;
+  bool has_scanned_all_ = false;
+  std::priority_queue<LeaseExpiry, std::vector<LeaseExpiry>, std::greater<>> expiries_;
   std::string body_;
 };
 

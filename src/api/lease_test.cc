@@ -24,7 +24,7 @@ class LeaseTest : public ::testing::Test {
   static void keep_alive(testing::FakeCall& stream, int64_t id) {
     etcdserverpb::LeaseKeepAliveRequest request;
     request.set_id(id);
-    stream.say(request);
+    stream.send_request(request);
   }
   Cluster cluster_;
 };
@@ -115,7 +115,7 @@ TEST_F(LeaseTest, KeepAlivesThatAreNotReadAreBounded) {
   request.set_id(lease);
   size_t asked = 0;
   while (!stream->ended() && asked < 200'000) {
-    for (int i = 0; i < 1'000; ++i, ++asked) stream->say(request);
+    for (int i = 0; i < 1'000; ++i, ++asked) stream->send_request(request);
     cluster_.settle();
   }
   EXPECT_EQ(stream->outcome(), "8 etcdserver: too many requests");
@@ -123,7 +123,7 @@ TEST_F(LeaseTest, KeepAlivesThatAreNotReadAreBounded) {
   // A client that resumes reading in time gets all responses.
   auto other = cluster_.open("/etcdserverpb.Lease/LeaseKeepAlive");
   other->is_slow = true;
-  for (int i = 0; i < 20'000; ++i) other->say(request);
+  for (int i = 0; i < 20'000; ++i) other->send_request(request);
   cluster_.settle();
   size_t sent = other->sent.size();
   EXPECT_LT(sent, 20'000U);
@@ -164,12 +164,12 @@ TEST_F(LeaseTest, LongListsComeInSlices) {
     etcdserverpb::LeaseGrantRequest request;
     request.set_id(i);
     request.set_ttl(600);
-    grant->say(request);
+    grant->send_request(request);
     auto put = cluster_.open("/etcdserverpb.KV/Put");
     etcdserverpb::PutRequest key;
     key.set_key("key" + std::to_string(10'000 + i));
     key.set_lease(lease);
-    put->say(key);
+    put->send_request(key);
   }
   cluster_.settle();
   const auto list = cluster_.call("/etcdserverpb.Lease/LeaseLeases", etcdserverpb::LeaseLeasesRequest())
@@ -230,7 +230,7 @@ TEST_F(LeaseTest, KeepAliveRefusedEndsTheStream) {
   small.settle();
   EXPECT_TRUE(cancelled->sent.empty());
   auto garbage = small.open("/etcdserverpb.Lease/LeaseKeepAlive");
-  garbage->say(std::string("\x08"));
+  garbage->send_request(std::string("\x08"));
   EXPECT_EQ(garbage->outcome(), "3 MALFORMED_REQUEST");
 }
 

@@ -23,10 +23,10 @@ inline constexpr size_t kRangesBytesMax = kRangeBytesMax + (size_t{512} << 20);
 inline constexpr uint32_t kReadUnitsPerTurn = 2 * keyspace::kSliceUnits;
 inline constexpr uint32_t kStreamUnitsPerTurn = 2 * keyspace::kSliceUnits;
 // Each job or stream gets this much work at a time, so that a large one does not delay small ones.
-inline constexpr uint32_t kSharedUnits = 256;
+inline constexpr uint32_t kFairShareUnits = 256;
 // After about a millisecond of work, a job continues at low priority and in smaller slices.
-inline constexpr uint32_t kPromptUnits = 2 * keyspace::kSliceUnits;
-inline constexpr uint32_t kLeisureUnits = 128;
+inline constexpr uint32_t kNormalPriorityUnitsMax = 2 * keyspace::kSliceUnits;
+inline constexpr uint32_t kLowPrioritySliceUnits = 128;
 
 // A stream pauses when this many bytes are unsent. That is enough to keep a connection busy, and bounds the memory that
 // slow readers use. Further events wait in the watcher's queue or in the history.
@@ -69,7 +69,7 @@ inline constexpr size_t kSessionBytesUncounted = size_t{64} << 10;
 // Limits the backlog of all session streams. Beyond it, a stream that grows past kStreamBytesQueuedMax is closed.
 inline constexpr size_t kSessionStreamsBytesMax = size_t{512} << 20;
 // ForceRelease polls at this interval to see whether the holder has released the lock voluntarily.
-inline constexpr Duration kReleaseCheck = std::chrono::milliseconds(100);
+inline constexpr Duration kReleasePollInterval = std::chrono::milliseconds(100);
 
 // A streamed range is sent in parts of about this size; one key and its value may be larger.
 inline constexpr size_t kRangePartBytes = size_t{64} << 10;
@@ -85,13 +85,13 @@ inline constexpr size_t kHttpReadsMax = 1024;
 // Limits concurrent snapshot downloads, because each one keeps old revisions from being freed.
 inline constexpr uint64_t kSnapshotsMax = 4;
 // A stream that pins old revisions in memory is closed if its client reads nothing for this long.
-inline constexpr Duration kHistoryPatience = std::chrono::minutes(1);
+inline constexpr Duration kSlowReaderTimeout = std::chrono::minutes(1);
 
 // Limits the protobuf size of a JSON response, because converting it blocks the event loop at about 50 MB/s.
 inline constexpr size_t kJsonAnswerBytesMax = size_t{8} << 20;
 
 // The server retries its own failed proposals after this delay.
-inline constexpr Duration kOwnRetry = std::chrono::seconds(1);
+inline constexpr Duration kInternalRetryDelay = std::chrono::seconds(1);
 
 // The TTL of the lease that is granted for a Lock or Campaign without one. It matches etcd's default for sessions.
 inline constexpr int64_t kSessionTtlSeconds = 60;

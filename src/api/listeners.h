@@ -12,24 +12,24 @@ template <class Listener>
 class Listeners {
  public:
   void add(Listener& listener) {
-    listener.place_ = ++last_;
-    all_.emplace(last_, &listener);
+    listener.listener_id_ = ++last_id_;
+    listeners_by_id_.emplace(last_id_, &listener);
   }
   // Does nothing if the listener is not registered.
-  void remove(Listener& listener) { all_.erase(std::exchange(listener.place_, 0)); }
-  [[nodiscard]] bool empty() const { return all_.empty(); }
-  template <class Tell>
-  void tell(Tell tell) {
-    for (auto at = all_.begin(); at != all_.end();) {
+  void remove(Listener& listener) { listeners_by_id_.erase(std::exchange(listener.listener_id_, 0)); }
+  [[nodiscard]] bool empty() const { return listeners_by_id_.empty(); }
+  template <class Notify>
+  void notify(Notify notify) {
+    for (auto at = listeners_by_id_.begin(); at != listeners_by_id_.end();) {
       const uint64_t place = at->first;
-      tell(*at->second);
-      at = all_.upper_bound(place);
+      notify(*at->second);
+      at = listeners_by_id_.upper_bound(place);
     }
   }
 
  private:
-  std::map<uint64_t, Listener*> all_;
-  uint64_t last_ = 0;
+  std::map<uint64_t, Listener*> listeners_by_id_;
+  uint64_t last_id_ = 0;
 };
 
 // Is notified when the leader, this server's role or the term changes.
@@ -40,18 +40,18 @@ class RoleListener {
 
  private:
   friend class Listeners<RoleListener>;
-  uint64_t place_ = 0;
+  uint64_t listener_id_ = 0;
 };
 
 // Is notified before a snapshot replaces the keyspace, and must drop all references to the old one in the callback.
-class StateUser {
+class KeyspaceListener {
  public:
-  virtual ~StateUser() = default;
+  virtual ~KeyspaceListener() = default;
   virtual void on_state_replaced() = 0;
 
  private:
-  friend class Listeners<StateUser>;
-  uint64_t place_ = 0;
+  friend class Listeners<KeyspaceListener>;
+  uint64_t listener_id_ = 0;
 };
 
 // Is notified when access control is enabled or a permission is revoked, before any later event is sent to a client.
@@ -62,7 +62,7 @@ class RulesListener {
 
  private:
   friend class Listeners<RulesListener>;
-  uint64_t place_ = 0;
+  uint64_t listener_id_ = 0;
 };
 
 }  // namespace conclave::api

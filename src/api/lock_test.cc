@@ -120,14 +120,14 @@ TEST_F(LockTest, AWaiterThatGoesAwayLeavesNothing) {
   request.set_name("a");
   request.set_lease(second);
   auto hasty = cluster_.open("/v3lockpb.Lock/Lock");
-  hasty->say(request);
+  hasty->send_request(request);
   hasty->cancel();
   cluster_.settle();
   EXPECT_EQ(cluster_.get("a/", "a0").count(), 1);
   // Cancelling a repeated call of the holder does not release the lock.
   request.set_lease(first);
   hasty = cluster_.open("/v3lockpb.Lock/Lock");
-  hasty->say(request);
+  hasty->send_request(request);
   hasty->cancel();
   cluster_.settle();
   EXPECT_EQ(cluster_.get(key_of(*owner)).count(), 1);

@@ -12,10 +12,10 @@ using std::chrono::seconds;
 
 // At most 15 wrong passwords are tried in a second, however cheap a hash is.
 constexpr Duration kGuessInterval = Duration(seconds(1)) / 15;
-constexpr Duration kDelayFirst = seconds(1);
+constexpr Duration kInitialDelay = seconds(1);
 constexpr Duration kDelayMax = seconds(30);
 // A penalty is reset after this long without a wrong password.
-constexpr Duration kPenaltyForgotten = std::chrono::minutes(10);
+constexpr Duration kPenaltyResetTime = std::chrono::minutes(10);
 
 // A host that fails a login while this many of its attempts are queued is probably guessing user names. All its
 // attempts are then paused to free the CPU for others.
@@ -33,7 +33,7 @@ constexpr size_t kPenaltiesMax = 65'536;
 constexpr size_t kRememberedHostsMax = 262'144;
 constexpr size_t kFingerprintKeyBytes = 32;
 // New passwords queue as if they came from a host of this name.
-constexpr std::string_view kNewPasswords = "(new passwords)";
+constexpr std::string_view kNewPasswordPseudoHost = "(new passwords)";
 
 }  // namespace
 
@@ -53,18 +53,18 @@ Logins::Attempt Logins::attempt_of(const Login& login) {
   return attempt;
 }
 
-bool Logins::matches_remembered(const Attempt& attempt) const {
-  const auto found = remembered_.find(attempt.source.second);
-  return found != remembered_.end() && found->second.fingerprint == attempt.fingerprint;
+bool Logins::matches_cached_login(const Attempt& attempt) const {
+  const auto found = cached_logins_.find(attempt.source.second);
+  return found != cached_logins_.end() && found->second.fingerprint == attempt.fingerprint;
 }
 
 // An immediate answer from the cache would let a guesser test passwords at any rate. A host that has tried other
 // passwords therefore gets one only if it has logged in successfully before.
-bool Logins::is_remembered(const Login& login) {
+bool Logins::is_login_cached(const Login& login) {
   const Attempt attempt = attempt_of(login);
-  if (!matches_remembered(attempt)) return false;
+  if (!matches_cached_login(attempt)) return false;
   const auto& [host, user] = attempt.source;
-  if (remembered_.at(user).hosts.contains(host)) return true;
+  if (cached_logins_.at(user).hosts.contains(host)) return true;
   if (due_at(attempt) > context_.now() || attempts_of(attempt.source) > 0) return false;
   remember(attempt);
   return true;
@@ -72,17 +72,17 @@ bool Logins::is_remembered(const Login& login) {
 
 bool Logins::refuses(const Login& login) {
   const Attempt attempt = attempt_of(login);
-  if (const Attempt* const same = find_same(attempt); same != nullptr) {
+  if (const Attempt* const same = find_identical_attempt(attempt); same != nullptr) {
     if (same->waiters.size() < kWaitersPerAttemptMax) return false;
   } else if (const auto queue = queues_.find(attempt.source.first);
              queued_ < kAttemptsMax && (queue == queues_.end() || queue->second.size() < kAttemptsPerHostMax) &&
              attempts_of(attempt.source) < kAttemptsPerSourceMax) {
     return false;
   }
-  // Record a penalty, so that is_remembered() does not answer this source's next guess immediately.
+  // Record a penalty, so that is_login_cached() does not answer this source's next guess immediately.
   if (attempts_of(attempt.source) == 0) {
     Penalty& penalty = penalty_of(attempt.source);
-    penalty.until = std::max(penalty.until, context_.now() + kDelayFirst);
+    penalty.until = std::max(penalty.until, context_.now() + kInitialDelay);
   }
   ++context_.metrics().logins_throttled;
   return true;
@@ -93,7 +93,7 @@ Logins::WaitId Logins::verify(const Login& login, Done done) {
 }
 
 std::optional<Logins::WaitId> Logins::hash(const std::string& password, Done done) {
-  const Source source(kNewPasswords, "");
+  const Source source(kNewPasswordPseudoHost, "");
   if (attempts_of(source) >= kAttemptsPerHostMax) return std::nullopt;
   const std::string salt = context_.secret_bytes(access::kSaltBytes);
   return enqueue({.source = source,
@@ -104,7 +104,7 @@ std::optional<Logins::WaitId> Logins::hash(const std::string& password, Done don
 
 // ---- The queues ----
 
-Logins::Attempt* Logins::find_same(const Attempt& attempt) {
+Logins::Attempt* Logins::find_identical_attempt(const Attempt& attempt) {
   const auto queue = queues_.find(attempt.source.first);
   if (queue == queues_.end() || attempt.fingerprint.empty()) return nullptr;
   const auto found = std::ranges::find_if(queue->second, [&](const Attempt& other) {
@@ -119,16 +119,16 @@ size_t Logins::attempts_of(const Source& source) const {
 }
 
 Logins::WaitId Logins::enqueue(Attempt attempt, Done done) {
-  Attempt* queued = find_same(attempt);
+  Attempt* queued = find_identical_attempt(attempt);
   if (queued == nullptr) {
     std::list<Attempt>& queue = queues_[attempt.source.first];
     queued = &queue.emplace_back(std::move(attempt));
     ++queued_;
     context_.timers().set(*this, next_start_);
   }
-  queued->waiters.push_back(++last_wait_);
-  waiting_.emplace(last_wait_, std::move(done));
-  return last_wait_;
+  queued->waiters.push_back(++last_wait_id_);
+  waiting_.emplace(last_wait_id_, std::move(done));
+  return last_wait_id_;
 }
 
 Instant Logins::due_at(const Attempt& attempt) const {
@@ -140,7 +140,7 @@ Instant Logins::due_at(const Attempt& attempt) const {
 }
 
 // Starts the next attempt that is due. Hosts are served round-robin.
-void Logins::on_time(Instant now) {
+void Logins::on_timer(Instant now) {
   if (is_running_) return;
   Instant earliest = kNever;
   auto queue = queues_.upper_bound(last_host_);
@@ -158,7 +158,7 @@ void Logins::start(Instant now, std::list<Attempt>::iterator attempt) {
   last_host_ = attempt->source.first;
   is_running_ = true;
   next_start_ = now;
-  if (matches_remembered(*attempt)) return finish(attempt, std::string(attempt->hash));
+  if (matches_cached_login(*attempt)) return finish(attempt, std::string(attempt->hash));
   const auto hash = std::make_shared<std::string>(attempt->hash);
   auto work = [hash, password = attempt->password, is_new = attempt->fingerprint.empty()] {
     if (is_new) {
@@ -191,7 +191,7 @@ void Logins::finish(std::list<Attempt>::iterator attempt, const std::string& has
   is_running_ = false;
   if (hash.empty()) {
     Penalty& penalty = penalty_of(done.source);
-    penalty.delay = std::clamp(2 * penalty.delay, kDelayFirst, kDelayMax);
+    penalty.delay = std::clamp(2 * penalty.delay, kInitialDelay, kDelayMax);
     penalty.until = context_.now() + penalty.delay;
     next_start_ += kGuessInterval;
   } else if (!done.fingerprint.empty()) {
@@ -207,11 +207,11 @@ void Logins::finish(std::list<Attempt>::iterator attempt, const std::string& has
 // ---- The login cache and penalties ----
 
 void Logins::remember(const Attempt& attempt) {
-  if (++remembered_hosts_ > kRememberedHostsMax) {
-    remembered_.clear();
-    remembered_hosts_ = 1;
+  if (++cached_host_count_ > kRememberedHostsMax) {
+    cached_logins_.clear();
+    cached_host_count_ = 1;
   }
-  Remembered& known = remembered_[attempt.source.second];
+  CachedLogin& known = cached_logins_[attempt.source.second];
   if (known.fingerprint != attempt.fingerprint) known = {.fingerprint = attempt.fingerprint};
   known.hosts.insert(attempt.source.first);
 }
@@ -220,7 +220,7 @@ Logins::Penalty& Logins::penalty_of(const Source& source) {
   // A guesser who fills the table to get rid of its penalty pays 65,536 requests for one guess.
   if (penalties_.size() >= kPenaltiesMax) penalties_.clear();
   Penalty& penalty = penalties_[source];
-  if (penalty.until + kPenaltyForgotten < context_.now()) penalty = {};
+  if (penalty.until + kPenaltyResetTime < context_.now()) penalty = {};
   return penalty;
 }
 

@@ -26,7 +26,7 @@ struct Login {
   std::string client;  // the client's address as HOST:PORT
 };
 
-class Logins final : public Timed {
+class Logins final : public TimerTarget {
  public:
   using WaitId = uint64_t;
   // Receives the hash that the password matched, or an empty string for a wrong password. The user may have changed the
@@ -36,7 +36,7 @@ class Logins final : public Timed {
   explicit Logins(Context& context) : context_(context) {}
 
   // Returns true if the password is known to be correct without running bcrypt.
-  [[nodiscard]] bool is_remembered(const Login& login);
+  [[nodiscard]] bool is_login_cached(const Login& login);
   // Returns true if too many attempts are already queued. Such a refusal counts as a failed attempt.
   [[nodiscard]] bool refuses(const Login& login);
   // Queues a login for verification. `done` is never called before this function returns.
@@ -46,7 +46,7 @@ class Logins final : public Timed {
   // Drops only the callback. The attempt continues, so that a guesser cannot avoid the penalty by disconnecting.
   void cancel(WaitId id) { waiting_.erase(id); }
 
-  void on_time(Instant now) override;
+  void on_timer(Instant now) override;
 
  private:
   using Source = std::pair<std::string, std::string>;  // the client's host and the user name
@@ -61,15 +61,15 @@ class Logins final : public Timed {
     Duration delay{};
     Instant until{};
   };
-  struct Remembered {
+  struct CachedLogin {
     std::string fingerprint;
     std::set<std::string> hosts;  // the hosts that have logged in with this password
   };
 
   [[nodiscard]] Attempt attempt_of(const Login& login);
-  [[nodiscard]] Attempt* find_same(const Attempt& attempt);
+  [[nodiscard]] Attempt* find_identical_attempt(const Attempt& attempt);
   [[nodiscard]] size_t attempts_of(const Source& source) const;
-  [[nodiscard]] bool matches_remembered(const Attempt& attempt) const;
+  [[nodiscard]] bool matches_cached_login(const Attempt& attempt) const;
   [[nodiscard]] Instant due_at(const Attempt& attempt) const;
   WaitId enqueue(Attempt attempt, Done done);
   void start(Instant now, std::list<Attempt>::iterator attempt);
@@ -86,10 +86,10 @@ class Logins final : public Timed {
   bool is_running_ = false;
   Instant next_start_{};
   std::map<WaitId, Done> waiting_;
-  WaitId last_wait_ = 0;
+  WaitId last_wait_id_ = 0;
   std::map<Source, Penalty> penalties_;
-  std::map<std::string, Remembered> remembered_;  // by user name
-  size_t remembered_hosts_ = 0;
+  std::map<std::string, CachedLogin> cached_logins_;  // by user name
+  size_t cached_host_count_ = 0;
 };
 
 }  // namespace conclave::api

@@ -19,7 +19,7 @@ class LoginsTest : public testing::AccessFixture {
   LoginsTest() : AccessFixture({.servers = 1}) { enable(); }
 
   std::string put_by_basic(const std::string& credentials) {
-    const auto put = cluster_.call("/etcdserverpb.KV/Put", testing::encode_request(kPut, "key: 'a/1'"), at_,
+    const auto put = cluster_.call("/etcdserverpb.KV/Put", testing::encode_request(kPut, "key: 'a/1'"), server_id_,
                                    {{"authorization", "Basic " + access::to_base64(credentials)}});
     cluster_.advance(5s);
     return put->outcome();
@@ -65,7 +65,8 @@ TEST_F(LoginsTest, AllHostsTogetherGetFifteenGuessesASecond) {
 }
 
 TEST_F(LoginsTest, AFloodOfNamesHoldsUpOnlyItsOwnHostAndOnlyWhileItLasts) {
-  for (const char* user : {"eve", "joe"}) must("root", kUserAdd, fmt::format("name: '{0}' password: '{0}'", user));
+  for (const char* user : {"eve", "joe"})
+    call_expecting_ok("root", kUserAdd, fmt::format("name: '{0}' password: '{0}'", user));
   std::vector<std::unique_ptr<FakeCall>> guesses(100);
   for (size_t i = 0; i < guesses.size(); ++i) {
     guesses[i] = send("", kAuthenticate, fmt::format("name: 'u{}' password: 'guess'", i));
@@ -81,7 +82,7 @@ TEST_F(LoginsTest, AFloodOfNamesHoldsUpOnlyItsOwnHostAndOnlyWhileItLasts) {
 }
 
 TEST_F(LoginsTest, AnOldPasswordIsNotRemembered) {
-  must("root", kUserChangePassword, "name: 'ann' password: 'new'");
+  call_expecting_ok("root", kUserChangePassword, "name: 'ann' password: 'new'");
   EXPECT_EQ(outcome("ann", kPut, "key: 'a/1'"), testing::kInvalidToken);
   EXPECT_EQ(authenticate("ann", "ann")->outcome(), kWrong);
   EXPECT_EQ(put_by_basic("ann:ann"), testing::kInvalidToken);
@@ -95,13 +96,13 @@ TEST_F(LoginsTest, PasswordsThatCannotWorkAreRefused) {
   EXPECT_EQ(outcome("root", kUserAdd, "name: 'u' password: 'a\\0b'"), "3 a password cannot contain a zero byte");
   EXPECT_TRUE(outcome("root", kUserAdd, "name: 'u' hashedPassword: 'YQ=='").starts_with("3 hashedPassword is not"));
   EXPECT_TRUE(outcome("root", kAuthInit, "").starts_with("3 the password is empty"));
-  must("root", kUserAdd, "name: 'u'");
+  call_expecting_ok("root", kUserAdd, "name: 'u'");
   EXPECT_EQ(authenticate("u", "")->outcome(), kWrong);
 }
 
 TEST_F(LoginsTest, AHashFromElsewhereLogsIn) {
   const std::string hash = access::hash_password("moved", access::make_hash_setting(5, std::string(16, 's')));
-  must("root", kUserAdd, fmt::format("name: 'u' hashedPassword: '{}'", access::to_base64(hash)));
+  call_expecting_ok("root", kUserAdd, fmt::format("name: 'u' hashedPassword: '{}'", access::to_base64(hash)));
   EXPECT_EQ(authenticate("u", "moved")->outcome(), "OK");
 }
 
@@ -109,7 +110,7 @@ TEST_F(LoginsTest, ATokenLastsWhileItIsUsed) {
   const std::string first = tokens_["ann"];
   for (int day = 0; day < 4; ++day) {
     pass(24h);
-    must("ann", kPut, "key: 'a/1'");
+    call_expecting_ok("ann", kPut, "key: 'a/1'");
   }
   log_in("ann");
   EXPECT_NE(tokens_["ann"], first) << "a new key signs by now";

@@ -47,7 +47,7 @@ class StatusCall final : public UnaryCall {
     (void)response.mutable_downgradeinfo();  // etcd always includes this field
     if (!status.leader.is_set()) response.add_errors(std::string(error_text(ErrorId::kNoLeader)));
     // The format matches how etcd prints an AlarmMember.
-    for (const Alarm& alarm : context().alarms().standing()) {
+    for (const Alarm& alarm : context().alarms().active()) {
       response.add_errors(fmt::format("memberID:{} alarm:{} ", alarm.member.value(), to_string(alarm.kind)));
     }
     answer(context().response() + response.SerializeAsString());
@@ -82,12 +82,12 @@ class AlarmCall final : public UnaryCall {
       fail(ErrorId::kMemberNotFound);
       return;
     }
-    if (!some || (!raises && !stands())) {
+    if (!some || (!raises && !is_alarm_active())) {
       answer(context().response());
       return;
     }
-    if (raises && stands()) {
-      respond([this](const Alarm& alarm) { return is_asked_for(alarm); });
+    if (raises && is_alarm_active()) {
+      respond([this](const Alarm& alarm) { return matches_request(alarm); });
       return;
     }
     key_ = alarm_record_key(kind(), member);
@@ -117,17 +117,17 @@ class AlarmCall final : public UnaryCall {
   [[nodiscard]] AlarmKind kind() const {
     return request_.alarm() == etcdserverpb::CORRUPT ? AlarmKind::kCorrupt : AlarmKind::kNoSpace;
   }
-  [[nodiscard]] bool is_asked_for(const Alarm& alarm) const {
+  [[nodiscard]] bool matches_request(const Alarm& alarm) const {
     return alarm.kind == kind() && alarm.member.value() == request_.memberid();
   }
-  [[nodiscard]] bool stands() {
-    return std::ranges::any_of(context().alarms().standing(),
-                               [this](const Alarm& alarm) { return is_asked_for(alarm); });
+  [[nodiscard]] bool is_alarm_active() {
+    return std::ranges::any_of(context().alarms().active(),
+                               [this](const Alarm& alarm) { return matches_request(alarm); });
   }
   template <class Wanted>
   void respond(Wanted wanted) {
     etcdserverpb::AlarmResponse response;
-    for (const Alarm& alarm : context().alarms().standing()) {
+    for (const Alarm& alarm : context().alarms().active()) {
       if (!wanted(alarm)) continue;
       etcdserverpb::AlarmMember& member = *response.add_alarms();
       member.set_memberid(alarm.member.value());
@@ -150,7 +150,7 @@ class DefragmentCall final : public UnaryCall {
   void on_request(ByteView) override { answer(std::string()); }
 };
 
-uint32_t fold(uint64_t digest) {
+uint32_t fold_to_32_bits(uint64_t digest) {
   return static_cast<uint32_t>(digest ^ (digest >> 32));
 }
 
@@ -162,11 +162,11 @@ class HashCall final : public UnaryCall, public Job {
     keyspace::Keyspace& keyspace = context().keyspace();
     if (keyspace.is_busy()) return false;
     etcdserverpb::HashResponse response;
-    response.set_hash(fold(keyspace.digest()));
+    response.set_hash(fold_to_32_bits(keyspace.digest()));
     answer(context().response() + response.SerializeAsString());
     return true;
   }
-  [[nodiscard]] bool may_wait() const override { return false; }
+  [[nodiscard]] bool allows_low_priority() const override { return false; }
 
  protected:
   void on_request(ByteView) override {
@@ -180,7 +180,7 @@ class HashCall final : public UnaryCall, public Job {
 };
 
 // Hashes the keys that are visible at one revision, in slices. Compaction does not change the result.
-class HashKvCall final : public UnaryCall, public Job, public StateUser {
+class HashKvCall final : public UnaryCall, public Job, public KeyspaceListener {
  public:
   using UnaryCall::UnaryCall;
   bool run(uint32_t& units) override {
@@ -197,13 +197,13 @@ class HashKvCall final : public UnaryCall, public Job, public StateUser {
         return true;
       }
       if (revision_ <= 0) revision_ = current;
-      compacted_ = keyspace.compacted();
+      compact_revision_ = keyspace.compacted();
       keyspace.store().pin(revision_);
       pinned_ = true;
-      context().state_users().add(*this);
+      context().keyspace_listeners().add(*this);
     }
     const keyspace::KeyTree& tree = keyspace.store().tree();
-    keyspace::KeyTree::Position at = tree.lower_bound(next_);
+    keyspace::KeyTree::Position at = tree.lower_bound(next_key_);
     for (; !at.is_end() && units > 0; keyspace::KeyTree::advance(at)) {
       const keyspace::Key* key = keyspace::KeyTree::key_at(at);
       const keyspace::Version* version = keyspace::Store::at_revision(key, revision_);
@@ -211,12 +211,12 @@ class HashKvCall final : public UnaryCall, public Job, public StateUser {
       units -= std::min<uint32_t>(units, 1 + (version != nullptr ? version->value_size / 4096 : 0));
     }
     if (!at.is_end()) {
-      next_.assign(keyspace::KeyTree::key_at(at)->bytes());
+      next_key_.assign(keyspace::KeyTree::key_at(at)->bytes());
       return false;
     }
     etcdserverpb::HashKVResponse response;
-    response.set_hash(fold(hash_));
-    response.set_compact_revision(compacted_);
+    response.set_hash(fold_to_32_bits(hash_));
+    response.set_compact_revision(compact_revision_);
     response.set_hash_revision(revision_);
     answer(context().response() + response.SerializeAsString());
     return true;
@@ -233,7 +233,7 @@ class HashKvCall final : public UnaryCall, public Job, public StateUser {
   void on_closed() override {
     if (std::exchange(pinned_, false)) {
       context().keyspace().store().unpin(revision_);
-      context().state_users().remove(*this);
+      context().keyspace_listeners().remove(*this);
     }
     context().jobs().stop(*this);
     UnaryCall::on_closed();
@@ -248,26 +248,26 @@ class HashKvCall final : public UnaryCall, public Job, public StateUser {
   }
 
   int64_t revision_ = 0;
-  int64_t compacted_ = 0;
-  std::string next_;
+  int64_t compact_revision_ = 0;
+  std::string next_key_;
   uint64_t hash_ = 0;
   bool pinned_ = false;
 };
 
 // Responds once the target is the leader. The transfer starts from a timer, so that Raft never sees a time later than
 // that of the event loop's turn.
-class MoveLeaderCall final : public UnaryCall, public Timed, public RoleListener {
+class MoveLeaderCall final : public UnaryCall, public TimerTarget, public RoleListener {
  public:
   using UnaryCall::UnaryCall;
 
-  void on_time(Instant now) override {
-    if (asked_) {
+  void on_timer(Instant now) override {
+    if (has_request_) {
       fail(ErrorId::kTimeout);
       return;
     }
-    asked_ = true;
+    has_request_ = true;
     context().request_turn();
-    switch (context().operated_replica().transfer(now, target_)) {
+    switch (context().mutable_replica().transfer(now, target_)) {
       case raft::Refusal::kNone:
       case raft::Refusal::kTransferring:  // a transfer is already in progress; wait and see who becomes the leader
         break;
@@ -278,8 +278,8 @@ class MoveLeaderCall final : public UnaryCall, public Timed, public RoleListener
         fail(ErrorId::kBadTransferee);
         return;
     }
-    const Duration patience = kTransferElectionTimeouts * context().replica().raft().options().election_timeout;
-    if (is_open()) context().timers().set(*this, now + patience);
+    const Duration transfer_timeout = kTransferElectionTimeouts * context().replica().raft().options().election_timeout;
+    if (is_open()) context().timers().set(*this, now + transfer_timeout);
   }
   void on_role_changed() override {
     if (context().role().status().leader == target_) answer(std::string());
@@ -310,7 +310,7 @@ class MoveLeaderCall final : public UnaryCall, public Timed, public RoleListener
 
  private:
   NodeId target_;
-  bool asked_ = false;
+  bool has_request_ = false;
 };
 
 // The feature level is never lowered, so this call validates its request but never starts a downgrade.

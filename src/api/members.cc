@@ -12,7 +12,7 @@ namespace {
 
 // Polling for a leader costs no messages, so it is frequent: clients of a new cluster are waiting for the addresses.
 constexpr Duration kLeaderRetry = std::chrono::milliseconds(20);
-constexpr std::string_view kMovedRecords = "member-moved/";
+constexpr std::string_view kUrlOverrideRecords = "member-moved/";
 
 etcdserverpb::Member to_member(const MemberAttributes& attributes) {
   etcdserverpb::Member member;
@@ -33,8 +33,8 @@ std::string member_record_key(NodeId id) {
   return fmt::format("{}{:016x}", kMemberRecords, id.value());
 }
 
-std::string moved_record_key(NodeId id) {
-  return fmt::format("{}{:016x}", kMovedRecords, id.value());
+std::string url_override_record_key(NodeId id) {
+  return fmt::format("{}{:016x}", kUrlOverrideRecords, id.value());
 }
 
 std::optional<etcdserverpb::Member> member_record(const keyspace::Keyspace& keyspace, NodeId id) {
@@ -76,35 +76,35 @@ std::vector<etcdserverpb::Member> list_members(Context& context) {
   return members;
 }
 
-Publisher::Publisher(Context& context) : context_(context) {
+MemberPublisher::MemberPublisher(Context& context) : context_(context) {
   context_.timers().set(*this, context_.now());
 }
 
-Publisher::~Publisher() {
-  context_.requests().forget(ticket_);
+MemberPublisher::~MemberPublisher() {
+  context_.requests().forget(request_id_);
   context_.timers().stop(*this);
 }
 
-void Publisher::again() {
-  ticket_ = 0;
-  context_.timers().set(*this, context_.now() + kOwnRetry);
+void MemberPublisher::schedule_retry() {
+  request_id_ = 0;
+  context_.timers().set(*this, context_.now() + kInternalRetryDelay);
 }
 
-void Publisher::on_time(Instant) {
+void MemberPublisher::on_timer(Instant) {
   if (!context_.role().has_leader() || !context_.replica().raft().membership().contains(context_.options().self)) {
     context_.timers().set(*this, context_.now() + kLeaderRetry);
     return;
   }
   // Use a linearizable read, because the state at start-up may have an outdated record.
-  ticket_ = context_.requests().issue(*this);
-  context_.requests().read(ticket_);
+  request_id_ = context_.requests().register_waiter(*this);
+  context_.requests().read(request_id_);
 }
 
-void Publisher::on_ready(node::Ticket) {
-  ticket_ = 0;
+void MemberPublisher::on_ready(node::RequestId) {
+  request_id_ = 0;
   const NodeId self = context_.options().self;
   const std::string key = member_record_key(self);
-  const std::string moved_key = moved_record_key(self);
+  const std::string moved_key = url_override_record_key(self);
   const keyspace::Record* const record = context_.keyspace().record(key);
   const keyspace::Record* const moved = context_.keyspace().record(moved_key);
   etcdserverpb::Member member = to_member(own_attributes(context_.options()));
@@ -121,17 +121,17 @@ void Publisher::on_ready(node::Ticket) {
     command.operations.push_back({.kind = keyspace::InternalOperation::Kind::kRecordDelete, .key = moved_key});
   }
   if (command.operations.empty()) return;
-  ticket_ = context_.requests().issue(*this);
-  context_.requests().write(ticket_, Permit::of_cluster(), command);
+  request_id_ = context_.requests().register_waiter(*this);
+  context_.requests().write(request_id_, Permit::of_cluster(), command);
 }
 
-void Publisher::on_applied(node::Ticket, const keyspace::Reply& reply) {
-  ticket_ = 0;
-  if (reply.error != keyspace::ErrorId::kNone) again();
+void MemberPublisher::on_applied(node::RequestId, const keyspace::Reply& reply) {
+  request_id_ = 0;
+  if (reply.error != keyspace::ErrorId::kNone) schedule_retry();
 }
 
-void Publisher::on_refused(node::Ticket, keyspace::ErrorId) {
-  again();
+void MemberPublisher::on_refused(node::RequestId, keyspace::ErrorId) {
+  schedule_retry();
 }
 
 }  // namespace conclave::api

@@ -17,7 +17,7 @@ inline constexpr std::string_view kMemberRecords = "member/";
 [[nodiscard]] std::string member_record_key(NodeId id);
 // Returns the key of the record that marks a peer URL as overridden by MemberUpdate. Its value is the URL that the
 // server had published itself. The override lasts until the server publishes a different URL.
-[[nodiscard]] std::string moved_record_key(NodeId id);
+[[nodiscard]] std::string url_override_record_key(NodeId id);
 // Returns nullopt if the member has no valid record.
 [[nodiscard]] std::optional<etcdserverpb::Member> member_record(const keyspace::Keyspace& keyspace, NodeId id);
 
@@ -29,22 +29,22 @@ inline constexpr std::string_view kMemberRecords = "member/";
 
 // Publishes this server's record after a start if it is missing or outdated, and retries until that succeeds. It keeps
 // a peer URL that an operator has overridden, because the server's command line may still have the old one.
-class Publisher final : public Waiter, public Timed {
+class MemberPublisher final : public Waiter, public TimerTarget {
  public:
-  explicit Publisher(Context& context);
-  ~Publisher() override;
-  Publisher(const Publisher&) = delete;
-  Publisher& operator=(const Publisher&) = delete;
+  explicit MemberPublisher(Context& context);
+  ~MemberPublisher() override;
+  MemberPublisher(const MemberPublisher&) = delete;
+  MemberPublisher& operator=(const MemberPublisher&) = delete;
 
-  void on_time(Instant now) override;
-  void on_ready(node::Ticket ticket) override;
-  void on_applied(node::Ticket ticket, const keyspace::Reply& reply) override;
-  void on_refused(node::Ticket ticket, keyspace::ErrorId error) override;
+  void on_timer(Instant now) override;
+  void on_ready(node::RequestId request_id) override;
+  void on_applied(node::RequestId request_id, const keyspace::Reply& reply) override;
+  void on_refused(node::RequestId request_id, keyspace::ErrorId error) override;
 
  private:
-  void again();
+  void schedule_retry();
   Context& context_;
-  node::Ticket ticket_ = 0;
+  node::RequestId request_id_ = 0;
 };
 
 }  // namespace conclave::api

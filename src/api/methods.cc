@@ -14,7 +14,7 @@ struct Row {
   ServedBy served_by;
   Access access;
 };
-constexpr Row kRows[] = {
+constexpr Row kMethodTable[] = {
 #define X(identifier, path, served_by, access) {path, ServedBy::served_by, Access::access},
     CONCLAVE_API_METHODS(X)
 #undef X
@@ -25,7 +25,7 @@ constexpr Row kRows[] = {
 std::optional<Method> method_of(std::string_view path) {
   static const auto* const kMethods = [] {
     auto* methods = new std::unordered_map<std::string_view, Method>();
-    for (size_t i = 0; i < kMethodCount; ++i) methods->emplace(kRows[i].path, static_cast<Method>(i));
+    for (size_t i = 0; i < kMethodCount; ++i) methods->emplace(kMethodTable[i].path, static_cast<Method>(i));
     return methods;
   }();
   const auto found = kMethods->find(path);
@@ -34,7 +34,7 @@ std::optional<Method> method_of(std::string_view path) {
 }
 
 std::string_view path_of(Method method) {
-  return kRows[static_cast<size_t>(method)].path;
+  return kMethodTable[static_cast<size_t>(method)].path;
 }
 
 // The path "/etcdserverpb.KV/Range" corresponds to the descriptor name "etcdserverpb.KV.Range".
@@ -45,7 +45,7 @@ const google::protobuf::MethodDescriptor* descriptor_of(Method method) {
 }
 
 Access access_of(Method method) {
-  return kRows[static_cast<size_t>(method)].access;
+  return kMethodTable[static_cast<size_t>(method)].access;
 }
 
 bool is_native(Method method) {
@@ -53,7 +53,7 @@ bool is_native(Method method) {
 }
 
 ServedBy served_by(Method method) {
-  return kRows[static_cast<size_t>(method)].served_by;
+  return kMethodTable[static_cast<size_t>(method)].served_by;
 }
 
 }  // namespace conclave::api

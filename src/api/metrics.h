@@ -21,18 +21,18 @@ namespace conclave::api {
 struct Metrics {
   static constexpr size_t kCodes = 17;  // the number of gRPC status codes
   // The default latency buckets of gRPC's Prometheus exporters. Existing alert rules depend on these bounds.
-  static constexpr Duration kHandlingBounds[] = {
+  static constexpr Duration kLatencyBounds[] = {
       std::chrono::milliseconds(5),   std::chrono::milliseconds(10),   std::chrono::milliseconds(25),
       std::chrono::milliseconds(50),  std::chrono::milliseconds(100),  std::chrono::milliseconds(250),
       std::chrono::milliseconds(500), std::chrono::milliseconds(1000), std::chrono::milliseconds(2500),
       std::chrono::seconds(5),        std::chrono::seconds(10)};
-  struct Handling {
-    std::array<uint64_t, std::size(kHandlingBounds) + 1> calls{};
+  struct LatencyHistogram {
+    std::array<uint64_t, std::size(kLatencyBounds) + 1> calls{};
     Duration sum{};
   };
   std::array<std::array<uint64_t, kCodes>, kMethodCount> requests{};
   std::array<uint64_t, kMethodCount> started{};
-  std::array<Handling, kMethodCount> handling{};  // excludes calls that the client cancelled
+  std::array<LatencyHistogram, kMethodCount> latencies{};  // excludes calls that the client cancelled
   uint64_t leader_changes = 0;
   uint64_t writes_failed = 0;  // writes that were refused or have an unknown outcome
   uint64_t health_successes = 0;
@@ -52,9 +52,9 @@ struct Metrics {
   void count(Method method, uint32_t code, Duration took) {
     if (code >= kCodes) code = 2;  // count invalid codes as UNKNOWN
     ++requests[static_cast<size_t>(method)][code];
-    Handling& handled = handling[static_cast<size_t>(method)];
+    LatencyHistogram& handled = latencies[static_cast<size_t>(method)];
     size_t bucket = 0;
-    while (bucket < std::size(kHandlingBounds) && took > kHandlingBounds[bucket]) ++bucket;
+    while (bucket < std::size(kLatencyBounds) && took > kLatencyBounds[bucket]) ++bucket;
     ++handled.calls[bucket];
     handled.sum += took;
   }

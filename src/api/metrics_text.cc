@@ -55,20 +55,20 @@ void add_calls(const Metrics& metrics, std::string& out) {
   out += started + handled;
   out += "# TYPE grpc_server_handling_seconds histogram\n";
   for (size_t method = 0; method < kMethodCount; ++method) {
-    const Metrics::Handling& handling = metrics.handling[method];
-    const uint64_t all = std::accumulate(handling.calls.begin(), handling.calls.end(), uint64_t{0});
+    const Metrics::LatencyHistogram& latencies = metrics.latencies[method];
+    const uint64_t all = std::accumulate(latencies.calls.begin(), latencies.calls.end(), uint64_t{0});
     if (all == 0) continue;
     const std::string labels = method_labels(static_cast<Method>(method));
     uint64_t calls = 0;
-    for (size_t i = 0; i < std::size(Metrics::kHandlingBounds); ++i) {
-      calls += handling.calls[i];
+    for (size_t i = 0; i < std::size(Metrics::kLatencyBounds); ++i) {
+      calls += latencies.calls[i];
       out += fmt::format("grpc_server_handling_seconds_bucket{{{},le=\"{}\"}} {}\n", labels,
-                         seconds(Metrics::kHandlingBounds[i]), calls);
+                         seconds(Metrics::kLatencyBounds[i]), calls);
     }
     out += fmt::format(
         "grpc_server_handling_seconds_bucket{{{0},le=\"+Inf\"}} {1}\ngrpc_server_handling_seconds_sum{{{0}}} {2}\n"
         "grpc_server_handling_seconds_count{{{0}}} {1}\n",
-        labels, all, seconds(handling.sum));
+        labels, all, seconds(latencies.sum));
   }
 }
 
@@ -218,7 +218,7 @@ void add_sessions(const SessionsHost& host, std::string& out) {
   out +=
       "# HELP conclave_sessions_handed_over_total Sessions asked to go to another server, because this one lagged.\n";
   out += fmt::format("# TYPE {0} counter\n{0} {1}\n", "conclave_sessions_handed_over_total",
-                     host.sessions().handed_over());
+                     host.sessions().redirected_sessions());
   add("session_held_bytes", "Answers that clients of session streams have not read, where they are many.",
       host.streams().held_bytes());
   out += "# HELP conclave_session_operations_total Operations of sessions answered here, by kind and outcome.\n";
@@ -248,7 +248,7 @@ void add_pools(const layers::Pools& pools, std::string& out) {
   add("items_unserved", "Items that have no worker, by the reason.",
       [&](const std::string& pool, const layers::Planner& planner) {
         layers::Planner::Counts counts = planner.unserved();
-        counts[v1::NOT_SERVABLE] += planner.left_out();
+        counts[v1::NOT_SERVABLE] += planner.ignored_items();
         for (size_t why = 0; why < counts.size(); ++why) {
           if (counts[why] == 0) continue;
           std::string reason = v1::Unserved_Name(static_cast<v1::Unserved>(why));
@@ -262,9 +262,9 @@ void add_pools(const layers::Pools& pools, std::string& out) {
 // Only the leader reports queue metrics, so that summing over all servers gives the right value.
 void add_queues(const layers::Queues& queues, Instant now, std::string& out) {
   if (queues.term() == Term()) return;
-  using Standing = layers::Queues::Standing;
-  std::vector<std::pair<std::string, Standing>> all;
-  queues.each([&](const std::string& queue, const Standing& standing) { all.emplace_back(label(queue), standing); });
+  using Summary = layers::Queues::Summary;
+  std::vector<std::pair<std::string, Summary>> all;
+  queues.each([&](const std::string& queue, const Summary& standing) { all.emplace_back(label(queue), standing); });
   const auto add = [&](std::string_view name, std::string_view help, auto lines) {
     out += fmt::format("# HELP conclave_queue_{0} {1}\n# TYPE conclave_queue_{0} gauge\n", name, help);
     for (const auto& [queue, standing] : all) lines(queue, standing);
@@ -272,21 +272,21 @@ void add_queues(const layers::Queues& queues, Instant now, std::string& out) {
   const auto seconds_since = [&](Revision revision) {
     return revision == Revision() ? 0 : std::chrono::duration<double>(queues.age_of(now, revision)).count();
   };
-  add("tasks", "Tasks of a queue, by what they wait for.", [&](const std::string& queue, const Standing& standing) {
+  add("tasks", "Tasks of a queue, by what they wait for.", [&](const std::string& queue, const Summary& standing) {
     out += fmt::format(
         "conclave_queue_tasks{{queue=\"{0}\",state=\"waiting\"}} {1}\n"
         "conclave_queue_tasks{{queue=\"{0}\",state=\"running\"}} {2}\n"
         "conclave_queue_tasks{{queue=\"{0}\",state=\"later\"}} {3}\n",
         queue, standing.waiting, standing.running, standing.later);
   });
-  add("workers", "Sessions that take tasks from a queue.", [&](const std::string& queue, const Standing& standing) {
+  add("workers", "Sessions that take tasks from a queue.", [&](const std::string& queue, const Summary& standing) {
     out += fmt::format("conclave_queue_workers{{queue=\"{}\"}} {}\n", queue, standing.workers);
   });
-  add("oldest_seconds", "For how long the oldest task waits.", [&](const std::string& queue, const Standing& standing) {
+  add("oldest_seconds", "For how long the oldest task waits.", [&](const std::string& queue, const Summary& standing) {
     out += fmt::format("conclave_queue_oldest_seconds{{queue=\"{}\"}} {:.1f}\n", queue, seconds_since(standing.oldest));
   });
   add("longest_run_seconds", "For how long a worker has had a task, at most.",
-      [&](const std::string& queue, const Standing& standing) {
+      [&](const std::string& queue, const Summary& standing) {
         out += fmt::format("conclave_queue_longest_run_seconds{{queue=\"{}\"}} {:.1f}\n", queue,
                            seconds_since(standing.longest_token));
       });
@@ -363,7 +363,7 @@ void add_etcd_names(Context& context, std::string& out) {
   add("mvcc_db_total_size_in_use_in_bytes", "gauge", keyspace.store().used_bytes());
   add("server_quota_backend_bytes", "gauge", context.alarms().quota_bytes());
   const keyspace::KeyRange everything{.kind = keyspace::KeyRange::Kind::kFrom};
-  add("debugging_mvcc_keys_total", "gauge", keyspace.store().tree().totals(everything).lives);
+  add("debugging_mvcc_keys_total", "gauge", keyspace.store().tree().totals(everything).live_keys);
   add("debugging_mvcc_watcher_total", "gauge", keyspace.watches().synced() + keyspace.watches().behind());
   add("debugging_mvcc_watch_stream_total", "gauge", context.streams().size());
   add("debugging_mvcc_slow_watcher_total", "gauge", keyspace.watches().behind());
@@ -407,7 +407,7 @@ std::string metrics_text(Context& context, const SessionsHost& sessions) {
   add("snapshots_installed_total", "counter", "Snapshots received from a peer.", counters.snapshots_installed);
   add("leases_expired_total", "counter", "Leases this server ended as leader.", counters.leases_expired);
   const keyspace::KeyRange everything{.kind = keyspace::KeyRange::Kind::kFrom};
-  add("keys", "gauge", "Keys that live.", keyspace.store().tree().totals(everything).lives);
+  add("keys", "gauge", "Keys that live.", keyspace.store().tree().totals(everything).live_keys);
   add("revision", "gauge", "Newest revision.", keyspace.revision().value());
   add("compacted_revision", "gauge", "Revisions below are compacted; -1: none.", keyspace.compacted());
   add("store_bytes", "gauge", "Memory of keys, values and history.", keyspace.store().used_bytes());
@@ -415,7 +415,7 @@ std::string metrics_text(Context& context, const SessionsHost& sessions) {
   add("leases", "gauge", "Leases that stand.", keyspace.tables().leases().size());
   out += "# HELP conclave_alarms Alarms that stand, by kind.\n# TYPE conclave_alarms gauge\n";
   for (const AlarmKind kind : {AlarmKind::kNoSpace, AlarmKind::kCorrupt}) {
-    const auto count = std::ranges::count(context.alarms().standing(), kind, &Alarm::kind);
+    const auto count = std::ranges::count(context.alarms().active(), kind, &Alarm::kind);
     out += fmt::format("conclave_alarms{{kind=\"{}\"}} {}\n", to_string(kind), count);
   }
   add("watchers", "gauge", "Watchers, all streams together.",

@@ -90,7 +90,7 @@ Check& need_by_request(Check& check, Method method, ByteView message) {
       return only_asks ? check.need_user() : check.need_root();
     }
     case Method::kUserGet:
-      return check.need_to_be(parsed<etcdserverpb::AuthUserGetRequest>(message).name());
+      return check.need_user_named(parsed<etcdserverpb::AuthUserGetRequest>(message).name());
     case Method::kRoleGet:
       return check.need_role(parsed<etcdserverpb::AuthRoleGetRequest>(message).role());
     case Method::kLock:
@@ -111,7 +111,7 @@ Check& need_by_request(Check& check, Method method, ByteView message) {
 
     // ---- conclave.v1 ----
     case Method::kAuthExplain:
-      return check.need_to_be(parsed<v1::ExplainAccess>(message).user());
+      return check.need_user_named(parsed<v1::ExplainAccess>(message).user());
     case Method::kSessionsKeepAlive:
       return check.need_session(session_of(parsed<v1::KeepSession>(message).identity().session()));
     case Method::kSessionsClose:

@@ -22,7 +22,7 @@ struct MemberAttributes {
 };
 
 // Describes an operator's forced release of a lock or kill of a session, for the log.
-struct Decision {
+struct ForcedAction {
   std::string_view event;  // either "lock_forced" or "session_killed"
   std::string name;        // the lock's name or the session's id
   int64_t token = 0;       // the lock's fencing token; zero for a session
@@ -75,9 +75,9 @@ struct ServiceOptions {
   std::string build_version;
   std::string build_commit;
   // Supplies the response to conclave.v1.Cluster.Status, possibly asynchronously. If null, the method is not served.
-  AskStatus status;
+  StatusProvider status;
   // Called when an operator ends a lock or session by force. May be null.
-  std::function<void(const Decision&)> decided;
+  std::function<void(const ForcedAction&)> on_forced_action;
   // The interval of watch progress notifications, with etcd's default. Zero disables them.
   Duration watch_progress_interval = std::chrono::minutes(10);
   AccessOptions access;

@@ -22,12 +22,12 @@ using layers::Planner;
 
 constexpr uint32_t kListedMax = 1000;
 // CreatePool polls this often for the feature level that pools need.
-constexpr int kLevelLooks = 40;
-constexpr Duration kLookAgain = std::chrono::milliseconds(50);
+constexpr int kFeatureLevelPollsMax = 40;
+constexpr Duration kFeatureLevelPollInterval = std::chrono::milliseconds(50);
 constexpr uint32_t kKeysPerStep = 128;
-constexpr uint32_t kUnitsOfItem = 4;
+constexpr uint32_t kWorkUnitsPerItem = 4;
 
-v1::Error no_pool(const std::string& name) {
+v1::Error pool_not_found_error(const std::string& name) {
   return session_error(GrpcCode::kNotFound, "NO_POOL", fmt::format("there is no pool {}", name));
 }
 
@@ -37,7 +37,7 @@ void add_counts(const Planner& planner, v1::PoolDescription& out) {
   const Planner::Counts counts = planner.unserved();
   for (size_t why = 0; why < counts.size(); ++why) {
     size_t items = counts[why];
-    if (why == v1::NOT_SERVABLE) items += planner.left_out();
+    if (why == v1::NOT_SERVABLE) items += planner.ignored_items();
     if (items == 0) continue;
     v1::UnservedCount& count = *out.add_unserved();
     count.set_why(static_cast<v1::Unserved>(why));
@@ -47,29 +47,29 @@ void add_counts(const Planner& planner, v1::PoolDescription& out) {
 
 // The base of calls whose request names one pool.
 template <class Request>
-class PoolCall : public DecidedCall {
+class PoolCall : public ReadModifyWriteCall {
  public:
   PoolCall(Context& context, const layers::Pools& pools, net::ServerCall& wire, Method method)
-      : DecidedCall(context, wire, method), pools_(pools) {}
+      : ReadModifyWriteCall(context, wire, method), pools_(pools) {}
 
  protected:
   void on_request(ByteView message) final {
     if (!parse_request(message, request_)) return;
-    const std::optional<std::string_view> why = layers::why_no_pool_name(pool());
+    const std::optional<std::string_view> why = layers::validate_pool_name(pool());
     if (why) return fail(session_error(GrpcCode::kInvalidArgument, kInvalidNameReason, *why));
-    if (is_acceptable()) read();
+    if (validate_request()) read();
   }
   // Validates the rest of the request. If it returns false, it must have ended the call.
-  [[nodiscard]] virtual bool is_acceptable() { return true; }
-  bool look(uint32_t& units) final {
+  [[nodiscard]] virtual bool validate_request() { return true; }
+  bool run_step(uint32_t& units) final {
     const std::optional<v1::PoolSettings> settings = layers::pool_settings(view(), pool());
     if (!settings && needs_pool()) {
-      fail(no_pool(pool()));
+      fail(pool_not_found_error(pool()));
       return true;
     }
-    return look_at_pool(units, settings.value_or(v1::PoolSettings()));
+    return run_pool_step(units, settings.value_or(v1::PoolSettings()));
   }
-  [[nodiscard]] virtual bool look_at_pool(uint32_t& units, const v1::PoolSettings& settings) = 0;
+  [[nodiscard]] virtual bool run_pool_step(uint32_t& units, const v1::PoolSettings& settings) = 0;
   [[nodiscard]] virtual bool needs_pool() const { return true; }
 
   [[nodiscard]] const Request& request() const { return request_; }
@@ -89,26 +89,26 @@ class PoolCall : public DecidedCall {
   Request request_;
 };
 
-class CreatePoolCall final : public PoolCall<v1::CreatePool>, public Timed {
+class CreatePoolCall final : public PoolCall<v1::CreatePool>, public TimerTarget {
  public:
   using PoolCall::PoolCall;
-  void on_time(Instant) override { begin(); }
+  void on_timer(Instant) override { begin(); }
 
  protected:
   void on_closed() override {
     context().timers().stop(*this);
     PoolCall::on_closed();
   }
-  bool is_acceptable() override {
+  bool validate_request() override {
     return check(request().settings().delay_ms() <= layers::kPoolDelayMsMax, "a delay is at most a minute") &&
            check(request().settings().rejoin_ms() <= layers::kPoolRejoinMsMax, "rejoin is at most ten minutes") &&
            check(!request().settings().ends(), "use Delete instead of setting `ends`");
   }
   bool needs_pool() const override { return false; }
-  bool look_at_pool(uint32_t&, const v1::PoolSettings& settings) override {
-    if (context().replica().feature_level() < layers::kPoolsLevel && ++looks_ <= kLevelLooks) {
+  bool run_pool_step(uint32_t&, const v1::PoolSettings& settings) override {
+    if (context().replica().feature_level() < layers::kPoolsLevel && ++feature_level_polls_ <= kFeatureLevelPollsMax) {
       // A new cluster reaches the feature level within moments, so wait for it.
-      context().timers().set(*this, context().now() + kLookAgain);
+      context().timers().set(*this, context().now() + kFeatureLevelPollInterval);
     } else if (context().replica().feature_level() < layers::kPoolsLevel) {
       fail(session_error(GrpcCode::kFailedPrecondition, "NOT_YET", "not all servers of the cluster know pools"));
     } else if (layers::is_queue(view(), pool())) {
@@ -136,7 +136,7 @@ class CreatePoolCall final : public PoolCall<v1::CreatePool>, public Timed {
   void done() override { answer(v1::PoolCreated().SerializeAsString()); }
 
  private:
-  int looks_ = 0;
+  int feature_level_polls_ = 0;
 };
 
 class DeletePoolCall final : public PoolCall<v1::DeletePool> {
@@ -144,7 +144,7 @@ class DeletePoolCall final : public PoolCall<v1::DeletePool> {
   using PoolCall::PoolCall;
 
  protected:
-  bool look_at_pool(uint32_t&, const v1::PoolSettings& settings) override {
+  bool run_pool_step(uint32_t&, const v1::PoolSettings& settings) override {
     if (settings.ends()) {
       done();
     } else {
@@ -160,7 +160,7 @@ class DescribePoolCall final : public PoolCall<v1::DescribePool> {
   using PoolCall::PoolCall;
 
  protected:
-  bool look_at_pool(uint32_t& units, const v1::PoolSettings& settings) override {
+  bool run_pool_step(uint32_t& units, const v1::PoolSettings& settings) override {
     const Planner* const known = planner();
     if (known == nullptr) {
       spend(units, units);
@@ -171,7 +171,7 @@ class DescribePoolCall final : public PoolCall<v1::DescribePool> {
     *out.mutable_settings() = settings;
     add_counts(*known, out);
     std::vector<v1::WorkerDescription> workers;
-    known->each_worker([&](const Planner::Worker& worker) { workers.push_back(describe(worker)); });
+    known->for_each_worker([&](const Planner::Worker& worker) { workers.push_back(describe(worker)); });
     std::ranges::sort(workers, {}, &v1::WorkerDescription::name);
     for (v1::WorkerDescription& worker : workers) *out.add_workers() = std::move(worker);
     answer(out.SerializeAsString());
@@ -203,23 +203,24 @@ class ListItemsCall final : public PoolCall<v1::ListItems> {
   using PoolCall::PoolCall;
 
  protected:
-  bool is_acceptable() override {
+  bool validate_request() override {
     return check(request().count() <= kListedMax, "at most 1,000 items fit into one page");
   }
-  bool look_at_pool(uint32_t& units, const v1::PoolSettings&) override {
+  bool run_pool_step(uint32_t& units, const v1::PoolSettings&) override {
     const std::string prefix = layers::item_key(pool(), {});
-    if (from_.empty()) from_ = prefix + request().after() + (request().after().empty() ? "" : std::string(1, '\0'));
+    if (scan_from_.empty())
+      scan_from_ = prefix + request().after() + (request().after().empty() ? "" : std::string(1, '\0'));
     const keyspace::KeyspaceView state = view();
     while (units > 0) {
-      spend(units, kKeysPerStep * kUnitsOfItem);
+      spend(units, kKeysPerStep * kWorkUnitsPerItem);
       const std::optional<std::string> next = layers::scan_below(
-          state, prefix, from_, kKeysPerStep,
+          state, prefix, scan_from_, kKeysPerStep,
           [&](ByteView item, const keyspace::KeyValue& key) { return key.lease.is_set() || add(state, item); });
       if (!next) {
         answer(list_.SerializeAsString());
         return true;
       }
-      from_ = *next;
+      scan_from_ = *next;
     }
     return false;
   }
@@ -231,23 +232,23 @@ class ListItemsCall final : public PoolCall<v1::ListItems> {
     out.set_item(std::string(is_utf8(item) ? item : "(no text)"));
     const std::optional<layers::OwnedItem> owner = layers::owner_of_item(state, pool(), item);
     const Planner* const known = planner();
-    const std::optional<Planner::Standing> standing = known == nullptr ? std::nullopt : known->standing(item);
+    const std::optional<Planner::Summary> summary = known == nullptr ? std::nullopt : known->summary(item);
     if (owner) {
       if (request().unsettled() && owner->next.empty()) return true;
       out.set_worker(owner->worker);
       out.set_token(owner->token.value());
       out.set_next(owner->next);
-      out.set_late(standing && standing->is_late);
+      out.set_late(summary && summary->is_late);
     } else if (known == nullptr) {
       out.set_why(v1::BEING_LOOKED_AT);
-    } else if (!standing) {
+    } else if (!summary) {
       out.set_why(v1::NOT_SERVABLE);
     } else {
       // If the planner gives no current reason, the item has only just become free.
       const Instant now = context().now();
-      const bool is_over = standing->why == v1::SERVED || standing->until <= now;
-      out.set_why(is_over ? v1::BEING_PLACED : standing->why);
-      if (!is_over && standing->until != kNever) out.set_for_ms(to_milliseconds(standing->until - now));
+      const bool is_over = summary->why == v1::SERVED || summary->until <= now;
+      out.set_why(is_over ? v1::BEING_PLACED : summary->why);
+      if (!is_over && summary->until != kNever) out.set_for_ms(to_milliseconds(summary->until - now));
     }
     const int most = static_cast<int>(request().count() == 0 ? kListedMax : request().count());
     if (list_.items_size() == most) {
@@ -258,7 +259,7 @@ class ListItemsCall final : public PoolCall<v1::ListItems> {
     return true;
   }
 
-  std::string from_;
+  std::string scan_from_;
   v1::ItemList list_;
 };
 
@@ -267,7 +268,7 @@ class MoveItemCall final : public PoolCall<v1::MoveItem> {
   using PoolCall::PoolCall;
 
  protected:
-  bool look_at_pool(uint32_t&, const v1::PoolSettings&) override {
+  bool run_pool_step(uint32_t&, const v1::PoolSettings&) override {
     const std::string& item = request().item();
     const std::optional<layers::OwnedItem> owner = layers::owner_of_item(view(), pool(), item);
     if (!layers::is_worker(view(), pool(), request().to())) {
@@ -294,7 +295,7 @@ class DrainWorkerCall final : public PoolCall<v1::DrainWorker> {
   using PoolCall::PoolCall;
 
  protected:
-  bool look_at_pool(uint32_t&, const v1::PoolSettings&) override {
+  bool run_pool_step(uint32_t&, const v1::PoolSettings&) override {
     const std::string& worker = request().worker();
     if (const auto command = layers::encode_drain(view(), pool(), worker, request().undo())) {
       write_command(*command);
@@ -306,7 +307,7 @@ class DrainWorkerCall final : public PoolCall<v1::DrainWorker> {
   void done() override {
     v1::WorkerDrained drained;
     if (const Planner* const known = planner()) {
-      known->each_worker([&](const Planner::Worker& worker) {
+      known->for_each_worker([&](const Planner::Worker& worker) {
         if (worker.serves && worker.name == request().worker()) drained.set_items(worker.held);
       });
     }
@@ -324,7 +325,7 @@ class ListPoolsCall final : public InspectionCall {
     if (!parse_request(message, request_)) return;
     if (check(request_.count() <= kListedMax, "at most 1,000 pools fit into one page")) read();
   }
-  bool look(uint32_t&) override {
+  bool run_step(uint32_t&) override {
     const int most = static_cast<int>(request_.count() == 0 ? kListedMax : request_.count());
     const std::string from =
         layers::pool_key(request_.after()) + (request_.after().empty() ? "" : std::string(1, '\0'));

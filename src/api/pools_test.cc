@@ -8,7 +8,7 @@ namespace {
 using namespace std::chrono_literals;
 using testing::Cluster;
 using testing::FakeCall;
-using testing::SingleCalls;
+using testing::UnaryClient;
 
 class PoolsTest : public ::testing::Test {
  protected:
@@ -23,14 +23,14 @@ class PoolsTest : public ::testing::Test {
     if (delay_ms > 0) request.mutable_settings()->set_delay_ms(delay_ms);
     return cluster_.call("/conclave.v1.Pools/Create", request);
   }
-  std::string serve(SingleCalls& calls, const std::string& worker, std::optional<uint32_t> capacity = {}) {
+  std::string serve(UnaryClient& calls, const std::string& worker, std::optional<uint32_t> capacity = {}) {
     v1::ServeRequest request;
     request.mutable_serve()->set_pool("orders");
     request.mutable_serve()->set_worker(worker);
     if (capacity) request.mutable_serve()->set_capacity(*capacity);
     return calls.operate("Pools/Serve", request)->outcome();
   }
-  std::string give_back(SingleCalls& calls, const std::string& item, int64_t token) {
+  std::string give_back(UnaryClient& calls, const std::string& item, int64_t token) {
     v1::GiveBackRequest request;
     request.mutable_give_back()->set_pool("orders");
     request.mutable_give_back()->set_item(item);
@@ -59,8 +59,8 @@ class PoolsTest : public ::testing::Test {
   }
 
   Cluster cluster_;
-  SingleCalls calls_{cluster_, 7};
-  SingleCalls others_{cluster_, 8};
+  UnaryClient calls_{cluster_, 7};
+  UnaryClient others_{cluster_, 8};
 };
 
 TEST_F(PoolsTest, ItemsAreServedAndDescribed) {

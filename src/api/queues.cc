@@ -19,7 +19,7 @@ using layers::Queues;
 
 constexpr uint32_t kListedMax = 1000;
 constexpr uint32_t kKeysPerStep = 128;
-constexpr uint32_t kUnitsOfTask = 4;
+constexpr uint32_t kWorkUnitsPerTask = 4;
 // These limit one Retry command, which copies the payloads of dead tasks.
 constexpr size_t kRetriedBytes = size_t{1} << 20;
 constexpr size_t kRetriedMax = 128;
@@ -31,18 +31,18 @@ v1::QueueDescription describe(const Queues& queues, const keyspace::KeyspaceView
   const std::string dead = layers::item_key(layers::dead_queue(name), {});
   const std::string end = layers::claim_prefix_end(dead);
   out.set_dead(view.count(keyspace::KeyRange::of(dead, end)));
-  const std::optional<Queues::Standing> standing = queues.standing(name);
-  if (!standing) return out;
-  out.set_waiting(static_cast<int64_t>(standing->waiting));
-  out.set_running(static_cast<int64_t>(standing->running));
-  out.set_later(static_cast<int64_t>(standing->later));
-  out.set_workers(static_cast<int64_t>(standing->workers));
-  if (standing->oldest != Revision()) out.set_oldest_ms(to_milliseconds(queues.age_of(now, standing->oldest)));
-  const std::string owned = layers::owned_key(name, standing->longest);
-  const auto owner = standing->longest.empty() ? std::nullopt : view.get(owned);
+  const std::optional<Queues::Summary> summary = queues.summary(name);
+  if (!summary) return out;
+  out.set_waiting(static_cast<int64_t>(summary->waiting));
+  out.set_running(static_cast<int64_t>(summary->running));
+  out.set_later(static_cast<int64_t>(summary->later));
+  out.set_workers(static_cast<int64_t>(summary->workers));
+  if (summary->oldest != Revision()) out.set_oldest_ms(to_milliseconds(queues.age_of(now, summary->oldest)));
+  const std::string owned = layers::owned_key(name, summary->longest);
+  const auto owner = summary->longest.empty() ? std::nullopt : view.get(owned);
   if (!owner) return out;
   v1::TaskDescription& longest = *out.mutable_longest();
-  longest.set_task(standing->longest);
+  longest.set_task(summary->longest);
   longest.set_state(v1::RUNNING);
   longest.set_worker(std::string(owner->value));
   longest.set_token(owner->create.value());
@@ -53,15 +53,15 @@ v1::QueueDescription describe(const Queues& queues, const keyspace::KeyspaceView
 
 // The base of calls whose request names one queue.
 template <class Request>
-class QueueCall : public DecidedCall {
+class QueueCall : public ReadModifyWriteCall {
  public:
   QueueCall(Context& context, const Queues& queues, net::ServerCall& wire, Method method)
-      : DecidedCall(context, wire, method), queues_(queues) {}
+      : ReadModifyWriteCall(context, wire, method), queues_(queues) {}
 
  protected:
   void on_request(ByteView message) final {
     if (!parse_request(message, request_)) return;
-    const std::optional<std::string_view> why = layers::why_no_pool_name(queue());
+    const std::optional<std::string_view> why = layers::validate_pool_name(queue());
     if (why) return fail(session_error(GrpcCode::kInvalidArgument, kInvalidNameReason, *why));
     if constexpr (requires { request_.count(); }) {
       if (!check(request_.count() <= kListedMax, "at most 1,000 tasks fit into one page")) return;
@@ -95,9 +95,9 @@ class DescribeQueueCall final : public QueueCall<v1::DescribeQueue> {
   using QueueCall::QueueCall;
 
  protected:
-  bool look(uint32_t& units) override {
+  bool run_step(uint32_t& units) override {
     if (!check_queue()) return true;
-    if (!queues().standing(queue())) {
+    if (!queues().summary(queue())) {
       spend(units, units);
       return false;  // the queue is still loading, so try again in the next turn
     }
@@ -111,21 +111,22 @@ class ListTasksCall final : public QueueCall<v1::ListTasks> {
   using QueueCall::QueueCall;
 
  protected:
-  bool look(uint32_t& units) override {
+  bool run_step(uint32_t& units) override {
     const std::string prefix = layers::item_key(queue(), {});
-    if (from_.empty()) from_ = prefix + request().after() + (request().after().empty() ? "" : std::string(1, '\0'));
+    if (scan_from_.empty())
+      scan_from_ = prefix + request().after() + (request().after().empty() ? "" : std::string(1, '\0'));
     const keyspace::KeyspaceView state = view();
     while (units > 0) {
-      spend(units, kKeysPerStep * kUnitsOfTask);
-      const std::optional<std::string> next =
-          layers::scan_below(state, prefix, from_, kKeysPerStep, [&](ByteView name, const keyspace::KeyValue& key) {
+      spend(units, kKeysPerStep * kWorkUnitsPerTask);
+      const std::optional<std::string> next = layers::scan_below(
+          state, prefix, scan_from_, kKeysPerStep, [&](ByteView name, const keyspace::KeyValue& key) {
             return key.lease.is_set() || !layers::is_item_name(name) || add(state, name, key);
           });
       if (!next) {
         answer(list_.SerializeAsString());
         return true;
       }
-      from_ = *next;
+      scan_from_ = *next;
     }
     return false;
   }
@@ -149,13 +150,13 @@ class ListTasksCall final : public QueueCall<v1::ListTasks> {
       task.set_token(owner->create.value());
       task.set_session(owner->lease.value());
       task.set_for_ms(to_milliseconds(queues().age_of(context().now(), owner->create)));
-    } else if (layers::is_later(state, queue(), key)) {
+    } else if (layers::is_delayed(state, queue(), key)) {
       task.set_state(v1::LATER);
     }
     return true;
   }
 
-  std::string from_;
+  std::string scan_from_;
   v1::TaskList list_;
 };
 
@@ -165,27 +166,27 @@ class RetryTasksCall final : public QueueCall<v1::RetryTasks> {
   using QueueCall::QueueCall;
 
  protected:
-  bool look(uint32_t& units) override {
+  bool run_step(uint32_t& units) override {
     const keyspace::KeyspaceView state = view();
     while (units > 0) {
-      spend(units, kKeysPerStep * kUnitsOfTask);
+      spend(units, kKeysPerStep * kWorkUnitsPerTask);
       next_.reset();
       layers::CommandBuilder command;
-      adding_ = 0;
+      retries_in_flight_ = 0;
       for (const std::string& name : names(state)) {
-        if (layers::add_retry(state, queue(), name, command)) ++adding_;
+        if (layers::add_retry(state, queue(), name, command)) ++retries_in_flight_;
       }
-      if (adding_ > 0) {
+      if (retries_in_flight_ > 0) {
         write_command(command.build());
         return true;
       }
-      if (!go_on()) return true;
+      if (!advance_to_next_batch()) return true;
     }
     return false;
   }
   void done() override {
-    retried_ += adding_;
-    if (go_on()) begin();
+    retried_count_ += retries_in_flight_;
+    if (advance_to_next_batch()) begin();
   }
 
  private:
@@ -193,9 +194,9 @@ class RetryTasksCall final : public QueueCall<v1::RetryTasks> {
   [[nodiscard]] std::vector<std::string> names(const keyspace::KeyspaceView& state) {
     if (!request().task().empty()) return {request().task()};
     std::vector<std::string> out;
-    if (are_failures_) {
+    if (is_scanning_failures_) {
       const std::string prefix = layers::task_record_key(queue(), {});
-      state.scan_records(prefix, from_, kRetriedMax, [&](ByteView key, const keyspace::Record&) {
+      state.scan_records(prefix, scan_from_, kRetriedMax, [&](ByteView key, const keyspace::Record&) {
         out.emplace_back(key.substr(prefix.size()));
         return true;
       });
@@ -204,7 +205,7 @@ class RetryTasksCall final : public QueueCall<v1::RetryTasks> {
     }
     const std::string prefix = layers::item_key(layers::dead_queue(queue()), {});
     size_t bytes = 0;
-    next_ = layers::scan_below(state, prefix, from_.empty() ? prefix : from_, kKeysPerStep,
+    next_ = layers::scan_below(state, prefix, scan_from_.empty() ? prefix : scan_from_, kKeysPerStep,
                                [&](ByteView name, const keyspace::KeyValue& key) {
                                  if (bytes > kRetriedBytes) return false;
                                  bytes += key.value.size();
@@ -215,29 +216,29 @@ class RetryTasksCall final : public QueueCall<v1::RetryTasks> {
     return out;
   }
   // Moves on to the next batch. If there is none, it sends the response and returns false.
-  [[nodiscard]] bool go_on() {
+  [[nodiscard]] bool advance_to_next_batch() {
     const bool is_one = !request().task().empty();
-    if (!is_one && (next_ || !are_failures_)) {
-      from_ = next_.value_or(std::string());
-      if (!next_) are_failures_ = true;
+    if (!is_one && (next_ || !is_scanning_failures_)) {
+      scan_from_ = next_.value_or(std::string());
+      if (!next_) is_scanning_failures_ = true;
       return true;
     }
-    if (is_one && retried_ == 0) {
+    if (is_one && retried_count_ == 0) {
       fail(session_error(GrpcCode::kNotFound, "NO_TASK",
                          fmt::format("no task {} of {} has failed", request().task(), queue())));
       return false;
     }
     v1::TasksRetried out;
-    out.set_tasks(retried_);
+    out.set_tasks(retried_count_);
     answer(out.SerializeAsString());
     return false;
   }
 
-  bool are_failures_ = false;
-  std::string from_;
+  bool is_scanning_failures_ = false;
+  std::string scan_from_;
   std::optional<std::string> next_;
-  int64_t adding_ = 0;  // the number of tasks in the command in flight
-  int64_t retried_ = 0;
+  int64_t retries_in_flight_ = 0;  // the number of tasks in the command in flight
+  int64_t retried_count_ = 0;
 };
 
 class DeleteQueueCall final : public QueueCall<v1::DeleteQueue> {
@@ -245,17 +246,17 @@ class DeleteQueueCall final : public QueueCall<v1::DeleteQueue> {
   using QueueCall::QueueCall;
 
  protected:
-  bool look(uint32_t& units) override {
+  bool run_step(uint32_t& units) override {
     if (!check_queue()) return true;
-    const std::optional<Queues::Standing> standing = queues().standing(queue());
-    if (!standing) {
+    const std::optional<Queues::Summary> summary = queues().summary(queue());
+    if (!summary) {
       spend(units, units);
       return false;
     }
-    if (standing->workers > 0 || standing->running > 0) {
+    if (summary->workers > 0 || summary->running > 0) {
       fail(session_error(GrpcCode::kFailedPrecondition, "IN_USE",
-                         fmt::format("{} sessions take tasks from {}, and {} tasks run", standing->workers, queue(),
-                                     standing->running)));
+                         fmt::format("{} sessions take tasks from {}, and {} tasks run", summary->workers, queue(),
+                                     summary->running)));
     } else {
       write_command(layers::encode_delete_queue(view(), queue()));
     }
@@ -274,7 +275,7 @@ class ListQueuesCall final : public InspectionCall {
     if (!parse_request(message, request_)) return;
     if (check(request_.count() <= kListedMax, "at most 1,000 queues fit into one page")) read();
   }
-  bool look(uint32_t&) override {
+  bool run_step(uint32_t&) override {
     const int most = static_cast<int>(request_.count() == 0 ? kListedMax : request_.count());
     const std::string from =
         layers::queue_key(request_.after()) + (request_.after().empty() ? "" : std::string(1, '\0'));

@@ -10,7 +10,7 @@ namespace {
 using namespace std::chrono_literals;
 using testing::Cluster;
 using testing::FakeCall;
-using testing::SingleCalls;
+using testing::UnaryClient;
 
 class QueuesTest : public ::testing::Test {
  protected:
@@ -19,7 +19,7 @@ class QueuesTest : public ::testing::Test {
     cluster_.advance(1s);  // lets the cluster reach its feature level
     EXPECT_EQ(calls_.open(), "OK");
   }
-  std::unique_ptr<FakeCall> take(SingleCalls& calls, uint32_t count = 1, uint64_t up_to_ms = 0) {
+  std::unique_ptr<FakeCall> take(UnaryClient& calls, uint32_t count = 1, uint64_t up_to_ms = 0) {
     v1::TakeRequest request;
     request.mutable_take()->add_queues("emails");
     request.mutable_take()->set_count(count);
@@ -54,8 +54,8 @@ class QueuesTest : public ::testing::Test {
   }
 
   Cluster cluster_;
-  SingleCalls calls_{cluster_, 7};
-  SingleCalls others_{cluster_, 8};
+  UnaryClient calls_{cluster_, 7};
+  UnaryClient others_{cluster_, 8};
 };
 
 TEST_F(QueuesTest, TasksAreTakenAndDone) {
@@ -142,7 +142,7 @@ TEST_F(QueuesTest, AJobStaysWithItsWorkerForAsLongAsThatLives) {
   cluster_.put("emails/a", "");
   const auto taken = take(calls_)->answer<v1::TasksTaken>();
   const auto rival = take(others_);
-  const auto keep_alive = [&](SingleCalls& calls) {
+  const auto keep_alive = [&](UnaryClient& calls) {
     v1::KeepSession request;
     *request.mutable_identity() = calls.identity();
     return cluster_.call("/conclave.v1.Sessions/KeepAlive", request)->outcome();
@@ -210,7 +210,7 @@ TEST_F(QueuesTest, TheLeaseOfADelayDoesNotExistForEtcdClients) {
   ASSERT_EQ(failed(take(calls_)->answer<v1::TasksTaken>().tasks(0))->outcome(), "OK");
   // All three requests have the lease's id in field 1.
   etcdserverpb::LeaseRevokeRequest request;
-  request.set_id(cluster_.keyspace().record(layers::later_record_key("emails", "a"))->lease.value());
+  request.set_id(cluster_.keyspace().record(layers::delay_record_key("emails", "a"))->lease.value());
   const auto call = [&](const std::string& method) { return cluster_.call("/etcdserverpb.Lease/" + method, request); };
   EXPECT_EQ(call("LeaseKeepAlive")->answer<etcdserverpb::LeaseKeepAliveResponse>().ttl(), 0);
   EXPECT_EQ(call("LeaseTimeToLive")->answer<etcdserverpb::LeaseTimeToLiveResponse>().ttl(), -1);

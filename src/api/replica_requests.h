@@ -18,14 +18,14 @@ class Waiter {
  public:
   virtual ~Waiter() = default;
   // The write was applied. During this call the keyspace is in the state right after its entry.
-  virtual void on_applied(node::Ticket ticket, const keyspace::Reply& reply);
+  virtual void on_applied(node::RequestId request_id, const keyspace::Reply& reply);
   // The read may proceed, because the keyspace is now as recent as the read requires.
-  virtual void on_ready(node::Ticket ticket);
-  virtual void on_kept_alive(node::Ticket ticket, std::span<const int64_t> ttl_ms);
+  virtual void on_ready(node::RequestId request_id);
+  virtual void on_kept_alive(node::RequestId request_id, std::span<const int64_t> ttl_ms);
   // The membership change has taken effect.
-  virtual void on_change_done(node::Ticket ticket);
+  virtual void on_change_done(node::RequestId request_id);
   // The request failed. With kTimeout, a write or membership change may still take effect.
-  virtual void on_refused(node::Ticket ticket, keyspace::ErrorId error) = 0;
+  virtual void on_refused(node::RequestId request_id, keyspace::ErrorId error) = 0;
 };
 
 class ReplicaRequests {
@@ -33,27 +33,31 @@ class ReplicaRequests {
   ReplicaRequests(node::Replica& replica, env::Clock& clock, const Gate& gate)
       : replica_(replica), clock_(clock), gate_(gate) {}
 
-  [[nodiscard]] node::Ticket issue(Waiter& waiter);
+  [[nodiscard]] node::RequestId register_waiter(Waiter& waiter);
   // Discards the request's result. A write may still take effect.
-  void forget(node::Ticket ticket);
+  void forget(node::RequestId request_id);
   // Unregisters the request and returns its waiter, or null if forget() was called.
-  [[nodiscard]] Waiter* redeem(node::Ticket ticket);
-  void write(node::Ticket ticket, const Permit& permit, keyspace::CommandHeader header, ByteView body);
+  [[nodiscard]] Waiter* take_waiter(node::RequestId request_id);
+  void write(node::RequestId request_id, const Permit& permit, keyspace::CommandHeader header, ByteView body);
   // Proposes an internal command, which can also change system records.
-  void write(node::Ticket ticket, const Permit& permit, const keyspace::InternalCommand& command);
+  void write(node::RequestId request_id, const Permit& permit, const keyspace::InternalCommand& command);
   // Passes the reply to the request's waiter.
-  void on_write_applied(node::Ticket ticket, const keyspace::Reply& reply);
-  void read(node::Ticket ticket) { replica_.read(clock_.now(), ticket); }
-  void read_here(node::Ticket ticket) { replica_.read_here(clock_.now(), ticket); }
-  void read_at_least(node::Ticket ticket, Revision revision) { replica_.read_at_least(clock_.now(), ticket, revision); }
-  void keep_alive(node::Ticket ticket, std::vector<LeaseId> leases) {
-    replica_.keep_alive(clock_.now(), ticket, std::move(leases));
+  void on_write_applied(node::RequestId request_id, const keyspace::Reply& reply);
+  void read(node::RequestId request_id) { replica_.read(clock_.now(), request_id); }
+  void read_local(node::RequestId request_id) { replica_.read_local(clock_.now(), request_id); }
+  void read_at_least(node::RequestId request_id, Revision revision) {
+    replica_.read_at_least(clock_.now(), request_id, revision);
   }
-  void lease_time(node::Ticket ticket, LeaseId lease) { replica_.lease_time(clock_.now(), ticket, lease); }
-  void administer(node::Ticket ticket, const node::MemberChange& change) {
-    replica_.administer(clock_.now(), ticket, change);
+  void keep_alive(node::RequestId request_id, std::vector<LeaseId> leases) {
+    replica_.keep_alive(clock_.now(), request_id, std::move(leases));
   }
-  [[nodiscard]] size_t tickets_out() const { return slots_.size() - free_slots_.size(); }
+  void lease_time_to_live(node::RequestId request_id, LeaseId lease) {
+    replica_.lease_time_to_live(clock_.now(), request_id, lease);
+  }
+  void change_members(node::RequestId request_id, const node::MemberChange& change) {
+    replica_.change_members(clock_.now(), request_id, change);
+  }
+  [[nodiscard]] size_t pending_count() const { return slots_.size() - free_slots_.size(); }
 
  private:
   struct Slot {

@@ -14,15 +14,15 @@ using keyspace::KeyRange;
 
 constexpr std::string_view kReservedEnd = "/.conclave0";  // '0' is the character after '/'
 
-bool is_inhabited(const keyspace::Keyspace& keyspace) {
-  return keyspace.store().tree().totals(KeyRange::of(kReservedKeys, kReservedEnd)).lives > 0;
+bool has_reserved_keys(const keyspace::Keyspace& keyspace) {
+  return keyspace.store().tree().totals(KeyRange::of(kReservedKeys, kReservedEnd)).live_keys > 0;
 }
 
 bool deletes_reserved(const keyspace::Keyspace& keyspace, const keyspace::DeleteRangeRequest& request) {
   if (is_reserved(request.key)) return true;
   const KeyRange range = KeyRange::of(request.key, request.range_end);
   if (range.is_point() || range.begin >= kReservedEnd) return false;
-  return (range.kind == KeyRange::Kind::kFrom || range.end > kReservedKeys) && is_inhabited(keyspace);
+  return (range.kind == KeyRange::Kind::kFrom || range.end > kReservedKeys) && has_reserved_keys(keyspace);
 }
 
 bool writes_reserved(const keyspace::Keyspace& keyspace, const keyspace::Program& program) {
@@ -45,7 +45,7 @@ bool writes_reserved(const keyspace::Keyspace& keyspace, CommandKind kind, ByteV
     writes = keyspace::parse(canonical, request) == ErrorId::kNone && deletes_reserved(keyspace, request);
   } else if (kind == CommandKind::kTxn) {
     // Fast path: skip parsing if no reserved key exists and the request does not contain the reserved prefix.
-    if (!is_inhabited(keyspace) && canonical.find(kReservedKeys) == ByteView::npos) return false;
+    if (!has_reserved_keys(keyspace) && canonical.find(kReservedKeys) == ByteView::npos) return false;
     keyspace::Program program;
     writes = keyspace::parse(canonical, program) == ErrorId::kNone && writes_reserved(keyspace, program);
   }

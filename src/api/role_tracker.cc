@@ -13,7 +13,7 @@ void RoleTracker::update(Instant now, const raft::Status& status) {
   } else if (leaderless_since_ == kNever) {
     leaderless_since_ = now;
   }
-  listeners_.tell([](RoleListener& listener) { listener.on_role_changed(); });
+  listeners_.notify([](RoleListener& listener) { listener.on_role_changed(); });
 }
 
 }  // namespace conclave::api

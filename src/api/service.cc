@@ -49,7 +49,7 @@ class LearnerRefusal final : public Call {
   void on_requests_end() override {
     if (is_open()) fail(keyspace::ErrorId::kLearnerUnsupported);
   }
-  void on_refused(node::Ticket, keyspace::ErrorId) override {}
+  void on_refused(node::RequestId, keyspace::ErrorId) override {}
 };
 
 // Serves Cluster.Status with an access check. Before the cluster is initialised, cluster_status.h serves it.
@@ -123,7 +123,7 @@ std::unique_ptr<net::CallHandler> Service::open(net::ServerCall& call) {
   UNREACHABLE();
 }
 
-std::unique_ptr<net::HttpHandler> Service::open_http(const net::HttpRequest& request, net::HttpAnswer& answer) {
+std::unique_ptr<net::HttpHandler> Service::open_http(const net::HttpRequest& request, net::HttpResponder& answer) {
   const std::optional<Method> method = json_method_of(request.target);
   if (!method) return nullptr;
   return make_json_call(context_, *this, request, answer, *method);
@@ -133,55 +133,55 @@ void Service::on_http(const net::HttpRequest& request, std::function<void(net::H
   http_.serve(request, std::move(answer));
 }
 
-void Service::on_write_applied(node::Ticket ticket, const keyspace::Reply& reply) {
-  context_.requests().on_write_applied(ticket, reply);
+void Service::on_write_applied(node::RequestId request_id, const keyspace::Reply& reply) {
+  context_.requests().on_write_applied(request_id, reply);
 }
 
-void Service::on_write_refused(node::Ticket ticket, node::RequestRefusal refusal) {
+void Service::on_write_refused(node::RequestId request_id, node::RequestRefusal refusal) {
   ++context_.metrics().writes_failed;
-  refuse(ticket, error_of(refusal));
+  refuse(request_id, error_of(refusal));
 }
 
-void Service::on_write_unknown(node::Ticket ticket) {
+void Service::on_write_unknown(node::RequestId request_id) {
   ++context_.metrics().writes_failed;
   // etcd also reports an unknown outcome as a timeout. The write may still take effect.
-  refuse(ticket, keyspace::ErrorId::kTimeout);
+  refuse(request_id, keyspace::ErrorId::kTimeout);
 }
 
-void Service::on_read_ready(node::Ticket ticket) {
-  if (Waiter* waiter = context_.requests().redeem(ticket)) waiter->on_ready(ticket);
+void Service::on_read_ready(node::RequestId request_id) {
+  if (Waiter* waiter = context_.requests().take_waiter(request_id)) waiter->on_ready(request_id);
 }
 
-void Service::on_read_refused(node::Ticket ticket, node::RequestRefusal refusal) {
-  refuse(ticket, error_of(refusal));
+void Service::on_read_refused(node::RequestId request_id, node::RequestRefusal refusal) {
+  refuse(request_id, error_of(refusal));
 }
 
-void Service::on_kept_alive(node::Ticket ticket, std::span<const int64_t> ttl_ms) {
-  if (Waiter* waiter = context_.requests().redeem(ticket)) waiter->on_kept_alive(ticket, ttl_ms);
+void Service::on_kept_alive(node::RequestId request_id, std::span<const int64_t> ttl_ms) {
+  if (Waiter* waiter = context_.requests().take_waiter(request_id)) waiter->on_kept_alive(request_id, ttl_ms);
 }
 
-void Service::on_keep_alive_refused(node::Ticket ticket, node::RequestRefusal refusal) {
-  refuse(ticket, error_of(refusal));
+void Service::on_keep_alive_refused(node::RequestId request_id, node::RequestRefusal refusal) {
+  refuse(request_id, error_of(refusal));
 }
 
-void Service::on_change_done(node::Ticket ticket) {
-  if (Waiter* waiter = context_.requests().redeem(ticket)) waiter->on_change_done(ticket);
+void Service::on_change_done(node::RequestId request_id) {
+  if (Waiter* waiter = context_.requests().take_waiter(request_id)) waiter->on_change_done(request_id);
 }
 
-void Service::on_change_refused(node::Ticket ticket, node::ChangeRefusal refusal) {
-  refuse(ticket, error_of(refusal));
+void Service::on_change_refused(node::RequestId request_id, node::ChangeRefusal refusal) {
+  refuse(request_id, error_of(refusal));
 }
 
-void Service::on_change_unknown(node::Ticket ticket) {
-  refuse(ticket, keyspace::ErrorId::kTimeout);
+void Service::on_change_unknown(node::RequestId request_id) {
+  refuse(request_id, keyspace::ErrorId::kTimeout);
 }
 
-void Service::refuse(node::Ticket ticket, keyspace::ErrorId error) {
-  if (Waiter* waiter = context_.requests().redeem(ticket)) waiter->on_refused(ticket, error);
+void Service::refuse(node::RequestId request_id, keyspace::ErrorId error) {
+  if (Waiter* waiter = context_.requests().take_waiter(request_id)) waiter->on_refused(request_id, error);
 }
 
 void Service::on_applied(const keyspace::Effects& effects) {
-  if (context_.follow_rules(effects)) sessions_.on_access_changed();
+  if (context_.update_access_rules(effects)) sessions_.on_access_changed();
   bool alarms_changed = false;
   for (const keyspace::RecordChange& record : effects.records) {
     if (record.key.starts_with(kMemberRecords)) ++member_records_version_;

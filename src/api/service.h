@@ -31,20 +31,20 @@ class Service final : public net::Service, public node::ReplicaClients {
   // ---- Calls ----
   [[nodiscard]] std::unique_ptr<net::CallHandler> open(net::ServerCall& call) override;
   [[nodiscard]] std::unique_ptr<net::HttpHandler> open_http(const net::HttpRequest& request,
-                                                            net::HttpAnswer& answer) override;
+                                                            net::HttpResponder& answer) override;
   void on_http(const net::HttpRequest& request, std::function<void(net::HttpResponse)> answer) override;
 
   // ---- Results from the replica ----
-  void on_write_applied(node::Ticket ticket, const keyspace::Reply& reply) override;
-  void on_write_refused(node::Ticket ticket, node::RequestRefusal refusal) override;
-  void on_write_unknown(node::Ticket ticket) override;
-  void on_read_ready(node::Ticket ticket) override;
-  void on_read_refused(node::Ticket ticket, node::RequestRefusal refusal) override;
-  void on_kept_alive(node::Ticket ticket, std::span<const int64_t> ttl_ms) override;
-  void on_keep_alive_refused(node::Ticket ticket, node::RequestRefusal refusal) override;
-  void on_change_done(node::Ticket ticket) override;
-  void on_change_refused(node::Ticket ticket, node::ChangeRefusal refusal) override;
-  void on_change_unknown(node::Ticket ticket) override;
+  void on_write_applied(node::RequestId request_id, const keyspace::Reply& reply) override;
+  void on_write_refused(node::RequestId request_id, node::RequestRefusal refusal) override;
+  void on_write_unknown(node::RequestId request_id) override;
+  void on_read_ready(node::RequestId request_id) override;
+  void on_read_refused(node::RequestId request_id, node::RequestRefusal refusal) override;
+  void on_kept_alive(node::RequestId request_id, std::span<const int64_t> ttl_ms) override;
+  void on_keep_alive_refused(node::RequestId request_id, node::RequestRefusal refusal) override;
+  void on_change_done(node::RequestId request_id) override;
+  void on_change_refused(node::RequestId request_id, node::ChangeRefusal refusal) override;
+  void on_change_unknown(node::RequestId request_id) override;
   void on_applied(const keyspace::Effects& effects) override;
   void on_state_replaced() override;
   void on_state_loaded() override { context_.on_state_loaded(); }
@@ -57,8 +57,8 @@ class Service final : public net::Service, public node::ReplicaClients {
   // A graceful shutdown waits for unary calls, but not for streams.
   [[nodiscard]] uint64_t unary_calls_open() { return context_.metrics().unary_calls_open; }
   // Low-priority work runs one slice per call. Its responses are sent after the next turn_end().
-  [[nodiscard]] bool has_leisure_work() { return context_.jobs().has_leisure_work(); }
-  void work_at_leisure() { context_.jobs().work_at_leisure(); }
+  [[nodiscard]] bool has_low_priority_work() { return context_.jobs().has_low_priority_work(); }
+  void run_low_priority_work() { context_.jobs().run_low_priority_work(); }
   // Returns the Raft status that the replica reported last.
   [[nodiscard]] const raft::Status& role() const { return context_.role().status(); }
   [[nodiscard]] const Alarms& alarms() const { return context_.alarms(); }
@@ -66,13 +66,13 @@ class Service final : public net::Service, public node::ReplicaClients {
   [[nodiscard]] uint64_t member_records_version() const { return member_records_version_; }
 
  private:
-  void refuse(node::Ticket ticket, keyspace::ErrorId error);
+  void refuse(node::RequestId request_id, keyspace::ErrorId error);
 
   Context context_;
   Claims claims_;
   SessionsHost sessions_;
   GroupFeeds groups_;
-  Publisher publisher_;
+  MemberPublisher publisher_;
   AlarmKeeper alarm_keeper_;
   Http http_;
   uint64_t member_records_version_ = 1;

@@ -8,7 +8,7 @@
 namespace conclave::api {
 
 SessionAdoptions::~SessionAdoptions() {
-  for (const auto& [ticket, session] : writes_) context_.requests().forget(ticket);
+  for (const auto& [request_id, session] : writes_) context_.requests().forget(request_id);
 }
 
 void SessionAdoptions::offer(SessionId session, access::UserId user) {
@@ -18,9 +18,9 @@ void SessionAdoptions::offer(SessionId session, access::UserId user) {
   layers::CommandBuilder command;
   command.if_record_at(key, LogIndex())
       .put_record(key, keyspace::encode_number_record(user), layers::lease_of(session));
-  const node::Ticket ticket = context_.requests().issue(*this);
-  writes_.emplace(ticket, session);
-  context_.requests().write(ticket, context_.gate().admit_decision(), {.kind = keyspace::CommandKind::kInternal},
+  const node::RequestId request_id = context_.requests().register_waiter(*this);
+  writes_.emplace(request_id, session);
+  context_.requests().write(request_id, context_.gate().admit_decision(), {.kind = keyspace::CommandKind::kInternal},
                             command.build());
 }
 

@@ -19,14 +19,14 @@ class SessionAdoptions final : public Waiter {
   // Makes `user` the session's user unless it has one. If the write fails, the session's next request tries again.
   void offer(SessionId session, access::UserId user);
 
-  void on_applied(node::Ticket ticket, const keyspace::Reply&) override { end(ticket); }
-  void on_refused(node::Ticket ticket, keyspace::ErrorId) override { end(ticket); }
+  void on_applied(node::RequestId request_id, const keyspace::Reply&) override { end(request_id); }
+  void on_refused(node::RequestId request_id, keyspace::ErrorId) override { end(request_id); }
 
  private:
-  void end(node::Ticket ticket) { sessions_.erase(writes_.extract(ticket).mapped()); }
+  void end(node::RequestId request_id) { sessions_.erase(writes_.extract(request_id).mapped()); }
 
   Context& context_;
-  std::map<node::Ticket, SessionId> writes_;
+  std::map<node::RequestId, SessionId> writes_;
   std::set<SessionId> sessions_;  // the sessions with a write in flight
 };
 

@@ -18,7 +18,7 @@ bool attaches(What operation) {
   return operation == What::kOpen || operation == What::kAttach;
 }
 // Returns whether requests of this kind are tracked until their response.
-bool is_answered(What operation) {
+bool expects_response(What operation) {
   return operation != What::kKeepAlive && operation != What::kDetach && operation != What::kObserve &&
          operation != What::kStopObserving && operation != What::WHAT_NOT_SET;
 }
@@ -43,7 +43,7 @@ void SessionStreams::deliver() {
     outbox_.pop_front();
     const auto found = streams_.find(stream);
     if (found == streams_.end()) continue;  // the stream was closed after the response was queued
-    note_response(found->second, response);
+    track_response(found->second, response);
     found->second.listener->on_response(std::move(response));
   }
   delivering_ = false;
@@ -59,11 +59,11 @@ size_t SessionStreams::attaching(StreamId stream) const {
   return found == streams_.end() ? 0 : found->second.attaching;
 }
 
-bool SessionStreams::note_request(StreamId id, const v1::SessionRequest& request) {
+bool SessionStreams::track_request(StreamId id, const v1::SessionRequest& request) {
   Stream& stream = streams_.at(id);
-  if (request.has_detach()) give_up(stream, request.session());
+  if (request.has_detach()) abandon_operations(stream, request.session());
   const What operation = request.what_case();
-  if (!is_answered(operation)) return true;
+  if (!expects_response(operation)) return true;
   if (stream.waiting.size() >= kSessionOperationsMax) {
     REACHED(session_operations_refused);
     count(operation, kOverloadedReason);
@@ -75,7 +75,7 @@ bool SessionStreams::note_request(StreamId id, const v1::SessionRequest& request
 }
 
 // Forgets the pending operations of a session that has left the stream, because they will get no response.
-void SessionStreams::give_up(Stream& stream, int64_t session) {
+void SessionStreams::abandon_operations(Stream& stream, int64_t session) {
   const auto first = stream.waiting.lower_bound({session, 1});
   const auto last = stream.waiting.upper_bound({session, UINT64_MAX});
   for (auto at = first; at != last; ++at) count(at->second, "UNANSWERED");
@@ -83,8 +83,8 @@ void SessionStreams::give_up(Stream& stream, int64_t session) {
 }
 
 // Matches a response with its request. Notifications match no request and are ignored.
-void SessionStreams::note_response(Stream& stream, const v1::SessionResponse& response) {
-  if (response.has_ended()) give_up(stream, response.session());
+void SessionStreams::track_response(Stream& stream, const v1::SessionResponse& response) {
+  if (response.has_ended()) abandon_operations(stream, response.session());
   if (response.sequence() == 0 && !response.has_error() && !response.has_opened() && !response.has_attached() &&
       !response.has_closed()) {
     return;

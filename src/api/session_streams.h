@@ -8,7 +8,7 @@
 #include <utility>
 #include "api/call.h"
 #include "conclave/v1/session.pb.h"
-#include "layers/sessions_world.h"
+#include "layers/sessions_backend.h"
 
 namespace conclave::api {
 
@@ -32,7 +32,7 @@ class SessionStreams {
   [[nodiscard]] Call* call_of(StreamId stream) const;
 
   // Returns false if the stream already has too many unanswered requests.
-  [[nodiscard]] bool note_request(StreamId id, const v1::SessionRequest& request);
+  [[nodiscard]] bool track_request(StreamId id, const v1::SessionRequest& request);
   void queue_response(StreamId stream, v1::SessionResponse&& response) {
     outbox_.emplace_back(stream, std::move(response));
   }
@@ -60,8 +60,8 @@ class SessionStreams {
     size_t attaching = 0;
   };
 
-  void note_response(Stream& stream, const v1::SessionResponse& response);
-  void give_up(Stream& stream, int64_t session);
+  void track_response(Stream& stream, const v1::SessionResponse& response);
+  void abandon_operations(Stream& stream, int64_t session);
   void count(v1::SessionRequest::WhatCase operation, std::string_view outcome);
 
   std::map<StreamId, Stream> streams_;

@@ -24,8 +24,8 @@ TEST_F(SessionsTest, OneStreamDoesEverything) {
   request.set_sequence(2);
   request.mutable_release()->set_name("a");
   request.mutable_release()->set_token(token);
-  stream.say(request);
-  const auto all = stream.heard();
+  stream.send_request(request);
+  const auto all = stream.take_responses();
   ASSERT_EQ(all.size(), 2U);
   const auto is_grant = [](const v1::SessionResponse& each) { return each.has_granted() && each.session() == 2; };
   EXPECT_EQ(std::ranges::count_if(all, is_grant), 1);
@@ -39,8 +39,9 @@ TEST_F(SessionsTest, OneStreamDoesEverything) {
   request.Clear();
   request.set_session(1);
   request.mutable_close();
-  stream.say(request);
-  EXPECT_TRUE(std::ranges::any_of(stream.heard(), [](const v1::SessionResponse& each) { return each.has_closed(); }));
+  stream.send_request(request);
+  EXPECT_TRUE(
+      std::ranges::any_of(stream.take_responses(), [](const v1::SessionResponse& each) { return each.has_closed(); }));
   answer = stream.ask(SessionStream::acquire_request(1, 3, "b"));
   EXPECT_EQ(answer.error().reason(), "NOT_ATTACHED");
   EXPECT_EQ(answer.error().code(), 9U);
@@ -67,15 +68,15 @@ TEST_F(SessionsTest, ASessionGoesOnWithAnotherStream) {
   // Closing a stream does not release the session's locks.
   after.call().cancel();
   cluster_.settle();
-  EXPECT_TRUE(stands("a/1"));
+  EXPECT_TRUE(exists("a/1"));
 }
 
 TEST_F(SessionsTest, AStreamWhoseClientIsDoneEndsOnceAllIsAnswered) {
   SessionStream stream(cluster_);
-  stream.say(SessionStream::open_request(1));
+  stream.send_request(SessionStream::open_request(1));
   v1::SessionRequest keep;
   keep.mutable_keep_alive()->set_id(1);
-  stream.say(keep);
+  stream.send_request(keep);
   stream.call().half_close();
   EXPECT_FALSE(stream.call().ended());
   cluster_.settle();
@@ -91,34 +92,34 @@ TEST_F(SessionsTest, WhatAnEndedSessionAskedHasNoAnswer) {
   stream.ask(SessionStream::open_request(1));
   stream.ask(SessionStream::open_request(2));
   cluster_.server().disk_stopped = true;
-  stream.say(SessionStream::acquire_request(1, 1, "a"));
+  stream.send_request(SessionStream::acquire_request(1, 1, "a"));
   v1::SessionRequest detach;
   detach.set_session(1);
   detach.mutable_detach();
-  stream.say(detach);
-  EXPECT_TRUE(stream.heard().empty());
+  stream.send_request(detach);
+  EXPECT_TRUE(stream.take_responses().empty());
   EXPECT_TRUE(metric_is("session_operations_total{operation=\"acquire\",outcome=\"UNANSWERED\"} 1"));
   cluster_.server().disk_stopped = false;
   stream.call().half_close();
   EXPECT_TRUE(stream.call().ok()) << "nothing is waited for";
   cluster_.settle();
-  EXPECT_TRUE(stands("a/1")) << "what is under way still happens";
+  EXPECT_TRUE(exists("a/1")) << "what is under way still happens";
 }
 
 TEST_F(SessionsTest, AnotherStateTakesThePlace) {
   SessionStream stream(cluster_);
   stream.ask(SessionStream::open_request(1));
-  SingleCalls owner(cluster_, 2);
+  UnaryClient owner(cluster_, 2);
   ASSERT_EQ(owner.open(), "OK");
   owner.hold("a");
-  SingleCalls other(cluster_, 3);
+  UnaryClient other(cluster_, 3);
   ASSERT_EQ(other.open(), "OK");
   const auto waiting = other.acquire({"a"});
   cluster_.service().on_state_replaced();
   EXPECT_TRUE(cluster_.service().has_work()) << "its streams are to be told in a turn that comes at once";
   EXPECT_EQ(stream.answer().ended().reason(), v1::SessionEnded::MOVED);
-  EXPECT_EQ(brief(*waiting), "14 UNKNOWN_OUTCOME");
-  EXPECT_TRUE(stands("a/3")) << "asked again under its sequence it finds its claim";
+  EXPECT_EQ(code_and_reason(*waiting), "14 UNKNOWN_OUTCOME");
+  EXPECT_TRUE(exists("a/3")) << "asked again under its sequence it finds its claim";
   EXPECT_TRUE(stream.ask(SessionStream::attach_request(1, 2)).has_attached());
 }
 
@@ -133,11 +134,11 @@ TEST_F(SessionsTest, AClientThatDoesNotReadIsEnded) {
   // Each request gets an error response. First the responses pile up, and then the requests.
   size_t said = 0;
   while (!stream.call().ended() && said < 2 * kSessionRequestsWaitingMax) {
-    stream.say(request);
+    stream.send_request(request);
     ++said;
   }
   cluster_.settle();
-  EXPECT_EQ(brief(stream.call()), "8 OVERLOADED");
+  EXPECT_EQ(code_and_reason(stream.call()), "8 OVERLOADED");
   EXPECT_LT(stream.call().sent.size(), 10'000U) << "no more are answered than wait to be read";
   EXPECT_TRUE(metric_is("session_held_bytes 0"));
 }
@@ -147,13 +148,13 @@ TEST_F(SessionsTest, WhoReadsAgainIsServedOn) {
   stream.ask(SessionStream::open_request(1));
   stream.call().is_slow = true;
   const v1::SessionRequest request = SessionStream::acquire_request(1, 1, "");
-  for (int i = 0; i < 20'000; ++i) stream.say(request);
-  const size_t answered = stream.heard().size();
+  for (int i = 0; i < 20'000; ++i) stream.send_request(request);
+  const size_t answered = stream.take_responses().size();
   EXPECT_LT(answered, 20'000U);
   size_t all = answered;
   for (int i = 0; i < 100 && all < 20'000; ++i) {
     stream.call().drain();
-    all += stream.heard().size();
+    all += stream.take_responses().size();
   }
   EXPECT_EQ(all, 20'000U);
 }
@@ -163,12 +164,12 @@ TEST_F(SessionsTest, ManyStreamsThatSayNothingAndReadNothing) {
   for (int64_t i = 1; i <= 10'000; ++i) {
     streams.push_back(cluster_.open("/conclave.v1.Sessions/Session"));
     streams.back()->is_slow = true;
-    streams.back()->say(SessionStream::open_request(i, 600'000));
+    streams.back()->send_request(SessionStream::open_request(i, 600'000));
   }
   cluster_.settle();
   EXPECT_TRUE(metric_is("sessions_attached 10000"));
   EXPECT_TRUE(metric_is("session_streams 10000"));
-  SingleCalls calls(cluster_, 20'000);
+  UnaryClient calls(cluster_, 20'000);
   ASSERT_EQ(calls.open(), "OK");
   EXPECT_GT(calls.hold("a"), 0);
   streams.clear();
@@ -178,8 +179,8 @@ TEST_F(SessionsTest, ManyStreamsThatSayNothingAndReadNothing) {
 
 TEST_F(SessionsTest, GarbageOnAStream) {
   SessionStream stream(cluster_);
-  stream.call().say(std::string("\xff\x00\x17", 3));
-  EXPECT_EQ(brief(stream.call()), "3 INVALID_REQUEST");
+  stream.call().send_request(std::string("\xff\x00\x17", 3));
+  EXPECT_EQ(code_and_reason(stream.call()), "3 INVALID_REQUEST");
   SessionStream odd(cluster_);
   odd.ask(SessionStream::open_request(1));
   for (const uint64_t sequence : {uint64_t{0}, UINT64_MAX, uint64_t{1} << 63}) {
@@ -196,18 +197,18 @@ TEST_F(SessionsTest, GarbageOnAStream) {
 TEST_F(SessionsTest, ManySessionsAreAttachedAtOnce) {
   constexpr int64_t kSessions = 5000;
   SessionStream before(cluster_);
-  for (int64_t i = 1; i <= kSessions; ++i) before.say(SessionStream::open_request(i, 600'000));
-  EXPECT_EQ(before.heard().size(), static_cast<size_t>(kSessions));
+  for (int64_t i = 1; i <= kSessions; ++i) before.send_request(SessionStream::open_request(i, 600'000));
+  EXPECT_EQ(before.take_responses().size(), static_cast<size_t>(kSessions));
   SessionStream after(cluster_);
-  for (int64_t i = 1; i <= kSessions; ++i) after.say(SessionStream::attach_request(i, 2));
-  const auto all = after.heard();
+  for (int64_t i = 1; i <= kSessions; ++i) after.send_request(SessionStream::attach_request(i, 2));
+  const auto all = after.take_responses();
   EXPECT_EQ(std::ranges::count_if(all, [](const v1::SessionResponse& each) { return each.has_attached(); }), kSessions);
 }
 
 TEST_F(SessionsTest, TheCorruptAlarmIsReportedAsTheCause) {
   SessionStream stream(cluster_);
   ASSERT_TRUE(stream.ask(SessionStream::open_request(1)).has_opened());
-  SingleCalls calls(cluster_, 2);
+  UnaryClient calls(cluster_, 2);
   ASSERT_EQ(calls.open(), "OK");
   etcdserverpb::AlarmRequest alarm;
   alarm.set_action(etcdserverpb::AlarmRequest::ACTIVATE);
@@ -215,7 +216,7 @@ TEST_F(SessionsTest, TheCorruptAlarmIsReportedAsTheCause) {
   alarm.set_memberid(1);
   ASSERT_EQ(cluster_.call("/etcdserverpb.Maintenance/Alarm", alarm)->outcome(), "OK");
 
-  EXPECT_EQ(brief(*calls.acquire({"a"})), "15 CORRUPT");
+  EXPECT_EQ(code_and_reason(*calls.acquire({"a"})), "15 CORRUPT");
   EXPECT_EQ(stream.ask(SessionStream::open_request(3)).error().reason(), "CORRUPT");
   v1::SessionRequest request = SessionStream::acquire_request(1, 1, "a");
   EXPECT_EQ(stream.ask(request).error().reason(), "CORRUPT");

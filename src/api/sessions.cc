@@ -29,7 +29,7 @@ using keyspace::ErrorId;
 using keyspace::GrpcCode;
 
 constexpr std::string_view kClaimLostReason = "CLAIM_LOST";
-constexpr std::string_view kDoesNotRead = "the client does not read its responses fast enough";
+constexpr std::string_view kSlowReaderMessage = "the client does not read its responses fast enough";
 
 // Converts an error to a status, and adds a retry delay if the server is overloaded.
 net::GrpcStatus status_with_hint(Context& context, const v1::Error& error) {
@@ -66,9 +66,9 @@ class PushCall : public StreamCall, public SessionsHost::Listener {
       : StreamCall(context, wire, method), host_(host) {}
 
   void on_drained() override {
-    if (is_open()) (void)hold();
+    if (is_open()) (void)account_backlog();
   }
-  void on_refused(node::Ticket, ErrorId) override {}
+  void on_refused(node::RequestId, ErrorId) override {}
 
  protected:
   [[nodiscard]] SessionsHost& host() { return host_; }
@@ -83,24 +83,24 @@ class PushCall : public StreamCall, public SessionsHost::Listener {
   void fail(const v1::Error& error) { finish(status_with_hint(context(), error)); }
   void push(std::string message) {
     wire().send(std::move(message));
-    (void)hold();
+    (void)account_backlog();
   }
   // Returns the size of the queued requests.
   [[nodiscard]] virtual size_t waiting_bytes() const { return 0; }
   // Accounts for this stream's backlog. Ends the call and returns false if a limit is exceeded.
-  [[nodiscard]] bool hold() {
+  [[nodiscard]] bool account_backlog() {
     const size_t held = wire().queued_bytes() + waiting_bytes();
     const size_t counts = held > kSessionBytesUncounted ? held : 0;
-    host_.streams().held_bytes() += counts - counted_;
-    counted_ = counts;
+    host_.streams().held_bytes() += counts - counted_bytes_;
+    counted_bytes_ = counts;
     const bool is_one_of_many = held > kStreamBytesQueuedMax && host_.streams().held_bytes() > kSessionStreamsBytesMax;
     if (held <= kSessionStreamBytesMax && !is_one_of_many) return true;
     REACHED(session_stream_not_read);
-    fail(overloaded(kDoesNotRead));
+    fail(overloaded(kSlowReaderMessage));
     return false;
   }
   void on_closed() override {
-    host_.streams().held_bytes() -= std::exchange(counted_, 0);
+    host_.streams().held_bytes() -= std::exchange(counted_bytes_, 0);
     if (stream_) host_.close(*std::exchange(stream_, std::nullopt));
     StreamCall::on_closed();
   }
@@ -108,7 +108,7 @@ class PushCall : public StreamCall, public SessionsHost::Listener {
  private:
   SessionsHost& host_;
   std::optional<SessionsHost::StreamId> stream_;
-  size_t counted_ = 0;  // this stream's share of SessionStreams::held_bytes()
+  size_t counted_bytes_ = 0;  // this stream's share of SessionStreams::held_bytes()
 };
 
 // Serves the bidirectional Sessions.Session stream. After a half-close it ends once all requests are answered.
@@ -119,18 +119,18 @@ class SessionStreamCall final : public PushCall {
 
   void on_admitted(ByteView message) override {
     if (!is_open() || (!stream() && !open_stream())) return;
-    if (requests_.empty() && may_take()) {
+    if (requests_.empty() && can_process_request()) {
       take(message);
       return;
     }
     if (requests_.size() >= kSessionRequestsWaitingMax) {
       REACHED(session_requests_refused);
-      fail(overloaded(kDoesNotRead));
+      fail(overloaded(kSlowReaderMessage));
       return;
     }
     requests_.emplace_back(message);
     request_bytes_ += message.size();
-    (void)hold();
+    (void)account_backlog();
   }
   void on_requests_end() override {
     if (!is_open()) return;
@@ -138,7 +138,7 @@ class SessionStreamCall final : public PushCall {
     end_if_answered();
   }
   void on_drained() override {
-    if (is_open() && hold()) take_waiting();
+    if (is_open() && account_backlog()) process_queued_requests();
   }
   void on_response(v1::SessionResponse&& response) override {
     // End the stream if the observer has lost its permission. The client reconnects, and its new Observe is refused.
@@ -149,12 +149,12 @@ class SessionStreamCall final : public PushCall {
     }
     if (response.has_kept() && keep_alives_ > 0) --keep_alives_;
     push(response.SerializeAsString());
-    if (is_open()) take_waiting();
+    if (is_open()) process_queued_requests();
   }
 
  protected:
   // A stream that began without access control ends once, so that its client logs in and attaches its sessions again.
-  bool may_go_on() override { return began_with_access_control_ || !rules().enabled(); }
+  bool is_still_authorized() override { return began_with_access_control_ || !rules().enabled(); }
   size_t waiting_bytes() const override { return request_bytes_; }
   void on_closed() override {
     requests_.clear();
@@ -162,7 +162,7 @@ class SessionStreamCall final : public PushCall {
   }
 
  private:
-  [[nodiscard]] bool may_take() {
+  [[nodiscard]] bool can_process_request() {
     return wire().queued_bytes() < kStreamBytesQueuedMax &&
            host().streams().attaching(*stream()) < kSessionAttachmentsMax;
   }
@@ -176,16 +176,16 @@ class SessionStreamCall final : public PushCall {
     host().request(*stream(), request);
   }
   // Guards against recursion, because a request can be answered synchronously.
-  void take_waiting() {
-    if (std::exchange(is_taking_, true)) return;
-    while (is_open() && !requests_.empty() && may_take()) {
+  void process_queued_requests() {
+    if (std::exchange(is_processing_, true)) return;
+    while (is_open() && !requests_.empty() && can_process_request()) {
       const std::string message = std::move(requests_.front());
       requests_.pop_front();
       request_bytes_ -= message.size();
       take(message);
     }
-    is_taking_ = false;
-    if (is_open() && hold()) end_if_answered();
+    is_processing_ = false;
+    if (is_open() && account_backlog()) end_if_answered();
   }
   void end_if_answered() {
     if (!half_closed_ || !requests_.empty() || keep_alives_ > 0) return;
@@ -197,7 +197,7 @@ class SessionStreamCall final : public PushCall {
   size_t keep_alives_ = 0;  // the number of unanswered keep-alives
   const bool began_with_access_control_ = rules().enabled();
   bool half_closed_ = false;
-  bool is_taking_ = false;
+  bool is_processing_ = false;
 };
 
 // The base of calls that take one request and then stream events.
@@ -206,7 +206,7 @@ class FeedCall : public PushCall {
   using PushCall::PushCall;
 
   void on_admitted(ByteView message) override {
-    if (!is_open() || std::exchange(asked_, true)) return;
+    if (!is_open() || std::exchange(has_request_, true)) return;
     v1::SessionRequest request;
     if (!to_request(message, request)) {
       fail(session_error(ErrorId::kMalformed));
@@ -215,22 +215,22 @@ class FeedCall : public PushCall {
     }
   }
   void on_requests_end() override {
-    if (is_open() && !asked_) fail(GrpcCode::kUnimplemented, "the call ended without a request");
+    if (is_open() && !has_request_) fail(GrpcCode::kUnimplemented, "the call ended without a request");
   }
   void on_response(v1::SessionResponse&& response) override {
     if (response.has_error()) {
       fail(response.error());
     } else {
-      told(response);
+      handle_response(response);
     }
   }
 
  protected:
   [[nodiscard]] virtual bool to_request(ByteView message, v1::SessionRequest& request) = 0;
-  virtual void told(const v1::SessionResponse& response) = 0;
+  virtual void handle_response(const v1::SessionResponse& response) = 0;
 
  private:
-  bool asked_ = false;
+  bool has_request_ = false;
 };
 
 class SessionEventsCall final : public FeedCall {
@@ -246,7 +246,7 @@ class SessionEventsCall final : public FeedCall {
     request.mutable_attach()->set_incarnation(identity.incarnation());
     return true;
   }
-  void told(const v1::SessionResponse& response) override {
+  void handle_response(const v1::SessionResponse& response) override {
     push(response.SerializeAsString());
     if (is_open() && response.has_ended()) finish({});
   }
@@ -260,7 +260,7 @@ class ObserveElectionCall final : public FeedCall {
   bool to_request(ByteView message, v1::SessionRequest& request) override {
     return request.mutable_observe()->ParseFromArray(message.data(), static_cast<int>(message.size()));
   }
-  void told(const v1::SessionResponse& response) override {
+  void handle_response(const v1::SessionResponse& response) override {
     if (response.has_leadership()) push(response.leadership().SerializeAsString());
   }
 };
@@ -280,18 +280,18 @@ class SessionCall : public UnaryCall, public SessionsHost::Listener {
       fail(response.error());
     } else if (response.has_ended()) {
       ended(response);
-    } else if (!is_introduced_ && response.has_attached()) {
+    } else if (!is_attached_ && response.has_attached()) {
       // Check access again, because the session and its user may have been unknown here when the call was admitted.
-      if (const access::Check check = check_again(); !check.allows()) return deny(check);
-      is_introduced_ = true;
+      if (const access::Check check = recheck_access(); !check.allows()) return deny(check);
+      is_attached_ = true;
       host_.request(*stream_, request_);
     } else {
-      told(response);
+      handle_response(response);
     }
   }
 
  protected:
-  virtual void told(const v1::SessionResponse& response) = 0;
+  virtual void handle_response(const v1::SessionResponse& response) = 0;
   virtual void ended(const v1::SessionResponse& response) { fail(error_of(response.ended())); }
   // Returns whether the response belongs to this call's operation rather than to another one of the session.
   [[nodiscard]] bool is_answer(const v1::SessionResponse& response) const {
@@ -309,22 +309,22 @@ class SessionCall : public UnaryCall, public SessionsHost::Listener {
   }
   [[nodiscard]] v1::SessionRequest& request() { return request_; }
   // Returns whether the session's secret has been verified.
-  [[nodiscard]] bool is_introduced() const { return is_introduced_; }
-  void ask_as(const v1::SessionIdentity& identity) {
+  [[nodiscard]] bool is_attached() const { return is_attached_; }
+  void attach_and_submit(const v1::SessionIdentity& identity) {
     request_.set_session(identity.session());
     request_.set_sequence(identity.sequence());
     // We cannot know whether a unary call is a retry, so we assume that an earlier attempt may be in flight.
     request_.set_again(true);
-    if (open_stream()) host_.introduce(*stream_, identity);
+    if (open_stream()) host_.attach_for_call(*stream_, identity);
   }
-  void ask() {
-    is_introduced_ = true;
+  void submit() {
+    is_attached_ = true;
     if (open_stream()) host_.request(*stream_, request_);
   }
   // Removes the operation's waiting claims, even if its command is still in flight.
   void withdraw() {
     is_withdrawn_ = true;
-    if (!stream_ || !is_introduced_) return;
+    if (!stream_ || !is_attached_) return;
     host_.withdraw(*stream_, SessionId(static_cast<uint64_t>(request_.session())), request_.sequence());
   }
   void on_closed() override {
@@ -342,7 +342,7 @@ class SessionCall : public UnaryCall, public SessionsHost::Listener {
   SessionsHost& host_;
   std::optional<SessionsHost::StreamId> stream_;
   v1::SessionRequest request_;
-  bool is_introduced_ = false;
+  bool is_attached_ = false;
   bool is_withdrawn_ = false;
 };
 
@@ -354,9 +354,9 @@ class OpenSessionCall final : public SessionCall {
   void on_request(ByteView message) override {
     if (!parse_request(message, *request().mutable_open())) return;
     request().set_session(request().open().session());
-    ask();
+    submit();
   }
-  void told(const v1::SessionResponse& response) override {
+  void handle_response(const v1::SessionResponse& response) override {
     if (response.has_opened()) answer(response.SerializeAsString());
   }
 };
@@ -370,9 +370,9 @@ class KeepSessionCall final : public SessionCall {
     v1::KeepSession keep;
     if (!parse_request(message, keep)) return;
     request().mutable_keep_alive()->add_sessions(keep.identity().session());
-    ask_as(keep.identity());
+    attach_and_submit(keep.identity());
   }
-  void told(const v1::SessionResponse& response) override {
+  void handle_response(const v1::SessionResponse& response) override {
     if (!response.has_kept()) return;
     if (response.kept().gone_size() > 0) {
       fail(error_of(v1::SessionEnded()));
@@ -395,9 +395,9 @@ class CloseSessionCall final : public SessionCall {
     v1::SessionIdentity identity;
     if (!parse_request(message, identity)) return;
     request().mutable_close();
-    ask_as(identity);
+    attach_and_submit(identity);
   }
-  void told(const v1::SessionResponse& response) override {
+  void handle_response(const v1::SessionResponse& response) override {
     if (response.has_closed()) answer(response.SerializeAsString());
   }
   // The notification that the session has ended can arrive before the response to Close.
@@ -435,9 +435,9 @@ class OperationCall final : public SessionCall {
     request().GetReflection()->MutableMessage(&request(), to)->CopyFrom(part(operation.name()));
     v1::SessionIdentity identity;
     identity.CopyFrom(part("identity"));
-    ask_as(identity);
+    attach_and_submit(identity);
   }
-  void told(const v1::SessionResponse& response) override {
+  void handle_response(const v1::SessionResponse& response) override {
     // Skip the interim response of a Join that is waiting.
     if (!is_answer(response) || response.joined().waits()) return;
     const protobuf::Reflection& reflection = *response.GetReflection();
@@ -459,21 +459,21 @@ class WaitingCall : public SessionCall {
   using SessionCall::SessionCall;
 
  protected:
-  void told(const v1::SessionResponse& response) final {
+  void handle_response(const v1::SessionResponse& response) final {
     if (is_answer(response) && response.has_claimed()) {
       for (const v1::ClaimState& claim : response.claimed().claims()) {
         v1::ClaimState& known = claims_.emplace_back(claim);
-        const auto granted = granted_before_.find(claim.name());
-        if (granted == granted_before_.end()) continue;
+        const auto granted = early_grants_.find(claim.name());
+        if (granted == early_grants_.end()) continue;
         known.set_token(granted->second);
         known.set_granted(true);
       }
-      granted_before_.clear();
+      early_grants_.clear();
       is_claimed_ = true;
     } else if (response.has_granted()) {
-      note_grant(response.granted());
+      on_grant(response.granted());
     } else if (response.has_lost()) {
-      note_loss(response.lost());
+      on_loss(response.lost());
     }
     const auto is_granted = [](const v1::ClaimState& claim) { return claim.granted(); };
     if (is_open() && is_claimed_ && std::ranges::all_of(claims_, is_granted)) granted(claims_);
@@ -487,23 +487,23 @@ class WaitingCall : public SessionCall {
     return request().has_campaign() ? request().campaign().name() == name : std::ranges::count(names, name) > 0;
   }
   // A candidate's token can change while it waits, so a Campaign matches any token.
-  [[nodiscard]] bool is_of(const v1::ClaimState& claim, int64_t token) {
+  [[nodiscard]] bool matches_token(const v1::ClaimState& claim, int64_t token) {
     return request().has_campaign() || claim.token() == token;
   }
-  void note_grant(const v1::Granted& granted) {
+  void on_grant(const v1::Granted& granted) {
     if (!is_claimed_) {
-      if (wants(granted.name())) granted_before_[granted.name()] = granted.token();
+      if (wants(granted.name())) early_grants_[granted.name()] = granted.token();
       return;
     }
     for (v1::ClaimState& claim : claims_) {
-      if (claim.name() != granted.name() || !is_of(claim, granted.token())) continue;
+      if (claim.name() != granted.name() || !matches_token(claim, granted.token())) continue;
       claim.set_token(granted.token());
       claim.set_granted(true);
     }
   }
-  void note_loss(const v1::Lost& lost) {
+  void on_loss(const v1::Lost& lost) {
     for (const v1::ClaimState& claim : claims_) {
-      if (claim.name() != lost.name() || !is_of(claim, lost.token())) continue;
+      if (claim.name() != lost.name() || !matches_token(claim, lost.token())) continue;
       REACHED(claim_lost_while_waiting);
       withdraw();
       fail(
@@ -514,7 +514,7 @@ class WaitingCall : public SessionCall {
   }
 
   std::vector<v1::ClaimState> claims_;
-  std::map<std::string, int64_t> granted_before_;  // the tokens of grants that arrived before the list of claims
+  std::map<std::string, int64_t> early_grants_;  // the tokens of grants that arrived before the list of claims
   bool is_claimed_ = false;
 };
 
@@ -527,7 +527,7 @@ class AcquireCall final : public WaitingCall {
     v1::AcquireRequest from;
     if (!parse_request(message, from)) return;
     *request().mutable_acquire() = std::move(*from.mutable_acquire());
-    ask_as(from.identity());
+    attach_and_submit(from.identity());
   }
   void granted(const std::vector<v1::ClaimState>& claims) override {
     v1::LocksHeld held;
@@ -545,7 +545,7 @@ class CampaignSessionCall final : public WaitingCall {
     v1::CampaignRequest from;
     if (!parse_request(message, from)) return;
     *request().mutable_campaign() = std::move(*from.mutable_campaign());
-    ask_as(from.identity());
+    attach_and_submit(from.identity());
   }
   void granted(const std::vector<v1::ClaimState>& claims) override {
     v1::Elected elected;
@@ -555,12 +555,12 @@ class CampaignSessionCall final : public WaitingCall {
 };
 
 // Serves Queues.Take. It registers a consumer until the session receives a task, and then unregisters it.
-class TakeCall final : public SessionCall, public Timed {
+class TakeCall final : public SessionCall, public TimerTarget {
  public:
   using SessionCall::SessionCall;
 
-  void on_time(Instant) override {
-    is_time_over_ = true;
+  void on_timer(Instant) override {
+    has_timed_out_ = true;
     stop_if_done();
   }
 
@@ -577,9 +577,9 @@ class TakeCall final : public SessionCall, public Timed {
       const auto up_to = std::chrono::milliseconds(std::min<uint64_t>(from.take().up_to_ms(), layers::kTaskDelayMsMax));
       context().timers().set(*this, context().now() + up_to);
     }
-    ask_as(from.identity());
+    attach_and_submit(from.identity());
   }
-  void told(const v1::SessionResponse& response) override {
+  void handle_response(const v1::SessionResponse& response) override {
     const v1::Items& items = response.items();
     if (std::ranges::count(request().consume().queues(), items.pool()) == 0) return;
     for (const v1::OwnedItem& task : items.yours()) {
@@ -587,7 +587,7 @@ class TakeCall final : public SessionCall, public Timed {
       taken.set_queue(items.pool());
       *taken.mutable_task() = task;
     }
-    if (items.whole() && !items.more()) listed_.insert(items.pool());
+    if (items.whole() && !items.more()) listed_queues_.insert(items.pool());
     stop_if_done();
   }
   void applied(const keyspace::Reply&) override { answer(taken_.SerializeAsString()); }
@@ -602,7 +602,7 @@ class TakeCall final : public SessionCall, public Timed {
   }
   void on_cancelled() override {
     is_hung_up_ = true;
-    if (is_introduced()) stop_consuming();
+    if (is_attached()) stop_consuming();
   }
   void on_closed() override {
     context().timers().stop(*this);
@@ -613,8 +613,9 @@ class TakeCall final : public SessionCall, public Timed {
   // Waits until all queues have been listed. Before that, the Consume could still be refused or take effect after our
   // response.
   void stop_if_done() {
-    const bool is_known = !listed_.empty() && listed_.size() == static_cast<size_t>(request().consume().queues_size());
-    if (is_known && (is_time_over_ || taken_.tasks_size() > 0)) stop_consuming();
+    const bool is_known =
+        !listed_queues_.empty() && listed_queues_.size() == static_cast<size_t>(request().consume().queues_size());
+    if (is_known && (has_timed_out_ || taken_.tasks_size() > 0)) stop_consuming();
   }
   // If a task was assigned, the same command has already deleted the consumer's record.
   void stop_consuming() {
@@ -630,8 +631,8 @@ class TakeCall final : public SessionCall, public Timed {
   }
 
   v1::TasksTaken taken_;
-  std::set<std::string> listed_;  // the queues whose task lists have arrived
-  bool is_time_over_ = false;
+  std::set<std::string> listed_queues_;  // the queues whose task lists have arrived
+  bool has_timed_out_ = false;
   bool is_stopping_ = false;
   bool is_hung_up_ = false;
 };

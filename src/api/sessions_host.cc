@@ -20,22 +20,22 @@ SessionsHost::SessionsHost(Context& context, const layers::SessionsOptions& opti
 }
 
 SessionsHost::~SessionsHost() {
-  for (const auto& [ticket, asked] : asked_) context_.requests().forget(ticket);
+  for (const auto& [request_id, asked] : pending_) context_.requests().forget(request_id);
   context_.role().listeners().remove(*this);
 }
 
 // ---- Streams ----
 
 template <class Step>
-void SessionsHost::enter(Step step) {
-  ++depth_;
-  if (std::exchange(replaced_, false)) {
+void SessionsHost::call_sessions(Step step) {
+  ++call_depth_;
+  if (std::exchange(was_state_replaced_, false)) {
     REACHED(sessions_state_replaced);
     sessions_.on_state_replaced(context_.now());
   }
   step(context_.now());
-  --depth_;
-  if (depth_ == 0) streams_.deliver();
+  --call_depth_;
+  if (call_depth_ == 0) streams_.deliver();
 }
 
 std::optional<SessionsHost::StreamId> SessionsHost::open(Listener& listener, Call* call) {
@@ -50,12 +50,12 @@ std::optional<SessionsHost::StreamId> SessionsHost::open(Listener& listener, Cal
 
 void SessionsHost::close(StreamId stream) {
   streams_.remove(stream);
-  enter([this, stream](Instant) { sessions_.close_stream(stream); });
+  call_sessions([this, stream](Instant) { sessions_.close_stream(stream); });
 }
 
 void SessionsHost::request(StreamId stream, const v1::SessionRequest& request) {
-  const bool noted = streams_.note_request(stream, request);
-  enter([this, stream, &request, noted](Instant now) {
+  const bool noted = streams_.track_request(stream, request);
+  call_sessions([this, stream, &request, noted](Instant now) {
     if (noted) {
       sessions_.request(now, stream, request);
       return;
@@ -70,118 +70,119 @@ void SessionsHost::request(StreamId stream, const v1::SessionRequest& request) {
   });
 }
 
-void SessionsHost::introduce(StreamId stream, const v1::SessionIdentity& identity) {
-  enter([this, stream, &identity](Instant now) { sessions_.introduce(now, stream, identity); });
+void SessionsHost::attach_for_call(StreamId stream, const v1::SessionIdentity& identity) {
+  call_sessions([this, stream, &identity](Instant now) { sessions_.attach_for_call(now, stream, identity); });
 }
 
 void SessionsHost::withdraw(StreamId stream, SessionId session, uint64_t sequence) {
-  enter([this, stream, session, sequence](Instant now) { sessions_.withdraw(now, stream, session, sequence); });
+  call_sessions([this, stream, session, sequence](Instant now) { sessions_.withdraw(now, stream, session, sequence); });
 }
 
 // ---- State changes and timers ----
 
 void SessionsHost::on_entry() {
-  follow_role();
-  enter([this](Instant now) { sessions_.on_applied(now, keyspace::applied_of(context_.keyspace())); });
+  update_leader_term();
+  call_sessions(
+      [this](Instant now) { sessions_.on_applied(now, keyspace::last_applied_changes(context_.keyspace())); });
 }
 
 // The server acts as the leader only after applying its term's first entry, when it has seen all earlier decisions.
-void SessionsHost::follow_role() {
+void SessionsHost::update_leader_term() {
   const Term term = context_.role().status().term;
   const bool leads = context_.role().is_leader() && context_.replica().applied_term() == term;
   const Term leading = leads ? term : Term();
-  if (leading == leading_) return;
-  leading_ = leading;
-  enter([this](Instant) { sessions_.set_leading(leading_); });
+  if (leading == leader_term_) return;
+  leader_term_ = leading;
+  call_sessions([this](Instant) { sessions_.set_leading(leader_term_); });
 }
 
 void SessionsHost::turn_end(Instant now) {
-  follow_role();
-  if (replaced_) enter([](Instant) {});
+  update_leader_term();
+  if (was_state_replaced_) call_sessions([](Instant) {});
   const node::Replica& replica = context_.replica();
   sessions_.set_lagging(now, replica.is_lagging(now) || replica.is_removed());
   if (sessions_.next_deadline() <= now) {
-    enter([this](Instant at) { sessions_.tick(at); });
+    call_sessions([this](Instant at) { sessions_.tick(at); });
   }
   if (sessions_.has_work()) {
-    enter([this](Instant at) { sessions_.work(at); });
+    call_sessions([this](Instant at) { sessions_.work(at); });
   }
 }
 
 // ---- Requests to the replica and their results ----
 
-node::Ticket SessionsHost::issue(layers::Ticket ticket, Asked::What what) {
-  const node::Ticket issued = context_.requests().issue(*this);
-  asked_.emplace(issued, Asked{.ticket = ticket, .what = what});
+node::RequestId SessionsHost::track_request(layers::BackendRequestId request_id, PendingRequest::Kind kind) {
+  const node::RequestId issued = context_.requests().register_waiter(*this);
+  pending_.emplace(issued, PendingRequest{.request_id = request_id, .kind = kind});
   return issued;
 }
 
-layers::Ticket SessionsHost::redeem(node::Ticket ticket) {
-  const auto found = asked_.find(ticket);
-  ASSERT(found != asked_.end());
-  const layers::Ticket asked = found->second.ticket;
-  asked_.erase(found);
+layers::BackendRequestId SessionsHost::complete_request(node::RequestId request_id) {
+  const auto found = pending_.find(request_id);
+  ASSERT(found != pending_.end());
+  const layers::BackendRequestId asked = found->second.request_id;
+  pending_.erase(found);
   return asked;
 }
 
-void SessionsHost::write(layers::Ticket ticket, const keyspace::CommandHeader& header, ByteView body) {
+void SessionsHost::write(layers::BackendRequestId request_id, const keyspace::CommandHeader& header, ByteView body) {
   // The leader's own commands have no caller, and only act on requests that were admitted earlier.
   const bool is_decision = header.term.value() != 0;
   // Everything else that comes this way closes a session or withdraws a claim.
   Gate& gate = context_.gate();
-  propose(ticket,
+  propose(request_id,
           is_decision ? gate.admit_decision()
                       : gate.admit_unchecked(context_.keyspace(), {.kind = header.kind, .canonical = body}),
           header, body);
 }
 
-void SessionsHost::write_checked(StreamId stream, layers::Ticket ticket, const keyspace::CommandHeader& header,
-                                 ByteView body) {
+void SessionsHost::write_checked(StreamId stream, layers::BackendRequestId request_id,
+                                 const keyspace::CommandHeader& header, ByteView body) {
   access::Check check = check_caller(stream);
-  propose(ticket, context_.gate().admit(context_.keyspace(), check, {.kind = header.kind, .canonical = body}), header,
-          body);
+  propose(request_id, context_.gate().admit(context_.keyspace(), check, {.kind = header.kind, .canonical = body}),
+          header, body);
 }
 
-void SessionsHost::propose(layers::Ticket ticket, const Gate::Admission& admission,
+void SessionsHost::propose(layers::BackendRequestId request_id, const Gate::Admission& admission,
                            const keyspace::CommandHeader& header, ByteView body) {
   if (!admission) {
     const keyspace::ErrorId why = admission.error();
-    enter([this, ticket, why](Instant now) { sessions_.on_write_refused(now, ticket, why); });
+    call_sessions([this, request_id, why](Instant now) { sessions_.on_write_refused(now, request_id, why); });
     return;
   }
-  context_.requests().write(issue(ticket, Asked::What::kWrite), *admission, header, body);
+  context_.requests().write(track_request(request_id, PendingRequest::Kind::kWrite), *admission, header, body);
 }
 
-void SessionsHost::read(layers::Ticket ticket) {
-  context_.requests().read(issue(ticket, Asked::What::kRead));
+void SessionsHost::read(layers::BackendRequestId request_id) {
+  context_.requests().read(track_request(request_id, PendingRequest::Kind::kRead));
 }
 
-void SessionsHost::keep_alive(layers::Ticket ticket, std::vector<LeaseId> leases) {
-  context_.requests().keep_alive(issue(ticket, Asked::What::kKeepAlive), std::move(leases));
+void SessionsHost::keep_alive(layers::BackendRequestId request_id, std::vector<LeaseId> leases) {
+  context_.requests().keep_alive(track_request(request_id, PendingRequest::Kind::kKeepAlive), std::move(leases));
 }
 
-void SessionsHost::on_applied(node::Ticket ticket, const keyspace::Reply& reply) {
-  const layers::Ticket asked = redeem(ticket);
-  enter([this, asked, &reply](Instant now) { sessions_.on_written(now, asked, reply); });
+void SessionsHost::on_applied(node::RequestId request_id, const keyspace::Reply& reply) {
+  const layers::BackendRequestId asked = complete_request(request_id);
+  call_sessions([this, asked, &reply](Instant now) { sessions_.on_written(now, asked, reply); });
 }
 
-void SessionsHost::on_ready(node::Ticket ticket) {
-  const layers::Ticket asked = redeem(ticket);
-  enter([this, asked](Instant now) { sessions_.on_read(now, asked); });
+void SessionsHost::on_ready(node::RequestId request_id) {
+  const layers::BackendRequestId asked = complete_request(request_id);
+  call_sessions([this, asked](Instant now) { sessions_.on_read(now, asked); });
 }
 
-void SessionsHost::on_kept_alive(node::Ticket ticket, std::span<const int64_t> ttl_ms) {
-  const layers::Ticket asked = redeem(ticket);
-  enter([this, asked, ttl_ms](Instant) { sessions_.on_kept_alive(asked, ttl_ms); });
+void SessionsHost::on_kept_alive(node::RequestId request_id, std::span<const int64_t> ttl_ms) {
+  const layers::BackendRequestId asked = complete_request(request_id);
+  call_sessions([this, asked, ttl_ms](Instant) { sessions_.on_kept_alive(asked, ttl_ms); });
 }
 
-void SessionsHost::on_refused(node::Ticket ticket, ErrorId error) {
-  const Asked::What what = asked_.at(ticket).what;
-  const layers::Ticket asked = redeem(ticket);
-  enter([this, what, asked, error](Instant now) {
-    if (what == Asked::What::kRead) {
+void SessionsHost::on_refused(node::RequestId request_id, ErrorId error) {
+  const PendingRequest::Kind kind = pending_.at(request_id).kind;
+  const layers::BackendRequestId asked = complete_request(request_id);
+  call_sessions([this, kind, asked, error](Instant now) {
+    if (kind == PendingRequest::Kind::kRead) {
       sessions_.on_read_refused(now, asked, error);
-    } else if (what == Asked::What::kKeepAlive) {
+    } else if (kind == PendingRequest::Kind::kKeepAlive) {
       sessions_.on_keep_alive_refused(asked);
     } else if (error == ErrorId::kTimeout) {
       sessions_.on_write_unknown(now, asked);
@@ -201,11 +202,11 @@ access::Check SessionsHost::check_caller(StreamId stream) {
 }
 
 std::optional<layers::Refusal> SessionsHost::check_access(StreamId stream, const v1::SessionRequest& request,
-                                                          bool is_proven) {
+                                                          bool is_fresh) {
   access::Check check = check_caller(stream);
   add_needs(check, request);
   if (!check.allows()) {
-    if (Call* const call = streams_.call_of(stream); call != nullptr && is_proven) call->record_denial(check);
+    if (Call* const call = streams_.call_of(stream); call != nullptr && is_fresh) call->record_denial(check);
     return layers::refusal_of(check.error());
   }
   // A request that names a session comes here only after its secret was shown.

@@ -17,9 +17,9 @@ TEST_F(SessionsTest, ASessionIsOpenedKeptAndClosed) {
   EXPECT_GT(answer.place().index(), 0U);
   EXPECT_EQ(cluster_.call("/conclave.v1.Sessions/Open", open)->outcome(), "OK") << "repeated as it was";
   open.set_secret("some other client's");
-  EXPECT_EQ(brief(*cluster_.call("/conclave.v1.Sessions/Open", open)), "6 SESSION_EXISTS");
+  EXPECT_EQ(code_and_reason(*cluster_.call("/conclave.v1.Sessions/Open", open)), "6 SESSION_EXISTS");
 
-  SingleCalls calls(cluster_, 7);
+  UnaryClient calls(cluster_, 7);
   v1::KeepSession keep;
   *keep.mutable_identity() = calls.identity();
   for (int i = 0; i < 4; ++i) {
@@ -29,68 +29,68 @@ TEST_F(SessionsTest, ASessionIsOpenedKeptAndClosed) {
     EXPECT_TRUE(kept->answer<v1::SessionResponse>().has_kept());
   }
   calls.hold("orders");
-  EXPECT_TRUE(stands("orders/7"));
+  EXPECT_TRUE(exists("orders/7"));
   const auto closed = cluster_.call("/conclave.v1.Sessions/Close", calls.identity());
   ASSERT_EQ(closed->outcome(), "OK");
   EXPECT_TRUE(closed->answer<v1::SessionResponse>().has_closed());
-  EXPECT_FALSE(stands("orders/7")) << "with all it owned";
-  EXPECT_EQ(brief(*cluster_.call("/conclave.v1.Sessions/Close", calls.identity())), "5 SESSION_EXPIRED");
-  EXPECT_EQ(brief(*cluster_.call("/conclave.v1.Sessions/KeepAlive", keep)), "5 SESSION_EXPIRED");
-  EXPECT_EQ(brief(*calls.acquire({"orders"})), "5 SESSION_EXPIRED");
+  EXPECT_FALSE(exists("orders/7")) << "with all it owned";
+  EXPECT_EQ(code_and_reason(*cluster_.call("/conclave.v1.Sessions/Close", calls.identity())), "5 SESSION_EXPIRED");
+  EXPECT_EQ(code_and_reason(*cluster_.call("/conclave.v1.Sessions/KeepAlive", keep)), "5 SESSION_EXPIRED");
+  EXPECT_EQ(code_and_reason(*calls.acquire({"orders"})), "5 SESSION_EXPIRED");
 }
 
 TEST_F(SessionsTest, WhatIsNotKeptExpires) {
-  SingleCalls calls(cluster_, 7);
+  UnaryClient calls(cluster_, 7);
   ASSERT_EQ(calls.open(2000), "OK");
   calls.hold("orders");
   cluster_.advance(3s);
-  EXPECT_FALSE(stands("orders/7"));
-  EXPECT_EQ(brief(*calls.release("orders", 2)), "5 SESSION_EXPIRED");
+  EXPECT_FALSE(exists("orders/7"));
+  EXPECT_EQ(code_and_reason(*calls.release("orders", 2)), "5 SESSION_EXPIRED");
 }
 
 TEST_F(SessionsTest, BadSessionsAreRefusedBeforeAnythingIsProposed) {
   const uint64_t applied = cluster_.keyspace().applied().value();
   v1::OpenSession open;
-  EXPECT_EQ(brief(*cluster_.call("/conclave.v1.Sessions/Open", open)), "3 INVALID_REQUEST") << "no number";
+  EXPECT_EQ(code_and_reason(*cluster_.call("/conclave.v1.Sessions/Open", open)), "3 INVALID_REQUEST") << "no number";
   open.set_session(-5);
-  EXPECT_EQ(brief(*cluster_.call("/conclave.v1.Sessions/Open", open)), "3 INVALID_REQUEST");
+  EXPECT_EQ(code_and_reason(*cluster_.call("/conclave.v1.Sessions/Open", open)), "3 INVALID_REQUEST");
   open.set_session(5);
   open.set_secret("too short");
   open.set_ttl_ms(10'000);
-  EXPECT_EQ(brief(*cluster_.call("/conclave.v1.Sessions/Open", open)), "3 INVALID_REQUEST");
+  EXPECT_EQ(code_and_reason(*cluster_.call("/conclave.v1.Sessions/Open", open)), "3 INVALID_REQUEST");
   open.set_secret(secret_of(5));
   for (const int64_t ttl : {int64_t{-1}, int64_t{0}, int64_t{999}, int64_t{2'592'000'001}, INT64_MAX}) {
     open.set_ttl_ms(ttl);
-    EXPECT_EQ(brief(*cluster_.call("/conclave.v1.Sessions/Open", open)), "3 INVALID_TTL") << ttl;
+    EXPECT_EQ(code_and_reason(*cluster_.call("/conclave.v1.Sessions/Open", open)), "3 INVALID_TTL") << ttl;
   }
   open.set_ttl_ms(10'000);
   open.set_description(std::string(257, 'd'));
-  EXPECT_EQ(brief(*cluster_.call("/conclave.v1.Sessions/Open", open)), "3 INVALID_REQUEST");
+  EXPECT_EQ(code_and_reason(*cluster_.call("/conclave.v1.Sessions/Open", open)), "3 INVALID_REQUEST");
   const auto malformed = cluster_.open("/conclave.v1.Sessions/Open");
-  malformed->say(std::string("\xff\xff\xff"));
-  EXPECT_EQ(brief(*malformed), "3 INVALID_REQUEST");
+  malformed->send_request(std::string("\xff\xff\xff"));
+  EXPECT_EQ(code_and_reason(*malformed), "3 INVALID_REQUEST");
   for (const char* name : {"/conclave.v1.Locks/Acquire", "/conclave.v1.Sessions/Close", "/conclave.v1.Locks/List"}) {
     const auto bytes = cluster_.open(name);
-    bytes->say(std::string("\x0a\xff\xff\xff\xff\x7f"));
-    EXPECT_EQ(brief(*bytes), "3 INVALID_REQUEST") << name;
+    bytes->send_request(std::string("\x0a\xff\xff\xff\xff\x7f"));
+    EXPECT_EQ(code_and_reason(*bytes), "3 INVALID_REQUEST") << name;
   }
   EXPECT_EQ(cluster_.keyspace().applied().value(), applied);
 }
 
 TEST_F(SessionsTest, SecretsAndIncarnations) {
-  SingleCalls calls(cluster_, 7);
+  UnaryClient calls(cluster_, 7);
   ASSERT_EQ(calls.open(), "OK");
   v1::SessionIdentity identity = calls.identity();
   identity.set_secret("not the secret at all");
-  EXPECT_EQ(brief(*cluster_.call("/conclave.v1.Sessions/Close", identity)), "16 WRONG_SECRET");
+  EXPECT_EQ(code_and_reason(*cluster_.call("/conclave.v1.Sessions/Close", identity)), "16 WRONG_SECRET");
   identity.set_secret(std::string(100'000, 's'));
-  EXPECT_NE(brief(*cluster_.call("/conclave.v1.Sessions/Close", identity)), "OK");
+  EXPECT_NE(code_and_reason(*cluster_.call("/conclave.v1.Sessions/Close", identity)), "OK");
   identity = calls.identity();
   identity.set_incarnation(0);
-  EXPECT_EQ(brief(*cluster_.call("/conclave.v1.Sessions/Close", identity)), "3 INVALID_REQUEST");
+  EXPECT_EQ(code_and_reason(*cluster_.call("/conclave.v1.Sessions/Close", identity)), "3 INVALID_REQUEST");
   identity = calls.identity();
   identity.set_session(8);
-  EXPECT_EQ(brief(*cluster_.call("/conclave.v1.Sessions/Close", identity)), "5 SESSION_EXPIRED");
+  EXPECT_EQ(code_and_reason(*cluster_.call("/conclave.v1.Sessions/Close", identity)), "5 SESSION_EXPIRED");
 
   // Once a later incarnation has run an operation, earlier incarnations are refused.
   v1::AcquireRequest request;
@@ -100,15 +100,15 @@ TEST_F(SessionsTest, SecretsAndIncarnations) {
   request.mutable_acquire()->add_names("a");
   ASSERT_EQ(cluster_.call("/conclave.v1.Locks/Acquire", request)->outcome(), "OK");
   calls.set_sequence(1);
-  EXPECT_EQ(brief(*calls.acquire({"b"})), "9 TAKEN_OVER");
-  EXPECT_FALSE(stands("b/7"));
+  EXPECT_EQ(code_and_reason(*calls.acquire({"b"})), "9 TAKEN_OVER");
+  EXPECT_FALSE(exists("b/7"));
 }
 
 TEST_F(SessionsTest, LocksAreHeldInOrder) {
-  SingleCalls first(cluster_, 1);
-  SingleCalls second(cluster_, 2);
-  SingleCalls third(cluster_, 0x33);
-  for (SingleCalls* calls : {&first, &second, &third}) ASSERT_EQ(calls->open(), "OK");
+  UnaryClient first(cluster_, 1);
+  UnaryClient second(cluster_, 2);
+  UnaryClient third(cluster_, 0x33);
+  for (UnaryClient* calls : {&first, &second, &third}) ASSERT_EQ(calls->open(), "OK");
   const int64_t token = first.hold("orders");
   const auto waiting = second.acquire({"orders"});
   const auto behind = third.acquire({"orders"});
@@ -139,43 +139,43 @@ TEST_F(SessionsTest, LocksAreHeldInOrder) {
 }
 
 TEST_F(SessionsTest, ARepeatedCallIsOneOperation) {
-  SingleCalls calls(cluster_, 7);
+  UnaryClient calls(cluster_, 7);
   ASSERT_EQ(calls.open(), "OK");
   const int64_t token = calls.hold("orders");
   calls.set_sequence(0);
   EXPECT_EQ(calls.hold("orders"), token);
-  EXPECT_EQ(brief(*calls.acquire({"orders"})), "6 ALREADY_HELD") << "another operation";
+  EXPECT_EQ(code_and_reason(*calls.acquire({"orders"})), "6 ALREADY_HELD") << "another operation";
 }
 
 TEST_F(SessionsTest, WhatBlocksIsSaidAndLeavesNothing) {
-  SingleCalls owner(cluster_, 1);
-  SingleCalls other(cluster_, 2);
+  UnaryClient owner(cluster_, 1);
+  UnaryClient other(cluster_, 2);
   ASSERT_EQ(owner.open(), "OK");
   ASSERT_EQ(other.open(), "OK");
   const int64_t token = owner.hold("a");
-  EXPECT_EQ(brief(*other.acquire({"a"}, true)), "10 WOULD_BLOCK");
-  EXPECT_FALSE(stands("a/2"));
+  EXPECT_EQ(code_and_reason(*other.acquire({"a"}, true)), "10 WOULD_BLOCK");
+  EXPECT_FALSE(exists("a/2"));
   EXPECT_EQ(other.acquire({"free"}, true)->outcome(), "OK");
   const auto limited = other.acquire({"a"}, false, 500);
   EXPECT_EQ(limited->outcome(), "open");
-  EXPECT_TRUE(stands("a/2"));
+  EXPECT_TRUE(exists("a/2"));
   cluster_.advance(1s);
-  EXPECT_EQ(brief(*limited), "10 WOULD_BLOCK");
-  EXPECT_FALSE(stands("a/2"));
-  EXPECT_EQ(brief(*other.acquire({"b", "c"})), "9 HOLDS_OTHERS");
-  EXPECT_EQ(brief(*other.acquire({})), "3 INVALID_REQUEST");
-  EXPECT_EQ(brief(*other.acquire({"b", "b"})), "3 INVALID_REQUEST");
-  EXPECT_EQ(brief(*other.acquire({""})), "3 INVALID_NAME");
-  EXPECT_EQ(brief(*other.acquire({"/.conclave/pool/p"})), "3 INVALID_NAME");
-  EXPECT_EQ(brief(*other.acquire({std::string(513, 'n')})), "3 INVALID_NAME");
-  EXPECT_EQ(brief(*other.acquire(std::vector<std::string>(129, "n"))), "3 INVALID_REQUEST");
+  EXPECT_EQ(code_and_reason(*limited), "10 WOULD_BLOCK");
+  EXPECT_FALSE(exists("a/2"));
+  EXPECT_EQ(code_and_reason(*other.acquire({"b", "c"})), "9 HOLDS_OTHERS");
+  EXPECT_EQ(code_and_reason(*other.acquire({})), "3 INVALID_REQUEST");
+  EXPECT_EQ(code_and_reason(*other.acquire({"b", "b"})), "3 INVALID_REQUEST");
+  EXPECT_EQ(code_and_reason(*other.acquire({""})), "3 INVALID_NAME");
+  EXPECT_EQ(code_and_reason(*other.acquire({"/.conclave/pool/p"})), "3 INVALID_NAME");
+  EXPECT_EQ(code_and_reason(*other.acquire({std::string(513, 'n')})), "3 INVALID_NAME");
+  EXPECT_EQ(code_and_reason(*other.acquire(std::vector<std::string>(129, "n"))), "3 INVALID_REQUEST");
   EXPECT_EQ(other.release("a", token)->answer<v1::Released>().held(), false) << "another's";
-  EXPECT_TRUE(stands("a/1"));
+  EXPECT_TRUE(exists("a/1"));
 }
 
 TEST_F(SessionsTest, SeveralLocksAreHeldTogether) {
-  SingleCalls owner(cluster_, 1);
-  SingleCalls other(cluster_, 2);
+  UnaryClient owner(cluster_, 1);
+  UnaryClient other(cluster_, 2);
   ASSERT_EQ(owner.open(), "OK");
   ASSERT_EQ(other.open(), "OK");
   const int64_t b = owner.hold("b");
@@ -194,16 +194,16 @@ TEST_F(SessionsTest, SeveralLocksAreHeldTogether) {
 }
 
 TEST_F(SessionsTest, ACallThatItsClientEndsIsWithdrawn) {
-  SingleCalls owner(cluster_, 1);
-  SingleCalls other(cluster_, 2);
+  UnaryClient owner(cluster_, 1);
+  UnaryClient other(cluster_, 2);
   ASSERT_EQ(owner.open(), "OK");
   ASSERT_EQ(other.open(), "OK");
   const int64_t token = owner.hold("a");
   auto waiting = other.acquire({"a"});
-  EXPECT_TRUE(stands("a/2"));
+  EXPECT_TRUE(exists("a/2"));
   waiting->cancel();
   cluster_.settle();
-  EXPECT_FALSE(stands("a/2"));
+  EXPECT_FALSE(exists("a/2"));
   // The call is cancelled while its command is in flight.
   v1::AcquireRequest request;
   *request.mutable_identity() = other.identity();
@@ -211,11 +211,11 @@ TEST_F(SessionsTest, ACallThatItsClientEndsIsWithdrawn) {
   request.mutable_acquire()->add_names("b");
   {
     const auto call = cluster_.open("/conclave.v1.Locks/Acquire");
-    call->say(request);
+    call->send_request(request);
     call->cancel();
   }
   cluster_.settle();
-  EXPECT_TRUE(stands("b/2")) << "granted at once: its client may have asked again elsewhere";
+  EXPECT_TRUE(exists("b/2")) << "granted at once: its client may have asked again elsewhere";
   EXPECT_EQ(cluster_.call("/conclave.v1.Locks/Acquire", request)->answer<v1::LocksHeld>().claims_size(), 1);
   // Cancelling a Campaign withdraws the candidacy.
   const auto led = owner.campaign("e", "one");
@@ -234,24 +234,24 @@ TEST_F(SessionsTest, ACallThatItsClientEndsIsWithdrawn) {
 }
 
 TEST_F(SessionsTest, AClaimThatIsDeletedWhileItWaits) {
-  SingleCalls owner(cluster_, 1);
-  SingleCalls other(cluster_, 2);
+  UnaryClient owner(cluster_, 1);
+  UnaryClient other(cluster_, 2);
   ASSERT_EQ(owner.open(), "OK");
   ASSERT_EQ(other.open(), "OK");
   owner.hold("a");
   const auto waiting = other.acquire({"a", "b"});
   EXPECT_EQ(waiting->outcome(), "open");
   cluster_.remove("a/2");
-  EXPECT_EQ(brief(*waiting), "5 CLAIM_LOST");
+  EXPECT_EQ(code_and_reason(*waiting), "5 CLAIM_LOST");
   cluster_.settle();
-  EXPECT_FALSE(stands("b/2")) << "nothing is left of the others";
+  EXPECT_FALSE(exists("b/2")) << "nothing is left of the others";
 }
 
 TEST_F(SessionsTest, Elections) {
-  SingleCalls first(cluster_, 1);
-  SingleCalls second(cluster_, 2);
-  SingleCalls third(cluster_, 3);
-  for (SingleCalls* calls : {&first, &second, &third}) ASSERT_EQ(calls->open(), "OK");
+  UnaryClient first(cluster_, 1);
+  UnaryClient second(cluster_, 2);
+  UnaryClient third(cluster_, 3);
+  for (UnaryClient* calls : {&first, &second, &third}) ASSERT_EQ(calls->open(), "OK");
   v1::ObserveElection observe;
   observe.set_name("e");
   const auto observer = cluster_.call("/conclave.v1.Elections/Observe", observe);
@@ -263,7 +263,7 @@ TEST_F(SessionsTest, Elections) {
   ASSERT_EQ(led->outcome(), "OK");
   const int64_t token = led->answer<v1::Elected>().token();
   EXPECT_GT(token, 0);
-  EXPECT_EQ(brief(*first.campaign("e", "again")), "6 ALREADY_HELD");
+  EXPECT_EQ(code_and_reason(*first.campaign("e", "again")), "6 ALREADY_HELD");
   const auto low = second.campaign("e", "two");
   const auto high = third.campaign("e", "three", 5);
   EXPECT_EQ(high->outcome(), "open");
@@ -276,13 +276,13 @@ TEST_F(SessionsTest, Elections) {
   ASSERT_EQ(proclaimed->outcome(), "OK");
   EXPECT_GT(proclaimed->answer<v1::Proclaimed>().revision(), token);
   proclaim.mutable_proclaim()->set_token(token + 100);
-  EXPECT_EQ(brief(*first.operate("Elections/Proclaim", proclaim)), "9 NOT_OWNER");
+  EXPECT_EQ(code_and_reason(*first.operate("Elections/Proclaim", proclaim)), "9 NOT_OWNER");
 
   v1::TransferRequest transfer;
   transfer.mutable_transfer()->set_name("e");
   transfer.mutable_transfer()->set_token(token);
   transfer.mutable_transfer()->set_to(99);
-  EXPECT_EQ(brief(*first.operate("Elections/Transfer", transfer)), "5 NO_CANDIDATE");
+  EXPECT_EQ(code_and_reason(*first.operate("Elections/Transfer", transfer)), "5 NO_CANDIDATE");
   transfer.mutable_transfer()->set_to(2);
   const auto transferred = first.operate("Elections/Transfer", transfer);
   ASSERT_EQ(transferred->outcome(), "OK");
@@ -302,7 +302,7 @@ TEST_F(SessionsTest, Elections) {
   transfer.mutable_transfer()->set_token(high->answer<v1::Elected>().token());
   transfer.mutable_transfer()->set_to(1);
   const auto again = first.campaign("e", "one");
-  EXPECT_EQ(brief(*third.operate("Elections/Transfer", transfer)), "9 FOREIGN_WAITERS");
+  EXPECT_EQ(code_and_reason(*third.operate("Elections/Transfer", transfer)), "9 FOREIGN_WAITERS");
 
   std::vector<std::string> values;
   for (size_t i = 1; i < observer->sent.size(); ++i) values.push_back(observer->answer<v1::Leadership>(i).value());
@@ -311,15 +311,15 @@ TEST_F(SessionsTest, Elections) {
 
 TEST_F(SessionsTest, ObservingBadNames) {
   v1::ObserveElection observe;
-  EXPECT_EQ(brief(*cluster_.call("/conclave.v1.Elections/Observe", observe)), "3 INVALID_NAME");
+  EXPECT_EQ(code_and_reason(*cluster_.call("/conclave.v1.Elections/Observe", observe)), "3 INVALID_NAME");
   const auto nothing = cluster_.open("/conclave.v1.Elections/Observe");
   nothing->half_close();
   EXPECT_EQ(nothing->status->code, 12U);
 }
 
 TEST_F(SessionsTest, EventsOfASession) {
-  SingleCalls owner(cluster_, 1);
-  SingleCalls other(cluster_, 2);
+  UnaryClient owner(cluster_, 1);
+  UnaryClient other(cluster_, 2);
   ASSERT_EQ(owner.open(), "OK");
   ASSERT_EQ(other.open(), "OK");
   const int64_t token = owner.hold("a");
@@ -346,7 +346,7 @@ TEST_F(SessionsTest, EventsOfASession) {
   EXPECT_EQ(events->answer<v1::SessionResponse>(events->sent.size() - 1).ended().reason(), v1::SessionEnded::EXPIRED);
 
   v1::SessionIdentity nobody = owner.identity();
-  EXPECT_EQ(brief(*cluster_.call("/conclave.v1.Sessions/Events", nobody)), "5 SESSION_EXPIRED");
+  EXPECT_EQ(code_and_reason(*cluster_.call("/conclave.v1.Sessions/Events", nobody)), "5 SESSION_EXPIRED");
 }
 
 TEST(Sessions, AServerThatLagsHandsThemOver) {
@@ -356,10 +356,10 @@ TEST(Sessions, AServerThatLagsHandsThemOver) {
   SessionStream stream(cluster, at);
   stream.ask(SessionStream::open_request(1));
   stream.ask(SessionStream::open_request(2));
-  SingleCalls owner(cluster, 3, leader);
+  UnaryClient owner(cluster, 3, leader);
   ASSERT_EQ(owner.open(), "OK");
   owner.hold("a");
-  SingleCalls other(cluster, 4, at);
+  UnaryClient other(cluster, 4, at);
   ASSERT_EQ(other.open(), "OK");
   const auto waiting = other.acquire({"a"});
   // The leader reports an applied index far ahead of this server's.
@@ -368,13 +368,13 @@ TEST(Sessions, AServerThatLagsHandsThemOver) {
       cluster.clock.instant, NodeId(leader),
       encode(node::AppliedUpTo{.group = Cluster::kGroup, .term = term, .index = LogIndex(1'000'000)}));
   cluster.advance(900ms);
-  EXPECT_TRUE(stream.heard().empty());
+  EXPECT_TRUE(stream.take_responses().empty());
   EXPECT_NE(metrics_of(cluster.service(at)).find("\nconclave_raft_is_lagging 0\n"), std::string::npos);
   cluster.advance(1s);
-  const std::vector<v1::SessionResponse> heard = stream.heard();
-  ASSERT_EQ(heard.size(), 2U);
-  for (const v1::SessionResponse& each : heard) EXPECT_EQ(each.ended().reason(), v1::SessionEnded::MOVED);
-  EXPECT_EQ(brief(*waiting), "14 UNKNOWN_OUTCOME");
+  const std::vector<v1::SessionResponse> take_responses = stream.take_responses();
+  ASSERT_EQ(take_responses.size(), 2U);
+  for (const v1::SessionResponse& each : take_responses) EXPECT_EQ(each.ended().reason(), v1::SessionEnded::MOVED);
+  EXPECT_EQ(code_and_reason(*waiting), "14 UNKNOWN_OUTCOME");
   const std::string metrics = metrics_of(cluster.service(at));
   EXPECT_NE(metrics.find("\nconclave_raft_is_lagging 1\n"), std::string::npos);
   EXPECT_NE(metrics.find("\nconclave_sessions_handed_over_total 3\n"), std::string::npos);
@@ -383,41 +383,41 @@ TEST(Sessions, AServerThatLagsHandsThemOver) {
   EXPECT_TRUE(elsewhere.ask(SessionStream::attach_request(1, 2)).has_attached());
   EXPECT_TRUE(stream.ask(SessionStream::attach_request(2, 2)).has_attached());
   cluster.advance(1s);
-  EXPECT_TRUE(stream.heard().empty());
+  EXPECT_TRUE(stream.take_responses().empty());
 }
 
 TEST(Sessions, WithoutAQuorum) {
   Cluster cluster({.servers = 3});
   const uint64_t leader = cluster.elect();
   const uint64_t at = cluster.follower();
-  SingleCalls calls(cluster, 7, at);
+  UnaryClient calls(cluster, 7, at);
   ASSERT_EQ(calls.open(60'000), "OK");
   for (uint64_t id = 1; id <= 3; ++id) cluster.server(id).cut_off = id != at;
   cluster.advance(3s);
   // A read certainly had no effect, but a write that was forwarded to a lost leader has an unknown outcome.
-  v1::GetLeader question;
-  question.set_name("e");
-  const auto read = cluster.call("/conclave.v1.Elections/Leader", question, at);
+  v1::GetLeader leader_request;
+  leader_request.set_name("e");
+  const auto read = cluster.call("/conclave.v1.Elections/Leader", leader_request, at);
   const auto lock = calls.acquire({"a"});
   cluster.advance(20s);
-  EXPECT_EQ(brief(*read), "14 NO_QUORUM");
-  EXPECT_EQ(brief(*lock), "14 NO_QUORUM");
+  EXPECT_EQ(code_and_reason(*read), "14 NO_QUORUM");
+  EXPECT_EQ(code_and_reason(*lock), "14 NO_QUORUM");
   EXPECT_NE(leader, at);
 }
 
 TEST(Sessions, AFollowerServesThemAndALearnerDoesNot) {
   Cluster cluster({.servers = 4, .has_learner = true});
   cluster.elect();
-  SingleCalls calls(cluster, 7, cluster.follower());
+  UnaryClient calls(cluster, 7, cluster.follower());
   ASSERT_EQ(calls.open(), "OK");
   EXPECT_GT(calls.hold("a"), 0);
-  SingleCalls elsewhere(cluster, 8, cluster.leader());
+  UnaryClient elsewhere(cluster, 8, cluster.leader());
   ASSERT_EQ(elsewhere.open(), "OK");
   const auto waiting = elsewhere.acquire({"a"});
   EXPECT_EQ(waiting->outcome(), "open");
   const auto candidate = calls.campaign("e", "v");
   EXPECT_EQ(candidate->outcome(), "OK") << "elected by the server that leads";
-  SingleCalls learner(cluster, 9, 4);
+  UnaryClient learner(cluster, 9, 4);
   EXPECT_EQ(learner.open(), "9 etcdserver: rpc not supported for learner");
 }
 
@@ -432,18 +432,18 @@ TEST(Sessions, GoOnWhileTheQuotaIsFullOfKeys) {
   etcdserverpb::PutRequest put;
   put.set_key("k");
   ASSERT_NE(cluster.call("/etcdserverpb.KV/Put", put)->outcome(), "OK");
-  SingleCalls calls(cluster, 7);
+  UnaryClient calls(cluster, 7);
   ASSERT_EQ(calls.open(60'000), "OK");
   const int64_t token = calls.hold("a");
   EXPECT_GT(token, 0);
-  EXPECT_EQ(brief(*calls.campaign("e", "v")), "OK");
+  EXPECT_EQ(code_and_reason(*calls.campaign("e", "v")), "OK");
   EXPECT_TRUE(calls.release("a", token)->answer<v1::Released>().held());
 }
 
 TEST(Sessions, AreRefusedOnceTheirReserveIsUsedUp) {
   Cluster cluster;
   cluster.elect();
-  SingleCalls calls(cluster, 7);
+  UnaryClient calls(cluster, 7);
   ASSERT_EQ(calls.open(60'000), "OK");
   const int64_t token = calls.hold("a");
   v1::ChangeSettingsRequest quota;
@@ -459,12 +459,12 @@ TEST(Sessions, AreRefusedOnceTheirReserveIsUsedUp) {
   }
   // Use up the rest of the reserve with small claims.
   std::string last = "OK";
-  for (int i = 0; i < 100 && last == "OK"; ++i) last = brief(*calls.acquire({"more" + std::to_string(i)}));
-  EXPECT_GT(live_bytes(cluster.keyspace(1)), kQuotaBytesMin + kOrderReserveBytes - 10'000);
-  EXPECT_EQ(brief(*calls.acquire({"b"})), "8 NO_SPACE");
-  EXPECT_EQ(brief(*calls.campaign("e", "v")), "8 NO_SPACE");
+  for (int i = 0; i < 100 && last == "OK"; ++i) last = code_and_reason(*calls.acquire({"more" + std::to_string(i)}));
+  EXPECT_GT(live_bytes(cluster.keyspace(1)), kQuotaBytesMin + kCoordinationReserveBytes - 10'000);
+  EXPECT_EQ(code_and_reason(*calls.acquire({"b"})), "8 NO_SPACE");
+  EXPECT_EQ(code_and_reason(*calls.campaign("e", "v")), "8 NO_SPACE");
   last = "OK";
-  for (int64_t id = 100; id < 200 && last == "OK"; ++id) last = SingleCalls(cluster, id).open();
+  for (int64_t id = 100; id < 200 && last == "OK"; ++id) last = UnaryClient(cluster, id).open();
   EXPECT_TRUE(last.starts_with("8 NO_SPACE: ")) << last;
   EXPECT_TRUE(calls.release("a", token)->answer<v1::Released>().held()) << "what gives back always passes";
 }
@@ -474,14 +474,14 @@ TEST(Sessions, Overload) {
   options.replica.writes_pending_max = 2;
   Cluster cluster(options);
   cluster.elect();
-  SingleCalls calls(cluster, 7);
+  UnaryClient calls(cluster, 7);
   ASSERT_EQ(calls.open(60'000), "OK");
   cluster.server().disk_stopped = true;
   const auto first = calls.acquire({"a"});
   const auto second = calls.acquire({"b"});
   const auto refused = calls.acquire({"c"});
   EXPECT_EQ(second->outcome(), "open");
-  EXPECT_EQ(brief(*refused), "8 OVERLOADED");
+  EXPECT_EQ(code_and_reason(*refused), "8 OVERLOADED");
   EXPECT_GE(refused->status->retry_after, net::kRetryAfter / 2);
 }
 

@@ -15,61 +15,62 @@ StreamCall::StreamCall(Context& context, net::ServerCall& wire, Method method) :
   requires_leader_ = requires_leader();
   if (!requires_leader_) return;
   context.role().listeners().add(*this);
-  end_unless_led();
+  update_no_leader_timer();
 }
 
 void StreamCall::on_rules_changed() {
-  if (may_go_on()) return;
+  if (is_still_authorized()) return;
   REACHED(access_stream_ended);
   fail(keyspace::ErrorId::kLeaderChanged);
 }
 
 void StreamCall::on_caller_checked() {
   const bool has_token = caller().kind == Caller::Kind::kLogin || caller().kind == Caller::Kind::kToken;
-  if (!has_token || std::exchange(has_asked_to_settle_, true)) return;
-  settling_.ticket = context().requests().issue(settling_);
-  context().requests().read(settling_.ticket);
+  if (!has_token || std::exchange(has_started_confirmation_, true)) return;
+  token_confirmation_.request_id = context().requests().register_waiter(token_confirmation_);
+  context().requests().read(token_confirmation_.request_id);
 }
 
-void StreamCall::Settling::on_ready(node::Ticket) {
-  ticket = 0;
-  if (call_.check_caller().rights() != nullptr) call_.caller().kind = Caller::Kind::kSettled;
+void StreamCall::TokenConfirmation::on_ready(node::RequestId) {
+  request_id = 0;
+  if (call_.check_caller().rights() != nullptr) call_.caller().kind = Caller::Kind::kConfirmed;
 }
 
 // If the read round fails, the stream's next request starts another.
-void StreamCall::Settling::on_refused(node::Ticket, keyspace::ErrorId) {
-  ticket = 0;
-  call_.has_asked_to_settle_ = false;
+void StreamCall::TokenConfirmation::on_refused(node::RequestId, keyspace::ErrorId) {
+  request_id = 0;
+  call_.has_started_confirmation_ = false;
 }
 
 void StreamCall::on_role_changed() {
-  end_unless_led();
+  update_no_leader_timer();
 }
 
 // Always ends the call from a timer, because this also runs in the constructor, where a call cannot be finished.
-void StreamCall::end_unless_led() {
+void StreamCall::update_no_leader_timer() {
   if (context().role().has_leader()) {
     context().timers().stop(*this);
     return;
   }
-  const Duration patience = kElectionTimeoutsWithoutLeader * context().replica().raft().options().election_timeout;
-  context().timers().set(*this, context().role().leaderless_since() + patience);
+  const Duration leaderless_timeout =
+      kElectionTimeoutsWithoutLeader * context().replica().raft().options().election_timeout;
+  context().timers().set(*this, context().role().leaderless_since() + leaderless_timeout);
 }
 
-void StreamCall::on_time(Instant) {
+void StreamCall::on_timer(Instant) {
   REACHED(stream_ended_without_leader);
   fail(keyspace::ErrorId::kNoLeader);
 }
 
-void ReaderPatience::on_time(Instant) {
+void SlowReaderTimeout::on_timer(Instant) {
   REACHED(history_reader_too_slow);
-  runs_ = false;
-  end_();
+  is_running_ = false;
+  on_timeout_();
 }
 
 void StreamCall::on_closed() {
   context().rules_listeners().remove(*this);
-  context().requests().forget(std::exchange(settling_.ticket, 0));
+  context().requests().forget(std::exchange(token_confirmation_.request_id, 0));
   if (!requires_leader_) return;
   context().role().listeners().remove(*this);
   context().timers().stop(*this);

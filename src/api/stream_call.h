@@ -16,60 +16,60 @@
 
 namespace conclave::api {
 
-class StreamCall : public Call, public RoleListener, public RulesListener, public Timed {
+class StreamCall : public Call, public RoleListener, public RulesListener, public TimerTarget {
  public:
   StreamCall(Context& context, net::ServerCall& wire, Method method);
   void on_role_changed() final;
   void on_rules_changed() final;
-  void on_time(Instant now) final;
+  void on_timer(Instant now) final;
 
  protected:
   // Called after the access rules changed. The stream is closed if this returns false.
-  [[nodiscard]] virtual bool may_go_on() { return check_again().allows(); }
+  [[nodiscard]] virtual bool is_still_authorized() { return recheck_access().allows(); }
   void on_closed() override;
 
  private:
   // Confirms the stream's token with a read round, after which the token is not checked again. Without the round, a
   // revoked token could open a lasting stream on a lagging server.
-  class Settling final : public Waiter {
+  class TokenConfirmation final : public Waiter {
    public:
-    explicit Settling(StreamCall& call) : call_(call) {}
-    void on_ready(node::Ticket) override;
-    void on_refused(node::Ticket, keyspace::ErrorId) override;
-    node::Ticket ticket = 0;
+    explicit TokenConfirmation(StreamCall& call) : call_(call) {}
+    void on_ready(node::RequestId) override;
+    void on_refused(node::RequestId, keyspace::ErrorId) override;
+    node::RequestId request_id = 0;
 
    private:
     StreamCall& call_;
   };
   void on_caller_checked() final;
-  void end_unless_led();
+  void update_no_leader_timer();
 
-  Settling settling_{*this};
-  bool has_asked_to_settle_ = false;
+  TokenConfirmation token_confirmation_{*this};
+  bool has_started_confirmation_ = false;
   bool requires_leader_ = false;
 };
 
-// Ends a call that pins old revisions in memory if its client reads nothing for kHistoryPatience.
-class ReaderPatience final : public Timed {
+// Ends a call that pins old revisions in memory if its client reads nothing for kSlowReaderTimeout.
+class SlowReaderTimeout final : public TimerTarget {
  public:
   // `end` is called on timeout and must end the call.
-  ReaderPatience(Context& context, std::function<void()> end) : context_(context), end_(std::move(end)) {}
+  SlowReaderTimeout(Context& context, std::function<void()> end) : context_(context), on_timeout_(std::move(end)) {}
   // Starts or restarts the timeout.
   void begin() {
-    runs_ = true;
-    context_.timers().set(*this, context_.now() + kHistoryPatience);
+    is_running_ = true;
+    context_.timers().set(*this, context_.now() + kSlowReaderTimeout);
   }
   void stop() {
-    runs_ = false;
+    is_running_ = false;
     context_.timers().stop(*this);
   }
-  [[nodiscard]] bool runs() const { return runs_; }
-  void on_time(Instant now) override;
+  [[nodiscard]] bool is_running() const { return is_running_; }
+  void on_timer(Instant now) override;
 
  private:
   Context& context_;
-  std::function<void()> end_;
-  bool runs_ = false;
+  std::function<void()> on_timeout_;
+  bool is_running_ = false;
 };
 
 }  // namespace conclave::api

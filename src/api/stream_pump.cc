@@ -36,7 +36,7 @@ void StreamPump::run(keyspace::WatchHub& hub, uint32_t units) {
     StreamOwner* owner = ready_.front();
     ready_.pop_front();
     owner->queued_ = false;
-    const uint32_t share = std::min(units, kSharedUnits);
+    const uint32_t share = std::min(units, kFairShareUnits);
     uint32_t left = share;
     const bool again = owner->pump(left);
     // Charge at least one unit, even if the stream sent nothing.

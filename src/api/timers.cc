@@ -2,15 +2,15 @@
 
 namespace conclave::api {
 
-void Timers::set(Timed& timed, Instant at) {
-  stop(timed);
-  timed.timer_ = {at, ++serial_};
-  timers_.emplace(*timed.timer_, &timed);
+void Timers::set(TimerTarget& target, Instant at) {
+  stop(target);
+  target.timer_ = {at, ++serial_};
+  timers_.emplace(*target.timer_, &target);
 }
 
-void Timers::stop(Timed& timed) {
-  if (timed.timer_) timers_.erase(*timed.timer_);
-  timed.timer_.reset();
+void Timers::stop(TimerTarget& target) {
+  if (target.timer_) timers_.erase(*target.timer_);
+  target.timer_.reset();
 }
 
 Instant Timers::next_deadline() const {
@@ -19,9 +19,9 @@ Instant Timers::next_deadline() const {
 
 void Timers::fire_due(Instant now) {
   while (!timers_.empty() && timers_.begin()->first.first <= now) {
-    Timed* timed = timers_.begin()->second;
-    stop(*timed);
-    timed->on_time(now);
+    TimerTarget* target = timers_.begin()->second;
+    stop(*target);
+    target->on_timer(now);
   }
 }
 

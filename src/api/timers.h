@@ -10,10 +10,10 @@
 namespace conclave::api {
 
 // Receives a callback at the end of the first event loop turn after its deadline.
-class Timed {
+class TimerTarget {
  public:
-  virtual ~Timed() = default;
-  virtual void on_time(Instant now) = 0;
+  virtual ~TimerTarget() = default;
+  virtual void on_timer(Instant now) = 0;
 
  private:
   friend class Timers;
@@ -23,13 +23,13 @@ class Timed {
 class Timers {
  public:
   // Replaces the target's earlier timer, if it has one.
-  void set(Timed& timed, Instant at);
-  void stop(Timed& timed);
+  void set(TimerTarget& target, Instant at);
+  void stop(TimerTarget& target);
   void fire_due(Instant now);
   [[nodiscard]] Instant next_deadline() const;
 
  private:
-  std::map<std::pair<Instant, uint64_t>, Timed*> timers_;
+  std::map<std::pair<Instant, uint64_t>, TimerTarget*> timers_;
   uint64_t serial_ = 0;
 };
 

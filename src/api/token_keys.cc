@@ -21,16 +21,16 @@ std::optional<std::string> TokenKeys::sign(const access::User& user) {
 }
 
 TokenKeys::WaitId TokenKeys::await_key(std::function<void(keyspace::ErrorId)> done) {
-  waiting_.emplace(++last_wait_, std::move(done));
+  waiting_.emplace(++last_wait_id_, std::move(done));
   context_.request_turn();
-  return last_wait_;
+  return last_wait_id_;
 }
 
 void TokenKeys::turn_end(Instant now) {
-  if (!waiting_.empty() && publishing_ == 0) publish(now);
+  if (!waiting_.empty() && publish_request_id_ == 0) publish(now);
   VerifiedTokens& tokens = context_.gate().tokens();
   if (std::vector<LeaseId> used = tokens.take_used_keys(); !used.empty()) {
-    context_.requests().keep_alive(context_.requests().issue(*this), std::move(used));
+    context_.requests().keep_alive(context_.requests().register_waiter(*this), std::move(used));
   }
   // The tokens that are still in use are verified again, and that renews their keys.
   if (now >= next_renewals_) {
@@ -46,23 +46,23 @@ void TokenKeys::publish(Instant now) {
   layers::CommandBuilder command;
   command.grant(key_, to_milliseconds(kKeyTtl))
       .put_record(access::token_key_record(key_), access::public_key_of(private_key_), key_);
-  publishing_ = context_.requests().issue(*this);
-  context_.requests().write(publishing_, Permit::of_cluster(), {.kind = keyspace::CommandKind::kInternal},
+  publish_request_id_ = context_.requests().register_waiter(*this);
+  context_.requests().write(publish_request_id_, Permit::of_cluster(), {.kind = keyspace::CommandKind::kInternal},
                             command.build());
 }
 
-void TokenKeys::on_applied(node::Ticket, const keyspace::Reply& reply) {
+void TokenKeys::on_applied(node::RequestId, const keyspace::Reply& reply) {
   on_published(reply.error);
 }
 
 // A renewal that failed is tried again in an hour, long before the key expires.
-void TokenKeys::on_refused(node::Ticket ticket, keyspace::ErrorId error) {
-  if (ticket == publishing_) on_published(error);
+void TokenKeys::on_refused(node::RequestId request_id, keyspace::ErrorId error) {
+  if (request_id == publish_request_id_) on_published(error);
 }
 
 void TokenKeys::on_published(keyspace::ErrorId error) {
-  publishing_ = 0;
-  for (const WaitId last = last_wait_; !waiting_.empty() && waiting_.begin()->first <= last;) {
+  publish_request_id_ = 0;
+  for (const WaitId last = last_wait_id_; !waiting_.empty() && waiting_.begin()->first <= last;) {
     waiting_.extract(waiting_.begin()).mapped()(error);
   }
 }

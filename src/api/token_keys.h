@@ -24,9 +24,9 @@ class TokenKeys final : public Waiter {
 
   void turn_end(Instant now);
 
-  void on_applied(node::Ticket ticket, const keyspace::Reply& reply) override;
-  void on_kept_alive(node::Ticket, std::span<const int64_t>) override {}
-  void on_refused(node::Ticket ticket, keyspace::ErrorId error) override;
+  void on_applied(node::RequestId request_id, const keyspace::Reply& reply) override;
+  void on_kept_alive(node::RequestId, std::span<const int64_t>) override {}
+  void on_refused(node::RequestId request_id, keyspace::ErrorId error) override;
 
  private:
   void publish(Instant now);
@@ -36,9 +36,9 @@ class TokenKeys final : public Waiter {
   LeaseId key_;
   std::string private_key_;
   Instant signs_until_{};
-  node::Ticket publishing_ = 0;
+  node::RequestId publish_request_id_ = 0;
   std::map<WaitId, std::function<void(keyspace::ErrorId)>> waiting_;
-  WaitId last_wait_ = 0;
+  WaitId last_wait_id_ = 0;
   Instant next_renewals_{};
 };
 

@@ -36,15 +36,15 @@ std::string cancel_reason_of(ErrorId denial) {
   return fmt::format("rpc error: code = {} desc = {}", code, keyspace::error_text(denial));
 }
 
-class WatchCall final : public StreamCall, public StreamOwner, public StateUser {
+class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceListener {
  public:
   WatchCall(Context& context, net::ServerCall& wire)
       : StreamCall(context, wire, Method::kWatch),
         stream_(context.keyspace().watches()),
-        progress_(*this),
-        patience_(context, [this] { fail(ErrorId::kTimeout); }) {
+        progress_timer_(*this),
+        slow_reader_timeout_(context, [this] { fail(ErrorId::kTimeout); }) {
     context.streams().add(stream_.value(), *this);
-    context.state_users().add(*this);
+    context.keyspace_listeners().add(*this);
   }
 
   void on_admitted(ByteView message) override { receive(message, ErrorId::kNone); }
@@ -55,26 +55,26 @@ class WatchCall final : public StreamCall, public StreamOwner, public StateUser 
   void on_drained() override {
     if (is_open()) context().streams().wake(*this);
   }
-  void on_ready(node::Ticket) override {
-    catching_up_ = 0;
-    take_waiting();
+  void on_ready(node::RequestId) override {
+    catch_up_request_id_ = 0;
+    process_queued_requests();
   }
-  void on_refused(node::Ticket, ErrorId error) override {
-    catching_up_ = 0;
+  void on_refused(node::RequestId, ErrorId error) override {
+    catch_up_request_id_ = 0;
     fail(error);
   }
   // This error makes the client resume from its last revision, now against the new state.
   void on_state_replaced() override { fail(ErrorId::kLeaderChanged); }
 
   bool pump(uint32_t& units) override {
-    const bool more = send_on(units);
-    if (is_open()) watch_patience();
+    const bool more = send_events(units);
+    if (is_open()) update_slow_reader_timeout();
     return more;
   }
 
  protected:
   // Rechecks the active watches. Queued requests count too, because they were admitted under the old rules.
-  bool may_go_on() override {
+  bool is_still_authorized() override {
     access::Check check = check_caller();
     if (check.allows_everything()) return true;
     stream_->each_range([&check](const keyspace::KeyRange& range) { check.need_read(range); });
@@ -83,10 +83,10 @@ class WatchCall final : public StreamCall, public StreamOwner, public StateUser 
   }
   void on_closed() override {
     context().streams().remove(*stream_);
-    context().state_users().remove(*this);
-    context().timers().stop(progress_);
-    patience_.stop();
-    context().requests().forget(std::exchange(catching_up_, 0));
+    context().keyspace_listeners().remove(*this);
+    context().timers().stop(progress_timer_);
+    slow_reader_timeout_.stop();
+    context().requests().forget(std::exchange(catch_up_request_id_, 0));
     stream_.reset();
     waiting_.clear();
     StreamCall::on_closed();
@@ -94,14 +94,14 @@ class WatchCall final : public StreamCall, public StreamOwner, public StateUser 
 
  private:
   // Sends periodic progress notifications to the watchers that requested them.
-  class Progress final : public Timed {
+  class ProgressTimer final : public TimerTarget {
    public:
-    explicit Progress(WatchCall& call) : call_(call) {}
-    void on_time(Instant now) override {
+    explicit ProgressTimer(WatchCall& call) : call_(call) {}
+    void on_timer(Instant now) override {
       call_.stream_->progress_tick();
       call_.context().timers().set(*this, now + call_.context().options().watch_progress_interval);
     }
-    bool runs = false;
+    bool is_running = false;
 
    private:
     WatchCall& call_;
@@ -112,7 +112,7 @@ class WatchCall final : public StreamCall, public StreamOwner, public StateUser 
   };
 
   void receive(ByteView message, ErrorId denial) {
-    if (waiting_.empty() && takes_requests()) {
+    if (waiting_.empty() && accepts_requests()) {
       take(message, denial);
       return;
     }
@@ -126,15 +126,15 @@ class WatchCall final : public StreamCall, public StreamOwner, public StateUser 
     waiting_.push_back({.message = std::string(message), .denial = denial});
   }
 
-  bool send_on(uint32_t& units) {
+  bool send_events(uint32_t& units) {
     keyspace::WatchResponse response;
     while (wire().queued_bytes() < kStreamBytesQueuedMax) {
       if (!stream_->next(units, response)) return stream_->has_more() && units == 0;
       // Like etcd, omit the header's revision when compaction cancels a watch, because the watcher has not reached it.
       const Revision revision = is_end_by_compaction(response.body) ? Revision() : response.revision;
       wire().send(context().response(revision, response.body));
-      if (patience_.runs()) patience_.begin();
-      take_waiting();
+      if (slow_reader_timeout_.is_running()) slow_reader_timeout_.begin();
+      process_queued_requests();
       if (!is_open()) return false;
       if (units == 0) return stream_->has_more();
     }
@@ -143,16 +143,16 @@ class WatchCall final : public StreamCall, public StreamOwner, public StateUser 
 
   // After a restart, requests wait until the server has caught up. Otherwise a watch "from now" could replay old
   // events.
-  [[nodiscard]] bool takes_requests() {
-    if (catching_up_ == 0 && !context().replica().has_caught_up()) {
-      catching_up_ = context().requests().issue(*this);
-      context().requests().read_here(catching_up_);
+  [[nodiscard]] bool accepts_requests() {
+    if (catch_up_request_id_ == 0 && !context().replica().has_caught_up()) {
+      catch_up_request_id_ = context().requests().register_waiter(*this);
+      context().requests().read_local(catch_up_request_id_);
       if (!is_open()) return false;  // the read was refused immediately
     }
-    return catching_up_ == 0 && stream_->takes_requests();
+    return catch_up_request_id_ == 0 && stream_->accepts_requests();
   }
-  void take_waiting() {
-    while (is_open() && !waiting_.empty() && takes_requests()) {
+  void process_queued_requests() {
+    while (is_open() && !waiting_.empty() && accepts_requests()) {
       const Request request = std::move(waiting_.front());
       waiting_.pop_front();
       waiting_bytes_ -= request.message.size();
@@ -161,11 +161,11 @@ class WatchCall final : public StreamCall, public StreamOwner, public StateUser 
   }
 
   // Runs the slow-reader timeout while the stream pins history, which happens in the middle of a large revision.
-  void watch_patience() {
+  void update_slow_reader_timeout() {
     if (!stream_->holds_history()) {
-      patience_.stop();
-    } else if (!patience_.runs()) {
-      patience_.begin();
+      slow_reader_timeout_.stop();
+    } else if (!slow_reader_timeout_.is_running()) {
+      slow_reader_timeout_.begin();
     }
   }
 
@@ -205,15 +205,15 @@ class WatchCall final : public StreamCall, public StreamOwner, public StateUser 
     }
     stream_->create(create);
     const Duration interval = context().options().watch_progress_interval;
-    if (create.progress_notify && interval > Duration::zero() && !std::exchange(progress_.runs, true)) {
-      context().timers().set(progress_, context().now() + interval);
+    if (create.progress_notify && interval > Duration::zero() && !std::exchange(progress_timer_.is_running, true)) {
+      context().timers().set(progress_timer_, context().now() + interval);
     }
   }
 
   std::optional<keyspace::WatchStream> stream_;  // destroyed as soon as the call ends
-  Progress progress_;
-  ReaderPatience patience_;
-  node::Ticket catching_up_ = 0;
+  ProgressTimer progress_timer_;
+  SlowReaderTimeout slow_reader_timeout_;
+  node::RequestId catch_up_request_id_ = 0;
   std::deque<Request> waiting_;
   size_t waiting_bytes_ = 0;
 };
@@ -228,7 +228,7 @@ class RefusedWatchCall final : public StreamCall {
   void on_requests_end() override {
     if (is_open()) fail(ErrorId::kTooManyRequests);
   }
-  void on_refused(node::Ticket, ErrorId) override {}
+  void on_refused(node::RequestId, ErrorId) override {}
 };
 
 }  // namespace

@@ -11,8 +11,8 @@ class WatchTest : public ::testing::Test {
  protected:
   WatchTest() { cluster_.elect(); }
 
-  static etcdserverpb::WatchRequest creation(const std::string& key, const std::string& range_end = "",
-                                             int64_t start = 0) {
+  static etcdserverpb::WatchRequest create_request_for(const std::string& key, const std::string& range_end = "",
+                                                       int64_t start = 0) {
     etcdserverpb::WatchRequest request;
     request.mutable_create_request()->set_key(key);
     request.mutable_create_request()->set_range_end(range_end);
@@ -21,7 +21,7 @@ class WatchTest : public ::testing::Test {
   }
   std::unique_ptr<FakeCall> watch(const etcdserverpb::WatchRequest& request) {
     auto stream = cluster_.open("/etcdserverpb.Watch/Watch");
-    stream->say(request);
+    stream->send_request(request);
     cluster_.settle();
     return stream;
   }
@@ -47,7 +47,7 @@ class WatchTest : public ::testing::Test {
 
 TEST_F(WatchTest, CreatedThenEvents) {
   cluster_.put("a", "0");
-  auto stream = watch(creation("a"));
+  auto stream = watch(create_request_for("a"));
   ASSERT_EQ(stream->sent.size(), 1U);
   const auto created = stream->answer<etcdserverpb::WatchResponse>();
   EXPECT_TRUE(created.created());
@@ -65,14 +65,14 @@ TEST_F(WatchTest, HistoryOptionsAndSeveralWatchersOfOneStream) {
   cluster_.put("a", "1");
   cluster_.put("a", "2");
   cluster_.put("b", "3");
-  auto stream = watch(creation("a", "z", 2));
+  auto stream = watch(create_request_for("a", "z", 2));
   EXPECT_EQ(events(*stream), "put a=1@2 put a=2@3 put b=3@4");
-  auto request = creation("a", "z", 2);
+  auto request = create_request_for("a", "z", 2);
   request.mutable_create_request()->set_prev_kv(true);
   request.mutable_create_request()->add_filters(etcdserverpb::WatchCreateRequest::NODELETE);
   request.mutable_create_request()->set_watch_id(42);
   const size_t before = stream->sent.size();
-  stream->say(request);
+  stream->send_request(request);
   cluster_.settle();
   EXPECT_EQ(stream->answer<etcdserverpb::WatchResponse>(before).watch_id(), 42);
   EXPECT_EQ(events(*stream, before), "put a=1@2 put a=2@3 put b=3@4");
@@ -80,33 +80,33 @@ TEST_F(WatchTest, HistoryOptionsAndSeveralWatchersOfOneStream) {
   const size_t middle = stream->sent.size();
   cluster_.remove("a");
   EXPECT_EQ(events(*stream, middle), "delete a@5") << "the other does not want deletes";
-  stream->say(request);
+  stream->send_request(request);
   cluster_.settle();
   EXPECT_TRUE(last(*stream).canceled());
   EXPECT_EQ(last(*stream).watch_id(), -1);
   EXPECT_EQ(last(*stream).cancel_reason(), "mvcc: duplicate watch ID provided on the WatchStream");
-  stream->say(creation("z", "a"));
+  stream->send_request(create_request_for("z", "a"));
   cluster_.settle();
   EXPECT_EQ(last(*stream).cancel_reason(), "mvcc: watcher range is empty");
 }
 
 TEST_F(WatchTest, CancelProgressAndTheEnd) {
-  auto stream = watch(creation("a"));
+  auto stream = watch(create_request_for("a"));
   etcdserverpb::WatchRequest request;
   request.mutable_progress_request();
-  stream->say(request);
+  stream->send_request(request);
   cluster_.settle();
   EXPECT_EQ(last(*stream).watch_id(), -1);
   EXPECT_EQ(last(*stream).header().revision(), 1);
   request.mutable_cancel_request()->set_watch_id(0);
-  stream->say(request);
+  stream->send_request(request);
   cluster_.settle();
   EXPECT_TRUE(last(*stream).canceled());
   EXPECT_EQ(last(*stream).cancel_reason(), "");
   const size_t before = stream->sent.size();
   cluster_.put("a", "1");
   EXPECT_EQ(stream->sent.size(), before);
-  stream->say(creation("a"));
+  stream->send_request(create_request_for("a"));
   stream->half_close();
   cluster_.put("a", "2");
   EXPECT_EQ(events(*stream), "put a=2@3") << "it goes on watching";
@@ -116,7 +116,7 @@ TEST_F(WatchTest, CancelProgressAndTheEnd) {
   EXPECT_EQ(stream->sent.size(), end);
   EXPECT_EQ(cluster_.keyspace().watches().synced(), 0U);
   auto garbage = cluster_.open("/etcdserverpb.Watch/Watch");
-  garbage->say(std::string("\x0a\x7f"));
+  garbage->send_request(std::string("\x0a\x7f"));
   EXPECT_EQ(garbage->outcome(), "3 MALFORMED_REQUEST");
 }
 
@@ -125,14 +125,14 @@ TEST_F(WatchTest, CompactedStart) {
   etcdserverpb::CompactionRequest compact;
   compact.set_revision(5);
   ASSERT_EQ(cluster_.call("/etcdserverpb.KV/Compact", compact)->outcome(), "OK");
-  auto stream = watch(creation("a", "", 3));
+  auto stream = watch(create_request_for("a", "", 3));
   ASSERT_EQ(stream->sent.size(), 2U);
   EXPECT_TRUE(stream->answer<etcdserverpb::WatchResponse>(0).created());
   EXPECT_TRUE(last(*stream).canceled());
   EXPECT_EQ(last(*stream).compact_revision(), 5);
   EXPECT_EQ(last(*stream).header().revision(), 0) << "as etcd";
   EXPECT_EQ(last(*stream).header().cluster_id(), 0xc1U);
-  stream->say(creation("a", "", 7));
+  stream->send_request(create_request_for("a", "", 7));
   cluster_.put("a", "6");
   EXPECT_EQ(events(*stream), "put a=6@7");
   EXPECT_EQ(last(*stream).header().revision(), 7);
@@ -141,7 +141,7 @@ TEST_F(WatchTest, CompactedStart) {
 TEST_F(WatchTest, ASlowReaderCostsABoundAndLosesNothing) {
   auto stream = cluster_.open("/etcdserverpb.Watch/Watch");
   stream->is_slow = true;
-  stream->say(creation("a"));
+  stream->send_request(create_request_for("a"));
   cluster_.settle();
   constexpr int kPuts = 2'000;
   const std::string value(1'000, 'v');
@@ -168,7 +168,7 @@ TEST_F(WatchTest, WhoAsksWithoutReadingIsEnded) {
   stream->is_slow = true;
   int requests = 0;
   for (; requests < 100'000 && !stream->ended(); ++requests) {
-    stream->say(creation("a"));
+    stream->send_request(create_request_for("a"));
     if (requests % 64 == 0) cluster_.settle();
   }
   EXPECT_EQ(stream->outcome(), "8 etcdserver: too many requests");
@@ -176,7 +176,7 @@ TEST_F(WatchTest, WhoAsksWithoutReadingIsEnded) {
   // The same number of requests is fine if the client keeps reading.
   stream = cluster_.open("/etcdserverpb.Watch/Watch");
   for (int i = 0; i < 5'000; ++i) {
-    stream->say(creation("a"));
+    stream->send_request(create_request_for("a"));
     if (i % 512 == 0) cluster_.settle();
   }
   cluster_.settle();
@@ -190,9 +190,9 @@ TEST_F(WatchTest, ProgressNotesComeEveryInterval) {
   Cluster cluster(options);
   cluster.elect();
   auto stream = cluster.open("/etcdserverpb.Watch/Watch");
-  auto request = creation("a");
+  auto request = create_request_for("a");
   request.mutable_create_request()->set_progress_notify(true);
-  stream->say(request);
+  stream->send_request(request);
   cluster.settle();
   cluster.put("b", "1");
   cluster.advance(59s);
@@ -216,8 +216,8 @@ TEST_F(WatchTest, LargeRevisionsAreWholeOrFragmented) {
     put.set_key("k" + std::to_string(i));
     put.set_value(std::string(10'000, 'v'));
   }
-  auto whole = watch(creation("k", "l"));
-  auto request = creation("k", "l");
+  auto whole = watch(create_request_for("k", "l"));
+  auto request = create_request_for("k", "l");
   request.mutable_create_request()->set_fragment(true);
   auto split = watch(request);
   for (int i = 0; i < 2; ++i) ASSERT_EQ(cluster_.call("/etcdserverpb.KV/Txn", txn)->outcome(), "OK");
@@ -251,11 +251,11 @@ TEST_F(WatchTest, WhoStopsReadingInALargeRevisionIsEnded) {
   auto slow = cluster_.open("/etcdserverpb.Watch/Watch");
   for (FakeCall* stream : {stuck.get(), slow.get()}) {
     stream->is_slow = true;
-    stream->say(creation("k", "l"));
+    stream->send_request(create_request_for("k", "l"));
   }
   cluster_.settle();
   for (int i = 0; i < 4; ++i) ASSERT_EQ(cluster_.call("/etcdserverpb.KV/Txn", txn)->outcome(), "OK");
-  cluster_.advance(kHistoryPatience - 10s);
+  cluster_.advance(kSlowReaderTimeout - 10s);
   slow->drain();
   cluster_.settle();
   EXPECT_EQ(stuck->outcome(), "open");
@@ -266,13 +266,13 @@ TEST_F(WatchTest, WhoStopsReadingInALargeRevisionIsEnded) {
     slow->drain();
     cluster_.settle();
   }
-  cluster_.advance(3 * kHistoryPatience);
+  cluster_.advance(3 * kSlowReaderTimeout);
   EXPECT_EQ(slow->outcome(), "open") << "nothing is kept for it";
   EXPECT_EQ(last(*slow).header().revision(), 5);
 }
 
 TEST_F(WatchTest, WhenTheStateIsReplacedTheClientResumes) {
-  auto stream = watch(creation("a"));
+  auto stream = watch(create_request_for("a"));
   cluster_.service().on_state_replaced();
   EXPECT_EQ(stream->outcome(), "14 etcdserver: leader changed");
   EXPECT_EQ(cluster_.keyspace().watches().synced(), 0U);
@@ -281,11 +281,11 @@ TEST_F(WatchTest, WhenTheStateIsReplacedTheClientResumes) {
 TEST_F(WatchTest, ManyStreamsShareATurn) {
   std::vector<std::unique_ptr<FakeCall>> streams;
   streams.reserve(5'000);
-  for (int i = 0; i < 5'000; ++i) streams.push_back(watch(creation("a")));
+  for (int i = 0; i < 5'000; ++i) streams.push_back(watch(create_request_for("a")));
   auto put = cluster_.open("/etcdserverpb.KV/Put");
   etcdserverpb::PutRequest request;
   request.set_key("a");
-  put->say(request);
+  put->send_request(request);
   size_t served_at_once = 0;
   int turns = 0;
   while (std::ranges::any_of(streams, [](const auto& stream) { return stream->sent.size() < 2; })) {

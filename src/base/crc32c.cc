@@ -89,7 +89,7 @@ uint32_t crc32c(ByteView bytes, uint32_t seed) {
   return kImplementation(bytes, seed);
 }
 
-void crc32c_four(const char* const (&buffers)[4], size_t size, uint32_t seed, uint32_t (&out)[4]) {
+void crc32c_of_four_buffers(const char* const (&buffers)[4], size_t size, uint32_t seed, uint32_t (&out)[4]) {
 #if defined(__x86_64__)
   if (crc32c_is_hardware()) return crc32c_four_sse42(buffers, size, seed, out);
 #endif

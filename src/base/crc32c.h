@@ -15,7 +15,7 @@ namespace conclave {
 [[nodiscard]] uint32_t crc32c_portable(ByteView bytes, uint32_t seed = 0);
 
 // Checksums four buffers of `size` bytes in parallel, which is three times as fast as four separate calls.
-void crc32c_four(const char* const (&buffers)[4], size_t size, uint32_t seed, uint32_t (&out)[4]);
+void crc32c_of_four_buffers(const char* const (&buffers)[4], size_t size, uint32_t seed, uint32_t (&out)[4]);
 
 // Returns true if crc32c() uses the processor's CRC instruction.
 [[nodiscard]] bool crc32c_is_hardware();

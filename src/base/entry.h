@@ -51,20 +51,20 @@ struct Vote {
 // A lower bound on the term and log position that a server has stored durably under one boot and incarnation. The
 // leader distributes watermarks, so any peer can detect that a server's disk was rolled back (docs/internals/faults.md,
 // D13).
-struct Floor {
+struct DurableWatermark {
   NodeId node;
   Boot boot;
   Incarnation incarnation;
   Term term;
   Position last;
-  friend bool operator==(const Floor&, const Floor&) = default;
+  friend bool operator==(const DurableWatermark&, const DurableWatermark&) = default;
 };
 
 // Identifies a snapshot by the last entry that it includes, and records the membership at that entry.
-struct SnapshotMark {
+struct SnapshotMetadata {
   Position last;
   Membership membership;
-  friend bool operator==(const SnapshotMark&, const SnapshotMark&) = default;
+  friend bool operator==(const SnapshotMetadata&, const SnapshotMetadata&) = default;
 };
 
 // Whether a server can trust its recovered state enough to vote, and if not, why.
@@ -83,11 +83,11 @@ struct Recovered {
   GroupId group;
   Certainty certainty = Certainty::kEmpty;
   Vote vote;
-  SnapshotMark snapshot;
+  SnapshotMetadata snapshot;
   std::vector<Entry> entries;
   Position last;
-  LogIndex commit;            // the persisted commit index, which may lag
-  std::vector<Floor> floors;  // the peers' watermarks, as persisted with `commit`
+  LogIndex commit;                           // the persisted commit index, which may lag
+  std::vector<DurableWatermark> watermarks;  // the peers' watermarks, as persisted with `commit`
 };
 
 }  // namespace conclave

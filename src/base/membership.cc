@@ -80,7 +80,7 @@ void Membership::remove(NodeId id) {
   size_ = static_cast<uint32_t>(kept - begin);
 }
 
-Membership Membership::joint_to(const Membership& target) const {
+Membership Membership::joint_with_target(const Membership& target) const {
   ASSERT(!joint_ && !target.joint_);
   Membership joint = target;
   joint.joint_ = true;

@@ -57,7 +57,7 @@ class Membership {
   void set_joint(bool joint) { joint_ = joint; }
 
   // Returns the joint configuration of this one and `target`. Neither may be joint already.
-  [[nodiscard]] Membership joint_to(const Membership& target) const;
+  [[nodiscard]] Membership joint_with_target(const Membership& target) const;
   // Returns the new half of this joint configuration.
   [[nodiscard]] Membership leave_joint() const;
 

@@ -18,7 +18,7 @@ TEST(Membership, JointChangeKeepsBothSides) {
   Membership target = three_voters();
   target.remove(NodeId(3));
   target.set({.id = NodeId(4), .role = MemberRole::kVoter, .incarnation = Incarnation(1)});
-  const Membership joint = three_voters().joint_to(target);
+  const Membership joint = three_voters().joint_with_target(target);
   EXPECT_EQ(joint.invalid_reason(), "");
   EXPECT_EQ(joint.describe(), "(1 2 3)->(1 2 4)");
   EXPECT_TRUE(joint.is_voter(NodeId(3), Incarnation(1)));
@@ -29,7 +29,7 @@ TEST(Membership, JointChangeKeepsBothSides) {
 TEST(Membership, ReadmissionIsAChangeOfVoter) {
   Membership target = three_voters();
   target.set({.id = NodeId(3), .role = MemberRole::kVoter, .incarnation = Incarnation(2)});
-  const Membership joint = three_voters().joint_to(target);
+  const Membership joint = three_voters().joint_with_target(target);
   EXPECT_EQ(joint.describe(), "(1 2 3)->(1 2 3/2)");
   EXPECT_TRUE(joint.is_voter(NodeId(3), Incarnation(1)));
   EXPECT_TRUE(joint.is_voter(NodeId(3), Incarnation(2)));
@@ -41,7 +41,7 @@ TEST(Membership, ReadmissionIsAChangeOfVoter) {
 TEST(Membership, EncodingRoundTrips) {
   Membership target = three_voters();
   target.set({.id = NodeId(9), .role = MemberRole::kPromotable});
-  for (const Membership& membership : {three_voters(), target, three_voters().joint_to(target)}) {
+  for (const Membership& membership : {three_voters(), target, three_voters().joint_with_target(target)}) {
     std::string bytes;
     membership.encode(bytes);
     auto decoded = Membership::decode(bytes);
@@ -56,7 +56,7 @@ TEST(Membership, EncodingRoundTrips) {
 TEST(Membership, RandomBytesNeverMakeAnInvalidOne) {
   Random random(7);
   std::string good;
-  three_voters().joint_to(three_voters()).encode(good);
+  three_voters().joint_with_target(three_voters()).encode(good);
   size_t accepted = 0;
   for (int round = 0; round < 20000; ++round) {
     std::string bytes = good;

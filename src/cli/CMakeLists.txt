@@ -1,7 +1,8 @@
 # The helpers of the commands are a separate library, so that they can be tested.
 conclave_library(conclave_cli
-  SOURCES child.cc child_supervisor.cc common.cc config.cc durations.cc endpoints.cc failure.cc descendants.cc files.cc guardian.cc histogram.cc json.cc closest_match.cc password.cc prefix.cc
-          table.cc event_waiter.cc watch_feed.cc with_client.cc
+  SOURCES child.cc child_supervisor.cc closest_match.cc common.cc config.cc descendants.cc durations.cc endpoints.cc
+          event_waiter.cc failure.cc files.cc guardian.cc histogram.cc json.cc password.cc prefix.cc table.cc
+          watch_feed.cc with_client.cc
   DEPENDS conclave_base conclave_client conclave_env conclave_net conclave_proto CLI11::CLI11 Threads::Threads)
 conclave_test(cli_test
   SOURCES child_test.cc cli_test.cc config_test.cc histogram_test.cc
@@ -13,8 +14,8 @@ if(CONCLAVE_TESTS)
   set_tests_properties(cli_test.in_a_terminal PROPERTIES TIMEOUT 60)
 endif()
 conclave_binary(conclave
-  SOURCES access.cc bench.cc bench_loads.cc bench_queue.cc bench_sessions.cc cert.cc group.cc init.cc inspect.cc kv.cc lock.cc main.cc member.cc pool.cc queue.cc recover.cc setting.cc snapshot.cc start.cc
-          status.cc
+  SOURCES access.cc bench.cc bench_loads.cc bench_queue.cc bench_sessions.cc cert.cc group.cc init.cc inspect.cc kv.cc
+          lock.cc main.cc member.cc pool.cc queue.cc recover.cc setting.cc snapshot.cc start.cc status.cc
   DEPENDS conclave_cli conclave_server conclave_wal conclave_allocator
   PRECOMPILES cli/common.h)
 add_test(NAME conclave.inspect

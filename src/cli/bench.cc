@@ -29,7 +29,7 @@ double milliseconds(Duration duration) {
 }
 
 // The warm-up is not measured. It lets connections open and caches fill.
-Duration warm_up(const BenchOptions& options) {
+Duration warm_up_duration(const BenchOptions& options) {
   return std::clamp<Duration>(options.length / 10, 200ms, 2s);
 }
 
@@ -60,7 +60,7 @@ int run(const BenchOptions& options, bool json, std::unique_ptr<BenchLoad> (*mak
       prepared = true;
       loop.cancel(too_long);
       load->begin();
-      const Instant from = loop.now() + warm_up(options);
+      const Instant from = loop.now() + warm_up_duration(options);
       loop.call_at(from, [&] { context.meter().measuring = true; });
       loop.call_at(from + options.length, [&] {
         context.meter().measuring = false;

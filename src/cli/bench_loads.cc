@@ -49,16 +49,17 @@ class KeyedRequest {
   static std::string key(size_t number) { return fmt::format("bench/{:010}", number); }
 
   explicit KeyedRequest(std::string encoded) : encoded_(std::move(encoded)) {
-    at_ = encoded_.find("bench/") + std::strlen("bench/");
+    key_digits_offset_ = encoded_.find("bench/") + std::strlen("bench/");
   }
-  std::string_view with(uint64_t number) {
-    for (size_t i = kDigits; i > 0; --i, number /= 10) encoded_[at_ + i - 1] = static_cast<char>('0' + number % 10);
+  std::string_view with_key_number(uint64_t number) {
+    for (size_t i = kDigits; i > 0; --i, number /= 10)
+      encoded_[key_digits_offset_ + i - 1] = static_cast<char>('0' + number % 10);
     return encoded_;
   }
 
  private:
   std::string encoded_;
-  size_t at_;
+  size_t key_digits_offset_;
 };
 
 class KvLoad final : public BenchLoad {
@@ -67,10 +68,10 @@ class KvLoad final : public BenchLoad {
     etcdserverpb::PutRequest put;
     put.set_key(KeyedRequest::key(0));
     put.set_value(std::string(context.options().value_bytes, 'v'));
-    put_ = std::make_unique<KeyedRequest>(put.SerializeAsString());
+    put_request_ = std::make_unique<KeyedRequest>(put.SerializeAsString());
     etcdserverpb::RangeRequest range;
     range.set_key(KeyedRequest::key(0));
-    range_ = std::make_unique<KeyedRequest>(range.SerializeAsString());
+    range_request_ = std::make_unique<KeyedRequest>(range.SerializeAsString());
   }
   void prepare(std::function<void()> ready) override {
     if (context_.options().workload != "get") return ready();
@@ -78,7 +79,8 @@ class KvLoad final : public BenchLoad {
     context_.for_each(
         std::min<size_t>(context_.options().keys, 10'000),
         [this](size_t index, std::function<void()> done) {
-          context_.call(index, kPutPath, put_->with(index), [done = std::move(done)](bool, ByteView) { done(); });
+          context_.call(index, kPutPath, put_request_->with_key_number(index),
+                        [done = std::move(done)](bool, ByteView) { done(); });
         },
         std::move(ready));
   }
@@ -86,11 +88,11 @@ class KvLoad final : public BenchLoad {
     const std::string& workload = context_.options().workload;
     for (size_t client = 0; client < context_.options().clients; ++client) {
       if (workload == "get") {
-        run(client, kRangePath, *range_);
+        run(client, kRangePath, *range_request_);
       } else if (workload == "lease") {
         grant(client);
       } else {
-        run(client, kPutPath, *put_);
+        run(client, kPutPath, *put_request_);
       }
     }
   }
@@ -98,7 +100,7 @@ class KvLoad final : public BenchLoad {
  private:
   void run(size_t client, std::string_view path, KeyedRequest& request) {
     const Instant from = context_.now();
-    context_.call(client, path, request.with(random_.below(context_.options().keys)),
+    context_.call(client, path, request.with_key_number(random_.below(context_.options().keys)),
                   [this, client, path, &request, from](bool ok, ByteView) {
                     if (ok) context_.meter().done(context_.now() - from);
                     run(client, path, request);
@@ -123,8 +125,8 @@ class KvLoad final : public BenchLoad {
 
   BenchContext& context_;
   Random random_;
-  std::unique_ptr<KeyedRequest> put_;
-  std::unique_ptr<KeyedRequest> range_;
+  std::unique_ptr<KeyedRequest> put_request_;
+  std::unique_ptr<KeyedRequest> range_request_;
 };
 
 // In the "own" workload, an operation is a lock and its unlock. In "contended", it is one grant, and its latency is the
@@ -135,14 +137,14 @@ class LockLoad final : public BenchLoad {
     Random random(static_cast<uint64_t>(to_nanoseconds(context.now())));
     const uint64_t run = random.next();
     for (size_t i = 0; i < context.options().clients; ++i) {
-      Client client{.lease = random_lease(random), .lock = {}, .unlock = {}};
+      Client client{.lease = random_lease(random), .lock_request = {}, .unlock_request = {}};
       v3lockpb::LockRequest lock;
       lock.set_name(contended_ ? fmt::format("bench/lock/{:x}", run) : fmt::format("bench/lock/{:x}/{}", run, i));
       lock.set_lease(client.lease);
       v3lockpb::UnlockRequest unlock;
       unlock.set_key(fmt::format("{}/{:x}", lock.name(), static_cast<uint64_t>(client.lease)));
-      client.lock = lock.SerializeAsString();
-      client.unlock = unlock.SerializeAsString();
+      client.lock_request = lock.SerializeAsString();
+      client.unlock_request = unlock.SerializeAsString();
       clients_.push_back(std::move(client));
     }
   }
@@ -163,13 +165,13 @@ class LockLoad final : public BenchLoad {
  private:
   struct Client {
     int64_t lease;
-    std::string lock;
-    std::string unlock;
+    std::string lock_request;
+    std::string unlock_request;
   };
 
   void lock(size_t index) {
     const Instant from = context_.now();
-    context_.call(index, kLockPath, clients_[index].lock, [this, index, from](bool ok, ByteView) {
+    context_.call(index, kLockPath, clients_[index].lock_request, [this, index, from](bool ok, ByteView) {
       if (!ok) return lock(index);
       if (contended_) {
         const Instant now = context_.now();
@@ -179,7 +181,7 @@ class LockLoad final : public BenchLoad {
     });
   }
   void unlock(size_t index, Instant from) {
-    context_.call(index, kUnlockPath, clients_[index].unlock, [this, index, from](bool ok, ByteView) {
+    context_.call(index, kUnlockPath, clients_[index].unlock_request, [this, index, from](bool ok, ByteView) {
       if (!ok) return unlock(index, from);
       if (!contended_) context_.meter().done(context_.now() - from);
       lock(index);
@@ -227,7 +229,7 @@ class WatchLoad final : public BenchLoad {
               kWatchPath, {.on_message =
                                [this, created = false, done = std::move(done)](ByteView message) mutable {
                                  if (!std::exchange(created, true)) return done();
-                                 if (has_events(message)) delivered();
+                                 if (has_events(message)) on_delivered();
                                },
                            .on_finished = [this](const net::GrpcStatus& status) { context_.meter().failed(status); }});
           call->send(request_);
@@ -242,15 +244,15 @@ class WatchLoad final : public BenchLoad {
     etcdserverpb::PutRequest request;
     request.set_key(key_);
     request.set_value(fmt::format("{}", ++puts_));
-    missing_ = calls_.size();
-    from_ = context_.now();
+    pending_deliveries_ = calls_.size();
+    put_started_at_ = context_.now();
     context_.call(0, kPutPath, request.SerializeAsString(), [this](bool ok, ByteView) {
       if (!ok) put();
     });
   }
-  void delivered() {
-    if (--missing_ > 0) return;
-    context_.meter().done(context_.now() - from_);
+  void on_delivered() {
+    if (--pending_deliveries_ > 0) return;
+    context_.meter().done(context_.now() - put_started_at_);
     put();
   }
 
@@ -259,8 +261,8 @@ class WatchLoad final : public BenchLoad {
   std::string request_;
   std::vector<std::unique_ptr<net::ClientCall>> calls_;
   uint64_t puts_ = 0;
-  size_t missing_ = 0;
-  Instant from_;
+  size_t pending_deliveries_ = 0;
+  Instant put_started_at_;
 };
 
 // Sends one write at a time. If it is slow, another attempt goes to the next endpoint, and the first success ends the
@@ -269,7 +271,7 @@ class FailoverLoad final : public BenchLoad {
  public:
   explicit FailoverLoad(BenchContext& context) : context_(context) {}
   void begin() override {
-    last_ = context_.now();
+    last_write_at_ = context_.now();
     next();
   }
 
@@ -280,29 +282,29 @@ class FailoverLoad final : public BenchLoad {
   static constexpr Duration kReportedGapMin = 50ms;
 
   void next() {
-    ++write_;
+    ++write_number_;
     attempt();
   }
   void attempt() {
     etcdserverpb::PutRequest put;
     put.set_key("bench/failover");
-    put.set_value(fmt::format("{}", write_));
+    put.set_value(fmt::format("{}", write_number_));
     const size_t endpoint = endpoint_;
     context_.channel(endpoint).call(kPutPath, put.SerializeAsString(), kAttemptTimeout,
-                                    [this, endpoint, write = write_](const net::GrpcStatus& status, ByteView) {
-                                      if (!status.ok() || write != write_) return;
+                                    [this, endpoint, write = write_number_](const net::GrpcStatus& status, ByteView) {
+                                      if (!status.ok() || write != write_number_) return;
                                       endpoint_ = endpoint;
-                                      written();
+                                      on_written();
                                     });
     timer_ = context_.loop().call_at(context_.loop().now() + kHedgeDelay, [this] {
       endpoint_ = (endpoint_ + 1) % context_.options().endpoints.size();
       attempt();
     });
   }
-  void written() {
+  void on_written() {
     context_.loop().cancel(timer_);
     const Instant now = context_.now();
-    const Duration gap = now - std::exchange(last_, now);
+    const Duration gap = now - std::exchange(last_write_at_, now);
     context_.meter().done(gap);
     if (gap >= kReportedGapMin) {
       fmt::print("gap {:.1f} ms\n", std::chrono::duration<double, std::milli>(gap).count());
@@ -312,9 +314,9 @@ class FailoverLoad final : public BenchLoad {
   }
 
   BenchContext& context_;
-  uint64_t write_ = 0;
+  uint64_t write_number_ = 0;
   size_t endpoint_ = 0;
-  Instant last_;
+  Instant last_write_at_;
   net::TimerId timer_ = 0;
 };
 

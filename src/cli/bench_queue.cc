@@ -48,7 +48,7 @@ class QueueLoad final : public BenchLoad {
     }
     const size_t waiting = context_.options().waiting + kCapacity * workers_.size();
     context_.for_each((waiting + kPutBatchSize - 1) / kPutBatchSize,
-                      [this](size_t index, std::function<void()> done) { put_some(index, std::move(done)); },
+                      [this](size_t index, std::function<void()> done) { put_task_batch(index, std::move(done)); },
                       [this, ready = std::move(ready)]() mutable {
                         ready_ = std::move(ready);
                         open_sessions([this] { consume(); });
@@ -64,8 +64,8 @@ class QueueLoad final : public BenchLoad {
     std::unordered_map<uint64_t, Instant> began;  // keyed by the sequence number of the task's done request
   };
 
-  [[nodiscard]] std::string next_task() { return fmt::format("{}/{:010}", queue_, ++tasks_); }
-  void put_some(size_t client, std::function<void()> done) {
+  [[nodiscard]] std::string next_task() { return fmt::format("{}/{:010}", queue_, ++task_count_); }
+  void put_task_batch(size_t client, std::function<void()> done) {
     etcdserverpb::TxnRequest request;
     for (size_t i = 0; i < kPutBatchSize; ++i) {
       etcdserverpb::PutRequest& put = *request.add_success()->mutable_request_put();
@@ -147,7 +147,7 @@ class QueueLoad final : public BenchLoad {
 
   BenchContext& context_;
   std::string queue_;
-  uint64_t tasks_ = 0;
+  uint64_t task_count_ = 0;
   std::function<void()> ready_;
   std::vector<std::unique_ptr<net::ClientCall>> streams_;
   std::vector<Worker> workers_;

@@ -62,7 +62,7 @@ Status write_file(const std::string& path, const std::string& text, mode_t mode)
 }
 
 // Writes `base`.key and then `base`.pem, so that a certificate never exists without its key.
-int write_pair(const std::string& base, const net::CertificateAndKey& made, bool force) {
+int write_certificate_and_key(const std::string& base, const net::CertificateAndKey& made, bool force) {
   const std::string certificate = base + ".pem";
   const std::string key = base + ".key";
   for (const std::string& path : {certificate, key}) {
@@ -88,7 +88,7 @@ int init(const Arguments& arguments) {
   if (::mkdir(arguments.directory.c_str(), 0700) != 0 && errno != EEXIST) return io_failure(arguments.directory);
   const auto made = net::make_authority(arguments.name, validity_of(arguments.days));
   if (!made) return report(usage_failure(made.error()));
-  return write_pair(base, *made, arguments.force);
+  return write_certificate_and_key(base, *made, arguments.force);
 }
 
 // Accepts both repeated flags and comma-separated lists.
@@ -124,10 +124,11 @@ int issue(const Arguments& arguments) {
   const char* const kind = arguments.use == net::CertificateUse::kServer ? "server"
                            : arguments.use == net::CertificateUse::kPeer ? "peer"
                                                                          : "client";
-  return write_pair(fmt::format("{}/{}-{}", arguments.directory, kind, arguments.name), *made, arguments.force);
+  return write_certificate_and_key(fmt::format("{}/{}-{}", arguments.directory, kind, arguments.name), *made,
+                                   arguments.force);
 }
 
-void add_files(CLI::App& verb, Arguments& arguments) {
+void add_file_options(CLI::App& verb, Arguments& arguments) {
   verb.add_option("--dir", arguments.directory, "the directory for the CA and its certificates (default .)");
   verb.add_option("--days", arguments.days,
                   fmt::format("how long the certificate is valid (default {})", arguments.days))
@@ -146,7 +147,7 @@ void add_cert(CLI::App& app, int& exit_code) {
   authority->days = 3650;
   CLI::App* make = cert->add_subcommand("init", "make a CA: ca.pem, and ca.key to keep secret");
   make->add_option("--name", authority->name, "the CA's name (default conclave-ca)");
-  add_files(*make, *authority);
+  add_file_options(*make, *authority);
   make->callback([authority, &exit_code] { exit_code = init(*authority); });
 
   const auto leaf = std::make_shared<Arguments>();
@@ -162,7 +163,7 @@ void add_cert(CLI::App& app, int& exit_code) {
   peer->excludes(client);
   replay_flags->add_option("--host", leaf->hosts,
                            "DNS names or addresses under which clients reach the server: HOST,HOST");
-  add_files(*replay_flags, *leaf);
+  add_file_options(*replay_flags, *leaf);
   replay_flags->callback([leaf, &exit_code] { exit_code = issue(*leaf); });
 }
 

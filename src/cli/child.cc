@@ -23,7 +23,7 @@ namespace {
 
 constexpr int kNotExecutable = 126;
 constexpr int kNotFoundCommand = 127;
-constexpr int kFirstFile = STDERR_FILENO + 1;
+constexpr int kFirstNonStdioFd = STDERR_FILENO + 1;
 
 // Blocks SIGTTOU while it exists. Otherwise the kernel would stop a background process that changes the terminal's
 // foreground group.
@@ -33,14 +33,14 @@ class ScopedSigttouBlock {
     sigset_t set;
     sigemptyset(&set);
     sigaddset(&set, SIGTTOU);
-    pthread_sigmask(SIG_BLOCK, &set, &before_);
+    pthread_sigmask(SIG_BLOCK, &set, &previous_mask_);
   }
-  ~ScopedSigttouBlock() { pthread_sigmask(SIG_SETMASK, &before_, nullptr); }
+  ~ScopedSigttouBlock() { pthread_sigmask(SIG_SETMASK, &previous_mask_, nullptr); }
   ScopedSigttouBlock(const ScopedSigttouBlock&) = delete;
   ScopedSigttouBlock& operator=(const ScopedSigttouBlock&) = delete;
 
  private:
-  sigset_t before_{};
+  sigset_t previous_mask_{};
 };
 
 struct ExecPlan {
@@ -62,7 +62,7 @@ struct ExecPlan {
     tcsetpgrp(what.terminal, getpid());
   }
   if (!what.has_all_files) {
-    int first = kFirstFile;
+    int first = kFirstNonStdioFd;
     for (const int file : what.files) {
       if (file > first) syscall(SYS_close_range, first, file - 1, 0);
       first = file + 1;
@@ -92,7 +92,7 @@ std::vector<int> open_files() {
     const std::string name = entry.path().filename();
     int file = 0;
     std::from_chars(name.data(), name.data() + name.size(), file);
-    if (file >= kFirstFile) files.push_back(file);
+    if (file >= kFirstNonStdioFd) files.push_back(file);
   }
   // Drop the descriptor of the directory listing, which is closed by now.
   std::erase_if(files, [](int file) { return fcntl(file, F_GETFD) == -1; });

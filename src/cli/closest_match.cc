@@ -8,7 +8,7 @@ namespace conclave::cli {
 namespace {
 
 // Returns the edit distance. Swapping two adjacent letters counts as one edit.
-size_t distance(std::string_view a, std::string_view b) {
+size_t edit_distance(std::string_view a, std::string_view b) {
   std::vector<std::vector<size_t>> rows(a.size() + 1, std::vector<size_t>(b.size() + 1));
   std::iota(rows[0].begin(), rows[0].end(), size_t{0});
   for (size_t i = 1; i <= a.size(); ++i) {
@@ -29,7 +29,7 @@ std::string closest_match(std::string_view written, const std::vector<std::strin
   size_t least = SIZE_MAX;
   std::string found;
   for (const std::string& word : known) {
-    if (const size_t away = distance(written, word); away < least) {
+    if (const size_t away = edit_distance(written, word); away < least) {
       least = away;
       found = word;
     }

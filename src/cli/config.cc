@@ -31,7 +31,7 @@ std::string name_in_environment(std::string name) {
   return "CONCLAVE_" + name;
 }
 
-std::vector<CLI::Option*> configurable(CLI::App& verb) {
+std::vector<CLI::Option*> configurable_options(CLI::App& verb) {
   std::vector<CLI::Option*> options;
   for (CLI::Option* option : verb.get_options()) {
     const std::string name = name_in_file(*option);
@@ -125,7 +125,8 @@ std::vector<std::string> misspelt_variables(CLI::App& verb) {
   std::vector<std::string> known = {
       "CONCLAVE_CONFIG", "CONCLAVE_ENDPOINTS", "CONCLAVE_CACERT",  "CONCLAVE_CERT",        "CONCLAVE_KEY",
       "CONCLAVE_TOKEN",  "CONCLAVE_RESOURCE",  "CONCLAVE_SESSION", "CONCLAVE_DEADLINE_MS", "CONCLAVE_USER"};
-  for (const CLI::Option* option : configurable(verb)) known.push_back(name_in_environment(name_in_file(*option)));
+  for (const CLI::Option* option : configurable_options(verb))
+    known.push_back(name_in_environment(name_in_file(*option)));
   std::vector<std::string> lines;
   for (char** entry = environ; *entry != nullptr; ++entry) {
     const std::string_view variable = *entry;
@@ -158,7 +159,7 @@ void replay_flags(CLI::App& verb, const std::vector<GivenFlag>& all) {
 }
 
 std::vector<Setting> resolve_settings(CLI::App& verb, const Environment& environment) {
-  const std::vector<CLI::Option*> options = configurable(verb);
+  const std::vector<CLI::Option*> options = configurable_options(verb);
   std::string path;
   if (const CLI::Option* given_flags = verb.get_option("--" + std::string(kConfig)); given_flags->count() > 0) {
     path = given_flags->results().front();

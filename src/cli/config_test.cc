@@ -93,9 +93,9 @@ TEST_F(ConfigTest, ErrorsNameTheirLine) {
 
 // A reload on SIGHUP keeps the original flags and rereads the file.
 TEST_F(ConfigTest, FlagsAreReplayedOnReload) {
-  std::vector<GivenFlag> said;
+  std::vector<GivenFlag> saved_flags;
   verb_.callback([&] {
-    said = given_flags(verb_);
+    saved_flags = given_flags(verb_);
     (void)resolve_settings(verb_, [](const std::string&) { return std::nullopt; });
   });
   ASSERT_EQ(parse("client_listen = 'f:1'\nsnapshot_log_mib = 7\n", "--client-listen c:1 --insecure-plaintext"), "");
@@ -108,7 +108,7 @@ TEST_F(ConfigTest, FlagsAreReplayedOnReload) {
     verb.add_option("--snapshot-log-mib", mib, "")->check(CLI::Range(1, 1000));
     verb.add_flag("--insecure-plaintext", plain, "");
     add_config(verb);
-    replay_flags(verb, said);
+    replay_flags(verb, saved_flags);
     (void)resolve_settings(verb, [](const std::string&) { return std::nullopt; });
     return fmt::format("{} {} {}", listen, mib, plain);
   };

@@ -72,27 +72,27 @@ class HealthCheck {
   ~HealthCheck() { kill_check(); }
 
   [[nodiscard]] bool is_healthy() const { return is_healthy_; }
-  [[nodiscard]] Instant next() const { return command_.empty() ? kNever : at_; }
+  [[nodiscard]] Instant next() const { return command_.empty() ? kNever : next_check_at_; }
   // `ended` has the exit codes of reaped processes. Returns true if the health state has changed.
   [[nodiscard]] bool step(const std::map<pid_t, int>& ended) {
     if (command_.empty()) return false;
     const bool before = is_healthy_;
     if (const auto found = ended.find(pid_); pid_ != 0 && found != ended.end()) {
       is_healthy_ = found->second == 0;
-      code_ = found->second;
+      exit_code_ = found->second;
       pid_ = 0;
-    } else if (pid_ != 0 && boot_now() >= at_) {
+    } else if (pid_ != 0 && boot_now() >= next_check_at_) {
       kill_check();
       is_healthy_ = false;
-      code_ = 128 + SIGKILL;
+      exit_code_ = 128 + SIGKILL;
     }
-    if (pid_ == 0 && boot_now() >= at_) {
+    if (pid_ == 0 && boot_now() >= next_check_at_) {
       start();
-      at_ = boot_now() + interval_;
+      next_check_at_ = boot_now() + interval_;
     }
     return before != is_healthy_;
   }
-  [[nodiscard]] int code() const { return code_; }
+  [[nodiscard]] int code() const { return exit_code_; }
 
  private:
   void start() {
@@ -121,10 +121,10 @@ class HealthCheck {
 
   std::string command_;
   const Duration interval_;
-  Instant at_{};
+  Instant next_check_at_{};
   pid_t pid_ = 0;
   bool is_healthy_ = command_.empty();
-  int code_ = 0;
+  int exit_code_ = 0;
 };
 
 class JoinCommand {

@@ -30,7 +30,7 @@ void wait_for_servers(Endpoints& endpoints) {
   while (endpoints.clock().now() < until) {
     const Answer answer =
         endpoints.call("/conclave.v1.Cluster/Status", {}, RetryPolicy::kIdempotent, kServerStartTimeout);
-    if (answer.status.message != to_string(net::TcpEnd::kRefused)) return;
+    if (answer.status.message != to_string(net::CloseReason::kRefused)) return;
     if (!std::exchange(is_told, true)) {
       print_progress(fmt::format("waiting for a server at {}", endpoints.at(answer.endpoint).text()));
     }

@@ -87,9 +87,9 @@ class LockCommand {
               std::vector<Endpoint> endpoints, client::Client client, const EventWaiter& waiter,
               const Guardian* guardian)
       : arguments_(arguments),
-        files_(std::move(files)),
+        inherited_fds_(std::move(files)),
         endpoints_(std::move(endpoints)),
-        times_(times),
+        signal_lead_times_(times),
         waiter_(waiter),
         guardian_(guardian),
         acquire_deadline_(arguments.try_once                  ? now()
@@ -158,9 +158,9 @@ class LockCommand {
   void release(client::Hold& hold);
 
   const Arguments& arguments_;
-  const std::vector<int> files_;  // the descriptors that the command inherits
+  const std::vector<int> inherited_fds_;  // the descriptors that the command inherits
   const std::vector<Endpoint> endpoints_;
-  const SignalLeadTimes times_;
+  const SignalLeadTimes signal_lead_times_;
   const EventWaiter& waiter_;
   const Guardian* guardian_;
   const Instant acquire_deadline_;  // the deadline for acquiring the lock
@@ -293,8 +293,8 @@ std::expected<void, Failure> LockCommand::wait_for_renewal(const client::Hold& h
 int LockCommand::hold_until_stopped(const client::Hold& hold) {
   fmt::print("{}\n", hold.token());
   std::fflush(stdout);
-  while (!hold.stop_token().stop_requested() && now() < deadline_of(hold) - times_.margin) {
-    const Wakeup wakeup = waiter_.wait(deadline_of(hold) - times_.margin, true);
+  while (!hold.stop_token().stop_requested() && now() < deadline_of(hold) - signal_lead_times_.margin) {
+    const Wakeup wakeup = waiter_.wait(deadline_of(hold) - signal_lead_times_.margin, true);
     if (is_termination_signal(wakeup.signal) || wakeup.input_ended) return kOk;
   }
   return report({kLost, fmt::format("'{}' is lost", arguments_.name), ""});
@@ -308,7 +308,7 @@ int LockCommand::run_command(const client::Hold& hold) {
                        fmt::format("CONCLAVE_SESSION={:x}", static_cast<uint64_t>(session_->id())),
                        fmt::format("CONCLAVE_DEADLINE_MS={}", to_nanoseconds(deadline_of(hold)) / 1'000'000)},
        .parent_group = guardian_ == nullptr ? 0 : guardian_->group(),
-       .files = files_});
+       .files = inherited_fds_});
   if (!started) return report({kLocalIo, started.error().message, ""});
   Child child = *started;
   bool lost = false;
@@ -321,14 +321,14 @@ int LockCommand::run_command(const client::Hold& hold) {
     const Instant end = deadline_of(hold);
     if (hold.stop_token().stop_requested() && !lost) {
       lost = true;
-      kill_at = std::min(end - times_.margin, now() + times_.grace);
+      kill_at = std::min(end - signal_lead_times_.margin, now() + signal_lead_times_.grace);
     }
-    if (!lost) kill_at = end - times_.margin;
-    const Instant terminate_at = lost ? now() : end - times_.grace;
+    if (!lost) kill_at = end - signal_lead_times_.margin;
+    const Instant terminate_at = lost ? now() : end - signal_lead_times_.grace;
     // The guardian is only a fallback, so its deadlines are slightly later than this process's own.
     order = {.has_command = true,
-             .terminate_at = terminated ? kNever : terminate_at + times_.margin / 4,
-             .kill_at = kill_at + times_.margin / 4};
+             .terminate_at = terminated ? kNever : terminate_at + signal_lead_times_.margin / 4,
+             .kill_at = kill_at + signal_lead_times_.margin / 4};
     if (guardian_ != nullptr) guardian_->set_schedule(order);
     if (!terminated && now() >= terminate_at) {
       print_progress(fmt::format("'{}' {}: terminating the command", arguments_.name,
@@ -357,7 +357,7 @@ int LockCommand::run_command(const client::Hold& hold) {
 void LockCommand::kill_leftover_processes(Child& child, const client::Hold& hold) {
   if (child.has_descendants()) {
     child.signal(SIGTERM);
-    const Instant end = std::min(now() + kLeftoversGrace, deadline_of(hold) - times_.margin);
+    const Instant end = std::min(now() + kLeftoversGrace, deadline_of(hold) - signal_lead_times_.margin);
     while (child.has_descendants() && now() < end) {
       (void)waiter_.wait(std::min(end, now() + 10ms));
       (void)child.ended();

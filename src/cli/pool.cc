@@ -124,12 +124,12 @@ class ServeCommand {
   }
 
   void handle_item_events(client::Worker& worker) {
-    std::deque<ItemEvent> news;
+    std::deque<ItemEvent> pending_events;
     {
       const std::lock_guard lock(mutex_);
-      news.swap(item_events_);
+      pending_events.swap(item_events_);
     }
-    for (const auto& [what, item] : news) {
+    for (const auto& [what, item] : pending_events) {
       if (what != '+') waiting_.erase(item.name);
       if (what == '+') {
         start(worker, item);

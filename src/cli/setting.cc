@@ -73,7 +73,7 @@ int ask(const Arguments& arguments, const char* path, const Request& request) {
   return kOk;
 }
 
-void add_shared(CLI::App& verb, const std::shared_ptr<Arguments>& arguments) {
+void add_common_flags(CLI::App& verb, const std::shared_ptr<Arguments>& arguments) {
   add_connection_flags(verb, arguments->common);
   add_output(verb, arguments->json);
 }
@@ -83,7 +83,7 @@ void add_shared(CLI::App& verb, const std::shared_ptr<Arguments>& arguments) {
 void add_setting(CLI::App& app, int& exit_code) {
   const auto arguments = std::make_shared<Arguments>();
   CLI::App* scan_descendants = app.add_subcommand("settings", "show the cluster-wide settings");
-  add_shared(*scan_descendants, arguments);
+  add_common_flags(*scan_descendants, arguments);
   scan_descendants->callback([arguments, &exit_code] {
     exit_code = ask(*arguments, "/conclave.v1.Cluster/GetSettings", v1::GetSettingsRequest());
   });
@@ -92,7 +92,7 @@ void add_setting(CLI::App& app, int& exit_code) {
   CLI::App* verb = setting->add_subcommand(
       "clock-lease-reads",
       "serve reads without contacting the other servers; requires clock rates that are accurate to 1%");
-  add_shared(*verb, arguments);
+  add_common_flags(*verb, arguments);
   verb->add_option("VALUE", arguments->value, "on or off")->required()->check(CLI::IsMember({"on", "off"}));
   verb->callback([arguments, &exit_code] {
     v1::ChangeSettingsRequest request;
@@ -100,7 +100,7 @@ void add_setting(CLI::App& app, int& exit_code) {
     exit_code = ask(*arguments, "/conclave.v1.Cluster/ChangeSettings", request);
   });
   CLI::App* quota = setting->add_subcommand("quota", "the memory limit for live keys and values on each server");
-  add_shared(*quota, arguments);
+  add_common_flags(*quota, arguments);
   quota->add_option("SIZE", arguments->bytes, "such as 4GiB; 0 for none")
       ->required()
       ->transform(CLI::AsSizeValue(false));
@@ -111,7 +111,7 @@ void add_setting(CLI::App& app, int& exit_code) {
   });
   CLI::App* level = setting->add_subcommand(
       "feature-level", "hold the level before an upgrade to allow a rollback; raise lets it rise again");
-  add_shared(*level, arguments);
+  add_common_flags(*level, arguments);
   level->add_option("VALUE", arguments->value, "hold or raise")->required()->check(CLI::IsMember({"hold", "raise"}));
   level->callback([arguments, &exit_code] {
     v1::ChangeSettingsRequest request;

@@ -69,24 +69,24 @@ class Download {
   // Returns the stream's final status, or nullopt if the stream stalls.
   std::optional<net::GrpcStatus> wait() {
     std::unique_lock lock(mutex_);
-    while (!ended_) {
+    while (!final_status_) {
       const uint64_t before = bytes_;
-      changed_.wait_for(lock, kStallTimeout, [&] { return ended_ || bytes_ != before; });
-      if (!ended_ && bytes_ == before) return std::nullopt;
+      changed_.wait_for(lock, kStallTimeout, [&] { return final_status_ || bytes_ != before; });
+      if (!final_status_ && bytes_ == before) return std::nullopt;
     }
-    return ended_;
+    return final_status_;
   }
   [[nodiscard]] bool is_written() const { return !file_.fail(); }
 
  private:
   void end(const net::GrpcStatus& status) {
-    if (!ended_) ended_ = status;
+    if (!final_status_) final_status_ = status;
   }
 
   std::ofstream file_;
   std::mutex mutex_;
   std::condition_variable changed_;
-  std::optional<net::GrpcStatus> ended_;  // mutex_ guards this and the following fields.
+  std::optional<net::GrpcStatus> final_status_;  // mutex_ guards this and the following fields.
   uint64_t bytes_ = 0;
 };
 

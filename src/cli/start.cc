@@ -14,7 +14,7 @@
 #include "cli/json.h"
 #include "cli/table.h"
 #include "cli/verbs.h"
-#include "net/page_guard.h"
+#include "net/origin_guard.h"
 #include "server/client_urls.h"
 #include "server/identity.h"
 #include "server/log.h"
@@ -281,8 +281,8 @@ void add_start(CLI::App& app, int& exit_code) {
   CLI::App* start = app.add_subcommand("start", "run a server; without --join it forms a single-server cluster");
   add_options(*start, *options);
   start->callback([start, options, &exit_code] {
-    std::vector<GivenFlag> said = given_flags(*start);
-    const Configuration configuration(std::move(said), resolve_settings(*start, process_environment));
+    std::vector<GivenFlag> command_line_flags = given_flags(*start);
+    const Configuration configuration(std::move(command_line_flags), resolve_settings(*start, process_environment));
     for (const std::string& line : misspelt_variables(*start)) print_progress(line);
     exit_code = run(*options, configuration);
   });

@@ -34,9 +34,9 @@ struct ServerStatus {
   etcdserverpb::StatusResponse status;
   [[nodiscard]] bool reachable() const { return failure.empty(); }
   [[nodiscard]] uint64_t id() const { return status.header().member_id(); }
-  [[nodiscard]] bool leads() const { return reachable() && status.leader() != 0 && status.leader() == id(); }
+  [[nodiscard]] bool is_leader() const { return reachable() && status.leader() != 0 && status.leader() == id(); }
   [[nodiscard]] const char* role() const {
-    return !reachable() ? "" : leads() ? "leader" : status.islearner() ? "learner" : "follower";
+    return !reachable() ? "" : is_leader() ? "leader" : status.islearner() ? "learner" : "follower";
   }
 };
 
@@ -47,11 +47,11 @@ struct Overview {
   size_t reachable_voters = 0;
   [[nodiscard]] size_t quorum() const { return voters / 2 + 1; }
   [[nodiscard]] bool has_leader() const {
-    return std::ranges::any_of(servers, [](const ServerStatus& server) { return server.leads(); });
+    return std::ranges::any_of(servers, [](const ServerStatus& server) { return server.is_leader(); });
   }
 };
 
-Overview scan_descendants(Endpoints& endpoints, Duration timeout) {
+Overview query_servers(Endpoints& endpoints, Duration timeout) {
   Overview overview;
   overview.servers.resize(endpoints.size());
   // Query the servers in parallel, so that a dead one does not delay the others.
@@ -225,7 +225,7 @@ int run(const Arguments& arguments) {
     print_view(*view, endpoints.clock().wall_milliseconds() / 1000);
     return view->has_quorum() ? kOk : kUnavailable;
   }
-  const Overview overview = scan_descendants(endpoints, arguments.common.timeout);
+  const Overview overview = query_servers(endpoints, arguments.common.timeout);
   if (arguments.json) {
     print_json(overview, view);
   } else {

@@ -1,13 +1,15 @@
 # The session state machine has no IO, so that the simulator can run it too.
 conclave_library(conclave_session_core
-  SOURCES item_book.cc observed_elections.cc session_core.cc session_operations.cc
+  SOURCES observed_elections.cc owned_items.cc session_core.cc session_operations.cc
   DEPENDS conclave_base conclave_proto)
 target_include_directories(conclave_session_core PRIVATE ${CMAKE_CURRENT_SOURCE_DIR}/include)
 
 # The C++ client library. It is installed as one archive that includes its internal dependencies, with the headers
 # of include/. tests/client builds programs against the installed copy.
 conclave_library(conclave_client
-  SOURCES administration.cc unary_caller.cc client.cc consumer.cc election.cc group.cc group_watch.cc held.cc held_state.cc io.cc kv.cc session_stream.cc session_manager.cc names.cc election_observers.cc held_claims.cc pool.cc queue.cc session.cc pending_claim.cc worker.cc working_session.cc
+  SOURCES administration.cc client.cc consumer.cc election.cc election_observers.cc group.cc group_watch.cc held.cc
+          held_claims.cc held_state.cc io.cc kv.cc names.cc pending_claim.cc pool.cc queue.cc session.cc
+          session_manager.cc session_stream.cc unary_caller.cc worker.cc working_session.cc
   DEPENDS conclave_base conclave_env conclave_net conclave_proto conclave_session_core Threads::Threads)
 target_include_directories(conclave_client PUBLIC ${CMAKE_CURRENT_SOURCE_DIR}/include)
 

@@ -7,8 +7,8 @@
 
 #include <fmt/format.h>
 
-#include "client/item_book.h"
 #include "client/names.h"
+#include "client/owned_items.h"
 #include "client/working_session.h"
 #include "conclave/client.h"
 
@@ -99,8 +99,8 @@ class Consumer::State final : public WorkingSession {
     consume.mutable_queues()->Assign(queues_.begin(), queues_.end());
     consume.set_capacity(options_.capacity);
     consume.set_worker(options_.name);
-    submit([request = std::move(request)](SessionCore& core,
-                                          Instant now) mutable { return core.ask_queue(now, std::move(request)); },
+    submit([request = std::move(request)](
+               SessionCore& core, Instant now) mutable { return core.submit_queue_request(now, std::move(request)); },
            [this](const OperationEnded& ended) { on_consume_result(ended); });
   }
 
@@ -120,7 +120,7 @@ class Consumer::State final : public WorkingSession {
   void handle_event(const SessionEvent& event) override {
     {
       const std::lock_guard lock(mutex_);
-      if (const auto* const told = std::get_if<ItemsTold>(&event)) {
+      if (const auto* const told = std::get_if<ItemsUpdated>(&event)) {
         apply_changes(told->items.pool(), items_by_queue_[told->items.pool()].take(told->items));
       } else if (const auto* const state = std::get_if<StateChanged>(&event)) {
         if (state->state != SessionState::kExpired && state->state != SessionState::kClosed) return;
@@ -133,10 +133,10 @@ class Consumer::State final : public WorkingSession {
     if (options_.changed) options_.changed();
   }
 
-  void apply_changes(const std::string& queue, const std::vector<ItemBook::Change>& changes) {
+  void apply_changes(const std::string& queue, const std::vector<OwnedItems::Change>& changes) {
     for (const auto& [kind, item] : changes) {
       const Task task{.queue = queue, .name = item.name, .token = item.token};
-      if (kind == ItemBook::Change::Kind::kAssigned) {
+      if (kind == OwnedItems::Change::Kind::kAssigned) {
         ready_.push_back({.queue = queue,
                           .name = item.name,
                           .token = item.token,
@@ -147,22 +147,22 @@ class Consumer::State final : public WorkingSession {
           run_deadlines_.push_back({task, BootClock::now() + clamp_timeout(options_.run_max)});
       } else {
         remove_ready(task);
-        remove_limit(task);
+        remove_run_deadline(task);
       }
     }
   }
 
   // Tasks that were handed out together have the same token, so the token alone does not identify one.
-  [[nodiscard]] static bool is_same(const Task& a, const Task& b) {
+  [[nodiscard]] static bool is_same_task(const Task& a, const Task& b) {
     return a.token == b.token && a.name == b.name && a.queue == b.queue;
   }
   // Needs the mutex. Returns whether the task was still waiting to be taken.
   bool remove_ready(const Task& task) {
-    return std::erase_if(ready_, [&](const Task& each) { return is_same(each, task); }) > 0;
+    return std::erase_if(ready_, [&](const Task& each) { return is_same_task(each, task); }) > 0;
   }
-  void remove_limit(const Task& task) {
+  void remove_run_deadline(const Task& task) {
     const auto found =
-        std::ranges::find_if(run_deadlines_, [&](const TimeLimit& each) { return is_same(each.task, task); });
+        std::ranges::find_if(run_deadlines_, [&](const TimeLimit& each) { return is_same_task(each.task, task); });
     if (found != run_deadlines_.end()) run_deadlines_.erase(found);
   }
 
@@ -179,11 +179,11 @@ class Consumer::State final : public WorkingSession {
   }
 
   void end_task(const Task& task, v1::SessionRequest request, std::optional<Promise<void>> promise) {
-    remove_limit(task);
+    remove_run_deadline(task);
     bool is_owned = false;
     {
       const std::lock_guard lock(mutex_);
-      ItemBook& book = items_by_queue_[task.queue];
+      OwnedItems& book = items_by_queue_[task.queue];
       is_owned = book.token_of(task.name) == task.token;
       book.begin_return(task.name, task.token);
       changed_.notify_all();
@@ -195,8 +195,8 @@ class Consumer::State final : public WorkingSession {
       }
       return;
     }
-    submit([request = std::move(request)](SessionCore& core,
-                                          Instant now) mutable { return core.ask_queue(now, std::move(request)); },
+    submit([request = std::move(request)](
+               SessionCore& core, Instant now) mutable { return core.submit_queue_request(now, std::move(request)); },
            [this, task, promise = std::move(promise)](const OperationEnded& ended) mutable {
              {
                const std::lock_guard lock(mutex_);
@@ -220,10 +220,10 @@ class Consumer::State final : public WorkingSession {
 
   const std::vector<std::string> queues_;
   ConsumerOptions options_;
-  std::deque<TimeLimit> run_deadlines_;             // the earliest first
-  std::map<std::string, ItemBook> items_by_queue_;  // guarded by mutex_; written only by the worker's thread
-  std::deque<Task> ready_;                          // guarded by the mutex
-  bool is_stopped_ = false;                         // guarded by the mutex
+  std::deque<TimeLimit> run_deadlines_;               // the earliest first
+  std::map<std::string, OwnedItems> items_by_queue_;  // guarded by mutex_; written only by the worker's thread
+  std::deque<Task> ready_;                            // guarded by the mutex
+  bool is_stopped_ = false;                           // guarded by the mutex
 };
 
 Consumer::Consumer(std::shared_ptr<State> state) : state_(std::move(state)) {}

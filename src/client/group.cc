@@ -135,7 +135,8 @@ std::expected<Barrier, Error> Barrier::enter(Session& session, const std::string
 }
 
 std::expected<std::vector<std::string>, Error> Barrier::finish(const WaitOptions& options) {
-  if (auto said = membership_.update(std::string(kDone)); !said) return std::unexpected(std::move(said).error());
+  if (auto updated = membership_.update(std::string(kDone)); !updated)
+    return std::unexpected(std::move(updated).error());
   std::vector<std::string> lost;
   const auto all_done = gathering_->wait(options, [&](const Gathering::MemberHistory& seen) {
     lost.clear();

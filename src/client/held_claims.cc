@@ -26,7 +26,7 @@ void HeldClaims::on_lost(const ClaimLost& lost) {
                        });
   if (!is_this) return;
   by_name_.erase(found);
-  if (const std::optional<v1::Membership> member = membership_in(lost.name)) {
+  if (const std::optional<v1::Membership> member = parse_member_name(lost.name)) {
     const std::string what = fmt::format("{} of {}", member->member(), member->group());
     return lost.by == 0
                ? held->lose(HeldState::EndCause::kLost, reason::kDeleted, fmt::format("the key of {} is gone", what))

@@ -17,12 +17,12 @@ HeldState::HeldState(std::shared_ptr<Io> io, int64_t session, std::shared_ptr<Se
       options_(std::move(options)) {}
 
 HeldState::~HeldState() {
-  if (!body_.joinable()) return;
+  if (!body_thread_.joinable()) return;
   // The body's thread may drop the last reference, and cannot join itself.
-  if (body_.get_id() == std::this_thread::get_id()) {
-    body_.detach();
+  if (body_thread_.get_id() == std::this_thread::get_id()) {
+    body_thread_.detach();
   } else {
-    body_.join();
+    body_thread_.join();
   }
 }
 
@@ -47,20 +47,20 @@ std::expected<void, Error> HeldState::wait_held(std::chrono::milliseconds at_mos
 
 Error HeldState::loss() const {
   const std::lock_guard lock(mutex_);
-  if (lost_) return loss_;
+  if (lost_) return loss_error_;
   return {ErrorKind::kLost, reason::kReleased, "it was released"};
 }
 
 void HeldState::run(std::move_only_function<void(std::stop_token)> body) {
   const std::lock_guard lock(mutex_);
-  ASSERT(!body_.joinable());
-  body_runs_ = true;
-  body_ = std::thread([self = shared_from_this(), body = std::move(body)]() mutable noexcept {
+  ASSERT(!body_thread_.joinable());
+  is_body_running_ = true;
+  body_thread_ = std::thread([self = shared_from_this(), body = std::move(body)]() mutable noexcept {
     body(self->stop_.get_token());
     bool release = false;
     {
       const std::lock_guard ending(self->mutex_);
-      self->body_runs_ = false;
+      self->is_body_running_ = false;
       release = self->release_after_body_;
     }
     if (release) self->release([](HeldEnd) {});
@@ -105,7 +105,7 @@ HeldEnd HeldState::end() {
 
   HeldEnd result = HeldEnd::kUnknown;
   if (may_wait) {
-    if (body_.joinable() && body_.get_id() != std::this_thread::get_id()) body_.join();
+    if (body_thread_.joinable() && body_thread_.get_id() != std::this_thread::get_id()) body_thread_.join();
     Promise<HeldEnd> promise;
     auto answer = promise.get_future();
     release([promise = std::move(promise)](HeldEnd became) mutable { promise.set_value(became); });
@@ -114,7 +114,7 @@ HeldEnd HeldState::end() {
     bool body_releases = false;
     {
       const std::lock_guard lock(mutex_);
-      body_releases = release_after_body_ = body_runs_;
+      body_releases = release_after_body_ = is_body_running_;
     }
     if (!body_releases) release([](HeldEnd) {});
   }
@@ -175,7 +175,7 @@ void HeldState::lose(EndCause how, std::string reason, std::string message) {
     if (lost_ || ending_) return;
     lost_ = true;
     end_cause_ = how;
-    loss_ = {ErrorKind::kLost, std::move(reason), std::move(message)};
+    loss_error_ = {ErrorKind::kLost, std::move(reason), std::move(message)};
   }
   has_ended_.store(true, std::memory_order_release);
   {

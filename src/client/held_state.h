@@ -87,14 +87,14 @@ class HeldState : public std::enable_shared_from_this<HeldState> {
   size_t holders_ = 1;                    // the number of reentrant holders; guarded by mutex_
   bool lost_ = false;                     // ended by lose() rather than end(); guarded by mutex_
   EndCause end_cause_ = EndCause::kLost;  // guarded by the mutex
-  Error loss_;                            // guarded by the mutex
+  Error loss_error_;                      // guarded by the mutex
   bool ending_ = false;                   // guarded by the mutex
   std::optional<HeldEnd> result_;         // guarded by the mutex
   std::condition_variable ended_;         // signalled when result_ is set
   // The thread of run(), guarded by mutex_. The client's thread must not block, so it leaves the release to a body that
   // is still running.
-  std::thread body_;
-  bool body_runs_ = false;
+  std::thread body_thread_;
+  bool is_body_running_ = false;
   bool release_after_body_ = false;
 };
 

@@ -115,8 +115,8 @@ std::expected<Committed, Error> Kv::commit(const Transaction& transaction) {
 }
 
 std::expected<Committed, Error> Kv::commit(const Held& held, Transaction transaction) {
-  const auto patience = std::chrono::duration_cast<std::chrono::milliseconds>(io_->request_timeout());
-  if (auto before = held.wait_held(patience); !before) return std::unexpected(std::move(before).error());
+  const auto timeout_ms = std::chrono::duration_cast<std::chrono::milliseconds>(io_->request_timeout());
+  if (auto before = held.wait_held(timeout_ms); !before) return std::unexpected(std::move(before).error());
   const std::vector<Guard> guards = held.guards();
   transaction.when.insert(transaction.when.begin(), guards.begin(), guards.end());
   auto answered = parse_result(*io_, transaction);
@@ -128,7 +128,7 @@ std::expected<Committed, Error> Kv::commit(const Held& held, Transaction transac
     }
   }
   // Check again, because the process may have been paused past its deadline during the call.
-  if (const auto after = held.wait_held(patience); !after) {
+  if (const auto after = held.wait_held(timeout_ms); !after) {
     if (!answered->committed.succeeded) return std::unexpected(after.error());
     const bool lost = after.error().kind == ErrorKind::kLost;
     return std::unexpected(

@@ -26,14 +26,14 @@ class PendingClaim : public std::enable_shared_from_this<PendingClaim> {
         session_(handle.id),
         view_(handle.view),
         options_(std::move(options)),
-        granted_(std::move(granted)) {}
+        on_result_(std::move(granted)) {}
 
   // This and the following functions run on the client's thread. A zero `timeout` starts no timer.
   void begin(Duration timeout, const std::stop_token& cancel, SessionManager::StartOperation start) {
     const auto self = shared_from_this();
     operation_ = io_->sessions().submit(session_, std::move(start),
                                         [self](OperationEnded&& ended) { self->on_ended(std::move(ended)); });
-    if (!granted_) return;  // The operation has already ended.
+    if (!on_result_) return;  // The operation has already ended.
     if (timeout > Duration::zero()) {
       timer_ = io_->loop().call_at(io_->loop().now() + timeout, [self] {
         self->timer_ = 0;
@@ -52,7 +52,7 @@ class PendingClaim : public std::enable_shared_from_this<PendingClaim> {
   void answer(std::expected<std::shared_ptr<HeldState>, Error> answer) {
     io_->loop().cancel(std::exchange(timer_, 0));
     on_cancel_.reset();
-    if (granted_) std::exchange(granted_, nullptr)(std::move(answer));
+    if (on_result_) std::exchange(on_result_, nullptr)(std::move(answer));
   }
 
  private:
@@ -74,7 +74,7 @@ class PendingClaim : public std::enable_shared_from_this<PendingClaim> {
   const int64_t session_;
   const std::shared_ptr<SessionView> view_;
   HeldState::Options options_;
-  ClaimCallback granted_;  // null once it has been called
+  ClaimCallback on_result_;  // null once it has been called
   OperationId operation_ = 0;
   net::TimerId timer_ = 0;
   bool timed_out_ = false;

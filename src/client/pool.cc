@@ -189,10 +189,10 @@ std::expected<void, Error> Client::delete_pool(const std::string& pool) {
 std::expected<PoolDescription, Error> Client::describe_pool(const std::string& pool) {
   v1::DescribePool request;
   request.set_name(pool);
-  const auto told = call_unary<v1::PoolDescription>(*io_, "/conclave.v1.Pools/Describe", request,
-                                                    UnaryCaller::RetryPolicy::kIdempotent);
-  if (!told) return std::unexpected(told.error());
-  return description_of(*told);
+  const auto describe_response = call_unary<v1::PoolDescription>(*io_, "/conclave.v1.Pools/Describe", request,
+                                                                 UnaryCaller::RetryPolicy::kIdempotent);
+  if (!describe_response) return std::unexpected(describe_response.error());
+  return description_of(*describe_response);
 }
 
 std::expected<std::vector<PoolDescription>, Error> Client::list_pools() {

@@ -55,7 +55,7 @@ std::expected<void, Error> Client::put_task(const std::string& queue, const std:
   return io_->post_and_wait<void>(
       [id = session->handle_->id, request = std::move(request)](Io& io, Promise<void> promise) mutable {
         io.sessions().submit(
-            id, [&](SessionCore& core, Instant now) { return core.ask_queue(now, std::move(request)); },
+            id, [&](SessionCore& core, Instant now) { return core.submit_queue_request(now, std::move(request)); },
             [promise = std::move(promise)](OperationEnded&& ended) mutable {
               if (ended.outcome == Outcome::kDone) {
                 promise.set_value({});
@@ -69,10 +69,10 @@ std::expected<void, Error> Client::put_task(const std::string& queue, const std:
 std::expected<QueueDescription, Error> Client::describe_queue(const std::string& queue) {
   v1::DescribeQueue request;
   request.set_name(queue);
-  const auto told = call_unary<v1::QueueDescription>(*io_, "/conclave.v1.Queues/Describe", request,
-                                                     UnaryCaller::RetryPolicy::kIdempotent);
-  if (!told) return std::unexpected(told.error());
-  return description_of(*told);
+  const auto describe_response = call_unary<v1::QueueDescription>(*io_, "/conclave.v1.Queues/Describe", request,
+                                                                  UnaryCaller::RetryPolicy::kIdempotent);
+  if (!describe_response) return std::unexpected(describe_response.error());
+  return description_of(*describe_response);
 }
 
 std::expected<std::vector<QueueDescription>, Error> Client::list_queues() {

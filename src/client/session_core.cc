@@ -43,7 +43,7 @@ std::string worker_name(std::string_view pool, std::string_view worker) {
   return member_name(std::string(pool).append(kWorkersSuffix), worker);
 }
 
-std::optional<v1::Membership> membership_in(std::string_view name) {
+std::optional<v1::Membership> parse_member_name(std::string_view name) {
   const size_t zero = name.find('\0');
   if (zero == std::string_view::npos) return std::nullopt;
   v1::Membership membership;
@@ -52,7 +52,7 @@ std::optional<v1::Membership> membership_in(std::string_view name) {
   return membership;
 }
 
-bool asks_to_move(const v1::SessionResponse& response) {
+bool is_move_request(const v1::SessionResponse& response) {
   return response.has_ended() && response.ended().reason() == v1::SessionEnded::MOVED;
 }
 
@@ -70,7 +70,7 @@ class SessionCore::Impl {
   void on_response(Instant now, const v1::SessionResponse& response);
   [[nodiscard]] Instant keep_alive_at() const;
   void on_keep_alive_sent(Instant now) { keep_alive_at_ = now + options_.ttl / 3; }
-  void on_kept(Instant now, Instant sent, Kept kept);
+  void on_keep_alive_result(Instant now, Instant sent, KeepAliveResult kept);
   void close(Instant now);
   [[nodiscard]] bool wants_stream() const { return !session_.has_ended() || closing_; }
   void tick(Instant now);
@@ -149,17 +149,17 @@ Instant SessionCore::Impl::keep_alive_at() const {
   return session_.attached && !session_.has_ended() ? keep_alive_at_ : kNever;
 }
 
-void SessionCore::Impl::on_kept(Instant now, Instant sent, Kept kept) {
+void SessionCore::Impl::on_keep_alive_result(Instant now, Instant sent, KeepAliveResult kept) {
   if (session_.has_ended()) return;
   switch (kept) {
-    case Kept::kRenewed:
+    case KeepAliveResult::kRenewed:
       extend_deadline(now, sent);
       return;
-    case Kept::kGone:
+    case KeepAliveResult::kGone:
       // The expiry may only be proposed so far, and the claims remain until it is applied.
       expire(reason::kSessionExpired, false);
       return;
-    case Kept::kFailed:
+    case KeepAliveResult::kFailed:
       keep_alive_at_ = std::min(keep_alive_at_, now + std::min<Duration>(kSessionRetryDelay, options_.ttl / 10));
       return;
   }
@@ -183,7 +183,7 @@ void SessionCore::Impl::on_response(Instant now, const v1::SessionResponse& resp
   if (response.place().revision() > place_.revision()) place_.set_revision(response.place().revision());
   if (closing_) {
     if (response.what_case() == v1::SessionResponse::kClosed ||
-        (response.what_case() == v1::SessionResponse::kEnded && !asks_to_move(response)) ||
+        (response.what_case() == v1::SessionResponse::kEnded && !is_move_request(response)) ||
         response.error().reason() == reason::kSessionExpired || response.error().reason() == reason::kWrongSecret ||
         response.error().reason() == reason::kTakenOver || response.error().reason() == reason::kPlaceUnknown) {
       closing_ = false;
@@ -220,7 +220,7 @@ void SessionCore::Impl::on_response(Instant now, const v1::SessionResponse& resp
       on_ended(response.ended());
       return;
     case What::kItems:
-      outbox_.events.emplace_back(ItemsTold{.items = response.items()});
+      outbox_.events.emplace_back(ItemsUpdated{.items = response.items()});
       return;
     case What::kLeadership:
       elections_.on_leadership(response.leadership());
@@ -360,8 +360,8 @@ Instant SessionCore::keep_alive_at() const {
 void SessionCore::on_keep_alive_sent(Instant now) {
   impl_->on_keep_alive_sent(now);
 }
-void SessionCore::on_kept(Instant now, Instant sent, Kept kept) {
-  impl_->on_kept(now, sent, kept);
+void SessionCore::on_keep_alive_result(Instant now, Instant sent, KeepAliveResult kept) {
+  impl_->on_keep_alive_result(now, sent, kept);
 }
 OperationId SessionCore::acquire(Instant now, AcquireOptions options) {
   v1::SessionRequest request;
@@ -421,7 +421,7 @@ OperationId SessionCore::transfer(Instant now, const std::string& name, int64_t 
   return impl_->operations_.transfer(now, name, token, to);
 }
 OperationId SessionCore::update_member(Instant now, const std::string& name, std::string value) {
-  const std::optional<v1::Membership> membership = membership_in(name);
+  const std::optional<v1::Membership> membership = parse_member_name(name);
   ASSERT(membership);
   v1::SessionRequest request;
   v1::UpdateMember& update = *request.mutable_update();
@@ -431,7 +431,7 @@ OperationId SessionCore::update_member(Instant now, const std::string& name, std
   return impl_->operations_.submit(now, std::move(request), {name});
 }
 OperationId SessionCore::leave(Instant now, const std::string& name, int64_t token) {
-  const std::optional<v1::Membership> membership = membership_in(name);
+  const std::optional<v1::Membership> membership = parse_member_name(name);
   ASSERT(membership);
   v1::SessionRequest request;
   request.mutable_leave()->set_group(membership->group());
@@ -442,7 +442,7 @@ OperationId SessionCore::serve(Instant now, v1::Serve serve) {
   return impl_->operations_.serve(now, std::move(serve));
 }
 OperationId SessionCore::stop_serving(Instant now, const std::string& name, int64_t token) {
-  const std::optional<v1::Membership> membership = membership_in(name);
+  const std::optional<v1::Membership> membership = parse_member_name(name);
   ASSERT(membership && membership->group().ends_with(kWorkersSuffix));
   v1::SessionRequest request;
   const std::string& group = membership->group();
@@ -458,7 +458,7 @@ OperationId SessionCore::give_back(Instant now, const std::string& pool, const s
   back.set_token(token);
   return impl_->operations_.submit(now, std::move(request));
 }
-OperationId SessionCore::ask_queue(Instant now, v1::SessionRequest request) {
+OperationId SessionCore::submit_queue_request(Instant now, v1::SessionRequest request) {
   return impl_->operations_.submit(now, std::move(request));
 }
 void SessionCore::observe(Instant, const std::string& name, bool candidates) {

@@ -71,7 +71,7 @@ struct AcquireOptions {
 // Returns the claim name of a pool worker.
 [[nodiscard]] std::string worker_name(std::string_view pool, std::string_view worker);
 // Parses a result of member_name(). Returns nullopt for the name of a lock or an election.
-[[nodiscard]] std::optional<v1::Membership> membership_in(std::string_view name);
+[[nodiscard]] std::optional<v1::Membership> parse_member_name(std::string_view name);
 
 struct HeldClaim {
   std::string name;
@@ -118,15 +118,15 @@ struct LeaderSeen {
   bool is_new = true;    // false if only the candidates have changed
   std::optional<v1::Candidates> candidates;
 };
-// An update of the session's pool items or queue tasks, to be passed to an ItemBook (item_book.h).
-struct ItemsTold {
+// An update of the session's pool items or queue tasks, to be passed to an OwnedItems (owned_items.h).
+struct ItemsUpdated {
   v1::Items items;
 };
-using SessionEvent = std::variant<StateChanged, OperationEnded, ClaimLost, ReleaseWanted, LeaderSeen, ItemsTold>;
+using SessionEvent = std::variant<StateChanged, OperationEnded, ClaimLost, ReleaseWanted, LeaderSeen, ItemsUpdated>;
 
 // Returns whether the server asks all sessions of this stream to move to another server. The stream's owner delivers
 // the response and then closes the stream.
-[[nodiscard]] bool asks_to_move(const v1::SessionResponse& response);
+[[nodiscard]] bool is_move_request(const v1::SessionResponse& response);
 
 class SessionCore {
  public:
@@ -143,8 +143,8 @@ class SessionCore {
   // result.
   [[nodiscard]] Instant keep_alive_at() const;  // kNever while the session is not attached
   void on_keep_alive_sent(Instant now);
-  enum class Kept : uint8_t { kRenewed, kGone, kFailed };
-  void on_kept(Instant now, Instant sent, Kept kept);
+  enum class KeepAliveResult : uint8_t { kRenewed, kGone, kFailed };
+  void on_keep_alive_result(Instant now, Instant sent, KeepAliveResult kept);
 
   // ---- Operations; each ends with OperationEnded ----
   // If the session already holds or waits for one of the names, the operation first waits locally.
@@ -170,7 +170,7 @@ class SessionCore {
   OperationId stop_serving(Instant now, const std::string& name, int64_t token);
   OperationId give_back(Instant now, const std::string& pool, const std::string& item, int64_t token);
   // Sends a consume, done, failed or enqueue request.
-  OperationId ask_queue(Instant now, v1::SessionRequest request);
+  OperationId submit_queue_request(Instant now, v1::SessionRequest request);
   // Calling this again for the same name changes whether candidates are reported.
   void observe(Instant now, const std::string& name, bool candidates = false);
   void stop_observing(Instant now, const std::string& name);

@@ -441,10 +441,11 @@ void SessionManager::on_response(Instant now, const v1::SessionResponse& respons
   process_output(*managed);
 }
 
-void SessionManager::on_kept(Instant now, int64_t session, Instant sent, SessionCore::Kept kept) {
+void SessionManager::on_keep_alive_result(Instant now, int64_t session, Instant sent,
+                                          SessionCore::KeepAliveResult kept) {
   ManagedSession* const managed = find_by_server_id(session);
   if (managed == nullptr) return;
-  managed->core.on_kept(now, sent, kept);
+  managed->core.on_keep_alive_result(now, sent, kept);
   process_output(*managed);
 }
 

@@ -63,7 +63,7 @@ class SessionManager final : public SessionStreamEvents {
   void on_connected(Instant now) override;
   void on_disconnected(Instant now) override;
   void on_response(Instant now, const v1::SessionResponse& response) override;
-  void on_kept(Instant now, int64_t session, Instant sent, SessionCore::Kept kept) override;
+  void on_keep_alive_result(Instant now, int64_t session, Instant sent, SessionCore::KeepAliveResult kept) override;
 
  private:
   struct ManagedSession;

@@ -130,7 +130,7 @@ void SessionOperations::begin_cancel(Instant now, OperationId id, Outcome outcom
   Operation cancel;
   cancel.request.mutable_cancel()->set_operation(operation.request.sequence());
   if (is_join_request(operation.request)) {
-    const std::optional<v1::Membership> membership = membership_in(operation.names.front());
+    const std::optional<v1::Membership> membership = parse_member_name(operation.names.front());
     cancel.request.mutable_cancel()->add_names(membership->group());
     cancel.request.mutable_cancel()->set_member(membership->member());
   } else {
@@ -224,7 +224,7 @@ void SessionOperations::on_disconnected() {
 void SessionOperations::list_memberships(v1::AttachSession& attach) {
   listed_memberships_.clear();
   for (const auto& [name, token] : held_) {
-    const std::optional<v1::Membership> membership = membership_in(name);
+    const std::optional<v1::Membership> membership = parse_member_name(name);
     if (!membership) continue;
     *attach.add_members() = *membership;
     listed_memberships_.insert(name);
@@ -242,7 +242,7 @@ void SessionOperations::reconcile(Instant now, const v1::SessionAttached& attach
   }
   std::vector<HeldClaim> lost;
   for (const auto& [name, token] : held_) {
-    if (membership_in(name)) {
+    if (parse_member_name(name)) {
       const bool is_judged = attached.knows_members() && listed_memberships_.contains(name);
       if (is_judged && !memberships.contains(name)) lost.push_back({.name = name, .token = token});
       continue;

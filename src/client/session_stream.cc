@@ -46,8 +46,8 @@ void SessionStream::set_needed(bool wanted) {
   needed_ = wanted;
 }
 
-void SessionStream::set_response_timeout(Duration patience) {
-  response_timeout_ = std::clamp(patience, kResponseTimeoutMin, kResponseTimeoutMax);
+void SessionStream::set_response_timeout(Duration response_timeout) {
+  response_timeout_ = std::clamp(response_timeout, kResponseTimeoutMin, kResponseTimeoutMax);
 }
 
 bool SessionStream::is_congested() const {
@@ -187,17 +187,17 @@ void SessionStream::on_message(ByteView message) {
   if (response.has_error() && repeats_after_login(now, response)) return;
   if (response.has_opened() || response.has_attached()) failures_ = 0;
   if (response.has_kept()) {
-    on_kept(now, response.kept());
+    on_keep_alive_result(now, response.kept());
   } else {
     events_.on_response(now, response);
   }
-  if (asks_to_move(response)) {
+  if (is_move_request(response)) {
     broken_ = true;
     last_failure_ = fmt::format("{}: the server is lagging and redirected the client", endpoints_[endpoint_].text());
   }
 }
 
-void SessionStream::on_kept(Instant now, const v1::SessionsKept& kept) {
+void SessionStream::on_keep_alive_result(Instant now, const v1::SessionsKept& kept) {
   const auto found = std::ranges::find(pending_keep_alives_, kept.id(), &SentKeepAlive::id);
   if (found == pending_keep_alives_.end()) return;
   const SentKeepAlive sent = std::move(*found);
@@ -206,11 +206,11 @@ void SessionStream::on_kept(Instant now, const v1::SessionsKept& kept) {
   const std::unordered_set<int64_t> failed(kept.failed().begin(), kept.failed().end());
   bool renewed = false;
   for (const int64_t session : sent.sessions) {
-    const auto became = gone.contains(session)     ? SessionCore::Kept::kGone
-                        : failed.contains(session) ? SessionCore::Kept::kFailed
-                                                   : SessionCore::Kept::kRenewed;
-    renewed |= became != SessionCore::Kept::kFailed;
-    events_.on_kept(now, session, sent.sent, became);
+    const auto became = gone.contains(session)     ? SessionCore::KeepAliveResult::kGone
+                        : failed.contains(session) ? SessionCore::KeepAliveResult::kFailed
+                                                   : SessionCore::KeepAliveResult::kRenewed;
+    renewed |= became != SessionCore::KeepAliveResult::kFailed;
+    events_.on_keep_alive_result(now, session, sent.sent, became);
   }
   if (renewed) {
     failures_ = 0;

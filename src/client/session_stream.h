@@ -29,7 +29,7 @@ class SessionStreamEvents {
   virtual void on_connected(Instant now) = 0;
   virtual void on_disconnected(Instant now) = 0;
   virtual void on_response(Instant now, const v1::SessionResponse& response) = 0;
-  virtual void on_kept(Instant now, int64_t session, Instant sent, SessionCore::Kept kept) = 0;
+  virtual void on_keep_alive_result(Instant now, int64_t session, Instant sent, SessionCore::KeepAliveResult kept) = 0;
 };
 
 class SessionStream {
@@ -42,7 +42,7 @@ class SessionStream {
 
   // Sets whether any session needs the stream.
   void set_needed(bool wanted);
-  void set_response_timeout(Duration patience);
+  void set_response_timeout(Duration response_timeout);
 
   [[nodiscard]] bool is_connected() const { return call_ != nullptr; }
   // Returns whether so much output is queued that further requests should wait.
@@ -75,7 +75,7 @@ class SessionStream {
   void connect(Instant now);
   void disconnect(Instant now);
   void on_message(ByteView message);
-  void on_kept(Instant now, const v1::SessionsKept& kept);
+  void on_keep_alive_result(Instant now, const v1::SessionsKept& kept);
   [[nodiscard]] Instant failover_deadline() const;
 
   net::Loop& loop_;

@@ -5,8 +5,8 @@
 
 #include <fmt/format.h>
 
-#include "client/item_book.h"
 #include "client/names.h"
+#include "client/owned_items.h"
 #include "client/working_session.h"
 #include "conclave/client.h"
 
@@ -103,8 +103,8 @@ class Worker::State final : public WorkingSession {
   }
 
   void handle_event(const SessionEvent& event) override {
-    std::vector<ItemBook::Change> changes;
-    if (const auto* const told = std::get_if<ItemsTold>(&event)) {
+    std::vector<OwnedItems::Change> changes;
+    if (const auto* const told = std::get_if<ItemsUpdated>(&event)) {
       const std::lock_guard lock(mutex_);
       if (told->items.pool() == pool_) changes = items_.take(told->items);
       changed_.notify_all();
@@ -120,19 +120,19 @@ class Worker::State final : public WorkingSession {
       changes = items_.lose_all();
       is_worker_ = false;
     }
-    for (const ItemBook::Change& change : changes) follow(change);
+    for (const OwnedItems::Change& change : changes) apply_item_change(change);
   }
 
-  void follow(const ItemBook::Change& change) {
+  void apply_item_change(const OwnedItems::Change& change) {
     const WorkItem item = work_item_of(change.item);
     switch (change.kind) {
-      case ItemBook::Change::Kind::kAssigned:
+      case OwnedItems::Change::Kind::kAssigned:
         if (options_.assigned) options_.assigned(item);
         return;
-      case ItemBook::Change::Kind::kWanted:
+      case OwnedItems::Change::Kind::kWanted:
         if (!options_.wanted || options_.wanted(item)) return_item(item.name);
         return;
-      case ItemBook::Change::Kind::kLost:
+      case OwnedItems::Change::Kind::kLost:
         if (options_.lost) options_.lost(item);
         return;
     }
@@ -158,7 +158,7 @@ class Worker::State final : public WorkingSession {
 
   const std::string pool_;
   WorkerOptions options_;
-  ItemBook items_;           // guarded by mutex_; written only by the worker's thread
+  OwnedItems items_;         // guarded by mutex_; written only by the worker's thread
   bool is_drained_ = false;  // The cluster has confirmed a capacity of zero. Guarded by mutex_.
   bool is_worker_ = false;   // used only by the worker's thread
 };

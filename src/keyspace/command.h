@@ -31,7 +31,7 @@ enum class CommandKind : uint8_t {
 };
 
 // A value of CommandHeader::rules for commands that need no permission and so apply under any access rules.
-inline constexpr uint64_t kAnyRules = UINT64_MAX;
+inline constexpr uint64_t kAnyRulesVersion = UINT64_MAX;
 
 struct CommandHeader {
   CommandKind kind = CommandKind::kPut;

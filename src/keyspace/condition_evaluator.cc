@@ -68,7 +68,7 @@ bool ConditionEvaluator::compare(const Compare& compare, uint32_t& units, bool& 
   if (range.is_point()) {
     if (units == 0) return false;
     --units;
-    holds = evaluate_compare(compare, store_.live_head(compare.key));
+    holds = evaluate_compare(compare, store_.live_version(compare.key));
     return true;
   }
   if (!has_resume_key_) compare_found_key_ = false;

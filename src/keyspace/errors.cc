@@ -8,18 +8,18 @@
 namespace conclave::keyspace {
 namespace {
 
-struct Row {
+struct ErrorDescription {
   GrpcCode code;
   std::string_view text;
 };
 
-constexpr Row kRows[] = {
+constexpr ErrorDescription kRows[] = {
 #define X(identifier, code, text) {GrpcCode::code, text},
     CONCLAVE_KEYSPACE_ERRORS(X)
 #undef X
 };
 
-const Row& row(ErrorId error) {
+const ErrorDescription& description_of(ErrorId error) {
   size_t at = static_cast<size_t>(error);
   ASSERT_CMP(at, <, std::size(kRows));
   return kRows[at];
@@ -28,10 +28,10 @@ const Row& row(ErrorId error) {
 }  // namespace
 
 GrpcCode grpc_code(ErrorId error) {
-  return row(error).code;
+  return description_of(error).code;
 }
 std::string_view error_text(ErrorId error) {
-  return row(error).text;
+  return description_of(error).text;
 }
 
 }  // namespace conclave::keyspace

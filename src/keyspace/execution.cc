@@ -73,7 +73,7 @@ ErrorId Execution::prepare(Term term) {
     if (error != ErrorId::kNone) return error;
   }
   // Commands without an origin are the replica's own, such as expiries, and need no permission.
-  if (header_.origin.is_set() && header_.rules != tables_.rules() && header_.rules != kAnyRules) {
+  if (header_.origin.is_set() && header_.rules != tables_.rules() && header_.rules != kAnyRulesVersion) {
     REACHED(access_rules_changed_before_apply);
     return ErrorId::kAuthOldRevision;
   }
@@ -357,7 +357,7 @@ ErrorId Execution::check_operation(const Operation& operation) const {
 ErrorId Execution::check_put(const PutRequest& put) const {
   if (put.lease != 0 && tables_.lease(LeaseId(put.lease)) == nullptr) return ErrorId::kLeaseNotFound;
   const bool needs_key = put.ignore_value || put.ignore_lease;
-  return needs_key && store_.live_head(put.key) == nullptr ? ErrorId::kKeyNotFound : ErrorId::kNone;
+  return needs_key && store_.live_version(put.key) == nullptr ? ErrorId::kKeyNotFound : ErrorId::kNone;
 }
 
 ErrorId Execution::check_range(const RangeRequest& range) const {
@@ -375,7 +375,7 @@ ErrorId Execution::check_internal(const InternalOperation& operation) {
   switch (operation.kind) {
     case InternalOperation::Kind::kPut:
       if (operation.lease.is_set() && !lease_exists(operation.lease)) return ErrorId::kLeaseNotFound;
-      if (operation.ignore_value && store_.live_head(operation.key) == nullptr) return ErrorId::kKeyNotFound;
+      if (operation.ignore_value && store_.live_version(operation.key) == nullptr) return ErrorId::kKeyNotFound;
       return ErrorId::kNone;
     case InternalOperation::Kind::kRecordPut:
       return !operation.lease.is_set() || lease_exists(operation.lease) ? ErrorId::kNone : ErrorId::kLeaseNotFound;
@@ -510,7 +510,7 @@ void Execution::put(const PutRequest& put) {
   if (!put.ignore_value && !put.ignore_lease) {
     version = store_.put(put.key, put.value, put.lease, revision_);
   } else {
-    const Version* before = store_.live_head(put.key);
+    const Version* before = store_.live_version(put.key);
     int64_t lease = put.ignore_lease && before != nullptr ? before->lease() : put.lease;
     version = put.ignore_value ? store_.put_keeping_value(put.key, lease, revision_)
                                : store_.put(put.key, put.value, lease, revision_);
@@ -573,7 +573,7 @@ bool Execution::execute_internal(uint32_t& units) {
       }
       case InternalOperation::Kind::kDelete:
         if (operation.lease.is_set() && operation.range_end.empty()) {
-          const Version* const head = store_.live_head(operation.key);
+          const Version* const head = store_.live_version(operation.key);
           if (head == nullptr || head->lease() != operation.lease.value()) break;
         }
         if (!delete_range(KeyRange::of(operation.key, operation.range_end), false, units)) return false;

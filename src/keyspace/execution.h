@@ -56,7 +56,7 @@ class Execution {
   Execution(Store& store, Tables& tables, WatchHub& hub)
       : store_(store), tables_(tables), hub_(hub), conditions_(store, tables) {}
 
-  void set_answers(const ResponseOptions& options) { response_options_ = options; }
+  void set_response_options(const ResponseOptions& options) { response_options_ = options; }
   // Starts a command. The previous command must be done.
   void begin(LogIndex index, Term term, const SharedBytes& command);
   // Continues the command, subtracting the work done from `units`. Returns true when it is done.

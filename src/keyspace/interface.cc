@@ -18,13 +18,13 @@ KeyValue key_value(const Version* version) {
 
 std::optional<KeyValue> KeyspaceView::get(ByteView key) const {
   ASSERT(keyspace_.store().is_published());
-  const Version* version = keyspace_.store().live_head(key);
+  const Version* version = keyspace_.store().live_version(key);
   return version != nullptr ? std::optional(key_value(version)) : std::nullopt;
 }
 
 int64_t KeyspaceView::count(const KeyRange& range) const {
   ASSERT(keyspace_.store().is_published());
-  return keyspace_.store().tree().totals(range).lives;
+  return keyspace_.store().tree().totals(range).live_keys;
 }
 
 std::optional<KeyValue> KeyspaceView::oldest(const KeyRange& range) const {
@@ -36,7 +36,7 @@ std::optional<KeyValue> KeyspaceView::oldest(const KeyRange& range) const {
   return !first.empty() ? std::optional(key_value(first.front()->head)) : std::nullopt;
 }
 
-std::vector<KeyValue> KeyspaceView::oldest_of(const KeyRange& range, size_t count) const {
+std::vector<KeyValue> KeyspaceView::oldest_keys(const KeyRange& range, size_t count) const {
   ASSERT(keyspace_.store().is_published());
   std::vector<Key*> first;
   uint32_t units = UINT32_MAX;
@@ -85,7 +85,7 @@ void KeyspaceView::scan_lease_records(LeaseId id, ByteView from, size_t count,
   }
 }
 
-Applied applied_of(Keyspace& keyspace) {
+Applied last_applied_changes(Keyspace& keyspace) {
   ASSERT(!keyspace.is_busy());
   const Store& changed = keyspace.store();
   return {.reply = keyspace.reply(),

@@ -41,7 +41,7 @@ class View {
   // Returns the key in the range with the lowest create revision, without scanning. Ties are broken by key.
   [[nodiscard]] virtual std::optional<KeyValue> oldest(const KeyRange& range) const = 0;
   // Returns up to `count` keys in order of create revision. For the claims on a lock, this is fencing token order.
-  [[nodiscard]] virtual std::vector<KeyValue> oldest_of(const KeyRange& range, size_t count) const = 0;
+  [[nodiscard]] virtual std::vector<KeyValue> oldest_keys(const KeyRange& range, size_t count) const = 0;
   // Visits live keys in order until `visit` returns false or `keys_max` keys, including deleted ones, have been
   // examined. Returns the key to resume from, or nullopt at the end of the range.
   virtual std::optional<std::string> scan(const KeyRange& range, size_t keys_max,
@@ -85,7 +85,7 @@ class KeyspaceView final : public View {
   [[nodiscard]] std::optional<KeyValue> get(ByteView key) const override;
   [[nodiscard]] int64_t count(const KeyRange& range) const override;
   [[nodiscard]] std::optional<KeyValue> oldest(const KeyRange& range) const override;
-  [[nodiscard]] std::vector<KeyValue> oldest_of(const KeyRange& range, size_t count) const override;
+  [[nodiscard]] std::vector<KeyValue> oldest_keys(const KeyRange& range, size_t count) const override;
   std::optional<std::string> scan(const KeyRange& range, size_t keys_max,
                                   const std::function<bool(const KeyValue&)>& visit) const override;
   [[nodiscard]] const Record* record(ByteView key) const override { return keyspace_.record(key); }
@@ -104,6 +104,6 @@ class KeyspaceView final : public View {
 };
 
 // Returns the changes made by the last command, which must have finished.
-[[nodiscard]] Applied applied_of(Keyspace& keyspace);
+[[nodiscard]] Applied last_applied_changes(Keyspace& keyspace);
 
 }  // namespace conclave::keyspace

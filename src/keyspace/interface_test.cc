@@ -22,7 +22,7 @@ TEST(View, ReadsWhatLayersNeed) {
   driver.put("lock/c", "third");
   driver.put("lock/b", "first again", 5);
   std::vector<std::string> order;
-  for (const KeyValue& claim : view.oldest_of(lock, 10)) order.emplace_back(claim.value);
+  for (const KeyValue& claim : view.oldest_keys(lock, 10)) order.emplace_back(claim.value);
   EXPECT_EQ(order, (std::vector<std::string>{"first again", "second", "third"}));
   EXPECT_EQ(view.oldest(lock)->value, "first again");
   EXPECT_EQ(view.count(lock), 3);
@@ -54,7 +54,7 @@ TEST(View, AppliedReportsEventsAndRecords) {
   encode(command, body);
   driver.apply({.kind = CommandKind::kInternal, .origin = NodeId(1), .boot = Boot(2), .request = 3}, body);
   EXPECT_EQ(driver.keyspace.reply().header.request, 3u);
-  EXPECT_EQ(applied_of(driver.keyspace).effects.records.size(), 3u);
+  EXPECT_EQ(last_applied_changes(driver.keyspace).effects.records.size(), 3u);
   KeyspaceView view(driver.keyspace);
   std::vector<std::string> names;
   view.scan_records("x/", "", 10, [&](ByteView key, const Record&) {
@@ -63,7 +63,7 @@ TEST(View, AppliedReportsEventsAndRecords) {
   });
   EXPECT_EQ(names, (std::vector<std::string>{"x/1", "x/2"}));
   driver.revoke(5);
-  Applied applied = applied_of(driver.keyspace);
+  Applied applied = last_applied_changes(driver.keyspace);
   std::vector<std::string> ended;
   applied.events([&](const Version& event) {
     EXPECT_TRUE(event.is_tombstone());

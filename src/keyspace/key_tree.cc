@@ -49,7 +49,7 @@ void close_gap(T* array, uint32_t count, uint32_t at) {
 }  // namespace
 
 void KeyTree::Totals::add(const Totals& other) {
-  lives += other.lives;
+  live_keys += other.live_keys;
   oldest = std::min(oldest, other.oldest);
   newest = std::max(newest, other.newest);
 }
@@ -298,7 +298,7 @@ void KeyTree::set_create_revision(const Path& path, int64_t create) {
     if (before != 0 && (totals.oldest == before || totals.newest == before)) {
       totals = node_totals(node, height);
     } else {
-      totals.lives += delta;
+      totals.live_keys += delta;
       if (create != 0) {
         totals.oldest = std::min(totals.oldest, create);
         totals.newest = std::max(totals.newest, create);
@@ -564,7 +564,7 @@ bool KeyTree::check_subtree(const void* node, uint32_t height, const ByteView* l
       return false;
     }
     Totals totals = node_totals(inner->children[i], height - 1);
-    if (totals.lives != inner->totals[i].lives || totals.oldest != inner->totals[i].oldest ||
+    if (totals.live_keys != inner->totals[i].live_keys || totals.oldest != inner->totals[i].oldest ||
         totals.newest != inner->totals[i].newest) {
       return false;
     }

@@ -30,7 +30,7 @@ class KeyTree {
   // The number of live keys in a subtree and their lowest and highest create revision. The defaults mean "no live
   // keys".
   struct Totals {
-    int64_t lives = 0;
+    int64_t live_keys = 0;
     int64_t oldest = INT64_MAX;
     int64_t newest = 0;
     void add(const Totals& other);

@@ -63,7 +63,7 @@ struct KeyTree::Search {
     push({.rank = order.descending ? -create : create, .node = nullptr, .key = key});
   }
   void offer(void* node, uint32_t height, const Totals& totals, bool open_left, bool open_right) {
-    if (totals.lives == 0 || totals.newest < order.create_min || totals.oldest > order.create_max) return;
+    if (totals.live_keys == 0 || totals.newest < order.create_min || totals.oldest > order.create_max) return;
     push({.rank =
               order.descending ? -std::min(totals.newest, order.create_max) : std::max(totals.oldest, order.create_min),
           .node = node,
@@ -92,7 +92,7 @@ struct KeyTree::Search {
 
 bool KeyTree::first_by_create_revision(const KeyRange& range, const CreateOrder& order, size_t count, uint32_t& units,
                                        std::vector<Key*>& out) const {
-  auto spend = [&units](size_t cost) { units = cost >= units ? 0 : units - static_cast<uint32_t>(cost); };
+  auto spend_work_units = [&units](size_t cost) { units = cost >= units ? 0 : units - static_cast<uint32_t>(cost); };
   out.clear();
   if (count == 0) return true;
   Search search{range, order, count};
@@ -112,7 +112,7 @@ bool KeyTree::first_by_create_revision(const KeyRange& range, const CreateOrder&
             .open_right = range.kind == KeyRange::Kind::kInterval},
            search);
   }
-  spend(1);
+  spend_work_units(1);
   bool made = false;
   while (out.size() < count && !search.heap.empty()) {
     Candidate best = search.pop();
@@ -122,7 +122,7 @@ bool KeyTree::first_by_create_revision(const KeyRange& range, const CreateOrder&
     }
     if (best.height != 1 || best.exact || best.open_left || best.open_right) {
       expand(best, search);
-      spend(1);
+      spend_work_units(1);
       continue;
     }
     Inner* inner = static_cast<Inner*>(best.node);
@@ -131,10 +131,10 @@ bool KeyTree::first_by_create_revision(const KeyRange& range, const CreateOrder&
       if (made && units == 0) return false;
       made = true;
       build_revision_list(*inner);
-      spend(inner->count + inner->create_revisions->count / kRevisionsSortedPerUnit);
+      spend_work_units(inner->count + inner->create_revisions->count / kRevisionsSortedPerUnit);
     }
     search.offer_exact(best, *inner->create_revisions);
-    spend(1);
+    spend_work_units(1);
   }
   return true;
 }
@@ -160,9 +160,9 @@ void KeyTree::expand(const Candidate& candidate, Search& search) {
 }
 
 void KeyTree::build_revision_list(Inner& inner) const {
-  int64_t lives = 0;
-  for (uint32_t i = 0; i < inner.count; ++i) lives += inner.totals[i].lives;
-  inner.create_revisions = allocate_revision_list(static_cast<uint32_t>(lives));
+  int64_t live_keys = 0;
+  for (uint32_t i = 0; i < inner.count; ++i) live_keys += inner.totals[i].live_keys;
+  inner.create_revisions = allocate_revision_list(static_cast<uint32_t>(live_keys));
   for (uint32_t i = 0; i < inner.count; ++i) {
     const Leaf* leaf = static_cast<const Leaf*>(inner.children[i]);
     for (uint32_t at = 0; at < leaf->count; ++at) {

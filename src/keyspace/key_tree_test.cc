@@ -111,7 +111,7 @@ TEST_F(KeyTreeTest, AgreesWithAMap) {
           live.push_back(key);
         }
         KeyTree::Totals got = tree.totals(range);
-        ASSERT_EQ(got.lives, wanted.lives);
+        ASSERT_EQ(got.live_keys, wanted.live_keys);
         ASSERT_EQ(got.oldest, wanted.oldest);
         ASSERT_EQ(got.newest, wanted.newest);
         KeyTree::CreateOrder order{.descending = random.coin()};

@@ -13,15 +13,15 @@ namespace conclave::keyspace {
 
 Keyspace::Keyspace() : hub_(store_), execution_(store_, tables_, hub_) {}
 
-void Keyspace::set_answers(const ResponseOptions& options) {
+void Keyspace::set_response_options(const ResponseOptions& options) {
   ASSERT(!is_busy());
-  execution_.set_answers(options);
+  execution_.set_response_options(options);
 }
 
 bool Keyspace::apply(LogIndex index, Term term, const SharedBytes& command, uint32_t units) {
   ASSERT(!is_busy());
   ASSERT_CMP(index, >, applied_);
-  applying_ = index;
+  applying_index_ = index;
   execution_.begin(index, term, command);
   if (run_slice(units)) return true;
   REACHED(keyspace_large_command);
@@ -30,7 +30,7 @@ bool Keyspace::apply(LogIndex index, Term term, const SharedBytes& command, uint
 
 bool Keyspace::run_slice(uint32_t units) {
   if (!execution_.run(units)) return false;
-  applied_ = applying_;
+  applied_ = applying_index_;
   return true;
 }
 
@@ -40,10 +40,10 @@ void Keyspace::skip(LogIndex index) {
   applied_ = index;
 }
 
-void Keyspace::expect(std::span<const ByteView> commands) const {
+void Keyspace::prefetch(std::span<const ByteView> commands) const {
   // Clients encode the key first, as this tag followed by the length and the bytes.
   constexpr uint8_t kKeyField = 1 << 3 | static_cast<uint8_t>(WireType::kBytes);
-  std::array<ByteView, kExpectedMax> keys;
+  std::array<ByteView, kPrefetchCommandsMax> keys;
   size_t count = 0;
   for (const ByteView bytes : commands) {
     Command command;
@@ -95,13 +95,13 @@ std::vector<std::string> Keyspace::lease_keys(LeaseId id, ByteView from, size_t 
 }
 
 bool Keyspace::run_background(uint32_t units) {
-  bool worked = store_.free_some(units);
-  worked |= tables_.free_some(units);
-  if (!is_busy()) worked |= hub_.sweep(units);
+  bool worked = store_.free_garbage_slice(units);
+  worked |= tables_.free_garbage_slice(units);
+  if (!is_busy()) worked |= hub_.catch_up_watchers(units);
   return worked;
 }
 
-void Keyspace::continue_above(int64_t by) {
+void Keyspace::bump_revision(int64_t by) {
   ASSERT(!is_busy() && by > 0);
   store_.publish(store_.visible() + by);
   store_.set_floor(store_.visible());

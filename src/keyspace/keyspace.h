@@ -37,7 +37,7 @@ class Keyspace {
   Keyspace& operator=(const Keyspace&) = delete;
 
   // Restricts which commands get a response body; by default all do. Must not be called while is_busy().
-  void set_answers(const ResponseOptions& options);
+  void set_response_options(const ResponseOptions& options);
   // Applies the command of log entry `index`, which must be greater than the last. Returns true if the command
   // finished; reply() and effects() are then valid until the next command. Otherwise call run_slice() until it returns
   // true.
@@ -47,8 +47,8 @@ class Keyspace {
   // Advances past a log entry that carries no command.
   void skip(LogIndex index);
   // prefetch() loads into the CPU cache the keys that the next commands will put. It takes at most this many commands.
-  static constexpr size_t kExpectedMax = KeyTree::kPrefetchedMax;
-  void expect(std::span<const ByteView> commands) const;
+  static constexpr size_t kPrefetchCommandsMax = KeyTree::kPrefetchedMax;
+  void prefetch(std::span<const ByteView> commands) const;
   [[nodiscard]] Reply& reply() { return execution_.reply(); }
   [[nodiscard]] const Effects& effects() const { return execution_.effects(); }
 
@@ -78,7 +78,7 @@ class Keyspace {
 
   // Advances the revision by `by` and compacts all history. A cluster restored from this state then cannot reuse a
   // revision or fencing token that the old cluster may have issued later. Must not be called while is_busy().
-  void continue_above(int64_t by);
+  void bump_revision(int64_t by);
 
   // Frees compacted versions and revoked leases, and lets lagging watchers catch up. Returns false if there was no
   // work.
@@ -94,7 +94,7 @@ class Keyspace {
   WatchHub hub_;
   Execution execution_;
   LogIndex applied_;
-  LogIndex applying_;
+  LogIndex applying_index_;
 };
 
 }  // namespace conclave::keyspace

@@ -19,7 +19,7 @@
 namespace conclave::keyspace {
 namespace {
 
-etcdserverpb::RangeResponse everything(Keyspace& keyspace, int64_t revision = 0) {
+etcdserverpb::RangeResponse read_all_keys(Keyspace& keyspace, int64_t revision = 0) {
   std::string body;
   RangeRequest request{.key = ByteView("\0", 1), .range_end = ByteView("\0", 1), .revision = revision};
   EXPECT_EQ(keyspace.range(request, body), ErrorId::kNone);
@@ -78,7 +78,7 @@ TEST(Keyspace, ALargeDeleteIsSeenWholeOrNotAtAll) {
   int none = 0;
   while (!done) {
     bool changed = driver.keyspace.revision() != before;
-    size_t keys = static_cast<size_t>(everything(driver.keyspace).count());
+    size_t keys = static_cast<size_t>(read_all_keys(driver.keyspace).count());
     EXPECT_EQ(keys, changed ? 1u : 5001u);
     EXPECT_EQ(driver.keyspace.lease_keys(LeaseId(7), {}, SIZE_MAX).size(), changed ? 1u : 2501u);
     EXPECT_EQ(driver.keyspace.applied(), LogIndex(driver.index - 1));
@@ -101,7 +101,7 @@ TEST(Keyspace, ALeaseWithManyKeysEndsInOneRevision) {
   driver.revoke(7);
   EXPECT_GT(driver.slices, 5);
   EXPECT_EQ(driver.keyspace.revision().value(), before + 1);
-  EXPECT_EQ(everything(driver.keyspace).count(), 0);
+  EXPECT_EQ(read_all_keys(driver.keyspace).count(), 0);
   const Store& store = driver.keyspace.store();
   uint64_t first = store.first_event(before + 1);
   EXPECT_EQ(store.events_end() - first, 5000u);
@@ -138,7 +138,7 @@ TEST(Keyspace, ARevokeOfAnotherTermDoesNothing) {
   EXPECT_TRUE(driver.keyspace.lease(LeaseId(7)).has_value());
   EXPECT_EQ(driver.apply(header, body, 3).error, ErrorId::kNone);
   EXPECT_FALSE(driver.keyspace.lease(LeaseId(7)).has_value());
-  EXPECT_EQ(everything(driver.keyspace).count(), 0);
+  EXPECT_EQ(read_all_keys(driver.keyspace).count(), 0);
 }
 
 TEST(Keyspace, SessionsRejectDuplicateSequences) {
@@ -203,7 +203,7 @@ TEST(Keyspace, AnOwnersClaimLingersOnceItsSessionEnds) {
   int64_t before = driver.keyspace.revision().value();
   ASSERT_EQ(driver.apply({.kind = CommandKind::kInternal, .term = Term(1)}, body).error, ErrorId::kNone);
   EXPECT_EQ(driver.keyspace.revision().value(), before + 1);
-  auto left = everything(driver.keyspace);
+  auto left = read_all_keys(driver.keyspace);
   ASSERT_EQ(left.kvs_size(), 1);
   EXPECT_EQ(left.kvs(0).key(), "lock/1");
   EXPECT_EQ(left.kvs(0).value(), "owner");
@@ -226,7 +226,7 @@ TEST(Keyspace, RecordsEndWithTheirLease) {
   ASSERT_EQ(driver.apply({.kind = CommandKind::kInternal}, body).error, ErrorId::kNone);
   EXPECT_EQ(driver.keyspace.revision(), Revision(1));  // writing a record creates no revision
   EXPECT_EQ(driver.keyspace.record("claim/1")->written_at, LogIndex(driver.index));
-  EXPECT_EQ(everything(driver.keyspace).count(), 0);
+  EXPECT_EQ(read_all_keys(driver.keyspace).count(), 0);
   driver.revoke(1);
   EXPECT_EQ(driver.keyspace.record("claim/1"), nullptr);
   ASSERT_NE(driver.keyspace.record("quota"), nullptr);
@@ -245,7 +245,7 @@ TEST(Keyspace, CompactionFreesWhatNobodyCanRead) {
   // A pin delays freeing, but reads below the compaction revision still fail.
   driver.keyspace.store().pin(100);
   driver.compact(driver.keyspace.revision().value());
-  EXPECT_FALSE(driver.keyspace.store().free_some(1'000'000) && driver.keyspace.store().events_begin() > 200);
+  EXPECT_FALSE(driver.keyspace.store().free_garbage_slice(1'000'000) && driver.keyspace.store().events_begin() > 200);
   std::string body;
   EXPECT_EQ(driver.keyspace.range({.key = "k1", .revision = 200}, body), ErrorId::kCompacted);
   driver.keyspace.store().unpin(100);
@@ -333,7 +333,7 @@ TEST(Keyspace, SnapshotSurvivesConcurrentGarbageCollection) {
     driver.compact(driver.keyspace.revision().value());
     ASSERT_TRUE(driver.keyspace.store().has_garbage());
     uint64_t digest = driver.keyspace.digest();
-    std::string before = everything(driver.keyspace).SerializeAsString();
+    std::string before = read_all_keys(driver.keyspace).SerializeAsString();
     SnapshotReader reader(driver.keyspace);
     std::string bytes;
     // Garbage collection starts behind the reader and overtakes it.
@@ -342,7 +342,7 @@ TEST(Keyspace, SnapshotSurvivesConcurrentGarbageCollection) {
     int slices = 0;
     while (!reader.read(bytes, units)) {
       ++slices;
-      (void)driver.keyspace.store().free_some(static_cast<uint32_t>(random.below(pace)));
+      (void)driver.keyspace.store().free_garbage_slice(static_cast<uint32_t>(random.below(pace)));
     }
     EXPECT_GT(slices, 50);
     Keyspace loaded;
@@ -350,7 +350,7 @@ TEST(Keyspace, SnapshotSurvivesConcurrentGarbageCollection) {
     ASSERT_TRUE(loader.feed(bytes).has_value()) << seed;
     ASSERT_TRUE(loader.finish().has_value()) << seed;
     EXPECT_EQ(loaded.digest(), digest);
-    EXPECT_EQ(everything(loaded).SerializeAsString(), before);
+    EXPECT_EQ(read_all_keys(loaded).SerializeAsString(), before);
   }
 }
 
@@ -384,9 +384,9 @@ TEST(Keyspace, OnlyTheOriginBuildsAResponse) {
   Keyspace origin;
   Keyspace other;
   Keyspace later;  // the proposing server after a restart
-  origin.set_answers({.origin = NodeId(1), .boot = Boot(5)});
-  other.set_answers({.origin = NodeId(2), .boot = Boot(5)});
-  later.set_answers({.origin = NodeId(1), .boot = Boot(6)});
+  origin.set_response_options({.origin = NodeId(1), .boot = Boot(5)});
+  other.set_response_options({.origin = NodeId(2), .boot = Boot(5)});
+  later.set_response_options({.origin = NodeId(1), .boot = Boot(6)});
   Comparison everybody;
   Random random(11);
   ScriptGenerator writer([&random](uint64_t bound) { return random.below(bound); });
@@ -419,7 +419,7 @@ TEST(Keyspace, OnlyTheOriginBuildsAResponse) {
 TEST(Keyspace, AnAnswerIsBoundedAndTheCommandTakesEffect) {
   constexpr size_t kBound = 100'000;
   Driver driver;
-  driver.keyspace.set_answers({.bytes_max = kBound});
+  driver.keyspace.set_response_options({.bytes_max = kBound});
   std::string open;
   std::string secret(kSecretHashBytes, 's');
   encode(SessionOpen{.session = SessionId(9), .lease = LeaseId(90), .ttl_ms = 5000, .secret_hash = secret}, open);
@@ -450,7 +450,7 @@ TEST(Keyspace, AnAnswerIsBoundedAndTheCommandTakesEffect) {
   EXPECT_TRUE(driver.keyspace.reply().body.empty());
   EXPECT_LT(driver.keyspace.reply().body.capacity(), 1000u);
   EXPECT_EQ(driver.keyspace.revision().value(), before + 1);
-  EXPECT_NE(driver.keyspace.store().live_head("last"), nullptr);
+  EXPECT_NE(driver.keyspace.store().live_version("last"), nullptr);
   EXPECT_EQ(run(header, txn.SerializeAsString()), ErrorId::kRepeated);
   EXPECT_EQ(error_text(ErrorId::kAnswerTooLarge), "APPLIED_BUT_ANSWER_TOO_LARGE");
   EXPECT_EQ(grpc_code(ErrorId::kAnswerTooLarge), GrpcCode::kOutOfRange);
@@ -468,7 +468,7 @@ TEST(Keyspace, AnAnswerIsBoundedAndTheCommandTakesEffect) {
   remove.set_prev_kv(true);
   EXPECT_EQ(run({.kind = CommandKind::kDeleteRange}, remove.SerializeAsString()), ErrorId::kAnswerTooLarge);
   EXPECT_TRUE(driver.keyspace.reply().body.empty());
-  EXPECT_EQ(everything(driver.keyspace).count(), 1);
+  EXPECT_EQ(read_all_keys(driver.keyspace).count(), 1);
 }
 
 TEST(Keyspace, ReservedNumbersAreRefused) {

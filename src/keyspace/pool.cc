@@ -33,7 +33,7 @@ void* Pool::allocate(size_t size) {
     large_allocations_.next = record;
     return record + 1;
   }
-  FreeNode*& head = free_[size / kSizeClassStep];
+  FreeNode*& head = free_lists_[size / kSizeClassStep];
   if (head == nullptr) return refill(size);
   FreeNode* at = head;
   ASAN_UNPOISON_MEMORY_REGION(at, size);
@@ -46,8 +46,8 @@ void* Pool::refill(size_t size) {
     // Put the remainder of the old block on the free list for its size.
     if (block_remainder_size_ >= kSizeClassStep) {
       FreeNode* rest = reinterpret_cast<FreeNode*>(block_remainder_);
-      rest->next = free_[block_remainder_size_ / kSizeClassStep];
-      free_[block_remainder_size_ / kSizeClassStep] = rest;
+      rest->next = free_lists_[block_remainder_size_ / kSizeClassStep];
+      free_lists_[block_remainder_size_ / kSizeClassStep] = rest;
       ASAN_POISON_MEMORY_REGION(rest, block_remainder_size_);
     }
     blocks_.emplace_back(new char[kBlockBytes]);
@@ -72,8 +72,8 @@ void Pool::free(void* at, size_t size) {
     return;
   }
   FreeNode* record = static_cast<FreeNode*>(at);
-  record->next = free_[size / kSizeClassStep];
-  free_[size / kSizeClassStep] = record;
+  record->next = free_lists_[size / kSizeClassStep];
+  free_lists_[size / kSizeClassStep] = record;
   ASAN_POISON_MEMORY_REGION(record, size);
 }
 

@@ -37,7 +37,7 @@ class Pool {
   };
   void* refill(size_t size);
 
-  FreeNode* free_[kPooledMax / kSizeClassStep + 1] = {};
+  FreeNode* free_lists_[kPooledMax / kSizeClassStep + 1] = {};
   char* block_remainder_ = nullptr;  // the unused rest of the newest block
   size_t block_remainder_size_ = 0;
   std::vector<std::unique_ptr<char[]>> blocks_;

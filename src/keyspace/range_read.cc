@@ -12,7 +12,7 @@ namespace {
 // limits a scan with a heap is cheaper.
 constexpr int64_t kByCreateLimitMax = 16;
 
-void spend(uint32_t& units, size_t cost) {
+void spend_work_units(uint32_t& units, size_t cost) {
   units = cost >= units ? 0 : units - static_cast<uint32_t>(cost);
 }
 
@@ -61,10 +61,10 @@ void RangeRead::start(Store& store, const RangeRequest& request, int64_t revisio
   has_resume_key_ = false;
   resume_version_ = nullptr;
   candidates_.clear();
-  emitted_ = 0;
+  emitted_count_ = 0;
   stage_ = Stage::kWalk;
   count_known_ = heads && !range_.is_point();
-  if (count_known_) count_ = store.tree().totals(range_).lives;
+  if (count_known_) count_ = store.tree().totals(range_).live_keys;
   bool by_create = request.sort_target == SortTarget::kCreate && request.limit > 0 &&
                    request.limit <= kByCreateLimitMax && request.min_mod_revision == 0 &&
                    request.max_mod_revision == 0 && !limit_before_sort_;
@@ -108,7 +108,7 @@ bool RangeRead::step(uint32_t& units, std::string& out) {
           if (units == 0) return false;
           std::pop_heap(candidates_.begin(), candidates_.begin() + static_cast<ptrdiff_t>(unsorted_count_), order);
           --unsorted_count_;
-          spend(units, 4);
+          spend_work_units(units, 4);
         }
         stage_ = Stage::kEmit;
         break;
@@ -116,11 +116,11 @@ bool RangeRead::step(uint32_t& units, std::string& out) {
       case Stage::kEmit: {
         size_t end = candidates_.size();
         if (request_.limit > 0) end = std::min(end, static_cast<size_t>(request_.limit));
-        while (emitted_ < end) {
+        while (emitted_count_ < end) {
           if (units == 0) return false;
-          const Version* version = candidates_[emitted_++];
+          const Version* version = candidates_[emitted_count_++];
           append_key_value(out, 2, version, request_.keys_only);
-          spend(units, copy_cost(version));
+          spend_work_units(units, copy_cost(version));
         }
         stage_ = Stage::kDone;
         break;
@@ -176,7 +176,7 @@ bool RangeRead::walk(uint32_t& units, std::string& out) {
       continue;
     }
     resume_version_ = nullptr;
-    spend(units, 1);
+    spend_work_units(units, 1);
     if (version != nullptr && !version->is_tombstone() && !visit(version, units, out)) return true;
     if (backwards) {
       KeyTree::retreat(at);
@@ -201,7 +201,7 @@ bool RangeRead::visit(const Version* version, uint32_t& units, std::string& out)
   if (match_count_ <= request_.limit || request_.limit <= 0) ++match_count_;
   if (!full) {
     append_key_value(out, 2, version, request_.keys_only);
-    spend(units, copy_cost(version));
+    spend_work_units(units, copy_cost(version));
     return true;
   }
   // The limit is exceeded, so continue only if the keys still have to be counted.

@@ -63,7 +63,7 @@ class RangeRead {
   std::vector<Key*> keys_by_create_revision_;
   std::vector<const Version*> candidates_;  // a max-heap in result order, later sorted in place
   size_t unsorted_count_ = 0;
-  size_t emitted_ = 0;
+  size_t emitted_count_ = 0;
 };
 
 }  // namespace conclave::keyspace

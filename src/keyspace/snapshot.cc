@@ -30,16 +30,16 @@ SnapshotReader::SnapshotReader(Keyspace& keyspace)
     : keyspace_(keyspace),
       index_(keyspace.applied()),
       revision_(keyspace.store().visible()),
-      floor_(keyspace.store().floor()),
+      compaction_floor_(keyspace.store().floor()),
       event_digest_(keyspace.store().event_digest()),
       digest_(keyspace.digest()) {
-  keyspace_.store().pin(floor_);
-  keyspace_.tables().attach(&shadow_);
+  keyspace_.store().pin(compaction_floor_);
+  keyspace_.tables().attach(&tables_snapshot_);
 }
 
 SnapshotReader::~SnapshotReader() {
-  keyspace_.store().unpin(floor_);
-  keyspace_.tables().detach(&shadow_);
+  keyspace_.store().unpin(compaction_floor_);
+  keyspace_.tables().detach(&tables_snapshot_);
 }
 
 void SnapshotReader::record(std::string& out, uint8_t type, ByteView payload) {
@@ -59,7 +59,7 @@ bool SnapshotReader::read(std::string& out, uint32_t units) {
         writer.fixed(kFormat);
         writer.varint(index_.value());
         writer.varint(to_unsigned(revision_));
-        writer.varint(to_unsigned(floor_));
+        writer.varint(to_unsigned(compaction_floor_));
         writer.fixed(event_digest_);
         writer.fixed(digest_);
         record(out, kHeader, scratch_);
@@ -69,7 +69,7 @@ bool SnapshotReader::read(std::string& out, uint32_t units) {
       case Stage::kTables: {
         TableKind kind{};
         std::string encoded;
-        if (!keyspace_.tables().next_entry(shadow_, kind, encoded)) {
+        if (!keyspace_.tables().next_entry(tables_snapshot_, kind, encoded)) {
           stage_ = Stage::kKeys;
           break;
         }
@@ -130,14 +130,14 @@ bool SnapshotReader::read_key(const Key* key, std::string& out, uint32_t& units)
       units -= std::min<uint32_t>(units, 1);
       continue;
     }
-    bool below = version->mod < floor_;
+    bool below = version->mod < compaction_floor_;
     // Skip compacted versions, so that the output does not depend on whether they have been freed.
     if (below && (floor_written_ || version->is_tombstone())) break;
     if (!key_written_) {
       record(out, kKey, key->bytes());
       key_written_ = true;
     }
-    if (version->mod == floor_) floor_written_ = true;
+    if (version->mod == compaction_floor_) floor_written_ = true;
     scratch_.clear();
     ByteWriter writer(scratch_);
     writer.fixed(static_cast<uint8_t>(version->is_tombstone() ? kTombstone : 0));
@@ -194,10 +194,11 @@ Status SnapshotLoader::load_record(uint8_t type, ByteView payload) {
       if (reader.fixed<uint32_t>() != kFormat) return fail(ErrorCode::kVersion, "snapshot of a format not known here");
       index_ = LogIndex(reader.varint());
       revision_ = static_cast<int64_t>(reader.varint());
-      floor_ = static_cast<int64_t>(reader.varint());
+      compaction_floor_ = static_cast<int64_t>(reader.varint());
       event_digest_ = reader.fixed<uint64_t>();
       digest_ = reader.fixed<uint64_t>();
-      if (!reader.finished() || revision_ < 1 || floor_ < -1 || floor_ > revision_) return malformed("bad header");
+      if (!reader.finished() || revision_ < 1 || compaction_floor_ < -1 || compaction_floor_ > revision_)
+        return malformed("bad header");
       if (keyspace_.applied() != LogIndex() || keyspace_.store().tree().size() != 0) {
         return fail(ErrorCode::kInvalidArgument, "the keyspace is not new");
       }
@@ -274,11 +275,11 @@ Status SnapshotLoader::load_version_record(ByteView payload) {
 
 Status SnapshotLoader::finish() {
   if (!end_seen_ || !partial_record_.empty()) return fail(ErrorCode::kMalformed, "snapshot is cut short");
-  if (!keyspace_.store_.finish_load(revision_, floor_, event_digest_)) {
+  if (!keyspace_.store_.finish_load(revision_, compaction_floor_, event_digest_)) {
     return fail(ErrorCode::kMalformed, "snapshot: events out of order");
   }
   keyspace_.applied_ = index_;
-  keyspace_.applying_ = index_;
+  keyspace_.applying_index_ = index_;
   keyspace_.hub_.restart();
   if (keyspace_.digest() != digest_) {
     REACHED(keyspace_snapshot_digest_differs);

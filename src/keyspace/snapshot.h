@@ -38,11 +38,11 @@ class SnapshotReader {
   Keyspace& keyspace_;
   LogIndex index_;
   int64_t revision_;
-  int64_t floor_;
+  int64_t compaction_floor_;
   uint64_t event_digest_;
   uint64_t digest_;
   Stage stage_ = Stage::kHeader;
-  TableShadow shadow_;
+  TablesSnapshot tables_snapshot_;
   uint64_t records_ = 0;
   std::string scratch_;
   // The scan continues at resume_key_, and at resume_version_ if that is not null. The pointer never refers to a key's
@@ -75,7 +75,7 @@ class SnapshotLoader {
   bool end_seen_ = false;
   LogIndex index_;
   int64_t revision_ = 0;
-  int64_t floor_ = 0;
+  int64_t compaction_floor_ = 0;
   uint64_t event_digest_ = 0;
   uint64_t digest_ = 0;
   uint64_t records_ = 0;

@@ -54,10 +54,10 @@ void Store::free_version(Version* version) {
 }
 
 uint32_t Store::next_sub_revision(int64_t revision) {
-  ASSERT_CMP(revision, >, visible_);
-  ASSERT_CMP(revision, >=, written_);
-  if (revision != written_) {
-    written_ = revision;
+  ASSERT_CMP(revision, >, visible_revision_);
+  ASSERT_CMP(revision, >=, written_revision_);
+  if (revision != written_revision_) {
+    written_revision_ = revision;
     sub_revision_ = 0;
   }
   ASSERT_CMP(sub_revision_, <, Version::kSubRevisionMax);
@@ -85,12 +85,12 @@ Version* Store::append(KeyTree::Path& path, ByteView key_bytes, ByteView value, 
   uint32_t sub_revision = next_sub_revision(revision);
   Key* key = path.key();
   Version* before = key != nullptr ? key->head : nullptr;
-  bool lives = before != nullptr && !before->is_tombstone();
+  bool live_keys = before != nullptr && !before->is_tombstone();
   bool is_new = key == nullptr;
   if (is_new) key = make_key(key_bytes);
   Version* version = make_version(key, {.mod = revision,
-                                        .create = lives ? before->create : revision,
-                                        .version = lives ? before->version + 1 : 1,
+                                        .create = live_keys ? before->create : revision,
+                                        .version = live_keys ? before->version + 1 : 1,
                                         .lease = lease,
                                         .sub_revision = sub_revision,
                                         .tombstone = false,
@@ -99,10 +99,10 @@ Version* Store::append(KeyTree::Path& path, ByteView key_bytes, ByteView value, 
   key->head = version;
   if (is_new) {
     tree_.insert(path, key, revision);
-  } else if (!lives) {
+  } else if (!live_keys) {
     tree_.set_create_revision(path, revision);
   }
-  if (lives) {
+  if (live_keys) {
     live_digest_ -= hash_version(before);
     history_bytes_ += before->record_bytes();
   }
@@ -135,13 +135,13 @@ Version* Store::delete_key(const KeyTree::Path& path, int64_t revision) {
 }
 
 void Store::publish(int64_t revision) {
-  ASSERT_CMP(revision, >=, written_);
-  visible_ = revision;
-  written_ = revision;
+  ASSERT_CMP(revision, >=, written_revision_);
+  visible_revision_ = revision;
+  written_revision_ = revision;
   sub_revision_ = 0;
 }
 
-const Version* Store::live_head(ByteView key) const {
+const Version* Store::live_version(ByteView key) const {
   const Key* record = tree_.find(key);
   return record != nullptr && !record->head->is_tombstone() ? record->head : nullptr;
 }
@@ -169,23 +169,23 @@ uint64_t Store::first_event(int64_t revision) const {
 
 const Version* Store::version_before(const Version* event) const {
   // The previous revision is compacted. The result must not depend on whether its versions have been freed yet.
-  if (event->mod <= floor_) return nullptr;
+  if (event->mod <= compaction_floor_) return nullptr;
   const Version* version = event->previous;
   while (version != nullptr && version->mod == event->mod) version = version->previous;
   return version != nullptr && !version->is_tombstone() ? version : nullptr;
 }
 
-int64_t Store::free_limit() const {
-  if (pins_.empty()) return floor_;
-  return std::min(floor_, pins_.front().first);
+int64_t Store::freeable_revision_limit() const {
+  if (pinned_revisions_.empty()) return compaction_floor_;
+  return std::min(compaction_floor_, pinned_revisions_.front().first);
 }
 
 bool Store::has_garbage() const {
-  return !events_.empty() && events_.front()->mod < free_limit();
+  return !events_.empty() && events_.front()->mod < freeable_revision_limit();
 }
 
-bool Store::free_some(uint32_t units) {
-  int64_t limit = free_limit();
+bool Store::free_garbage_slice(uint32_t units) {
+  int64_t limit = freeable_revision_limit();
   bool worked = false;
   while (units > 0 && !events_.empty() && events_.front()->mod < limit) {
     Version* event = events_.front();
@@ -217,20 +217,20 @@ void Store::free_event(Version* event) {
 }
 
 int64_t Store::middle_revision() const {
-  if (events_.empty()) return floor_;
+  if (events_.empty()) return compaction_floor_;
   return events_[events_.size() / 2]->mod;
 }
 
 void Store::pin(int64_t revision) {
-  auto at = std::lower_bound(pins_.begin(), pins_.end(), std::pair(revision, uint32_t{0}));
-  if (at == pins_.end() || at->first != revision) at = pins_.insert(at, {revision, 0});
+  auto at = std::lower_bound(pinned_revisions_.begin(), pinned_revisions_.end(), std::pair(revision, uint32_t{0}));
+  if (at == pinned_revisions_.end() || at->first != revision) at = pinned_revisions_.insert(at, {revision, 0});
   ++at->second;
 }
 
 void Store::unpin(int64_t revision) {
-  auto at = std::lower_bound(pins_.begin(), pins_.end(), std::pair(revision, uint32_t{0}));
-  ASSERT(at != pins_.end() && at->first == revision);
-  if (--at->second == 0) pins_.erase(at);
+  auto at = std::lower_bound(pinned_revisions_.begin(), pinned_revisions_.end(), std::pair(revision, uint32_t{0}));
+  ASSERT(at != pinned_revisions_.end() && at->first == revision);
+  if (--at->second == 0) pinned_revisions_.erase(at);
 }
 
 Key* Store::load_key(ByteView bytes) {
@@ -292,9 +292,9 @@ bool Store::finish_load(int64_t visible, int64_t floor, uint64_t event_digest) {
   loaded_events_ = {};
   loaded_key_ = {};
   loaded_tail_ = nullptr;
-  visible_ = visible;
-  written_ = visible;
-  floor_ = floor;
+  visible_revision_ = visible;
+  written_revision_ = visible;
+  compaction_floor_ = floor;
   event_digest_ = event_digest;
   return true;
 }

@@ -26,15 +26,15 @@ class Store {
   Store& operator=(const Store&) = delete;
 
   // The newest published revision. An empty keyspace is at 1, so the first write is 2, as in etcd.
-  [[nodiscard]] int64_t visible() const { return visible_; }
+  [[nodiscard]] int64_t visible() const { return visible_revision_; }
   // The compaction revision, below which reads fail. It starts at -1, so that compacting at 0 succeeds once, as in
   // etcd.
-  [[nodiscard]] int64_t floor() const { return floor_; }
+  [[nodiscard]] int64_t floor() const { return compaction_floor_; }
   // Returns false while a command has unpublished writes, which readers must not see.
-  [[nodiscard]] bool is_published() const { return written_ == visible_; }
+  [[nodiscard]] bool is_published() const { return written_revision_ == visible_revision_; }
 
   // The newest revision written, published or not.
-  [[nodiscard]] int64_t written() const { return written_; }
+  [[nodiscard]] int64_t written() const { return written_revision_; }
 
   // Writes a key and returns the new version, whose `previous` is null if the key is new. `revision` must be above
   // visible() and at least written().
@@ -47,7 +47,7 @@ class Store {
   void publish(int64_t revision);
 
   // The newest live version, published or not; nullptr if there is none.
-  [[nodiscard]] const Version* live_head(ByteView key) const;
+  [[nodiscard]] const Version* live_version(ByteView key) const;
   // Returns the version of `key` at `revision`, or null if the key did not exist then. The cost is linear in the number
   // of newer versions.
   [[nodiscard]] static const Version* at_revision(const Key* key, int64_t revision);
@@ -64,10 +64,10 @@ class Store {
   // compacted.
   [[nodiscard]] const Version* version_before(const Version* event) const;
 
-  // Compacts at `revision`. The memory is released later by free_some(), which respects pins.
-  void set_floor(int64_t revision) { floor_ = revision; }
+  // Compacts at `revision`. The memory is released later by free_garbage_slice(), which respects pins.
+  void set_floor(int64_t revision) { compaction_floor_ = revision; }
   // Frees at most `units` events' worth. False if nothing was left to do.
-  bool free_some(uint32_t units);
+  bool free_garbage_slice(uint32_t units);
   [[nodiscard]] bool has_garbage() const;
   // Returns the bytes used for history only: replaced versions, tombstones and the event log.
   [[nodiscard]] uint64_t history_bytes() const { return history_bytes_ + events_.size() * sizeof(Version*); }
@@ -117,22 +117,22 @@ class Store {
   Version* append(KeyTree::Path& path, ByteView key_bytes, ByteView value, int64_t lease, int64_t revision);
   void log_event(Version* version);
   void free_event(Version* event);
-  [[nodiscard]] int64_t free_limit() const;
+  [[nodiscard]] int64_t freeable_revision_limit() const;
   uint32_t next_sub_revision(int64_t revision);
 
   Pool pool_;
   KeyTree tree_;
   std::deque<Version*> events_;
   uint64_t events_base_ = 0;
-  int64_t visible_ = 1;
-  int64_t written_ = 1;
-  int64_t floor_ = -1;
+  int64_t visible_revision_ = 1;
+  int64_t written_revision_ = 1;
+  int64_t compaction_floor_ = -1;
   uint32_t sub_revision_ = 0;
   uint64_t history_bytes_ = 0;
   uint64_t live_digest_ = 0;
   uint64_t event_digest_ = 0;
   // Pinned revisions with their reference counts, sorted. There are few, and a vector avoids an allocation per read.
-  std::vector<std::pair<int64_t, uint32_t>> pins_;
+  std::vector<std::pair<int64_t, uint32_t>> pinned_revisions_;
   // Used only while loading a snapshot.
   std::vector<Version*> loaded_events_;
   std::string loaded_key_;

@@ -58,7 +58,7 @@ void LeaseKeys::erase(Key* key) {
   }
 }
 
-bool LeaseKeys::drop_some(size_t count) {
+bool LeaseKeys::drop_up_to(size_t count) {
   single_key_ = nullptr;
   if (!key_set_) return true;
   while (count-- > 0 && !key_set_->empty()) key_set_->erase(key_set_->begin());
@@ -148,7 +148,7 @@ bool Tables::remove_ended_lease(LeaseId id, uint32_t& units, std::vector<RecordC
     sessions_.erase(lease.session);
     after_change(TableKind::kSession, key);
   }
-  if (lease.keys.size() > 0) garbage_.push_back(std::move(lease.keys));
+  if (lease.keys.size() > 0) lease_keys_to_free_.push_back(std::move(lease.keys));
   std::string key = key_of(id);
   before_change(TableKind::kLease, key);
   leases_.erase(at);
@@ -207,13 +207,13 @@ void Tables::erase_record(ByteView name) {
   after_change(TableKind::kRecord, key);
 }
 
-bool Tables::free_some(uint32_t units) {
-  if (garbage_.empty()) return false;
-  if (garbage_.back().drop_some(units)) garbage_.pop_back();
+bool Tables::free_garbage_slice(uint32_t units) {
+  if (lease_keys_to_free_.empty()) return false;
+  if (lease_keys_to_free_.back().drop_up_to(units)) lease_keys_to_free_.pop_back();
   return true;
 }
 
-bool Tables::encode_entry(const TableShadow::Name& name, std::string& out) const {
+bool Tables::encode_entry(const TablesSnapshot::Name& name, std::string& out) const {
   out.clear();
   ByteWriter writer(out);
   switch (static_cast<TableKind>(name.first)) {
@@ -253,13 +253,13 @@ bool Tables::encode_entry(const TableShadow::Name& name, std::string& out) const
 }
 
 uint64_t Tables::entry_hash(TableKind kind, const std::string& key) {
-  TableShadow::Name name{static_cast<uint8_t>(kind), key};
+  TablesSnapshot::Name name{static_cast<uint8_t>(kind), key};
   return encode_entry(name, scratch_) ? hash_bytes(scratch_, static_cast<uint64_t>(kind)) : 0;
 }
 
 void Tables::before_change(TableKind kind, const std::string& key) {
   digest_ -= entry_hash(kind, key);
-  if (!shadows_.empty()) copy_to_shadows(kind, key);
+  if (!open_snapshots_.empty()) copy_to_shadows(kind, key);
 }
 
 void Tables::after_change(TableKind kind, const std::string& key) {
@@ -267,20 +267,22 @@ void Tables::after_change(TableKind kind, const std::string& key) {
 }
 
 void Tables::copy_to_shadows(TableKind kind, const std::string& key) {
-  TableShadow::Name name{static_cast<uint8_t>(kind), key};
-  for (TableShadow* shadow : shadows_) {
-    if (shadow->finished_ || name <= shadow->last_read_ || shadow->originals_.contains(name)) continue;
+  TablesSnapshot::Name name{static_cast<uint8_t>(kind), key};
+  for (TablesSnapshot* tables_snapshot : open_snapshots_) {
+    if (tables_snapshot->finished_ || name <= tables_snapshot->last_read_ ||
+        tables_snapshot->original_entries_.contains(name))
+      continue;
     REACHED(keyspace_shadow_preserved);
     std::string encoded;
     bool present = encode_entry(name, encoded);
-    shadow->originals_.emplace(name, present ? std::optional(std::move(encoded)) : std::nullopt);
+    tables_snapshot->original_entries_.emplace(name, present ? std::optional(std::move(encoded)) : std::nullopt);
   }
 }
 
-std::optional<TableShadow::Name> Tables::entry_after(const TableShadow::Name& name) const {
+std::optional<TablesSnapshot::Name> Tables::entry_after(const TablesSnapshot::Name& name) const {
   auto kind = [&](TableKind wanted) { return name.first == static_cast<uint8_t>(wanted); };
   auto named = [](TableKind wanted, std::string key) {
-    return TableShadow::Name{static_cast<uint8_t>(wanted), std::move(key)};
+    return TablesSnapshot::Name{static_cast<uint8_t>(wanted), std::move(key)};
   };
   if (name.first <= static_cast<uint8_t>(TableKind::kLease)) {
     auto at = kind(TableKind::kLease) ? leases_.upper_bound(lease_of(name.second)) : leases_.begin();
@@ -295,27 +297,27 @@ std::optional<TableShadow::Name> Tables::entry_after(const TableShadow::Name& na
   return std::nullopt;
 }
 
-bool Tables::next_entry(TableShadow& shadow, TableKind& kind, std::string& encoded) {
+bool Tables::next_entry(TablesSnapshot& tables_snapshot, TableKind& kind, std::string& encoded) {
   while (true) {
-    std::optional<TableShadow::Name> live = entry_after(shadow.last_read_);
-    auto saved = shadow.originals_.begin();
-    bool from_saved = saved != shadow.originals_.end() && (!live || saved->first <= *live);
+    std::optional<TablesSnapshot::Name> live = entry_after(tables_snapshot.last_read_);
+    auto saved = tables_snapshot.original_entries_.begin();
+    bool from_saved = saved != tables_snapshot.original_entries_.end() && (!live || saved->first <= *live);
     if (!from_saved && !live) {
-      shadow.finished_ = true;
+      tables_snapshot.finished_ = true;
       return false;
     }
     if (from_saved) {
-      shadow.last_read_ = saved->first;
+      tables_snapshot.last_read_ = saved->first;
       bool present = saved->second.has_value();
       if (present) encoded = std::move(*saved->second);
-      shadow.originals_.erase(saved);
+      tables_snapshot.original_entries_.erase(saved);
       if (!present) continue;  // the entry was created after the snapshot began
     } else {
-      shadow.last_read_ = *live;
+      tables_snapshot.last_read_ = *live;
       bool present = encode_entry(*live, encoded);
       ASSERT(present);
     }
-    kind = static_cast<TableKind>(shadow.last_read_.first);
+    kind = static_cast<TableKind>(tables_snapshot.last_read_.first);
     return true;
   }
 }

@@ -1,5 +1,5 @@
 // The unversioned replicated state: leases, sessions and system records. Tables also maintains their digest, and the
-// copy-on-write shadows through which a snapshot reads an earlier state. Not thread-safe.
+// copy-on-write views through which a snapshot reads an earlier state. Not thread-safe.
 //
 // A command marks leases as starting or ending, and commit() makes these changes visible atomically. Ended leases are
 // removed incrementally afterwards.
@@ -38,7 +38,7 @@ class LeaseKeys {
     return true;
   }
   // Drops up to `count` entries; true when none are left. For freeing a large set in slices.
-  bool drop_some(size_t count);
+  bool drop_up_to(size_t count);
 
  private:
   struct Order {
@@ -88,14 +88,14 @@ struct RecordChange {
 enum class TableKind : uint8_t { kLease = 1, kSession = 2, kRecord = 3 };
 
 // The read position of one snapshot, plus the original content of unread entries that have changed since it began.
-class TableShadow {
+class TablesSnapshot {
  public:
   using Name = std::pair<uint8_t, std::string>;  // table, and its key in an order-preserving form
 
  private:
   friend class Tables;
-  std::map<Name, std::optional<std::string>> originals_;  // original content; nullopt if the entry is new
-  Name last_read_;                                        // the last entry that the snapshot has read
+  std::map<Name, std::optional<std::string>> original_entries_;  // original content; nullopt if the entry is new
+  Name last_read_;                                               // the last entry that the snapshot has read
   bool finished_ = false;
 };
 
@@ -138,24 +138,24 @@ class Tables {
   void erase_record(ByteView key);
 
   // Frees part of the key sets of ended leases. Returns false if there was nothing to free.
-  bool free_some(uint32_t units);
+  bool free_garbage_slice(uint32_t units);
 
   // Returns the sum of the hashes of all entries, which is independent of their order.
   [[nodiscard]] uint64_t digest() const { return digest_; }
 
-  // Registers a snapshot's shadow, which must be detached before it is destroyed.
-  void attach(TableShadow* shadow) { shadows_.push_back(shadow); }
-  void detach(TableShadow* shadow) { std::erase(shadows_, shadow); }
-  // Encodes the next entry as it was when the shadow was attached. Returns false at the end.
-  bool next_entry(TableShadow& shadow, TableKind& kind, std::string& encoded);
+  // Starts copy-on-write for the snapshot. Detach the snapshot before destroying it.
+  void attach(TablesSnapshot* tables_snapshot) { open_snapshots_.push_back(tables_snapshot); }
+  void detach(TablesSnapshot* tables_snapshot) { std::erase(open_snapshots_, tables_snapshot); }
+  // Encodes the next entry as it was when the snapshot was attached. Returns false at the end.
+  bool next_entry(TablesSnapshot& tables_snapshot, TableKind& kind, std::string& encoded);
   // Loads an entry produced by next_entry(). Returns false if it is malformed or out of order; leases must come first.
   [[nodiscard]] bool load_entry(TableKind kind, ByteView encoded);
 
  private:
-  [[nodiscard]] bool encode_entry(const TableShadow::Name& name, std::string& out) const;
-  [[nodiscard]] std::optional<TableShadow::Name> entry_after(const TableShadow::Name& name) const;
+  [[nodiscard]] bool encode_entry(const TablesSnapshot::Name& name, std::string& out) const;
+  [[nodiscard]] std::optional<TablesSnapshot::Name> entry_after(const TablesSnapshot::Name& name) const;
   void copy_to_shadows(TableKind kind, const std::string& key);
-  // Call these two around every change to a persistent entry. They maintain the digest and the shadows.
+  // Call these two around every change to a persistent entry. They maintain the digest and the open snapshots.
   void before_change(TableKind kind, const std::string& key);
   void after_change(TableKind kind, const std::string& key);
   [[nodiscard]] uint64_t entry_hash(TableKind kind, const std::string& key);
@@ -167,8 +167,8 @@ class Tables {
   uint64_t rules_ = 0;
   bool committed_ = true;
   uint64_t digest_ = 0;
-  std::vector<TableShadow*> shadows_;
-  std::vector<LeaseKeys> garbage_;
+  std::vector<TablesSnapshot*> open_snapshots_;
+  std::vector<LeaseKeys> lease_keys_to_free_;
   std::string scratch_;
 };
 

@@ -40,9 +40,9 @@ TxnRead::TxnRead(Store& store, const Program& program) : store_(store), program_
 
 bool TxnRead::step(uint32_t& units, std::string& out) {
   const TxnNode& txn = program_.txns[0];
-  if (!decided_) {
+  if (!branch_chosen_) {
     if (!choose_branches(units)) return false;
-    decided_ = true;
+    branch_chosen_ = true;
     const Slice& chosen = succeeded_ ? txn.success : txn.failure;
     for (uint32_t i = chosen.begin; i < chosen.end; ++i) {
       error_ = ranges_[program_.operations[i].at].error;

@@ -55,7 +55,7 @@ class TxnRead {
   bool succeeded_ = true;
 
   // Progress through the operations of the chosen branch.
-  bool decided_ = false;
+  bool branch_chosen_ = false;
   uint32_t operation_index_ = 0;
   bool operation_started_ = false;
   size_t response_offset_ = 0;

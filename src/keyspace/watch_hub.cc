@@ -19,24 +19,24 @@ void append_event(std::string& out, const Store& store, const Version* event, bo
   if (before != nullptr) append_key_value(out, 3, before, false);
 }
 
-bool WatchHub::is_large(uint64_t first_ordinal, int64_t revision) const {
+bool WatchHub::is_large_revision(uint64_t first_ordinal, int64_t revision) const {
   uint64_t beyond = first_ordinal + kQueuedRevisionEventsMax;
   return beyond < store_.events_end() && store_.event(beyond)->mod == revision;
 }
 
 void WatchHub::begin_revision(int64_t revision, uint64_t first_ordinal) {
   ASSERT_CMP(revision, >, dispatched_through_);
-  dispatching_ = revision;
-  dispatching_large_ = is_large(first_ordinal, revision);
+  dispatching_revision_ = revision;
+  dispatching_large_revision_ = is_large_revision(first_ordinal, revision);
 }
 
 void WatchHub::dispatch(const Version* event, uint32_t& units) {
-  if (!synced_.empty()) deliver(event, synced_, dispatching_large_, units);
+  if (!synced_.empty()) deliver(event, synced_, dispatching_large_revision_, units);
 }
 
 void WatchHub::end_revision() {
-  dispatched_through_ = dispatching_;
-  dispatching_ = 0;
+  dispatched_through_ = dispatching_revision_;
+  dispatching_revision_ = 0;
   wake_awaiting_streams();
 }
 
@@ -46,8 +46,8 @@ void WatchHub::await_complete_revision(WatchStream* stream) {
   awaiting_revision_.push_back(stream);
 }
 
-// Marks the streams that await a complete revision as ready. A dispatch and a sweep can both be in progress, and either
-// calls this. A stream that is woken too early finds its revision incomplete and waits again.
+// Marks the streams that await a complete revision as ready. A dispatch and a catch-up scan can both be in progress,
+// and either calls this. A stream that is woken too early finds its revision incomplete and waits again.
 void WatchHub::wake_awaiting_streams() {
   for (WatchStream* stream : awaiting_revision_) {
     stream->awaiting_revision_ = false;
@@ -58,11 +58,11 @@ void WatchHub::wake_awaiting_streams() {
 
 // Delivers one event to the matching watchers of a registry. Events of large revisions are not queued.
 void WatchHub::deliver(const Version* event, WatchRegistry& registry, bool large, uint32_t& units) {
-  found_.clear();
-  registry.find(event->key->bytes(), found_);
+  matching_groups_.clear();
+  registry.find(event->key->bytes(), matching_groups_);
   EventEncodings encoded;
-  for (WatchGroup* group : found_) {
-    WatchLinks* next = group->first;
+  for (WatchGroup* group : matching_groups_) {
+    WatchListNode* next = group->first;
     while (next != nullptr) {
       Watcher* watcher = static_cast<Watcher*>(next);
       next = watcher->next;  // read first, because the watcher and its group may be removed below
@@ -160,8 +160,8 @@ void WatchHub::remove(Watcher* watcher) {
       waiting_.erase({watcher->next_revision, watcher->serial});
       --watcher->stream->unsynced_count_;
       break;
-    case Watcher::State::kSweeping:
-      sweeping_.remove(watcher, watcher->range());
+    case Watcher::State::kCatchingUp:
+      catching_up_.remove(watcher, watcher->range());
       --watcher->stream->unsynced_count_;
       break;
     case Watcher::State::kBlocked:
@@ -176,44 +176,44 @@ void WatchHub::remove(Watcher* watcher) {
   watcher->state = Watcher::State::kIdle;
 }
 
-// Adds to the sweep the waiting watchers whose next revision is in (swept_through_, revision], since they have missed
-// nothing. The others keep waiting.
-void WatchHub::join_sweep(int64_t revision) {
-  auto at = waiting_.lower_bound({swept_through_ + 1, 0});
+// Lets waiting watchers join the catch-up scan if their next revision is in (caught_up_through_, revision], since they
+// have missed nothing. The others keep waiting.
+void WatchHub::join_catch_up(int64_t revision) {
+  auto at = waiting_.lower_bound({caught_up_through_ + 1, 0});
   while (at != waiting_.end() && at->first.first <= revision) {
     Watcher* watcher = at->second;
     at = waiting_.erase(at);
-    watcher->state = Watcher::State::kSweeping;
-    sweeping_.add(watcher, watcher->range());
+    watcher->state = Watcher::State::kCatchingUp;
+    catching_up_.add(watcher, watcher->range());
   }
 }
 
-// Marks the sweeping watchers as synced once the sweep has read all history. Returns false if `units` ran out.
-bool WatchHub::end_sweep(uint32_t& units) {
-  while (WatchLinks* links = sweeping_.any()) {
+// Marks the lagging watchers as synced once the catch-up scan has read all history. Returns false if `units` ran out.
+bool WatchHub::end_catch_up(uint32_t& units) {
+  while (WatchListNode* links = catching_up_.any()) {
     if (units == 0) return false;
     --units;
     Watcher* watcher = static_cast<Watcher*>(links);
     remove(watcher);
-    watcher->next_revision = std::max(watcher->next_revision, swept_through_ + 1);
+    watcher->next_revision = std::max(watcher->next_revision, caught_up_through_ + 1);
     synced_.add(watcher, watcher->range());
     watcher->state = Watcher::State::kSynced;
     set_ready(watcher->stream);  // a progress request may wait for this
   }
-  sweep_active_ = false;
+  catch_up_active_ = false;
   return true;
 }
 
-bool WatchHub::sweep(uint32_t units) {
-  if (dispatching_ != 0 || dispatched_through_ != store_.visible()) return false;
-  if (waiting_.empty() && sweeping_.empty()) {
-    sweep_active_ = false;
-    sweeping_revision_ = 0;
+bool WatchHub::catch_up_watchers(uint32_t units) {
+  if (dispatching_revision_ != 0 || dispatched_through_ != store_.visible()) return false;
+  if (waiting_.empty() && catching_up_.empty()) {
+    catch_up_active_ = false;
+    catch_up_revision_ = 0;
     wake_awaiting_streams();
     return false;
   }
   while (units > 0) {
-    if (!sweep_active_) {
+    if (!catch_up_active_) {
       // Watchers whose next revision is compacted are canceled, after their queued events have been sent.
       while (!waiting_.empty() && waiting_.begin()->first.first < store_.floor()) {
         if (units == 0) return true;
@@ -225,46 +225,46 @@ bool WatchHub::sweep(uint32_t units) {
         set_ready(watcher->stream);
       }
       if (waiting_.empty()) return true;
-      swept_through_ = waiting_.begin()->first.first - 1;
-      sweep_ordinal_ = store_.first_event(swept_through_ + 1);
-      sweep_active_ = true;
+      caught_up_through_ = waiting_.begin()->first.first - 1;
+      catch_up_ordinal_ = store_.first_event(caught_up_through_ + 1);
+      catch_up_active_ = true;
     }
-    if (swept_through_ + 1 < store_.floor() && sweeping_revision_ < store_.floor()) {
-      // Compaction overtook the sweep. Its watchers go back to waiting, where they are checked for compaction.
+    if (caught_up_through_ + 1 < store_.floor() && catch_up_revision_ < store_.floor()) {
+      // Compaction overtook the catch-up scan. Its watchers go back to waiting, where they are checked for compaction.
       REACHED(keyspace_sweep_overtaken);
-      while (WatchLinks* links = sweeping_.any()) {
+      while (WatchListNode* links = catching_up_.any()) {
         if (units == 0) return true;
         --units;
         Watcher* watcher = static_cast<Watcher*>(links);
-        unqueue_revision(watcher, sweeping_revision_);
+        unqueue_revision(watcher, catch_up_revision_);
         remove(watcher);
-        wait(watcher, swept_through_ + 1);
+        wait(watcher, caught_up_through_ + 1);
       }
-      sweep_active_ = false;
-      sweeping_revision_ = 0;
+      catch_up_active_ = false;
+      catch_up_revision_ = 0;
       wake_awaiting_streams();
       continue;
     }
-    if (sweep_ordinal_ == store_.events_end()) {
+    if (catch_up_ordinal_ == store_.events_end()) {
       int64_t visible = store_.visible();
-      join_sweep(visible);
-      swept_through_ = visible;
-      if (!end_sweep(units)) return true;
+      join_catch_up(visible);
+      caught_up_through_ = visible;
+      if (!end_catch_up(units)) return true;
       if (waiting_.empty()) return true;
       continue;
     }
-    const Version* event = store_.event(sweep_ordinal_);
-    if (sweeping_revision_ == 0) {
-      join_sweep(event->mod);
-      sweeping_revision_ = event->mod;
-      sweeping_large_ = is_large(sweep_ordinal_, event->mod);
+    const Version* event = store_.event(catch_up_ordinal_);
+    if (catch_up_revision_ == 0) {
+      join_catch_up(event->mod);
+      catch_up_revision_ = event->mod;
+      catch_up_revision_is_large_ = is_large_revision(catch_up_ordinal_, event->mod);
     }
     --units;
-    if (!sweeping_.empty()) deliver(event, sweeping_, sweeping_large_, units);
-    ++sweep_ordinal_;
-    if (sweep_ordinal_ == store_.events_end() || store_.event(sweep_ordinal_)->mod != event->mod) {
-      swept_through_ = sweeping_revision_;
-      sweeping_revision_ = 0;
+    if (!catching_up_.empty()) deliver(event, catching_up_, catch_up_revision_is_large_, units);
+    ++catch_up_ordinal_;
+    if (catch_up_ordinal_ == store_.events_end() || store_.event(catch_up_ordinal_)->mod != event->mod) {
+      caught_up_through_ = catch_up_revision_;
+      catch_up_revision_ = 0;
       wake_awaiting_streams();
     }
   }

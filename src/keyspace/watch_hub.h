@@ -3,8 +3,8 @@
 //
 // A watcher is in one of these states:
 // - synced: it receives events as they are published.
-// - waiting: it lags and waits for a sweep, which is one pass over the history shared by all lagging watchers.
-// - sweeping: it receives events from the current sweep.
+// - waiting: it lags and waits for a catch-up scan, which is one pass over the history shared by all lagging watchers.
+// - catching up: it receives events from the current catch-up scan.
 // - blocked: its queue is full. It starts waiting once the queue has been sent.
 // - streaming: its stream reads one large revision directly from the store.
 #pragma once
@@ -29,8 +29,8 @@ struct QueuedEvent {
   int64_t revision = 0;
 };
 
-struct Watcher : WatchLinks {
-  enum class State : uint8_t { kIdle, kSynced, kWaiting, kSweeping, kBlocked, kStreaming };
+struct Watcher : WatchListNode {
+  enum class State : uint8_t { kIdle, kSynced, kWaiting, kCatchingUp, kBlocked, kStreaming };
   WatchStream* stream = nullptr;
   int64_t id = 0;
   uint64_t serial = 0;  // creation order, used to break ties deterministically
@@ -43,11 +43,11 @@ struct Watcher : WatchLinks {
   bool prev_kv = false;
   bool fragment = false;
   bool progress_notify = false;
-  bool had_recent_events = false;  // whether events were sent since the last progress tick
-  bool in_pending = false;         // whether the watcher is in its stream's pending queue
-  bool compacted = false;          // the next revision is compacted, so cancel the watcher once its queue is empty
-  int64_t start_revision = 0;      // as requested; 0 means new events only
-  // All matching events below this revision have been queued. The value may lag while the watcher is sweeping or
+  bool had_recent_events = false;    // whether events were sent since the last progress tick
+  bool is_in_pending_queue = false;  // whether the watcher is in its stream's pending queue
+  bool compacted = false;            // the next revision is compacted, so cancel the watcher once its queue is empty
+  int64_t start_revision = 0;        // as requested; 0 means new events only
+  // All matching events below this revision have been queued. The value may lag while the watcher is catching up or
   // synced.
   int64_t next_revision = 0;
   uint64_t streaming_ordinal = 0;  // ordinal of the next event to look at, while streaming
@@ -70,19 +70,19 @@ class WatchHub {
   void begin_revision(int64_t revision, uint64_t first_ordinal);
   void dispatch(const Version* event, uint32_t& units);
   void end_revision();
-  [[nodiscard]] bool is_dispatching() const { return dispatching_ != 0; }
+  [[nodiscard]] bool is_dispatching() const { return dispatching_revision_ != 0; }
   // Treats all visible revisions as dispatched. Call this after loading a snapshot.
   void restart() { dispatched_through_ = store_.visible(); }
 
   // Lets lagging watchers catch up from history. Returns false if there are none. Call it only between commands.
-  bool sweep(uint32_t units);
+  bool catch_up_watchers(uint32_t units);
 
   // Returns and clears the list of streams that have responses to send.
   [[nodiscard]] std::vector<WatchStream*> take_ready();
   [[nodiscard]] bool has_ready() const { return !ready_.empty(); }
 
   [[nodiscard]] size_t synced() const { return synced_.size(); }
-  [[nodiscard]] size_t behind() const { return waiting_.size() + sweeping_.size(); }
+  [[nodiscard]] size_t behind() const { return waiting_.size() + catching_up_.size(); }
 
   // The remaining functions are called by WatchStream.
   void add(Watcher* watcher);  // as synced or waiting, depending on its next_revision
@@ -92,15 +92,15 @@ class WatchHub {
   void set_ready(WatchStream* stream);
   void forget(WatchStream* stream);
   // Returns whether all events of `revision` have been queued for the watcher. None may be sent before that. A revision
-  // that a sweep has only partly read is still complete for synced watchers.
+  // that a catch-up scan has only partly read is still complete for synced watchers.
   [[nodiscard]] bool is_revision_complete(const Watcher* watcher, int64_t revision) const {
-    return revision != (watcher->state == Watcher::State::kSweeping ? sweeping_revision_ : dispatching_);
+    return revision != (watcher->state == Watcher::State::kCatchingUp ? catch_up_revision_ : dispatching_revision_);
   }
   // Marks the stream ready the next time a revision has been completely queued.
   void await_complete_revision(WatchStream* stream);
   // Returns whether every visible event has been dispatched to the synced watchers.
   [[nodiscard]] bool is_fully_dispatched() const {
-    return dispatching_ == 0 && dispatched_through_ == store_.visible();
+    return dispatching_revision_ == 0 && dispatched_through_ == store_.visible();
   }
   [[nodiscard]] Store& store() { return store_; }
   [[nodiscard]] uint64_t next_serial() { return ++serial_; }
@@ -115,24 +115,24 @@ class WatchHub {
   void enqueue(Watcher* watcher, const Version* event, EventEncodings& encoded);
   static void unqueue_revision(Watcher* watcher, int64_t revision);
   void handle_overflow(Watcher* watcher, int64_t revision);
-  void join_sweep(int64_t revision);
-  bool end_sweep(uint32_t& units);
-  [[nodiscard]] bool is_large(uint64_t first_ordinal, int64_t revision) const;
+  void join_catch_up(int64_t revision);
+  bool end_catch_up(uint32_t& units);
+  [[nodiscard]] bool is_large_revision(uint64_t first_ordinal, int64_t revision) const;
   void wake_awaiting_streams();
 
   Store& store_;
   WatchRegistry synced_;
-  WatchRegistry sweeping_;
+  WatchRegistry catching_up_;
   std::map<std::pair<int64_t, uint64_t>, Watcher*> waiting_;  // by (next revision, serial)
   int64_t dispatched_through_;
-  int64_t dispatching_ = 0;  // the revision being dispatched, 0 if none
-  bool dispatching_large_ = false;
-  bool sweep_active_ = false;
-  uint64_t sweep_ordinal_ = 0;     // ordinal of the next event to read
-  int64_t swept_through_ = 0;      // all events up to here were read
-  int64_t sweeping_revision_ = 0;  // the revision that the sweep has partly read, or 0
-  bool sweeping_large_ = false;
-  std::vector<WatchGroup*> found_;
+  int64_t dispatching_revision_ = 0;  // the revision being dispatched, 0 if none
+  bool dispatching_large_revision_ = false;
+  bool catch_up_active_ = false;
+  uint64_t catch_up_ordinal_ = 0;  // ordinal of the next event to read
+  int64_t caught_up_through_ = 0;  // all events up to here were read
+  int64_t catch_up_revision_ = 0;  // the revision that the catch-up scan has partly read, or 0
+  bool catch_up_revision_is_large_ = false;
+  std::vector<WatchGroup*> matching_groups_;
   std::vector<WatchStream*> ready_;
   std::vector<WatchStream*> awaiting_revision_;  // streams to mark ready when the current revision is complete
   uint64_t serial_ = 0;

@@ -35,12 +35,12 @@ int WatchRegistry::order(const RangeGroup& group, const KeyRange& range) {
   return ByteView(group.end).compare(range.end);
 }
 
-void WatchRegistry::add(WatchLinks* watcher, const KeyRange& range) {
+void WatchRegistry::add(WatchListNode* watcher, const KeyRange& range) {
   ASSERT(watcher->group == nullptr);
   WatchGroup* group = nullptr;
   if (range.is_point()) {
-    auto at = points_.find(range.begin);
-    if (at == points_.end()) at = points_.try_emplace(std::string(range.begin)).first;
+    auto at = single_key_groups_.find(range.begin);
+    if (at == single_key_groups_.end()) at = single_key_groups_.try_emplace(std::string(range.begin)).first;
     group = &at->second;
   } else {
     RangeGroup* node = root_;
@@ -67,7 +67,7 @@ void WatchRegistry::add(WatchLinks* watcher, const KeyRange& range) {
   ++size_;
 }
 
-void WatchRegistry::remove(WatchLinks* watcher, const KeyRange& range) {
+void WatchRegistry::remove(WatchListNode* watcher, const KeyRange& range) {
   WatchGroup* group = watcher->group;
   ASSERT(group != nullptr);
   if (watcher->next != nullptr) watcher->next->previous = watcher->previous;
@@ -80,7 +80,7 @@ void WatchRegistry::remove(WatchLinks* watcher, const KeyRange& range) {
   --size_;
   if (group->first != nullptr) return;
   if (range.is_point()) {
-    points_.erase(points_.find(range.begin));
+    single_key_groups_.erase(single_key_groups_.find(range.begin));
   } else {
     RangeGroup* node = static_cast<RangeGroup*>(group);
     root_ = erase(root_, node);
@@ -165,16 +165,16 @@ void WatchRegistry::find_in(RangeGroup* root, ByteView key, std::vector<WatchGro
 }
 
 void WatchRegistry::find(ByteView key, std::vector<WatchGroup*>& out) const {
-  if (!points_.empty()) {
-    auto at = points_.find(key);
-    if (at != points_.end()) out.push_back(const_cast<WatchGroup*>(&at->second));
+  if (!single_key_groups_.empty()) {
+    auto at = single_key_groups_.find(key);
+    if (at != single_key_groups_.end()) out.push_back(const_cast<WatchGroup*>(&at->second));
   }
   find_in(root_, key, out);
 }
 
-WatchLinks* WatchRegistry::any() const {
+WatchListNode* WatchRegistry::any() const {
   if (root_ != nullptr) return root_->first;
-  return points_.empty() ? nullptr : points_.begin()->second.first;
+  return single_key_groups_.empty() ? nullptr : single_key_groups_.begin()->second.first;
 }
 
 }  // namespace conclave::keyspace

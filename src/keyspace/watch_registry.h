@@ -17,15 +17,15 @@ namespace conclave::keyspace {
 struct WatchGroup;
 
 // The intrusive list node by which a watcher belongs to a group.
-struct WatchLinks {
+struct WatchListNode {
   WatchGroup* group = nullptr;
-  WatchLinks* next = nullptr;
-  WatchLinks* previous = nullptr;
+  WatchListNode* next = nullptr;
+  WatchListNode* previous = nullptr;
 };
 
 // All watchers of one key or range in one registry.
 struct WatchGroup {
-  WatchLinks* first = nullptr;
+  WatchListNode* first = nullptr;
 };
 
 // A node of the interval tree, which is a treap ordered by (begin, end). Each node tracks the greatest end in its
@@ -47,15 +47,15 @@ class WatchRegistry {
   WatchRegistry& operator=(const WatchRegistry&) = delete;
   ~WatchRegistry();
 
-  void add(WatchLinks* watcher, const KeyRange& range);
+  void add(WatchListNode* watcher, const KeyRange& range);
   // `range` must be the range that was passed to add().
-  void remove(WatchLinks* watcher, const KeyRange& range);
+  void remove(WatchListNode* watcher, const KeyRange& range);
   [[nodiscard]] bool empty() const { return size_ == 0; }
   [[nodiscard]] size_t size() const { return size_; }
   // Appends the groups whose range holds `key`. They stay valid while they have watchers.
   void find(ByteView key, std::vector<WatchGroup*>& out) const;
   // Returns an arbitrary watcher, or null if there is none.
-  [[nodiscard]] WatchLinks* any() const;
+  [[nodiscard]] WatchListNode* any() const;
 
  private:
   struct Hash {
@@ -72,7 +72,7 @@ class WatchRegistry {
   static void free_tree(RangeGroup* root);
 
   // Only any() iterates over this map, so its order never affects the output.
-  std::unordered_map<std::string, WatchGroup, Hash, std::equal_to<>> points_;
+  std::unordered_map<std::string, WatchGroup, Hash, std::equal_to<>> single_key_groups_;
   RangeGroup* root_ = nullptr;
   uint64_t groups_made_ = 0;
   size_t size_ = 0;

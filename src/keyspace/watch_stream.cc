@@ -14,7 +14,7 @@ WatchStream::~WatchStream() {
   hub_.forget(this);
 }
 
-bool WatchStream::takes_requests() const {
+bool WatchStream::accepts_requests() const {
   return control_responses_.size() < kControlResponsesMax;
 }
 
@@ -24,15 +24,15 @@ void WatchStream::push(ControlResponse control) {
 }
 
 void WatchStream::add_pending(Watcher* watcher) {
-  if (watcher->in_pending) return;
-  watcher->in_pending = true;
+  if (watcher->is_in_pending_queue) return;
+  watcher->is_in_pending_queue = true;
   pending_.push_back(watcher);
 }
 
 // Requeues a watcher that has more to send: at the front if its response is partly sent, otherwise at the back.
 void WatchStream::requeue(Watcher* watcher) {
   if (fragmenting_watcher_ != watcher) return add_pending(watcher);
-  watcher->in_pending = true;
+  watcher->is_in_pending_queue = true;
   pending_.push_front(watcher);
 }
 
@@ -86,7 +86,7 @@ void WatchStream::create(const WatchCreate& request) {
   int64_t visible = hub_.store().visible();
   watcher->next_revision = request.start_revision == 0 ? visible + 1 : request.start_revision;
   watcher->start_revision = request.start_revision;
-  if (request.start_revision > visible) future_starts_.insert(request.start_revision);
+  if (request.start_revision > visible) future_start_revisions_.insert(request.start_revision);
   watchers_.emplace(id, std::move(owned));
   push({.revision = visible, .watch_id = id, .created = true});
   hub_.add(watcher);
@@ -94,14 +94,15 @@ void WatchStream::create(const WatchCreate& request) {
 
 void WatchStream::drop(Watcher* watcher) {
   hub_.remove(watcher);
-  if (watcher->in_pending) std::erase(pending_, watcher);
+  if (watcher->is_in_pending_queue) std::erase(pending_, watcher);
   if (building_watcher_ == watcher) {
     building_watcher_ = nullptr;
     partial_response_ = {};
   }
   if (fragmenting_watcher_ == watcher) fragmenting_watcher_ = nullptr;
-  if (const auto start = future_starts_.find(watcher->start_revision); start != future_starts_.end()) {
-    future_starts_.erase(start);
+  if (const auto start = future_start_revisions_.find(watcher->start_revision);
+      start != future_start_revisions_.end()) {
+    future_start_revisions_.erase(start);
   }
   watchers_.erase(watcher->id);
   hub_.set_ready(this);  // a progress request may have been waiting for this watcher
@@ -121,10 +122,10 @@ void WatchStream::cancel(int64_t watch_id) {
 }
 
 bool WatchStream::has_future_start() {
-  while (!future_starts_.empty() && *future_starts_.begin() <= hub_.store().visible()) {
-    future_starts_.erase(future_starts_.begin());
+  while (!future_start_revisions_.empty() && *future_start_revisions_.begin() <= hub_.store().visible()) {
+    future_start_revisions_.erase(future_start_revisions_.begin());
   }
-  return !future_starts_.empty();
+  return !future_start_revisions_.empty();
 }
 
 void WatchStream::request_progress() {
@@ -138,7 +139,7 @@ void WatchStream::progress_tick() {
     if (!watcher->progress_notify) continue;
     if (std::exchange(watcher->had_recent_events, false)) continue;
     // If the watcher lags or has queued events, a progress notification would overtake them.
-    if (watcher->state != Watcher::State::kSynced || watcher->queued() > 0 || !takes_requests()) continue;
+    if (watcher->state != Watcher::State::kSynced || watcher->queued() > 0 || !accepts_requests()) continue;
     // A client resumes after the notified revision, so do not notify below the start revision that it requested.
     if (watcher->start_revision > hub_.store().visible()) continue;
     push({.revision = hub_.store().visible(), .watch_id = id});
@@ -165,7 +166,7 @@ bool WatchStream::next(uint32_t& units, WatchResponse& out) {
     if (units == 0) return false;
     Watcher* watcher = pending_.front();
     pending_.pop_front();
-    watcher->in_pending = false;
+    watcher->is_in_pending_queue = false;
     bool produced = next_response_for(watcher, units, out, more);
     if (produced || building_watcher_ != nullptr) return produced;
   }

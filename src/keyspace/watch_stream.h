@@ -48,7 +48,7 @@ class WatchStream {
   ~WatchStream();
 
   // Returns false while too many responses are unsent. The owner must then stop reading requests.
-  [[nodiscard]] bool takes_requests() const;
+  [[nodiscard]] bool accepts_requests() const;
   void create(const WatchCreate& request);
   // Rejects a create request as etcd does, for example when the client may not read the range.
   void refuse(ByteView cancel_reason);
@@ -105,7 +105,7 @@ class WatchStream {
   Watcher* building_watcher_ = nullptr;
   WatchResponse partial_response_;
   uint64_t progress_requests_ = 0;
-  std::multiset<int64_t> future_starts_;  // start revisions that were in the future when last checked
+  std::multiset<int64_t> future_start_revisions_;  // start revisions that were in the future when last checked
   // The remaining fields are maintained by WatchHub.
   size_t unsynced_count_ = 0;
   size_t streaming_count_ = 0;  // watchers that pin a revision

@@ -27,7 +27,7 @@ class WatchTest : public testing::Test {
     std::vector<etcdserverpb::WatchResponse> out;
     WatchResponse response;
     while (true) {
-      bool worked = driver_.keyspace.watches().sweep(kSliceUnits);
+      bool worked = driver_.keyspace.watches().catch_up_watchers(kSliceUnits);
       uint32_t left = units;
       while (stream.next(left, response)) {
         worked = true;
@@ -322,8 +322,8 @@ TEST_F(WatchTest, ASlowWatcherIsBoundedAndLosesNothing) {
   WatchStream slow(driver_.keyspace.watches());
   slow.create({.key = "a"});
   for (int i = 0; i < 2000; ++i) driver_.put("a", fmt::format("{}", i));
-  // The stream was never read, so its watcher is blocked and the sweep must have nothing to do.
-  EXPECT_FALSE(driver_.keyspace.watches().sweep(kSliceUnits));
+  // The stream was never read, so its watcher is blocked and the catch-up scan must have nothing to do.
+  EXPECT_FALSE(driver_.keyspace.watches().catch_up_watchers(kSliceUnits));
   auto responses = drain(slow);
   int next = 0;
   for (const auto& response : responses) {
@@ -371,7 +371,7 @@ TEST_F(WatchTest, ARevisionTooBigForAQueueIsStreamed) {
   EXPECT_EQ(responses[1].events_size(), 1);
 }
 
-// A sweep that pauses inside a revision must not delay synced watchers, which already have the whole revision.
+// A catch-up scan that pauses inside a revision must not delay synced watchers, which already have the whole revision.
 TEST_F(WatchTest, ASweepInTheMiddleOfARevisionHoldsUpNobodyElse) {
   WatchHub& hub = driver_.keyspace.watches();
   WatchStream synced(hub);
@@ -385,7 +385,7 @@ TEST_F(WatchTest, ASweepInTheMiddleOfARevisionHoldsUpNobodyElse) {
   driver_.apply(CommandKind::kTxn, txn);
   WatchStream behind(hub);
   behind.create({.key = "k0", .start_revision = 2});
-  ASSERT_TRUE(hub.sweep(2));
+  ASSERT_TRUE(hub.catch_up_watchers(2));
   EXPECT_EQ(hub.take_ready(), (std::vector<WatchStream*>{&synced, &behind}));
   uint32_t units = 1000;
   WatchResponse response;
@@ -401,7 +401,7 @@ TEST_F(WatchTest, ASweepInTheMiddleOfARevisionHoldsUpNobodyElse) {
     EXPECT_EQ(named, &behind);
     EXPECT_FALSE(behind.next(units, response));
   }
-  while (hub.sweep(1)) {
+  while (hub.catch_up_watchers(1)) {
   }
   EXPECT_EQ(hub.take_ready(), std::vector<WatchStream*>{&behind});
   ASSERT_TRUE(behind.next(units, response));
@@ -594,7 +594,7 @@ TEST(WatchModel, EveryWatcherGetsExactlyItsEvents) {
           break;
         }
         case 7:
-          (void)driver.keyspace.watches().sweep(static_cast<uint32_t>(1 + random.below(40)));
+          (void)driver.keyspace.watches().catch_up_watchers(static_cast<uint32_t>(1 + random.below(40)));
           break;
         case 8:
           (void)driver.keyspace.run_background(static_cast<uint32_t>(1 + random.below(40)));
@@ -617,7 +617,7 @@ TEST(WatchModel, EveryWatcherGetsExactlyItsEvents) {
     }
     bool worked = true;
     while (worked) {
-      worked = driver.keyspace.watches().sweep(100);
+      worked = driver.keyspace.watches().catch_up_watchers(100);
       for (Client& client : clients) {
         while (take(client, 10)) worked = true;
       }

@@ -10,44 +10,46 @@
 namespace conclave::layers {
 
 // Claims created by the same transaction are ordered by key, so two of them are never granted at once.
-ClaimQueue::Outcome ClaimQueue::look(const keyspace::View& view, const Name& name, const std::string& key,
-                                     Revision create, std::string& owner) const {
+ClaimQueue::Outcome ClaimQueue::evaluate_claim(const keyspace::View& view, const LockState& lock,
+                                               const std::string& key, Revision create, std::string& owner) const {
   const std::optional<keyspace::KeyValue> own = view.get(key);
   if (!own || own->create != create) return Outcome::kLost;
   const std::optional<keyspace::KeyValue> oldest =
-      line_ == Line::kAllBelow ? view.oldest(keyspace::KeyRange::of(name.prefix, name.prefix_end))
-                               : oldest_child(view, name.prefix, name.prefix_end);
+      scope_ == Scope::kWholePrefix ? view.oldest(keyspace::KeyRange::of(lock.prefix, lock.prefix_end))
+                                    : oldest_child(view, lock.prefix, lock.prefix_end);
   ASSERT(oldest);  // at least the waiter's own claim exists
   owner = std::string(oldest->key);
   if (oldest->key == key) return Outcome::kGranted;
-  if (shared_ == nullptr || at_once_of(view, *oldest) == 1) return Outcome::kWaiting;
-  return shared_->holds(view, name_of(key), {.create = create, .key = key}) ? Outcome::kGranted : Outcome::kWaiting;
+  if (shared_queues_ == nullptr || holder_limit_of(view, *oldest) == 1) return Outcome::kWaiting;
+  return shared_queues_->holds(view, name_of(key), {.create = create, .key = key}) ? Outcome::kGranted
+                                                                                   : Outcome::kWaiting;
 }
 
 ClaimQueue::Outcome ClaimQueue::wait(const keyspace::View& view, WaiterId waiter, const std::string& prefix,
-                                     const std::string& key, Revision create, Until until) {
+                                     const std::string& key, Revision create, NotifyUntil notify_until) {
   ASSERT(!waiters_.contains(waiter));
   ASSERT(key.starts_with(prefix));
-  std::unique_ptr<Name>& name = names_[prefix];
-  if (!name) {
-    name = std::make_unique<Name>();
-    name->prefix = prefix;
-    name->prefix_end = claim_prefix_end(prefix);
+  std::unique_ptr<LockState>& lock = locks_[prefix];
+  if (!lock) {
+    lock = std::make_unique<LockState>();
+    lock->prefix = prefix;
+    lock->prefix_end = claim_prefix_end(prefix);
   }
   std::string owner;
-  const Outcome outcome = look(view, *name, key, create, owner);
+  const Outcome outcome = evaluate_claim(view, *lock, key, create, owner);
   const bool waits = outcome == Outcome::kWaiting;
   if (waits) {
-    set_owner(*name, std::move(owner));
-    name->waiters.emplace(create, waiter);
-    ++waiting_;
+    set_owner(*lock, std::move(owner));
+    lock->waiters.emplace(create, waiter);
+    ++waiting_count_;
   }
-  if (waits || (outcome == Outcome::kGranted && until == Until::kLost)) {
-    waiters_.emplace(waiter,
-                     Waiter{.name = waits ? name.get() : nullptr, .key = key, .create = create, .until = until});
-    interests_[key].claimants.push_back(waiter);
+  if (waits || (outcome == Outcome::kGranted && notify_until == NotifyUntil::kLost)) {
+    waiters_.emplace(
+        waiter,
+        Waiter{.lock = waits ? lock.get() : nullptr, .key = key, .create = create, .notify_until = notify_until});
+    dependents_[key].claimants.push_back(waiter);
   }
-  if (name->waiters.empty()) names_.erase(prefix);
+  if (lock->waiters.empty()) locks_.erase(prefix);
   return outcome;
 }
 
@@ -55,40 +57,40 @@ void ClaimQueue::forget(WaiterId waiter) {
   if (waiters_.contains(waiter)) remove(waiter);
 }
 
-void ClaimQueue::set_owner(Name& name, std::string owner) {
-  if (name.owner == owner) return;
-  if (!name.owner.empty()) {
-    const auto before = interests_.find(name.owner);
-    std::erase(before->second.owned, &name);
-    if (before->second.owned.empty() && before->second.claimants.empty()) interests_.erase(before);
+void ClaimQueue::set_owner(LockState& lock, std::string owner) {
+  if (lock.owner == owner) return;
+  if (!lock.owner.empty()) {
+    const auto before = dependents_.find(lock.owner);
+    std::erase(before->second.owned, &lock);
+    if (before->second.owned.empty() && before->second.claimants.empty()) dependents_.erase(before);
   }
-  name.owner = std::move(owner);
-  if (!name.owner.empty()) interests_[name.owner].owned.push_back(&name);
+  lock.owner = std::move(owner);
+  if (!lock.owner.empty()) dependents_[lock.owner].owned.push_back(&lock);
 }
 
 void ClaimQueue::remove(WaiterId waiter) {
   const auto found = waiters_.find(waiter);
-  const auto interest = interests_.find(found->second.key);
+  const auto interest = dependents_.find(found->second.key);
   std::erase(interest->second.claimants, waiter);
-  if (interest->second.owned.empty() && interest->second.claimants.empty()) interests_.erase(interest);
-  leave_line(waiter, found->second);
+  if (interest->second.owned.empty() && interest->second.claimants.empty()) dependents_.erase(interest);
+  remove_from_queue(waiter, found->second);
   waiters_.erase(found);
 }
 
-void ClaimQueue::leave_line(WaiterId waiter, Waiter& state) {
-  if (state.name == nullptr) return;
-  Name& name = *std::exchange(state.name, nullptr);
-  name.waiters.erase({state.create, waiter});
-  --waiting_;
-  if (!name.waiters.empty()) return;
-  set_owner(name, {});
-  names_.erase(name.prefix);
+void ClaimQueue::remove_from_queue(WaiterId waiter, Waiter& state) {
+  if (state.lock == nullptr) return;
+  LockState& lock = *std::exchange(state.lock, nullptr);
+  lock.waiters.erase({state.create, waiter});
+  --waiting_count_;
+  if (!lock.waiters.empty()) return;
+  set_owner(lock, {});
+  locks_.erase(lock.prefix);
 }
 
 void ClaimQueue::decide(WaiterId waiter, Outcome outcome) {
   Waiter& state = waiters_.at(waiter);
-  if (outcome == Outcome::kGranted && state.until == Until::kLost) {
-    leave_line(waiter, state);
+  if (outcome == Outcome::kGranted && state.notify_until == NotifyUntil::kLost) {
+    remove_from_queue(waiter, state);
   } else {
     remove(waiter);
   }
@@ -97,30 +99,30 @@ void ClaimQueue::decide(WaiterId waiter, Outcome outcome) {
 
 void ClaimQueue::on_applied(const keyspace::View& view, const keyspace::Applied& applied) {
   if (waiters_.empty()) return;
-  applied.events([this](const keyspace::Version& event) { note(event); });
-  decide_noted(view);
+  applied.events([this](const keyspace::Version& event) { on_event(event); });
+  finish_entry(view);
 }
 
-void ClaimQueue::note(const keyspace::Version& event) {
+void ClaimQueue::on_event(const keyspace::Version& event) {
   if (!event.is_tombstone()) return;
-  const auto interest = interests_.find(event.key->bytes());
-  if (interest == interests_.end()) return;
+  const auto interest = dependents_.find(event.key->bytes());
+  if (interest == dependents_.end()) return;
   const std::vector<WaiterId>& claimants = interest->second.claimants;
-  noted_claimants_.insert(noted_claimants_.end(), claimants.begin(), claimants.end());
-  for (const Name* name : interest->second.owned) noted_names_.push_back(name->prefix);
+  deleted_waiters_.insert(deleted_waiters_.end(), claimants.begin(), claimants.end());
+  for (const LockState* lock : interest->second.owned) released_locks_.push_back(lock->prefix);
 }
 
-void ClaimQueue::decide_noted(const keyspace::View& view) {
-  for (const WaiterId waiter : std::exchange(noted_claimants_, {})) check_waiter(view, waiter);
-  for (const std::string& prefix : std::exchange(noted_names_, {})) check_name(view, prefix);
+void ClaimQueue::finish_entry(const keyspace::View& view) {
+  for (const WaiterId waiter : std::exchange(deleted_waiters_, {})) check_waiter(view, waiter);
+  for (const std::string& prefix : std::exchange(released_locks_, {})) check_lock(view, prefix);
   decide_shared(view);
 }
 
 void ClaimQueue::decide_shared(const keyspace::View& view) {
-  if (shared_ == nullptr || !shared_->has_work()) return;
-  for (const std::string& key : shared_->take_new_holders(view)) {
-    const auto interest = interests_.find(key);
-    if (interest == interests_.end()) continue;
+  if (shared_queues_ == nullptr || !shared_queues_->has_work()) return;
+  for (const std::string& key : shared_queues_->take_new_holders(view)) {
+    const auto interest = dependents_.find(key);
+    if (interest == dependents_.end()) continue;
     const std::vector<WaiterId> claimants = interest->second.claimants;
     for (const WaiterId waiter : claimants) check_waiter(view, waiter);
   }
@@ -130,25 +132,25 @@ void ClaimQueue::check_waiter(const keyspace::View& view, WaiterId waiter) {
   const auto found = waiters_.find(waiter);
   if (found == waiters_.end()) return;
   const Waiter& state = found->second;
-  if (state.name == nullptr) {
+  if (state.lock == nullptr) {
     const std::optional<keyspace::KeyValue> own = view.get(state.key);
     if (!own || own->create != state.create) decide(waiter, Outcome::kLost);
     return;
   }
   std::string owner;
-  const Outcome outcome = look(view, *state.name, state.key, state.create, owner);
+  const Outcome outcome = evaluate_claim(view, *state.lock, state.key, state.create, owner);
   if (outcome != Outcome::kWaiting) {
     decide(waiter, outcome);
   } else {
-    set_owner(*state.name, std::move(owner));
+    set_owner(*state.lock, std::move(owner));
   }
 }
 
 // Called after the lock's owner was deleted. Grants the next claim and makes the other waiters wait for that one.
-void ClaimQueue::check_name(const keyspace::View& view, const std::string& prefix) {
+void ClaimQueue::check_lock(const keyspace::View& view, const std::string& prefix) {
   while (true) {
-    const auto found = names_.find(prefix);
-    if (found == names_.end()) return;
+    const auto found = locks_.find(prefix);
+    if (found == locks_.end()) return;
     // Several waiters can have the oldest revision, if they share a claim or one transaction created their claims.
     std::vector<WaiterId> first;
     const Revision create = found->second->waiters.begin()->first;

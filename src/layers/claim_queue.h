@@ -1,6 +1,6 @@
 // Notifies waiters when their claim is granted or lost. A claim is granted once it is the oldest for its lock, or as
-// shared_line.h describes for shared locks. Only the deletion of two keys matters to a waiter: its own claim and the
-// current owner's. A release therefore wakes one waiter, however many are queued.
+// shared_lock_queue.h describes for shared locks. Only the deletion of two keys matters to a waiter: its own claim and
+// the current owner's. A release therefore wakes one waiter, however many are queued.
 //
 // Grants are derived from the applied state and need no log entry, because the oldest claim stays oldest until it is
 // deleted (docs/internals/safety.md, rule 5). A claim is identified by its key and its create revision. The caller must
@@ -19,7 +19,7 @@
 #include "base/bytes.h"
 #include "base/types.h"
 #include "keyspace/interface.h"
-#include "layers/shared_line.h"
+#include "layers/shared_lock_queue.h"
 
 namespace conclave::layers {
 
@@ -37,32 +37,32 @@ class ClaimQueue final : public keyspace::Observer {
   };
 
   // Selects which keys count as claims on a lock.
-  enum class Line : uint8_t {
-    kAllBelow,       // every key with the lock's prefix, as in etcd's recipe
+  enum class Scope : uint8_t {
+    kWholePrefix,    // every key with the lock's prefix, as in etcd's recipe
     kDirectChildren  // only keys directly below the name, so `orders/42` and `orders` are separate locks
   };
   // Selects how long a waiter receives notifications.
-  enum class Until : uint8_t {
+  enum class NotifyUntil : uint8_t {
     kDecided,  // until the claim is granted or lost
     kLost      // until the claim is lost, even after it was granted
   };
 
   // If `shared` is null, all locks are exclusive.
-  explicit ClaimQueue(Line line, SharedLines* shared = nullptr) : line_(line), shared_(shared) {}
+  explicit ClaimQueue(Scope scope, SharedLockQueues* shared = nullptr) : scope_(scope), shared_queues_(shared) {}
   ClaimQueue(const ClaimQueue&) = delete;
   ClaimQueue& operator=(const ClaimQueue&) = delete;
 
   // Registers a new waiter for the claim `key`, which was created at revision `create`, and returns the claim's current
   // state. Later changes are reported by take_decisions().
   [[nodiscard]] Outcome wait(const keyspace::View& view, WaiterId waiter, const std::string& prefix,
-                             const std::string& key, Revision create, Until until = Until::kDecided);
+                             const std::string& key, Revision create, NotifyUntil notify_until = NotifyUntil::kDecided);
   // Stops all notifications for the waiter. Unknown waiters are ignored.
   void forget(WaiterId waiter);
 
   void on_applied(const keyspace::View& view, const keyspace::Applied& applied) override;
   // A caller that iterates over an entry's events itself uses these two functions instead of on_applied().
-  void note(const keyspace::Version& event);
-  void decide_noted(const keyspace::View& view);
+  void on_event(const keyspace::Version& event);
+  void finish_entry(const keyspace::View& view);
   // Grants the claims that have become holders of shared locks since the last call.
   void decide_shared(const keyspace::View& view);
   // Replaces on_applied() after a very large entry or a snapshot: every waiter is checked against the state, in
@@ -74,51 +74,51 @@ class ClaimQueue final : public keyspace::Observer {
   // Returns the grants and losses since the last call, in order.
   [[nodiscard]] std::vector<Decision> take_decisions() { return std::exchange(decisions_, {}); }
   // Counts only the waiters whose claim has not been granted yet.
-  [[nodiscard]] size_t waiting() const { return waiting_; }
+  [[nodiscard]] size_t waiting() const { return waiting_count_; }
   [[nodiscard]] size_t waiters() const { return waiters_.size(); }
 
  private:
-  struct Name {
+  struct LockState {
     std::string prefix;
     std::string prefix_end;
     std::string owner;  // the key of the oldest claim
     std::set<std::pair<Revision, WaiterId>> waiters;
   };
   struct Waiter {
-    Name* name = nullptr;  // null once the claim is granted
+    LockState* lock = nullptr;  // null once the claim is granted
     std::string key;
     Revision create;
-    Until until = Until::kDecided;
+    NotifyUntil notify_until = NotifyUntil::kDecided;
   };
   // Lists the waiters and locks that are affected when a key is deleted.
-  struct Interest {
+  struct KeyDependents {
     std::vector<WaiterId> claimants;  // the waiters whose own claim is this key
-    std::vector<Name*> owned;         // the locks whose current owner is this key
+    std::vector<LockState*> owned;    // the locks whose current owner is this key
   };
   struct Hash {
     using is_transparent = void;
     size_t operator()(std::string_view key) const { return std::hash<std::string_view>()(key); }
   };
 
-  [[nodiscard]] Outcome look(const keyspace::View& view, const Name& name, const std::string& key, Revision create,
-                             std::string& owner) const;
-  void set_owner(Name& name, std::string owner);
+  [[nodiscard]] Outcome evaluate_claim(const keyspace::View& view, const LockState& lock, const std::string& key,
+                                       Revision create, std::string& owner) const;
+  void set_owner(LockState& lock, std::string owner);
   void remove(WaiterId waiter);
-  void leave_line(WaiterId waiter, Waiter& state);
+  void remove_from_queue(WaiterId waiter, Waiter& state);
   void decide(WaiterId waiter, Outcome outcome);
   void check_waiter(const keyspace::View& view, WaiterId waiter);
-  void check_name(const keyspace::View& view, const std::string& prefix);
+  void check_lock(const keyspace::View& view, const std::string& prefix);
 
-  const Line line_;
-  SharedLines* const shared_;
-  size_t waiting_ = 0;
-  std::map<std::string, std::unique_ptr<Name>> names_;  // the locks that have waiters, by key prefix
-  std::unordered_map<WaiterId, Waiter> waiters_;        // sort before iterating, to stay deterministic
-  std::unordered_map<std::string, Interest, Hash, std::equal_to<>> interests_;
+  const Scope scope_;
+  SharedLockQueues* const shared_queues_;
+  size_t waiting_count_ = 0;
+  std::map<std::string, std::unique_ptr<LockState>> locks_;  // the locks that have waiters, by key prefix
+  std::unordered_map<WaiterId, Waiter> waiters_;             // sort before iterating, to stay deterministic
+  std::unordered_map<std::string, KeyDependents, Hash, std::equal_to<>> dependents_;
   std::vector<Decision> decisions_;
   // The current entry deleted the claims of these waiters and the owners of these locks.
-  std::vector<WaiterId> noted_claimants_;
-  std::vector<std::string> noted_names_;
+  std::vector<WaiterId> deleted_waiters_;
+  std::vector<std::string> released_locks_;
   std::vector<WaiterId> to_recheck_;  // processed from the back
 };
 

@@ -22,12 +22,12 @@ class CountingView final : public keyspace::View {
   std::optional<keyspace::KeyValue> get(ByteView key) const override { return view_.get(key); }
   int64_t count(const keyspace::KeyRange& range) const override { return view_.count(range); }
   std::optional<keyspace::KeyValue> oldest(const keyspace::KeyRange& range) const override {
-    ++oldest_asked;
+    ++oldest_lookups;
     return view_.oldest(range);
   }
-  std::vector<keyspace::KeyValue> oldest_of(const keyspace::KeyRange& range, size_t count) const override {
-    ++oldest_asked;
-    return view_.oldest_of(range, count);
+  std::vector<keyspace::KeyValue> oldest_keys(const keyspace::KeyRange& range, size_t count) const override {
+    ++oldest_lookups;
+    return view_.oldest_keys(range, count);
   }
   std::optional<std::string> scan(const keyspace::KeyRange&, size_t,
                                   const std::function<bool(const keyspace::KeyValue&)>&) const override {
@@ -44,7 +44,7 @@ class CountingView final : public keyspace::View {
   void scan_lease_records(LeaseId, ByteView, size_t,
                           const std::function<bool(ByteView, const keyspace::Record&)>&) const override {}
   const keyspace::Session* session(SessionId id) const override { return view_.session(id); }
-  mutable int oldest_asked = 0;
+  mutable int oldest_lookups = 0;
 
  private:
   keyspace::KeyspaceView view_;
@@ -56,7 +56,7 @@ class ClaimQueueTest : public testing::Test {
     bool done = keyspace_.apply(LogIndex(++index_), Term(1), encode_command(header, body));
     while (!done) done = keyspace_.run_slice();
     ASSERT_EQ(keyspace_.reply().error, keyspace::ErrorId::kNone);
-    queue_.on_applied(view_, keyspace::applied_of(keyspace_));
+    queue_.on_applied(view_, keyspace::last_applied_changes(keyspace_));
   }
   // Creates a claim and waits for it. The waiter's id is also used as the lease id.
   Outcome claim(const std::string& name, uint64_t waiter) {
@@ -90,7 +90,7 @@ class ClaimQueueTest : public testing::Test {
 
   keyspace::Keyspace keyspace_;
   CountingView view_{keyspace_};
-  ClaimQueue queue_{ClaimQueue::Line::kAllBelow};
+  ClaimQueue queue_{ClaimQueue::Scope::kWholePrefix};
   uint64_t index_ = 0;
 };
 
@@ -201,17 +201,17 @@ TEST_F(ClaimQueueTest, AReleaseCostsTheSameHoweverManyWait) {
   constexpr uint64_t kWaiters = 20'000;
   for (uint64_t i = 1; i <= kWaiters; ++i) ASSERT_EQ(claim("a", i), Outcome::kWaiting);
   (void)claim("other", kWaiters + 1);
-  view_.oldest_asked = 0;
+  view_.oldest_lookups = 0;
   for (int i = 0; i < 100; ++i) put("elsewhere/" + std::to_string(i), LeaseId());
   release("elsewhere/5");
-  EXPECT_EQ(view_.oldest_asked, 0) << "events that concern nobody";
+  EXPECT_EQ(view_.oldest_lookups, 0) << "events that concern nobody";
   release("a/owner");
   EXPECT_EQ(decisions(), "1+");
   for (uint64_t i = 1; i < 50; ++i) {
     release(claim_key("a", LeaseId(static_cast<int64_t>(i))));
     EXPECT_EQ(decisions(), std::to_string(i + 1) + "+");
   }
-  EXPECT_LE(view_.oldest_asked, 50 * 2) << "one to grant, one to wait on it";
+  EXPECT_LE(view_.oldest_lookups, 50 * 2) << "one to grant, one to wait on it";
 }
 
 TEST_F(ClaimQueueTest, ARecheckFindsWhatWasNotHeard) {

@@ -123,7 +123,7 @@ bool decode(ByteView bytes, RequestRecord& out) {
   return true;
 }
 
-std::optional<std::string_view> why_no_name(ByteView name) {
+std::optional<std::string_view> validate_name(ByteView name) {
   if (name.empty()) return "a name must not be empty";
   if (name.size() > kNameBytesMax) return "a name has at most 512 bytes";
   if (name.find('\0') != ByteView::npos || !is_utf8(name)) return "a name is UTF-8 without zeros";

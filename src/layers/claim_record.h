@@ -64,6 +64,6 @@ inline constexpr std::string_view kRequestRecords = "request/";
 inline constexpr std::string_view kReservedKeys = "/.conclave/";
 // Returns an error message if `name` is not a valid name for a lock or election. A valid name has 1 to kNameBytesMax
 // bytes of UTF-8, contains no zero byte and does not start with kReservedKeys.
-[[nodiscard]] std::optional<std::string_view> why_no_name(ByteView name);
+[[nodiscard]] std::optional<std::string_view> validate_name(ByteView name);
 
 }  // namespace conclave::layers

@@ -79,7 +79,7 @@ CommandBuilder& CommandBuilder::if_no_lease(LeaseId lease) {
   return *this;
 }
 
-void CommandBuilder::operate(const Operation& operation) {
+void CommandBuilder::append_operation(const Operation& operation) {
   ByteWriter writer(operations_);
   writer.fixed(operation.kind);
   writer.fixed(static_cast<uint8_t>(operation.ignore_value ? 1 : 0));
@@ -92,33 +92,35 @@ void CommandBuilder::operate(const Operation& operation) {
 }
 
 CommandBuilder& CommandBuilder::put(ByteView key, ByteView value, LeaseId lease) {
-  operate({.kind = static_cast<uint8_t>(InternalOperation::Kind::kPut), .key = key, .value = value, .lease = lease});
+  append_operation(
+      {.kind = static_cast<uint8_t>(InternalOperation::Kind::kPut), .key = key, .value = value, .lease = lease});
   return *this;
 }
 CommandBuilder& CommandBuilder::move(ByteView key, LeaseId lease) {
-  operate(
+  append_operation(
       {.kind = static_cast<uint8_t>(InternalOperation::Kind::kPut), .ignore_value = true, .key = key, .lease = lease});
   return *this;
 }
 CommandBuilder& CommandBuilder::erase(ByteView key, LeaseId lease) {
-  operate({.kind = static_cast<uint8_t>(InternalOperation::Kind::kDelete), .key = key, .lease = lease});
+  append_operation({.kind = static_cast<uint8_t>(InternalOperation::Kind::kDelete), .key = key, .lease = lease});
   return *this;
 }
 CommandBuilder& CommandBuilder::put_record(ByteView key, ByteView value, LeaseId lease) {
-  operate(
+  append_operation(
       {.kind = static_cast<uint8_t>(InternalOperation::Kind::kRecordPut), .key = key, .value = value, .lease = lease});
   return *this;
 }
 CommandBuilder& CommandBuilder::erase_record(ByteView key) {
-  operate({.kind = static_cast<uint8_t>(InternalOperation::Kind::kRecordDelete), .key = key});
+  append_operation({.kind = static_cast<uint8_t>(InternalOperation::Kind::kRecordDelete), .key = key});
   return *this;
 }
 CommandBuilder& CommandBuilder::grant(LeaseId lease, int64_t ttl_ms) {
-  operate({.kind = static_cast<uint8_t>(InternalOperation::Kind::kLeaseGrant), .lease = lease, .milliseconds = ttl_ms});
+  append_operation(
+      {.kind = static_cast<uint8_t>(InternalOperation::Kind::kLeaseGrant), .lease = lease, .milliseconds = ttl_ms});
   return *this;
 }
 CommandBuilder& CommandBuilder::revoke(LeaseId lease) {
-  operate({.kind = static_cast<uint8_t>(InternalOperation::Kind::kLeaseRevoke), .lease = lease});
+  append_operation({.kind = static_cast<uint8_t>(InternalOperation::Kind::kLeaseRevoke), .lease = lease});
   return *this;
 }
 

@@ -47,7 +47,7 @@ class CommandBuilder {
     int64_t milliseconds = 0;
   };
   void guard(uint8_t kind, ByteView key, uint64_t number);
-  void operate(const Operation& operation);
+  void append_operation(const Operation& operation);
 
   std::string guards_;
   std::string operations_;

@@ -12,98 +12,99 @@ namespace {
 using enum keyspace::GrpcCode;
 
 // A failed read round is retried after this delay.
-constexpr Duration kAgain = std::chrono::milliseconds(100);
-constexpr Duration kCandidatesToldEvery = std::chrono::milliseconds(100);
+constexpr Duration kRetryDelay = std::chrono::milliseconds(100);
+constexpr Duration kCandidatesUpdateInterval = std::chrono::milliseconds(100);
 // An update about candidates is postponed by this delay during a large entry or an index rebuild.
-constexpr Duration kCandidatesAgain = std::chrono::milliseconds(1);
+constexpr Duration kCandidatesRetryDelay = std::chrono::milliseconds(1);
 
 }  // namespace
 
 void ElectionObservers::observe(StreamId stream, SessionId session, const v1::ObserveElection& request) {
-  if (const auto why = why_no_name(request.name())) {
-    speakers_.refuse(stream, session, 0, {kInvalidArgument, "INVALID_NAME", *why});
+  if (const auto why = validate_name(request.name())) {
+    registry_.refuse(stream, session, 0, {kInvalidArgument, "INVALID_NAME", *why});
     return;
   }
-  const auto observed = of_streams_.find(stream);
-  if (observed != of_streams_.end() && observed->second.size() >= per_stream_max_ &&
+  const auto observed = observations_by_stream_.find(stream);
+  if (observed != observations_by_stream_.end() && observed->second.size() >= per_stream_max_ &&
       !observed->second.contains({session, request.name()})) {
-    speakers_.refuse(stream, session, 0, {kResourceExhausted, "OVERLOADED", "the stream observes too many elections"});
+    registry_.refuse(stream, session, 0, {kResourceExhausted, "OVERLOADED", "the stream observes too many elections"});
     return;
   }
-  ++speakers_.find(stream)->requests_under_way;
-  ask({.stream = stream,
-       .session = session,
-       .name = request.name(),
-       .seen = {request.token(), request.mod_revision()},
-       .wants_candidates = request.candidates()});
+  ++registry_.find(stream)->requests_in_flight;
+  start_read_round({.stream = stream,
+                    .session = session,
+                    .name = request.name(),
+                    .seen = {request.token(), request.mod_revision()},
+                    .wants_candidates = request.candidates()});
 }
 
 // An observer's first response must be linearizable, so it waits for a read round.
-void ElectionObservers::ask(Request request) {
-  world_.read(asked_.add([this, request = std::move(request)](Instant now, Ticket, const Answer& answer) mutable {
-    if (answer.what != Answer::What::kReady) {
-      // Observe has no sequence number under which the client could retry, so the server retries.
-      REACHED(session_observer_asked_again);
-      again_.emplace_back(now + kAgain, std::move(request));
-    } else if (world_.is_settled()) {
-      begin(request);
-    } else {
-      unsettled_.push_back(std::move(request));
-    }
-  }));
+void ElectionObservers::start_read_round(Request request) {
+  backend_.read(pending_.add(
+      [this, request = std::move(request)](Instant now, BackendRequestId, const RequestResult& answer) mutable {
+        if (answer.kind != RequestResult::Kind::kReady) {
+          // Observe has no sequence number under which the client could retry, so the server retries.
+          REACHED(session_observer_asked_again);
+          retries_.emplace_back(now + kRetryDelay, std::move(request));
+        } else if (backend_.is_readable()) {
+          begin(request);
+        } else {
+          deferred_.push_back(std::move(request));
+        }
+      }));
 }
 
 void ElectionObservers::begin(const Request& request) {
-  Speakers::Stream* const stream = speakers_.find(request.stream);
+  StreamRegistry::Stream* const stream = registry_.find(request.stream);
   if (stream == nullptr) return;
-  --stream->requests_under_way;
+  --stream->requests_in_flight;
   v1::SessionRequest asked;
   asked.mutable_observe()->set_name(request.name);
-  if (const std::optional<Refusal> denial = world_.check_access(request.stream, asked, true)) {
-    v1::SessionResponse refused = speakers_.response(request.session, 0);
+  if (const std::optional<Refusal> denial = backend_.check_access(request.stream, asked, true)) {
+    v1::SessionResponse refused = registry_.response(request.session, 0);
     set_error(refused, *denial);
     refused.mutable_leadership()->set_name(request.name);
-    speakers_.send(request.stream, std::move(refused));
+    registry_.send(request.stream, std::move(refused));
     return;
   }
   const auto [observed, is_new] = observed_.try_emplace(request.name);
-  if (is_new) watch_.want(request.name);
-  of_streams_[request.stream].insert({request.session, request.name});
-  observed->second.last = leadership_of(world_.view(), request.name);
+  if (is_new) watch_.watch(request.name);
+  observations_by_stream_[request.stream].insert({request.session, request.name});
+  observed->second.last = leadership_of(backend_.view(), request.name);
   observed->second.observers[{request.stream, request.session}] = request.wants_candidates;
   const v1::Leadership& last = observed->second.last;
-  v1::SessionResponse out = speakers_.response(request.session, 0);
-  v1::Leadership& told = *out.mutable_leadership();
-  told = last;
-  told.set_first(true);
+  v1::SessionResponse out = registry_.response(request.session, 0);
+  v1::Leadership& leadership_message = *out.mutable_leadership();
+  leadership_message = last;
+  leadership_message.set_first(true);
   // During an index rebuild, the candidates are sent later in a separate message.
   if (request.wants_candidates && elections_.is_rebuilding()) {
     candidates_changed_.insert(request.name);
   } else if (request.wants_candidates) {
-    *told.mutable_candidates() = candidates_of(world_.view(), elections_, request.name);
+    *leadership_message.mutable_candidates() = candidates_of(backend_.view(), elections_, request.name);
   }
   // If the leader that the client saw last is still current, the client has missed nothing.
   const auto [token, mod_revision] = request.seen;
   const bool same = token != 0 && token == last.token() && mod_revision == last.mod_revision();
-  told.set_skipped((token != 0 || mod_revision != 0) && !same);
-  speakers_.send(request.stream, std::move(out));
+  leadership_message.set_skipped((token != 0 || mod_revision != 0) && !same);
+  registry_.send(request.stream, std::move(out));
 }
 
 void ElectionObservers::stop(StreamId stream, SessionId session, const std::string& name) {
-  const auto of_stream = of_streams_.find(stream);
-  if (of_stream == of_streams_.end() || of_stream->second.erase({session, name}) == 0) return;
-  if (of_stream->second.empty()) of_streams_.erase(of_stream);
+  const auto of_stream = observations_by_stream_.find(stream);
+  if (of_stream == observations_by_stream_.end() || of_stream->second.erase({session, name}) == 0) return;
+  if (of_stream->second.empty()) observations_by_stream_.erase(of_stream);
   const auto observed = observed_.find(name);
   observed->second.observers.erase({stream, session});
   if (!observed->second.observers.empty()) return;
-  watch_.let_go(name);
+  watch_.unwatch(name);
   observed_.erase(observed);
 }
 
 void ElectionObservers::stop(StreamId stream, SessionId session) {
   while (true) {
-    const auto of_stream = of_streams_.find(stream);
-    if (of_stream == of_streams_.end()) return;
+    const auto of_stream = observations_by_stream_.find(stream);
+    if (of_stream == observations_by_stream_.end()) return;
     const auto next = of_stream->second.lower_bound({session, {}});
     if (next == of_stream->second.end() || next->first != session) return;
     stop(stream, session, std::string(next->second));
@@ -111,35 +112,36 @@ void ElectionObservers::stop(StreamId stream, SessionId session) {
 }
 
 void ElectionObservers::stop(StreamId stream) {
-  for (auto at = of_streams_.find(stream); at != of_streams_.end(); at = of_streams_.find(stream)) {
+  for (auto at = observations_by_stream_.find(stream); at != observations_by_stream_.end();
+       at = observations_by_stream_.find(stream)) {
     const auto [session, name] = *at->second.begin();
     stop(stream, session, name);
   }
 }
 
 void ElectionObservers::on_changes(const std::vector<NameWatch::Change>& changes) {
-  for (const auto& [name, twice] : changes) {
+  for (const auto& [name, changed_repeatedly] : changes) {
     const auto found = observed_.find(name);
-    if (found != observed_.end()) look(name, found->second, twice);
+    if (found != observed_.end()) notify_if_changed(name, found->second, changed_repeatedly);
   }
 }
 
 void ElectionObservers::on_all_changed() {
-  for (auto& [name, observed] : observed_) look(name, observed, true);
+  for (auto& [name, observed] : observed_) notify_if_changed(name, observed, true);
 }
 
 // Notifies the observers if the leader changed. Set `skipped` if intermediate leaders may have been missed.
-void ElectionObservers::look(const std::string& name, Observed& observed, bool skipped) {
-  v1::Leadership now = leadership_of(world_.view(), name);
+void ElectionObservers::notify_if_changed(const std::string& name, Observed& observed, bool skipped) {
+  v1::Leadership now = leadership_of(backend_.view(), name);
   const bool same =
       now.token() == observed.last.token() && (now.token() == 0 || now.mod_revision() == observed.last.mod_revision());
   if (same && !skipped) return;
   observed.last = now;
   now.set_skipped(skipped);
   for (const auto& [observer, wants_candidates] : observed.observers) {
-    v1::SessionResponse out = speakers_.response(observer.second, 0);
+    v1::SessionResponse out = registry_.response(observer.second, 0);
     *out.mutable_leadership() = now;
-    speakers_.send(observer.first, std::move(out));
+    registry_.send(observer.first, std::move(out));
   }
 }
 
@@ -153,43 +155,43 @@ void ElectionObservers::on_candidates_changed(const std::string& name) {
 }
 
 // Updates are rate-limited. Otherwise a burst of campaigns would send one message per campaign to every observer.
-void ElectionObservers::tell_candidates(Instant now) {
-  if (candidates_changed_.empty() || now < candidates_at_) return;
-  const bool may_look = world_.is_settled() && !elections_.is_rebuilding();
-  candidates_at_ = now + (may_look ? kCandidatesToldEvery : kCandidatesAgain);
+void ElectionObservers::send_candidates(Instant now) {
+  if (candidates_changed_.empty() || now < next_candidates_update_) return;
+  const bool may_look = backend_.is_readable() && !elections_.is_rebuilding();
+  next_candidates_update_ = now + (may_look ? kCandidatesUpdateInterval : kCandidatesRetryDelay);
   if (!may_look) return;
   for (const std::string& name : std::exchange(candidates_changed_, {})) {
     const auto found = observed_.find(name);
     if (found == observed_.end()) continue;
-    v1::Leadership told = found->second.last;
-    *told.mutable_candidates() = candidates_of(world_.view(), elections_, name);
+    v1::Leadership leadership_message = found->second.last;
+    *leadership_message.mutable_candidates() = candidates_of(backend_.view(), elections_, name);
     for (const auto& [observer, wants_candidates] : found->second.observers) {
       if (!wants_candidates) continue;
-      v1::SessionResponse out = speakers_.response(observer.second, 0);
-      *out.mutable_leadership() = told;
-      speakers_.send(observer.first, std::move(out));
+      v1::SessionResponse out = registry_.response(observer.second, 0);
+      *out.mutable_leadership() = leadership_message;
+      registry_.send(observer.first, std::move(out));
     }
   }
 }
 
 void ElectionObservers::tick(Instant now) {
-  tell_candidates(now);
-  while (!again_.empty() && again_.front().first <= now) {
-    Request request = std::move(again_.front().second);
-    again_.pop_front();
-    if (speakers_.find(request.stream) != nullptr) ask(std::move(request));
+  send_candidates(now);
+  while (!retries_.empty() && retries_.front().first <= now) {
+    Request request = std::move(retries_.front().second);
+    retries_.pop_front();
+    if (registry_.find(request.stream) != nullptr) start_read_round(std::move(request));
   }
 }
 
 Instant ElectionObservers::next_deadline() const {
-  const Instant again = again_.empty() ? kNever : again_.front().first;
-  return candidates_changed_.empty() ? again : std::min(again, candidates_at_);
+  const Instant again = retries_.empty() ? kNever : retries_.front().first;
+  return candidates_changed_.empty() ? again : std::min(again, next_candidates_update_);
 }
 
-void ElectionObservers::run_settled() {
-  for (size_t count = unsettled_.size(); count > 0; --count) {
-    const Request request = std::move(unsettled_.front());
-    unsettled_.pop_front();
+void ElectionObservers::run_deferred() {
+  for (size_t count = deferred_.size(); count > 0; --count) {
+    const Request request = std::move(deferred_.front());
+    deferred_.pop_front();
     begin(request);
   }
 }

@@ -10,21 +10,21 @@
 #include <vector>
 
 #include "conclave/v1/election.pb.h"
-#include "layers/asked.h"
 #include "layers/elections.h"
 #include "layers/name_watch.h"
-#include "layers/speakers.h"
+#include "layers/pending_requests.h"
+#include "layers/stream_registry.h"
 
 namespace conclave::layers {
 
 class ElectionObservers {
  public:
-  ElectionObservers(size_t per_stream_max, SessionsWorld& world, Asked& asked, Speakers& speakers,
+  ElectionObservers(size_t per_stream_max, SessionsBackend& backend, PendingRequests& pending, StreamRegistry& registry,
                     const Elections& elections, NameWatch& watch)
       : per_stream_max_(per_stream_max),
-        world_(world),
-        asked_(asked),
-        speakers_(speakers),
+        backend_(backend),
+        pending_(pending),
+        registry_(registry),
         elections_(elections),
         watch_(watch) {}
 
@@ -44,8 +44,8 @@ class ElectionObservers {
   void tick(Instant now);
   [[nodiscard]] Instant next_deadline() const;
   // Requests are deferred while a large entry is being applied.
-  [[nodiscard]] bool has_unsettled() const { return !unsettled_.empty(); }
-  void run_settled();
+  [[nodiscard]] bool has_deferred() const { return !deferred_.empty(); }
+  void run_deferred();
 
  private:
   using Observer = std::pair<StreamId, SessionId>;
@@ -61,23 +61,23 @@ class ElectionObservers {
     v1::Leadership last;
   };
 
-  void ask(Request request);
+  void start_read_round(Request request);
   void begin(const Request& request);
-  void look(const std::string& name, Observed& observed, bool skipped);
-  void tell_candidates(Instant now);
+  void notify_if_changed(const std::string& name, Observed& observed, bool skipped);
+  void send_candidates(Instant now);
 
   const size_t per_stream_max_;
-  SessionsWorld& world_;
-  Asked& asked_;
-  Speakers& speakers_;
+  SessionsBackend& backend_;
+  PendingRequests& pending_;
+  StreamRegistry& registry_;
   const Elections& elections_;
   NameWatch& watch_;
   std::map<std::string, Observed> observed_;
-  std::map<StreamId, std::set<std::pair<SessionId, std::string>>> of_streams_;
-  std::deque<Request> unsettled_;
-  std::deque<std::pair<Instant, Request>> again_;
-  std::set<std::string> candidates_changed_;  // the observed elections whose candidates changed
-  Instant candidates_at_ = Instant::min();    // the earliest time for the next update about candidates
+  std::map<StreamId, std::set<std::pair<SessionId, std::string>>> observations_by_stream_;
+  std::deque<Request> deferred_;
+  std::deque<std::pair<Instant, Request>> retries_;
+  std::set<std::string> candidates_changed_;         // the observed elections whose candidates changed
+  Instant next_candidates_update_ = Instant::min();  // the earliest time for the next update about candidates
 };
 
 }  // namespace conclave::layers

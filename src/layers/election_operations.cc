@@ -12,7 +12,7 @@ namespace {
 using enum keyspace::GrpcCode;
 
 // After this many conflicts with concurrent changes, Resign stops trying to elect a successor in the same entry.
-constexpr uint32_t kLooksMax = 8;
+constexpr uint32_t kConflictRetriesMax = 8;
 
 constexpr Refusal kNotOwner{kFailedPrecondition, "NOT_OWNER", "the token is not that of the current leader"};
 
@@ -24,16 +24,16 @@ int64_t token_of(const v1::SessionRequest& request) {
 
 // ---- Campaign ----
 
-std::string_view CampaignOperation::fault_of(const v1::SessionRequest& request) const {
+std::string_view CampaignOperation::validate(const v1::SessionRequest& request) const {
   const bool fits = request.campaign().value().size() <= kElectionValueBytesMax;
   return fits ? std::string_view() : "a candidate's value has at most 64 KiB";
 }
 
-Plan CampaignOperation::plan(const Asking& asking) {
-  const std::string& name = asking.names.front();
-  const LeaseId lease = lease_of(asking.session);
-  const std::string record = candidate_record_key(name, asking.session);
-  const v1::Campaign& campaign = asking.request.campaign();
+Plan CampaignOperation::plan(const OperationContext& context) {
+  const std::string& name = context.names.front();
+  const LeaseId lease = lease_of(context.session);
+  const std::string record = candidate_record_key(name, context.session);
+  const v1::Campaign& campaign = context.request.campaign();
   CommandBuilder command;
   command.if_created(claim_key(name, lease), Revision())
       .if_record_at(record, LogIndex())
@@ -41,64 +41,64 @@ Plan CampaignOperation::plan(const Asking& asking) {
   return command;
 }
 
-Outcome CampaignOperation::on_applied(const Asking& asking, bool) {
-  return claimed(world_, claims_, asking, ClaimKind::kElection);
+Outcome CampaignOperation::on_applied(const OperationContext& context, bool) {
+  return track_claims(backend_, claims_, context, ClaimKind::kElection);
 }
 
-Outcome CampaignOperation::on_guard_failed(const Asking&, uint64_t) {
+Outcome CampaignOperation::on_guard_failed(const OperationContext&, uint64_t) {
   return Refusal{kAlreadyExists, "ALREADY_HELD", "the session has a claim on that name"};
 }
 
 // ---- Proclaim ----
 
-std::string_view ProclaimOperation::fault_of(const v1::SessionRequest& request) const {
+std::string_view ProclaimOperation::validate(const v1::SessionRequest& request) const {
   const bool fits = request.proclaim().value().size() <= kElectionValueBytesMax;
   return fits ? std::string_view() : "a leader's value has at most 64 KiB";
 }
 
-Plan ProclaimOperation::plan(const Asking& asking) {
-  const v1::Proclaim& proclaim = asking.request.proclaim();
-  const LeaseId lease = lease_of(asking.session);
-  const std::string key = claim_key(asking.names.front(), lease);
+Plan ProclaimOperation::plan(const OperationContext& context) {
+  const v1::Proclaim& proclaim = context.request.proclaim();
+  const LeaseId lease = lease_of(context.session);
+  const std::string key = claim_key(context.names.front(), lease);
   CommandBuilder command;
   command.if_created(key, Revision(proclaim.token())).put(key, proclaim.value(), lease);
   return command;
 }
 
-Outcome ProclaimOperation::on_applied(const Asking& asking, bool) {
-  const auto own = world_.view().get(claim_key(asking.names.front(), lease_of(asking.session)));
+Outcome ProclaimOperation::on_applied(const OperationContext& context, bool) {
+  const auto own = backend_.view().get(claim_key(context.names.front(), lease_of(context.session)));
   v1::SessionResponse out;
   out.mutable_proclaimed()->set_revision(own ? own->mod.value() : 0);
   return out;
 }
 
-Outcome ProclaimOperation::on_guard_failed(const Asking&, uint64_t) {
+Outcome ProclaimOperation::on_guard_failed(const OperationContext&, uint64_t) {
   return kNotOwner;
 }
 
 // ---- Resign and Transfer ----
 
-std::string_view EndTermOperation::fault_of(const v1::SessionRequest& request) const {
+std::string_view EndTermOperation::validate(const v1::SessionRequest& request) const {
   if (!request.has_transfer()) return {};
   const int64_t to = request.transfer().to();
   return to > 0 && to != request.session() ? std::string_view()
                                            : "leadership can only be transferred to another session";
 }
 
-Plan EndTermOperation::plan(const Asking& asking) {
-  const keyspace::View& view = world_.view();
-  const std::string& name = asking.names.front();
-  const std::string key = claim_key(name, lease_of(asking.session));
-  const bool transfers = asking.request.has_transfer();
-  const Revision token(token_of(asking.request));
+Plan EndTermOperation::plan(const OperationContext& context) {
+  const keyspace::View& view = backend_.view();
+  const std::string& name = context.names.front();
+  const std::string key = claim_key(name, lease_of(context.session));
+  const bool transfers = context.request.has_transfer();
+  const Revision token(token_of(context.request));
   CommandBuilder command;
   command.if_created(key, token);
-  erase_claim(command, view, asking.session, name);
-  const keyspace::Session* known = view.session(asking.session);
-  if (known != nullptr && known->was_applied(asking.sequence)) return command;
-  const Line line = line_of(view, name);
+  erase_claim(command, view, context.session, name);
+  const keyspace::Session* known = view.session(context.session);
+  if (known != nullptr && known->was_applied(context.sequence)) return command;
+  const ElectionClaims line = election_claims_of(view, name);
   const bool leads = line.owner && line.owner->key == key && line.owner->create == token;
-  const SessionId to(transfers ? static_cast<uint64_t>(asking.request.transfer().to()) : 0);
+  const SessionId to(transfers ? static_cast<uint64_t>(context.request.transfer().to()) : 0);
   if (leads && transfers && line.next && line.next->key == claim_key(name, lease_of(to))) {
     REACHED(term_transferred_to_the_bound);
     // New claims queue behind the successor's, so it stays next as long as it exists.
@@ -110,8 +110,8 @@ Plan EndTermOperation::plan(const Asking& asking) {
     if (transfers) {
       const keyspace::Record* candidate = view.record(candidate_record_key(name, to));
       if (candidate != nullptr) next = candidate_of(to, *candidate);
-    } else if (asking.failed_looks < kLooksMax && !elections_.is_rebuilding()) {
-      next = elections_.best(view, name, asking.session);
+    } else if (context.conflicts < kConflictRetriesMax && !elections_.is_rebuilding()) {
+      next = elections_.best(view, name, context.session);
     }
     if (next) {
       const std::string prefix = claim_prefix(name);
@@ -121,7 +121,7 @@ Plan EndTermOperation::plan(const Asking& asking) {
     }
   }
   if (!transfers) return command;
-  if (!asking.is_proven) return ProveFirst{};
+  if (!context.is_fresh) return NeedsReadRound{};
   if (!leads) return kNotOwner;
   if (line.claims > 1) {
     return Refusal{kFailedPrecondition, "FOREIGN_WAITERS",
@@ -130,32 +130,32 @@ Plan EndTermOperation::plan(const Asking& asking) {
   return Refusal{kNotFound, "NO_CANDIDATE", "that session is not a candidate in the election"};
 }
 
-Outcome EndTermOperation::on_applied(const Asking& asking, bool repeated) {
-  if (repeated && asking.request.has_transfer()) {
-    if (const std::optional<Refusal> refusal = refusal_of_repeated(asking)) return *refusal;
+Outcome EndTermOperation::on_applied(const OperationContext& context, bool repeated) {
+  if (repeated && context.request.has_transfer()) {
+    if (const std::optional<Refusal> refusal = refusal_of_repeated(context)) return *refusal;
   }
-  return released(claims_, asking, token_of(asking.request));
+  return finish_release(claims_, context, token_of(context.request));
 }
 
 // A repeated Transfer's sequence number was used either by the transfer itself or by the empty command that preceded
 // its refusal. Returns nullopt in the first case and the refusal in the second.
-std::optional<Refusal> EndTermOperation::refusal_of_repeated(const Asking& asking) const {
-  const v1::Transfer& transfer = asking.request.transfer();
+std::optional<Refusal> EndTermOperation::refusal_of_repeated(const OperationContext& context) const {
+  const v1::Transfer& transfer = context.request.transfer();
   const std::string prefix = claim_prefix(transfer.name());
-  const auto own = world_.view().get(claim_key(transfer.name(), lease_of(asking.session)));
+  const auto own = backend_.view().get(claim_key(transfer.name(), lease_of(context.session)));
   if (own && own->create.value() == transfer.token()) {
     REACHED(session_refused_before);
     return Refusal{kNotFound, "NO_CANDIDATE", "it was refused before: that session was not a candidate"};
   }
-  const auto owner = oldest_child(world_.view(), prefix, claim_prefix_end(prefix));
+  const auto owner = oldest_child(backend_.view(), prefix, claim_prefix_end(prefix));
   if (owner && owner->lease.value() == transfer.to()) return std::nullopt;
   return Refusal{kNotFound, "CLAIM_LOST", "the operation completed earlier, and the session is no longer the leader"};
 }
 
-Outcome EndTermOperation::on_guard_failed(const Asking& asking, uint64_t guard) {
+Outcome EndTermOperation::on_guard_failed(const OperationContext& context, uint64_t guard) {
   // A new claim appeared or the candidate left after the command was planned.
-  if (guard > 0) return LookAgain{};
-  if (asking.request.has_transfer()) return kNotOwner;
+  if (guard > 0) return Replan{};
+  if (context.request.has_transfer()) return kNotOwner;
   v1::SessionResponse out;
   out.mutable_released()->set_held(false);
   return out;

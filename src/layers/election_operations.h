@@ -11,35 +11,35 @@ namespace conclave::layers {
 // Registers a candidate. The operation completes when the candidate is elected.
 class CampaignOperation final : public Operation {
  public:
-  CampaignOperation(SessionsWorld& world, SessionClaims& claims) : world_(world), claims_(claims) {}
-  [[nodiscard]] std::string_view fault_of(const v1::SessionRequest& request) const override;
+  CampaignOperation(SessionsBackend& backend, SessionClaims& claims) : backend_(backend), claims_(claims) {}
+  [[nodiscard]] std::string_view validate(const v1::SessionRequest& request) const override;
   [[nodiscard]] std::vector<std::string> names_of(const v1::SessionRequest& request) const override {
     return {request.campaign().name()};
   }
-  [[nodiscard]] bool stands_in_line() const override { return true; }
-  [[nodiscard]] Plan plan(const Asking& asking) override;
-  [[nodiscard]] Outcome on_applied(const Asking& asking, bool repeated) override;
-  [[nodiscard]] Outcome on_guard_failed(const Asking& asking, uint64_t guard) override;
+  [[nodiscard]] bool queues_claim() const override { return true; }
+  [[nodiscard]] Plan plan(const OperationContext& context) override;
+  [[nodiscard]] Outcome on_applied(const OperationContext& context, bool repeated) override;
+  [[nodiscard]] Outcome on_guard_failed(const OperationContext& context, uint64_t guard) override;
 
  private:
-  SessionsWorld& world_;
+  SessionsBackend& backend_;
   SessionClaims& claims_;
 };
 
 // Changes the leader's value. The command is guarded by the fencing token, so planning need not read the state.
 class ProclaimOperation final : public Operation {
  public:
-  explicit ProclaimOperation(SessionsWorld& world) : world_(world) {}
-  [[nodiscard]] std::string_view fault_of(const v1::SessionRequest& request) const override;
+  explicit ProclaimOperation(SessionsBackend& backend) : backend_(backend) {}
+  [[nodiscard]] std::string_view validate(const v1::SessionRequest& request) const override;
   [[nodiscard]] std::vector<std::string> names_of(const v1::SessionRequest& request) const override {
     return {request.proclaim().name()};
   }
-  [[nodiscard]] Plan plan(const Asking& asking) override;
-  [[nodiscard]] Outcome on_applied(const Asking& asking, bool repeated) override;
-  [[nodiscard]] Outcome on_guard_failed(const Asking& asking, uint64_t guard) override;
+  [[nodiscard]] Plan plan(const OperationContext& context) override;
+  [[nodiscard]] Outcome on_applied(const OperationContext& context, bool repeated) override;
+  [[nodiscard]] Outcome on_guard_failed(const OperationContext& context, uint64_t guard) override;
 
  private:
-  SessionsWorld& world_;
+  SessionsBackend& backend_;
 };
 
 // Implements Resign and Transfer. If no other claim is queued, the same log entry elects the best candidate or the
@@ -47,21 +47,21 @@ class ProclaimOperation final : public Operation {
 // deleted.
 class EndTermOperation final : public Operation {
  public:
-  EndTermOperation(SessionsWorld& world, SessionClaims& claims, const Elections& elections)
-      : world_(world), claims_(claims), elections_(elections) {}
-  [[nodiscard]] std::string_view fault_of(const v1::SessionRequest& request) const override;
+  EndTermOperation(SessionsBackend& backend, SessionClaims& claims, const Elections& elections)
+      : backend_(backend), claims_(claims), elections_(elections) {}
+  [[nodiscard]] std::string_view validate(const v1::SessionRequest& request) const override;
   [[nodiscard]] std::vector<std::string> names_of(const v1::SessionRequest& request) const override {
     return {request.has_transfer() ? request.transfer().name() : request.resign().name()};
   }
-  [[nodiscard]] bool looks(const v1::SessionRequest&) const override { return true; }
-  [[nodiscard]] Plan plan(const Asking& asking) override;
-  [[nodiscard]] Outcome on_applied(const Asking& asking, bool repeated) override;
-  [[nodiscard]] Outcome on_guard_failed(const Asking& asking, uint64_t guard) override;
+  [[nodiscard]] bool reads_keys(const v1::SessionRequest&) const override { return true; }
+  [[nodiscard]] Plan plan(const OperationContext& context) override;
+  [[nodiscard]] Outcome on_applied(const OperationContext& context, bool repeated) override;
+  [[nodiscard]] Outcome on_guard_failed(const OperationContext& context, uint64_t guard) override;
 
  private:
-  [[nodiscard]] std::optional<Refusal> refusal_of_repeated(const Asking& asking) const;
+  [[nodiscard]] std::optional<Refusal> refusal_of_repeated(const OperationContext& context) const;
 
-  SessionsWorld& world_;
+  SessionsBackend& backend_;
   SessionClaims& claims_;
   const Elections& elections_;
 };

@@ -11,15 +11,16 @@ namespace {
 
 // Limits the claim records scanned to tell native claims from etcd clients' claims. An election normally has two at
 // most, and more only if its name is also used for a lock.
-constexpr size_t kClaimRecordsLookedAt = 64;
+constexpr size_t kClaimRecordsScanMax = 64;
 // Limits the keys below an election's name that are examined one by one.
-constexpr int64_t kClaimsLookedAt = 256;
+constexpr int64_t kClaimsScanMax = 256;
 // Limits the candidates that are skipped because their claim's key already exists.
-constexpr size_t kCandidatesPassedMax = 64;
+constexpr size_t kCandidatesSkippedMax = 64;
 
 // Appends operations that turn a waiting claim back into a candidate record. Returns false for a claim from an older
 // version, which did not store the candidate's priority and age.
-bool add_return(CommandBuilder& command, const keyspace::View& view, const std::string& name, const Line& line) {
+bool add_revert_to_candidate(CommandBuilder& command, const keyspace::View& view, const std::string& name,
+                             const ElectionClaims& line) {
   const std::string prefix = claim_prefix(name);
   const std::string key(line.bound->key);
   const LeaseId lease = line.bound->lease;
@@ -41,8 +42,8 @@ bool add_return(CommandBuilder& command, const keyspace::View& view, const std::
 
 }  // namespace
 
-Line line_of(const keyspace::View& view, ByteView name) {
-  Line line;
+ElectionClaims election_claims_of(const keyspace::View& view, ByteView name) {
+  ElectionClaims line;
   const std::string prefix = claim_prefix(name);
   const std::string prefix_end = claim_prefix_end(prefix);
   line.owner = oldest_child(view, prefix, prefix_end);
@@ -50,16 +51,16 @@ Line line_of(const keyspace::View& view, ByteView name) {
   line.claims = view.count(range);
   // Keys of nested names belong to other elections. If there are too many to filter out, they count as foreign claims,
   // which is harmless: a candidate merely gets its claim earlier.
-  if (line.claims <= kClaimsLookedAt) {
+  if (line.claims <= kClaimsScanMax) {
     line.claims = 0;
-    for (const keyspace::KeyValue& each : view.oldest_of(range, kClaimsLookedAt)) {
+    for (const keyspace::KeyValue& each : view.oldest_keys(range, kClaimsScanMax)) {
       if (!is_claim(prefix, each)) continue;
       if (++line.claims == 2) line.next = each;
     }
   }
   int64_t of_sessions = 0;
   const std::string records = claim_record_key(prefix);
-  view.scan_records(records, {}, kClaimRecordsLookedAt, [&](ByteView key, const keyspace::Record& record) {
+  view.scan_records(records, {}, kClaimRecordsScanMax, [&](ByteView key, const keyspace::Record& record) {
     ClaimRecord claim;
     if (!decode(record.value, claim) || claim.kind != ClaimKind::kElection) return true;
     const ByteView claim_key = key.substr(kClaimRecords.size());
@@ -80,7 +81,7 @@ std::optional<Candidate> candidate_of(SessionId session, const keyspace::Record&
   return Candidate{.priority = decoded.priority,
                    .since = decoded.since == LogIndex() ? record.written_at : decoded.since,
                    .session = session,
-                   .record_at = record.written_at};
+                   .record_index = record.written_at};
 }
 
 void add_election(CommandBuilder& command, const keyspace::View& view, const std::string& name,
@@ -92,7 +93,7 @@ void add_election(CommandBuilder& command, const keyspace::View& view, const std
   const keyspace::Record* found = view.record(record_key);
   // If the record cannot be decoded, the candidate is elected with an empty value.
   if (found == nullptr || !decode(found->value, record)) record = {};
-  command.if_record_at(record_key, candidate.record_at)
+  command.if_record_at(record_key, candidate.record_index)
       .if_created(key, Revision())
       .put(key, record.value, lease)
       .put_record(
@@ -103,20 +104,20 @@ void add_election(CommandBuilder& command, const keyspace::View& view, const std
 }
 
 void Elections::begin_rebuild() {
-  for (auto at = names_.begin(); at != names_.end();) {
+  for (auto at = elections_by_name_.begin(); at != elections_by_name_.end();) {
     at->second.candidates.clear();
-    at = at->second.under_way ? std::next(at) : forget(at);
+    at = at->second.in_flight ? std::next(at) : forget(at);
   }
-  known_.clear();
+  candidates_by_session_.clear();
   changed_.clear();
   rebuilding_ = true;
   rebuild_from_.clear();
 }
 
-Elections::Names::iterator Elections::forget(Names::iterator name) {
-  watch_.let_go(name->first);
+Elections::ElectionsByName::iterator Elections::forget(ElectionsByName::iterator name) {
+  watch_.unwatch(name->first);
   changed_.erase(name->first);
-  return names_.erase(name);
+  return elections_by_name_.erase(name);
 }
 
 bool Elections::rebuild(const keyspace::View& view, size_t records_max) {
@@ -142,27 +143,27 @@ void Elections::on_record(const keyspace::View& view, ByteView key) {
   remove(name, session);
   const keyspace::Record* found = view.record(key);
   if (const auto candidate = found == nullptr ? std::nullopt : candidate_of(session, *found)) {
-    const auto [at, is_new] = names_.try_emplace(name);
-    if (is_new) watch_.want(name);
+    const auto [at, is_new] = elections_by_name_.try_emplace(name);
+    if (is_new) watch_.watch(name);
     at->second.candidates.insert(*candidate);
-    known_[{name, session}] = *candidate;
+    candidates_by_session_[{name, session}] = *candidate;
   }
   on_claims_changed(name);
 }
 
 void Elections::remove(const std::string& name, SessionId session) {
-  const auto known = known_.find({name, session});
-  if (known == known_.end()) return;
-  const auto at = names_.find(name);
+  const auto known = candidates_by_session_.find({name, session});
+  if (known == candidates_by_session_.end()) return;
+  const auto at = elections_by_name_.find(name);
   at->second.candidates.erase(known->second);
-  known_.erase(known);
-  if (at->second.candidates.empty() && !at->second.under_way) forget(at);
+  candidates_by_session_.erase(known);
+  if (at->second.candidates.empty() && !at->second.in_flight) forget(at);
 }
 
 std::vector<Candidate> Elections::candidates(const std::string& name, size_t count) const {
   std::vector<Candidate> out;
-  const auto found = names_.find(name);
-  if (found == names_.end()) return out;
+  const auto found = elections_by_name_.find(name);
+  if (found == elections_by_name_.end()) return out;
   for (const Candidate& candidate : found->second.candidates) {
     if (out.size() == count) break;
     out.push_back(candidate);
@@ -171,49 +172,49 @@ std::vector<Candidate> Elections::candidates(const std::string& name, size_t cou
 }
 
 size_t Elections::count(const std::string& name) const {
-  const auto found = names_.find(name);
-  return found == names_.end() ? 0 : found->second.candidates.size();
+  const auto found = elections_by_name_.find(name);
+  return found == elections_by_name_.end() ? 0 : found->second.candidates.size();
 }
 
 std::optional<Candidate> Elections::best(const keyspace::View& view, const std::string& name, SessionId except) const {
-  const auto found = names_.find(name);
-  if (found == names_.end()) return std::nullopt;
+  const auto found = elections_by_name_.find(name);
+  if (found == elections_by_name_.end()) return std::nullopt;
   size_t looked_at = 0;
   for (const Candidate& candidate : found->second.candidates) {
     if (candidate.session == except) continue;
     // Skip a candidate whose claim key already exists because its client also uses etcd's recipe.
     if (!view.get(claim_key(name, lease_of(candidate.session)))) return candidate;
     REACHED(candidate_has_a_key);
-    if (++looked_at == kCandidatesPassedMax) break;
+    if (++looked_at == kCandidatesSkippedMax) break;
   }
   return std::nullopt;
 }
 
-void Elections::lead(Term term) {
+void Elections::set_leader_term(Term term) {
   if (term_ == term) return;
   term_ = term;
   on_all_changed();
 }
 
 void Elections::on_claims_changed(const std::string& name) {
-  if (names_.contains(name)) changed_.insert(name);
+  if (elections_by_name_.contains(name)) changed_.insert(name);
 }
 
 void Elections::on_all_changed() {
-  for (const auto& [name, state] : names_) changed_.insert(name);
+  for (const auto& [name, state] : elections_by_name_) changed_.insert(name);
 }
 
 std::optional<Elections::Decision> Elections::decide(const keyspace::View& view) {
   while (has_decisions()) {
     const std::string name = *changed_.begin();
     changed_.erase(changed_.begin());
-    const auto at = names_.find(name);
-    if (at == names_.end()) continue;
-    // on_decided() will queue this election again when the command in flight completes.
-    if (at->second.under_way) continue;
+    const auto at = elections_by_name_.find(name);
+    if (at == elections_by_name_.end()) continue;
+    // on_proposal_finished() will queue this election again when the command in flight completes.
+    if (at->second.in_flight) continue;
     std::optional<std::string> command = command_for(view, name);
     if (!command) continue;
-    at->second.under_way = true;
+    at->second.in_flight = true;
     return Decision{.name = name, .command = std::move(*command)};
   }
   return std::nullopt;
@@ -222,7 +223,7 @@ std::optional<Elections::Decision> Elections::decide(const keyspace::View& view)
 std::optional<std::string> Elections::command_for(const keyspace::View& view, const std::string& name) const {
   const std::optional<Candidate> candidate = best(view, name);
   if (!candidate) return std::nullopt;
-  const Line line = line_of(view, name);
+  const ElectionClaims line = election_claims_of(view, name);
   CommandBuilder command;
   if (!line.owner) {
     const std::string prefix = claim_prefix(name);
@@ -232,7 +233,7 @@ std::optional<std::string> Elections::command_for(const keyspace::View& view, co
     REACHED(candidate_bound_behind_others);
     add_election(command, view, name, *candidate);
   } else if (!line.foreign && line.bound) {
-    if (!add_return(command, view, name, line)) return std::nullopt;
+    if (!add_revert_to_candidate(command, view, name, line)) return std::nullopt;
     REACHED(candidate_is_bound_no_more);
   } else {
     return std::nullopt;
@@ -240,10 +241,10 @@ std::optional<std::string> Elections::command_for(const keyspace::View& view, co
   return command.build();
 }
 
-void Elections::on_decided(const std::string& name) {
-  const auto at = names_.find(name);
-  if (at == names_.end()) return;
-  at->second.under_way = false;
+void Elections::on_proposal_finished(const std::string& name) {
+  const auto at = elections_by_name_.find(name);
+  if (at == elections_by_name_.end()) return;
+  at->second.in_flight = false;
   if (at->second.candidates.empty()) {
     forget(at);
     return;

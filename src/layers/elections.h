@@ -27,7 +27,7 @@ struct Candidate {
   int32_t priority = 0;
   LogIndex since;  // the log index of the campaign
   SessionId session;
-  LogIndex record_at;  // the log index at which the candidate's record was last written
+  LogIndex record_index;  // the log index at which the candidate's record was last written
   // Orders the best candidate first.
   friend bool operator<(const Candidate& a, const Candidate& b) {
     if (a.priority != b.priority) return a.priority > b.priority;
@@ -40,14 +40,14 @@ struct Candidate {
 [[nodiscard]] std::optional<Candidate> candidate_of(SessionId session, const keyspace::Record& record);
 
 // Summarises the claims that are queued for an election.
-struct Line {
+struct ElectionClaims {
   std::optional<keyspace::KeyValue> owner;  // the oldest claim
   std::optional<keyspace::KeyValue> next;   // the second oldest claim; unset if there are too many keys to scan
   bool foreign = false;                     // true if a client of etcd's recipe has a claim
   std::optional<keyspace::KeyValue> bound;  // the claim of a native candidate that waits behind the owner
   int64_t claims = 0;
 };
-[[nodiscard]] Line line_of(const keyspace::View& view, ByteView name);
+[[nodiscard]] ElectionClaims election_claims_of(const keyspace::View& view, ByteView name);
 
 class Elections {
  public:
@@ -61,7 +61,7 @@ class Elections {
   [[nodiscard]] bool is_rebuilding() const { return rebuilding_; }
   // Call this when an entry has changed the candidate record `key`.
   void on_record(const keyspace::View& view, ByteView key);
-  [[nodiscard]] bool empty() const { return names_.empty(); }
+  [[nodiscard]] bool empty() const { return elections_by_name_.empty(); }
   // Returns up to `count` candidates, in the order in which they would be elected.
   [[nodiscard]] std::vector<Candidate> candidates(const std::string& name, size_t count) const;
   [[nodiscard]] size_t count(const std::string& name) const;
@@ -70,8 +70,8 @@ class Elections {
                                               SessionId except = {}) const;
 
   // ---- The leader's decisions ----
-  void lead(Term term);
-  void follow() { term_ = Term(); }
+  void set_leader_term(Term term);
+  void step_down() { term_ = Term(); }
   [[nodiscard]] Term term() const { return term_; }
   // Call this when an entry has changed a key directly below the election's name.
   void on_claims_changed(const std::string& name);
@@ -80,24 +80,25 @@ class Elections {
     std::string name;
     std::string command;
   };
-  // Returns the next command to propose, if this server is the leader. Report its completion with on_decided().
+  // Returns the next command to propose, if this server is the leader. Report its completion with
+  // on_proposal_finished().
   [[nodiscard]] std::optional<Decision> decide(const keyspace::View& view);
-  void on_decided(const std::string& name);
+  void on_proposal_finished(const std::string& name);
   [[nodiscard]] bool has_decisions() const { return term_ != Term() && !rebuilding_ && !changed_.empty(); }
 
  private:
-  struct Name {
+  struct Election {
     std::set<Candidate> candidates;
-    bool under_way = false;  // a command for this election has been proposed and has not completed
+    bool in_flight = false;  // a command for this election has been proposed and has not completed
   };
-  using Names = std::map<std::string, Name>;
+  using ElectionsByName = std::map<std::string, Election>;
   void remove(const std::string& name, SessionId session);
-  Names::iterator forget(Names::iterator name);
+  ElectionsByName::iterator forget(ElectionsByName::iterator name);
   [[nodiscard]] std::optional<std::string> command_for(const keyspace::View& view, const std::string& name) const;
 
   NameWatch& watch_;
-  Names names_;  // the elections that have candidates or a command in flight
-  std::map<std::pair<std::string, SessionId>, Candidate> known_;
+  ElectionsByName elections_by_name_;  // the elections that have candidates or a command in flight
+  std::map<std::pair<std::string, SessionId>, Candidate> candidates_by_session_;
   std::set<std::string> changed_;
   Term term_;
   bool rebuilding_ = false;

@@ -12,19 +12,19 @@ inline constexpr size_t kMemberValueBytesMax = size_t{4} << 10;
 // The base of the operations that name a group and one of its members.
 class MemberOperation : public Operation {
  public:
-  MemberOperation(SessionsWorld& world, SessionMembers& members) : world_(world), members_(members) {}
-  [[nodiscard]] std::string_view fault_of(const v1::SessionRequest& request) const override;
+  MemberOperation(SessionsBackend& backend, SessionMembers& members) : backend_(backend), members_(members) {}
+  [[nodiscard]] std::string_view validate(const v1::SessionRequest& request) const override;
   [[nodiscard]] std::vector<std::string> names_of(const v1::SessionRequest& request) const override;
   // Reports NOT_MEMBER.
-  [[nodiscard]] Outcome on_guard_failed(const Asking& asking, uint64_t guard) override;
+  [[nodiscard]] Outcome on_guard_failed(const OperationContext& context, uint64_t guard) override;
 
  protected:
   [[nodiscard]] static std::string key_of(const v1::SessionRequest& request);
-  [[nodiscard]] SessionsWorld& world() { return world_; }
+  [[nodiscard]] SessionsBackend& backend() { return backend_; }
   [[nodiscard]] SessionMembers& members() { return members_; }
 
  private:
-  SessionsWorld& world_;
+  SessionsBackend& backend_;
   SessionMembers& members_;
 };
 
@@ -33,24 +33,24 @@ class MemberOperation : public Operation {
 class JoinOperation final : public MemberOperation {
  public:
   using MemberOperation::MemberOperation;
-  [[nodiscard]] bool looks(const v1::SessionRequest&) const override { return true; }
-  [[nodiscard]] Plan plan(const Asking& asking) override;
-  [[nodiscard]] Outcome on_applied(const Asking& asking, bool repeated) override;
-  [[nodiscard]] Outcome on_guard_failed(const Asking& asking, uint64_t guard) override;
+  [[nodiscard]] bool reads_keys(const v1::SessionRequest&) const override { return true; }
+  [[nodiscard]] Plan plan(const OperationContext& context) override;
+  [[nodiscard]] Outcome on_applied(const OperationContext& context, bool repeated) override;
+  [[nodiscard]] Outcome on_guard_failed(const OperationContext& context, uint64_t guard) override;
 };
 
 class UpdateMemberOperation final : public MemberOperation {
  public:
   using MemberOperation::MemberOperation;
-  [[nodiscard]] Plan plan(const Asking& asking) override;
-  [[nodiscard]] Outcome on_applied(const Asking& asking, bool repeated) override;
+  [[nodiscard]] Plan plan(const OperationContext& context) override;
+  [[nodiscard]] Outcome on_applied(const OperationContext& context, bool repeated) override;
 };
 
 class LeaveOperation final : public MemberOperation {
  public:
   using MemberOperation::MemberOperation;
-  [[nodiscard]] Plan plan(const Asking& asking) override;
-  [[nodiscard]] Outcome on_applied(const Asking& asking, bool repeated) override;
+  [[nodiscard]] Plan plan(const OperationContext& context) override;
+  [[nodiscard]] Outcome on_applied(const OperationContext& context, bool repeated) override;
 };
 
 }  // namespace conclave::layers

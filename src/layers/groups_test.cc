@@ -1,7 +1,7 @@
 // Tests of groups through the session protocol.
 #include <gtest/gtest.h>
 
-#include "layers/testing/session_world.h"
+#include "layers/testing/fake_backend.h"
 
 namespace conclave::layers {
 namespace {
@@ -34,87 +34,87 @@ class GroupsTest : public testing::Test {
     request.mutable_leave()->set_member(member);
     return request;
   }
-  std::string asked(const v1::SessionRequest& request) {
-    stream_.ask(request);
-    return stream_.said();
+  std::string round_trip(const v1::SessionRequest& request) {
+    stream_.send_request(request);
+    return stream_.responses();
   }
   std::string value_of(const std::string& key) {
-    const auto found = world_.view().get(key);
+    const auto found = backend_.view().get(key);
     return found ? fmt::format("{} on {}", found->value, found->lease.value()) : "none";
   }
 
-  TestWorld world_;
-  TestStream stream_{world_};
+  FakeBackend backend_;
+  TestStream stream_{backend_};
 };
 
 TEST_F(GroupsTest, AMemberIsAKeyOnItsSessionsLease) {
-  EXPECT_EQ(asked(join_of(1, 1, "w1", "a")), "1#1 joined 2");
+  EXPECT_EQ(round_trip(join_of(1, 1, "w1", "a")), "1#1 joined 2");
   EXPECT_EQ(value_of("web/w1"), "a on 1");
-  EXPECT_EQ(asked(update_of(1, 2, "w1", "b")), "1#2 updated 3");
-  EXPECT_EQ(asked(join_of(1, 3, "w1", "c")), "1#3 joined 4") << "again: another value";
+  EXPECT_EQ(round_trip(update_of(1, 2, "w1", "b")), "1#2 updated 3");
+  EXPECT_EQ(round_trip(join_of(1, 3, "w1", "c")), "1#3 joined 4") << "again: another value";
   EXPECT_EQ(value_of("web/w1"), "c on 1");
-  EXPECT_EQ(asked(leave_of(1, 4, "w1")), "1#4 left 5");
+  EXPECT_EQ(round_trip(leave_of(1, 4, "w1")), "1#4 left 5");
   EXPECT_EQ(value_of("web/w1"), "none");
-  EXPECT_EQ(asked(leave_of(1, 5, "w1")), "1#5 error NOT_MEMBER");
-  EXPECT_EQ(asked(update_of(1, 6, "w1", "d")), "1#6 error NOT_MEMBER");
+  EXPECT_EQ(round_trip(leave_of(1, 5, "w1")), "1#5 error NOT_MEMBER");
+  EXPECT_EQ(round_trip(update_of(1, 6, "w1", "d")), "1#6 error NOT_MEMBER");
 }
 
 TEST_F(GroupsTest, WhoComesTakesTheNameAndTheOlderIsTold) {
-  EXPECT_EQ(asked(join_of(1, 1, "w1", "a")), "1#1 joined 2");
-  EXPECT_EQ(asked(join_of(2, 1, "w1", "b")), "2#1 joined 3; 1 replaced in web/w1 by 2");
-  EXPECT_EQ(asked(update_of(1, 2, "w1", "late")), "1#2 error NOT_MEMBER");
-  EXPECT_EQ(asked(leave_of(1, 3, "w1")), "1#3 error NOT_MEMBER");
+  EXPECT_EQ(round_trip(join_of(1, 1, "w1", "a")), "1#1 joined 2");
+  EXPECT_EQ(round_trip(join_of(2, 1, "w1", "b")), "2#1 joined 3; 1 replaced in web/w1 by 2");
+  EXPECT_EQ(round_trip(update_of(1, 2, "w1", "late")), "1#2 error NOT_MEMBER");
+  EXPECT_EQ(round_trip(leave_of(1, 3, "w1")), "1#3 error NOT_MEMBER");
   EXPECT_EQ(value_of("web/w1"), "b on 2") << "what was replaced changes nothing";
-  world_.erase("web/w1");
-  EXPECT_EQ(stream_.said(), "2 replaced in web/w1 by 0");
+  backend_.erase("web/w1");
+  EXPECT_EQ(stream_.responses(), "2 replaced in web/w1 by 0");
 }
 
 TEST_F(GroupsTest, IfFreeWaitsUntilTheNameIs) {
-  EXPECT_EQ(asked(join_of(1, 1, "w1", "a")), "1#1 joined 2");
-  EXPECT_EQ(asked(join_of(2, 1, "w1", "b", true)), "2#1 waits");
-  EXPECT_EQ(asked(join_of(2, 1, "w1", "b", true)), "2#1 waits") << "asked again it is told again";
-  EXPECT_EQ(asked(join_of(3, 1, "w1", "c", true)), "3#1 waits");
-  world_.expire(1);
-  const std::string said = stream_.said();
-  EXPECT_TRUE(said.ends_with("2#1 joined 4")) << said << ": one of them, and the other goes on waiting";
+  EXPECT_EQ(round_trip(join_of(1, 1, "w1", "a")), "1#1 joined 2");
+  EXPECT_EQ(round_trip(join_of(2, 1, "w1", "b", true)), "2#1 waits");
+  EXPECT_EQ(round_trip(join_of(2, 1, "w1", "b", true)), "2#1 waits") << "asked again it is told again";
+  EXPECT_EQ(round_trip(join_of(3, 1, "w1", "c", true)), "3#1 waits");
+  backend_.expire(1);
+  const std::string responses = stream_.responses();
+  EXPECT_TRUE(responses.ends_with("2#1 joined 4")) << responses << ": one of them, and the other goes on waiting";
   EXPECT_EQ(value_of("web/w1"), "b on 2");
-  EXPECT_EQ(asked(leave_of(2, 2, "w1")), "2#2 left 5; 3#1 joined 6");
+  EXPECT_EQ(round_trip(leave_of(2, 2, "w1")), "2#2 left 5; 3#1 joined 6");
 }
 
 TEST_F(GroupsTest, JoinsThatWaitHoldUpNothingElse) {
-  for (uint64_t i = 1; i <= 70; ++i) (void)asked(join_of(1, i, fmt::format("w{}", i)));
+  for (uint64_t i = 1; i <= 70; ++i) (void)round_trip(join_of(1, i, fmt::format("w{}", i)));
   for (uint64_t i = 1; i <= 70; ++i) {
-    EXPECT_EQ(asked(join_of(2, i, fmt::format("w{}", i), "", true)), fmt::format("2#{} waits", i));
+    EXPECT_EQ(round_trip(join_of(2, i, fmt::format("w{}", i), "", true)), fmt::format("2#{} waits", i));
   }
-  EXPECT_EQ(asked(join_of(2, 71, "own")), "2#71 joined 72");
+  EXPECT_EQ(round_trip(join_of(2, 71, "own")), "2#71 joined 72");
 }
 
 TEST_F(GroupsTest, WhatIsCancelledNeverJoins) {
-  EXPECT_EQ(asked(join_of(1, 1, "w1")), "1#1 joined 2");
-  EXPECT_EQ(asked(join_of(2, 1, "w1", "", true)), "2#1 waits");
+  EXPECT_EQ(round_trip(join_of(1, 1, "w1")), "1#1 joined 2");
+  EXPECT_EQ(round_trip(join_of(2, 1, "w1", "", true)), "2#1 waits");
   v1::SessionRequest cancel = TestStream::operation_of(2, 2);
   cancel.mutable_cancel()->set_operation(1);
   cancel.mutable_cancel()->add_names("web");
   cancel.mutable_cancel()->set_member("w1");
-  EXPECT_EQ(asked(cancel), "2#1 error CANCELLED; 2#2 cancelled");
-  EXPECT_EQ(asked(leave_of(1, 2, "w1")), "1#2 left 3");
+  EXPECT_EQ(round_trip(cancel), "2#1 error CANCELLED; 2#2 cancelled");
+  EXPECT_EQ(round_trip(leave_of(1, 2, "w1")), "1#2 left 3");
   EXPECT_EQ(value_of("web/w1"), "none");
   // Cancelling a completed Join undoes it, and does not affect a lock with the group's name.
-  EXPECT_EQ(asked(join_of(2, 3, "w2")), "2#3 joined 4");
+  EXPECT_EQ(round_trip(join_of(2, 3, "w2")), "2#3 joined 4");
   cancel.set_sequence(4);
   cancel.mutable_cancel()->set_operation(3);
   cancel.mutable_cancel()->set_member("w2");
-  EXPECT_EQ(asked(cancel), "2#4 cancelled; 2 replaced in web/w2 by 0");
+  EXPECT_EQ(round_trip(cancel), "2#4 cancelled; 2 replaced in web/w2 by 0");
 }
 
 TEST_F(GroupsTest, WhatWaitedForAnEarlierIncarnationNeverJoins) {
-  EXPECT_EQ(asked(join_of(1, 1, "w1")), "1#1 joined 2");
-  EXPECT_EQ(asked(join_of(2, 1, "w1", "", true)), "2#1 waits");
+  EXPECT_EQ(round_trip(join_of(1, 1, "w1")), "1#1 joined 2");
+  EXPECT_EQ(round_trip(join_of(2, 1, "w1", "", true)), "2#1 waits");
   // The client reattaches on another stream and does not resend the Join.
-  TestStream other(world_);
-  other.ask(TestStream::attach_of(2, 2));
-  (void)other.said();
-  (void)asked(leave_of(1, 2, "w1"));
+  TestStream other(backend_);
+  other.send_request(TestStream::attach_of(2, 2));
+  (void)other.responses();
+  (void)round_trip(leave_of(1, 2, "w1"));
   EXPECT_EQ(value_of("web/w1"), "none");
 }
 
@@ -122,47 +122,47 @@ TEST_F(GroupsTest, KeysThatAreNoMembersAreLeftAlone) {
   std::string body;
   keyspace::append_bytes_field(body, 1, "web/settings");
   keyspace::append_bytes_field(body, 2, "kept");
-  world_.apply({.kind = keyspace::CommandKind::kPut}, body);
-  EXPECT_EQ(asked(join_of(1, 1, "settings")), "1#1 error NAME_TAKEN");
+  backend_.apply({.kind = keyspace::CommandKind::kPut}, body);
+  EXPECT_EQ(round_trip(join_of(1, 1, "settings")), "1#1 error NAME_TAKEN");
   v1::SessionRequest acquire = TestStream::operation_of(2, 1);
   acquire.mutable_acquire()->add_names("web");
-  (void)asked(acquire);
-  EXPECT_EQ(asked(join_of(1, 2, "w1")), "1#2 error NAME_TAKEN") << "the name is a lock's";
+  (void)round_trip(acquire);
+  EXPECT_EQ(round_trip(join_of(1, 2, "w1")), "1#2 error NAME_TAKEN") << "the name is a lock's";
 }
 
 TEST_F(GroupsTest, BadNamesAndValuesAreRefused) {
   for (const std::string& member : {std::string(), std::string("a/b"), std::string("a\0b", 3), std::string(129, 'm'),
                                     std::string("\xff"), std::string("1")}) {
-    EXPECT_EQ(asked(join_of(1, 1, member)), "1#1 error INVALID_REQUEST") << member;
+    EXPECT_EQ(round_trip(join_of(1, 1, member)), "1#1 error INVALID_REQUEST") << member;
   }
-  EXPECT_EQ(asked(join_of(1, 1, "w1", std::string(4097, 'v'))), "1#1 error INVALID_REQUEST");
+  EXPECT_EQ(round_trip(join_of(1, 1, "w1", std::string(4097, 'v'))), "1#1 error INVALID_REQUEST");
   v1::SessionRequest slash = join_of(1, 1, "w1");
   slash.mutable_join()->set_group("web/");
-  EXPECT_EQ(asked(slash), "1#1 error INVALID_REQUEST");
-  EXPECT_EQ(asked(join_of(1, 1, std::string(128, 'm'), std::string(4096, 'v'))), "1#1 joined 2");
+  EXPECT_EQ(round_trip(slash), "1#1 error INVALID_REQUEST");
+  EXPECT_EQ(round_trip(join_of(1, 1, std::string(128, 'm'), std::string(4096, 'v'))), "1#1 joined 2");
 }
 
 TEST_F(GroupsTest, AnAttachedSessionIsToldWhatItIsStillAMemberOf) {
-  EXPECT_EQ(asked(join_of(1, 1, "w1")), "1#1 joined 2");
-  EXPECT_EQ(asked(join_of(1, 2, "w2")), "1#2 joined 3");
+  EXPECT_EQ(round_trip(join_of(1, 1, "w1")), "1#1 joined 2");
+  EXPECT_EQ(round_trip(join_of(1, 2, "w2")), "1#2 joined 3");
   stream_.close();
-  world_.put("web/w2", LeaseId(2));
-  TestStream other(world_);
+  backend_.put("web/w2", LeaseId(2));
+  TestStream other(backend_);
   v1::SessionRequest attach = TestStream::attach_of(1, 2);
   for (const char* member : {"w1", "w2"}) {
     v1::Membership& asked = *attach.mutable_attach()->add_members();
     asked.set_group("web");
     asked.set_member(member);
   }
-  other.ask(attach);
-  world_.settle();
-  const v1::SessionAttached attached = world_.sent.rbegin()->second.front().attached();
+  other.send_request(attach);
+  backend_.settle();
+  const v1::SessionAttached attached = backend_.sent.rbegin()->second.front().attached();
   EXPECT_TRUE(attached.knows_members());
   ASSERT_EQ(attached.members_size(), 1);
   EXPECT_EQ(attached.members(0).member(), "w1");
-  (void)other.said();
-  world_.put("web/w1", LeaseId(3));
-  EXPECT_EQ(other.said(), "1 replaced in web/w1 by 3") << "it is followed here";
+  (void)other.responses();
+  backend_.put("web/w1", LeaseId(3));
+  EXPECT_EQ(other.responses(), "1 replaced in web/w1 by 3") << "it is followed here";
 }
 
 }  // namespace

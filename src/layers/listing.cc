@@ -13,18 +13,18 @@ using keyspace::Record;
 using keyspace::View;
 
 // Parses the hexadecimal lease id after the key's last slash. Returns zero if there is none.
-uint64_t number_in(ByteView key) {
+uint64_t lease_id_in_key(ByteView key) {
   return parse_hex(key.substr(key.rfind('/') + 1)).value_or(0);
 }
 
 // Returns the session that owns the claim, or null for the claim of an etcd client.
 const keyspace::Session* session_of(const View& view, ByteView key) {
-  const SessionId session(number_in(key));
+  const SessionId session(lease_id_in_key(key));
   return session.is_set() ? view.session(session) : nullptr;
 }
 
 template <class Ordered>
-void keep_first(Ordered& all, size_t count) {
+void insert_bounded(Ordered& all, size_t count) {
   if (all.size() > count) all.erase(std::prev(all.end()));
 }
 
@@ -99,7 +99,7 @@ v1::LockClaim lock_claim_of(const View& view, const KeyValue& claim) {
   const ClaimRecord record = claim_record_of(view, claim.key);
   out.set_note(record.note);
   out.set_lock_delay_ms(record.lock_delay_ms);
-  if (const uint32_t at_once = at_once_of(view, claim); at_once > 1) out.set_at_once(at_once);
+  if (const uint32_t at_once = holder_limit_of(view, claim); at_once > 1) out.set_at_once(at_once);
   if (const keyspace::Session* session = session_of(view, claim.key)) {
     out.set_is_session(true);
     out.set_description(session->description);
@@ -107,35 +107,35 @@ v1::LockClaim lock_claim_of(const View& view, const KeyValue& claim) {
   return out;
 }
 
-LineScan::LineScan(ByteView name)
-    : name_(name), prefix_(claim_prefix(name)), prefix_end_(claim_prefix_end(prefix_)), from_(prefix_) {}
+ClaimScan::ClaimScan(ByteView name)
+    : name_(name), prefix_(claim_prefix(name)), prefix_end_(claim_prefix_end(prefix_)), scan_from_(prefix_) {}
 
-bool LineScan::step(const View& view, size_t keys_max) {
-  if (from_ == prefix_) {
+bool ClaimScan::step(const View& view, size_t keys_max) {
+  if (scan_from_ == prefix_) {
     const std::optional<KeyValue> owner = oldest_child(view, prefix_, prefix_end_);
-    if (owner && at_once_of(view, *owner) > 1) shared_ = std::make_unique<SharedLine>();
+    if (owner && holder_limit_of(view, *owner) > 1) shared_ = std::make_unique<SharedLockQueue>();
   }
   const std::optional<std::string> next =
-      view.scan(KeyRange::of(from_, prefix_end_), keys_max, [this, &view](const KeyValue& key) {
+      view.scan(KeyRange::of(scan_from_, prefix_end_), keys_max, [this, &view](const KeyValue& key) {
         if (!is_claim(prefix_, key)) return true;
         ++count_;
         if (shared_ != nullptr) {
-          shared_->put({.create = key.create, .key = std::string(key.key)}, at_once_of(view, key));
+          shared_->put({.create = key.create, .key = std::string(key.key)}, holder_limit_of(view, key));
           return true;
         }
-        oldest_.emplace(key.create, std::string(key.key));
-        keep_first(oldest_, kListedWaitersMax + 1);
+        oldest_claims_.emplace(key.create, std::string(key.key));
+        insert_bounded(oldest_claims_, kListedWaitersMax + 1);
         return true;
       });
-  if (next) from_ = *next;
+  if (next) scan_from_ = *next;
   return !next;
 }
 
-int64_t LineScan::waiting(const std::optional<KeyValue>& owner) const {
+int64_t ClaimScan::waiting(const std::optional<KeyValue>& owner) const {
   return std::max<int64_t>(0, count_ - (owner ? 1 : 0));
 }
 
-v1::LockDescription LineScan::lock(const View& view) const {
+v1::LockDescription ClaimScan::lock(const View& view) const {
   v1::LockDescription out;
   out.set_name(name_);
   out.set_revision(view.revision().value());
@@ -147,7 +147,7 @@ v1::LockDescription LineScan::lock(const View& view) const {
   }
   if (owner) *out.add_holders() = out.owner();
   out.set_holding(out.holders_size());
-  for (const auto& [create, key] : oldest_) {
+  for (const auto& [create, key] : oldest_claims_) {
     const std::optional<KeyValue> claim = view.get(key);
     if (!claim || claim->create != create || (owner && claim->key == owner->key)) continue;
     if (static_cast<size_t>(out.waiters_size()) == kListedWaitersMax) break;
@@ -157,12 +157,12 @@ v1::LockDescription LineScan::lock(const View& view) const {
   return out;
 }
 
-void LineScan::describe_shared(const View& view, v1::LockDescription& out) const {
-  (void)shared_->settle(SIZE_MAX);
-  shared_->visit([&](const SharedLine::Claim& one, bool holds) {
-    const auto told = static_cast<size_t>(holds ? out.holders_size() : out.waiters_size());
-    if (!holds && told == kListedWaitersMax) return false;
-    const std::optional<KeyValue> claim = told == kListedWaitersMax ? std::nullopt : view.get(one.key);
+void ClaimScan::describe_shared(const View& view, v1::LockDescription& out) const {
+  (void)shared_->compute_holders(SIZE_MAX);
+  shared_->visit([&](const SharedLockQueue::Claim& one, bool holds) {
+    const auto listed_count = static_cast<size_t>(holds ? out.holders_size() : out.waiters_size());
+    if (!holds && listed_count == kListedWaitersMax) return false;
+    const std::optional<KeyValue> claim = listed_count == kListedWaitersMax ? std::nullopt : view.get(one.key);
     if (claim && claim->create == one.create)
       *(holds ? out.add_holders() : out.add_waiters()) = lock_claim_of(view, *claim);
     return true;
@@ -171,7 +171,7 @@ void LineScan::describe_shared(const View& view, v1::LockDescription& out) const
   out.set_waiting(count_ - out.holding());
 }
 
-v1::ElectionDescription LineScan::election(const View& view) const {
+v1::ElectionDescription ClaimScan::election(const View& view) const {
   v1::ElectionDescription out;
   out.set_name(name_);
   *out.mutable_leader() = leadership_of(view, name_);
@@ -181,22 +181,22 @@ v1::ElectionDescription LineScan::election(const View& view) const {
 
 CandidateScan::CandidateScan(ByteView name) : name_(name), prefix_(kCandidateRecords) {
   prefix_.append(name).push_back('\0');
-  from_ = prefix_;
+  scan_from_ = prefix_;
 }
 
 bool CandidateScan::step(const View& view, size_t records_max) {
   size_t looked_at = 0;
-  view.scan_records(prefix_, from_, records_max, [&](ByteView key, const Record& record) {
+  view.scan_records(prefix_, scan_from_, records_max, [&](ByteView key, const Record& record) {
     ++looked_at;
-    from_.assign(key).push_back('\0');
+    scan_from_.assign(key).push_back('\0');
     std::string name;
     SessionId session;
     if (!decode_candidate_key(key, name, session)) return true;
     const std::optional<Candidate> candidate = candidate_of(session, record);
     if (!candidate) return true;
     ++count_;
-    best_.insert(*candidate);
-    keep_first(best_, kListedWaitersMax);
+    best_candidates_.insert(*candidate);
+    insert_bounded(best_candidates_, kListedWaitersMax);
     return true;
   });
   return looked_at < records_max;
@@ -204,7 +204,7 @@ bool CandidateScan::step(const View& view, size_t records_max) {
 
 void CandidateScan::describe(const View& view, v1::ElectionDescription& out) const {
   out.set_waiting(count_);
-  for (const Candidate& known : best_) {
+  for (const Candidate& known : best_candidates_) {
     const Record* found = view.record(candidate_record_key(name_, known.session));
     CandidateRecord record;
     if (found == nullptr || !decode(found->value, record)) continue;
@@ -220,7 +220,8 @@ void CandidateScan::describe(const View& view, v1::ElectionDescription& out) con
 
 // ---- Listing locks and elections ----
 
-NameScan::NameScan(Options options) : options_(std::move(options)), from_(std::max(options_.prefix, options_.after)) {
+NameScan::NameScan(Options options)
+    : options_(std::move(options)), scan_from_(std::max(options_.prefix, options_.after)) {
   candidates_done_ = options_.what == What::kLocks;
 }
 
@@ -231,30 +232,30 @@ bool NameScan::step(const View& view, size_t keys_max) {
   }
   bool stopped = false;
   const std::string end = options_.prefix.empty() ? std::string(1, '\0') : claim_prefix_end(options_.prefix);
-  const std::optional<std::string> next = view.scan(KeyRange::of(from_, end), keys_max, [&](const KeyValue& key) {
+  const std::optional<std::string> next = view.scan(KeyRange::of(scan_from_, end), keys_max, [&](const KeyValue& key) {
     if (!bound_.empty() && key.key >= bound_) {
       stopped = true;
       return false;
     }
     const ByteView name = name_of(key.key);
-    if (name <= options_.after || !name.starts_with(options_.prefix) || number_in(key.key) == 0) return true;
+    if (name <= options_.after || !name.starts_with(options_.prefix) || lease_id_in_key(key.key) == 0) return true;
     const Record* found = view.record(claim_record_key(key.key));
     if (found == nullptr && !is_on_its_lease(key)) return true;
     ClaimRecord record;
     const bool elects = found != nullptr && decode(found->value, record) && record.kind == ClaimKind::kElection;
-    if (elects != (options_.what == What::kElections) || why_no_name(name)) return true;
+    if (elects != (options_.what == What::kElections) || validate_name(name)) return true;
     add(std::string(name), 1);
     return true;
   });
-  if (next) from_ = *next;
+  if (next) scan_from_ = *next;
   return stopped || !next;
 }
 
 // An election can have many candidates, so the scan skips to the next name after finding one.
 void NameScan::step_candidates(const View& view, size_t names_max) {
   const std::string prefix = std::string(kCandidateRecords) + options_.prefix;
-  std::string from = std::string(kCandidateRecords) + from_;
-  if (from_ == options_.after && !from_.empty()) from.push_back('\1');
+  std::string from = std::string(kCandidateRecords) + scan_from_;
+  if (scan_from_ == options_.after && !scan_from_.empty()) from.push_back('\1');
   for (size_t i = 0; i < names_max && !has_more(); ++i) {
     std::string name;
     SessionId session;
@@ -266,13 +267,13 @@ void NameScan::step_candidates(const View& view, size_t names_max) {
       return false;
     });
     if (!found) break;
-    from_ = from.substr(kCandidateRecords.size());
+    scan_from_ = from.substr(kCandidateRecords.size());
     if (name.empty()) continue;
     add(std::move(name), 0);
     if (i + 1 == names_max) return;
   }
   candidates_done_ = true;
-  from_ = std::max(options_.prefix, options_.after);
+  scan_from_ = std::max(options_.prefix, options_.after);
 }
 
 void NameScan::add(std::string name, int64_t claims) {
@@ -342,19 +343,19 @@ SessionScan::SessionScan(SessionId session) : session_(session), lease_(lease_of
 
 bool SessionScan::step(const View& view, size_t claims_max, v1::SessionDescription& out) {
   if (!claims_done_) {
-    const std::vector<std::string> keys = view.lease_keys(lease_, from_, claims_max);
+    const std::vector<std::string> keys = view.lease_keys(lease_, scan_from_, claims_max);
     for (const std::string& key : keys) {
       if (!add_claim(view, key, out)) return true;
     }
     claims_done_ = keys.size() < claims_max;
-    from_ = claims_done_ ? std::string(kCandidateRecords) : keys.back() + '\0';
+    scan_from_ = claims_done_ ? std::string(kCandidateRecords) : keys.back() + '\0';
     return false;
   }
   size_t looked_at = 0;
   bool more = true;
-  view.scan_lease_records(lease_, from_, claims_max, [&](ByteView key, const Record&) {
+  view.scan_lease_records(lease_, scan_from_, claims_max, [&](ByteView key, const Record&) {
     ++looked_at;
-    from_.assign(key).push_back('\0');
+    scan_from_.assign(key).push_back('\0');
     std::string name;
     SessionId candidate;
     more = key.starts_with(kCandidateRecords) && static_cast<size_t>(out.claims_size()) < kListedClaimsMax;

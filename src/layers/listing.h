@@ -19,7 +19,7 @@
 #include "keyspace/interface.h"
 #include "layers/claim_record.h"
 #include "layers/elections.h"
-#include "layers/shared_line.h"
+#include "layers/shared_lock_queue.h"
 
 namespace conclave::layers {
 
@@ -29,7 +29,7 @@ inline constexpr size_t kListedWaitersMax = 100;
 inline constexpr size_t kObservedCandidatesMax = 32;
 // These limit the size of one page of results.
 inline constexpr uint32_t kListedNamesMax = 1000;
-inline constexpr uint32_t kListedNames = 100;  // the default page size
+inline constexpr uint32_t kDefaultPageSize = 100;
 inline constexpr uint32_t kListedSessionsMax = 1000;
 // A session's description lists at most this many claims.
 inline constexpr size_t kListedClaimsMax = 1000;
@@ -53,9 +53,9 @@ inline constexpr size_t kListedClaimsMax = 1000;
 [[nodiscard]] v1::LockClaim lock_claim_of(const keyspace::View& view, const keyspace::KeyValue& claim);
 
 // Scans the owner and the waiters of one lock or election.
-class LineScan {
+class ClaimScan {
  public:
-  explicit LineScan(ByteView name);
+  explicit ClaimScan(ByteView name);
   // Scans up to `keys_max` keys. Returns true when the scan is complete and its result can be read.
   bool step(const keyspace::View& view, size_t keys_max);
   [[nodiscard]] v1::LockDescription lock(const keyspace::View& view) const;
@@ -69,12 +69,12 @@ class LineScan {
   std::string name_;
   std::string prefix_;
   std::string prefix_end_;
-  std::string from_;
+  std::string scan_from_;
   // Holds the owner and the oldest kListedWaitersMax waiters.
-  std::set<std::pair<Revision, std::string>> oldest_;
+  std::set<std::pair<Revision, std::string>> oldest_claims_;
   int64_t count_ = 0;
   // A shared lock needs all of its claims to determine the holders. Null for an exclusive lock.
-  std::unique_ptr<SharedLine> shared_;
+  std::unique_ptr<SharedLockQueue> shared_;
 };
 
 // Scans the candidates of one election.
@@ -87,8 +87,8 @@ class CandidateScan {
  private:
   std::string name_;
   std::string prefix_;
-  std::string from_;
-  std::set<Candidate> best_;
+  std::string scan_from_;
+  std::set<Candidate> best_candidates_;
   int64_t count_ = 0;
 };
 
@@ -103,7 +103,7 @@ class NameScan {
     What what = What::kLocks;
     std::string prefix;
     std::string after;
-    size_t count = kListedNames;
+    size_t count = kDefaultPageSize;
   };
   explicit NameScan(Options options);
   bool step(const keyspace::View& view, size_t keys_max);
@@ -125,7 +125,7 @@ class NameScan {
   std::map<std::string, int64_t> names_;
   std::string bound_;  // the key at which the scan can stop once the page is full
   bool candidates_done_ = false;
-  std::string from_;
+  std::string scan_from_;
 };
 
 [[nodiscard]] v1::LockDescription describe_lock(const keyspace::View& view, const NameScan::Found& name);
@@ -146,7 +146,7 @@ class SessionScan {
 
   SessionId session_;
   LeaseId lease_;
-  std::string from_;
+  std::string scan_from_;
   bool claims_done_ = false;
 };
 

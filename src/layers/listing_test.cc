@@ -52,7 +52,7 @@ class ListingTest : public testing::Test {
     command.put_record(claim_record_key(key), encode(record), LeaseId(lease));
     apply(command);
   }
-  void stand(const std::string& name, uint64_t session, int32_t priority, const std::string& value = "") {
+  void add_candidate(const std::string& name, uint64_t session, int32_t priority, const std::string& value = "") {
     CommandBuilder command;
     command.put_record(candidate_record_key(name, SessionId(session)),
                        encode(CandidateRecord{.priority = priority, .value = value}),
@@ -69,7 +69,7 @@ class ListingTest : public testing::Test {
     return scan.found();
   }
   v1::LockDescription lock(const std::string& name, size_t step = 3) {
-    LineScan scan(name);
+    ClaimScan scan(name);
     while (!scan.step(view_, step)) {
     }
     return scan.lock(view_);
@@ -110,7 +110,7 @@ TEST_F(ListingTest, WhatEndedBetweenTwoStepsIsNotTold) {
   grant(0xb);
   grant(0xc);
   for (const int64_t lease : {0xa, 0xb, 0xc}) claim("l", lease);
-  LineScan scan("l");
+  ClaimScan scan("l");
   while (!scan.step(view_, 1)) {
   }
   CommandBuilder command;
@@ -133,7 +133,7 @@ TEST_F(ListingTest, ALockThatIsHeldBackIsNobodysByItsToken) {
   EXPECT_TRUE(validity_of(view_, "l", token).valid());
   EXPECT_FALSE(validity_of(view_, "l", token + 1).valid());
   EXPECT_FALSE(validity_of(view_, "m", token).valid());
-  const std::optional<std::string> end = encode_lingering_end(view_, LeaseId(1));
+  const std::optional<std::string> end = encode_expiry_with_lock_delay(view_, LeaseId(1));
   ASSERT_TRUE(end);
   apply({.kind = CommandKind::kInternal}, *end);
   ASSERT_EQ(owner_of(view_, "l")->create.value(), token) << "its claim stands";
@@ -160,8 +160,8 @@ TEST_F(ListingTest, CandidatesStandInTheOrderOfTheirElection) {
   const int32_t priorities[] = {INT32_MIN, 0, 5, 5, INT32_MAX};
   for (uint64_t i = 0; i < 5; ++i) {
     open(i + 1, fmt::format("host {}", i + 1));
-    stand("e", i + 1, priorities[i], fmt::format("value {}", i + 1));
-    stand("e/deeper", i + 1, 0);
+    add_candidate("e", i + 1, priorities[i], fmt::format("value {}", i + 1));
+    add_candidate("e/deeper", i + 1, 0);
   }
   CandidateScan scan("e");
   while (!scan.step(view_, 2)) {
@@ -180,7 +180,7 @@ TEST_F(ListingTest, CandidatesStandInTheOrderOfTheirElection) {
 TEST_F(ListingTest, OnlyTheFirstHundredAreTold) {
   for (uint64_t i = 1; i <= 150; ++i) {
     open(i);
-    stand("e", i, static_cast<int32_t>(i));
+    add_candidate("e", i, static_cast<int32_t>(i));
     claim("l", static_cast<int64_t>(i));
   }
   CandidateScan candidates("e");
@@ -219,7 +219,7 @@ TEST_F(ListingTest, WhatIsAClaimAndWhatIsNot) {
   ASSERT_EQ(elections.size(), 1U);
   EXPECT_EQ(elections[0].name, "election");
   EXPECT_EQ(elections[0].claims, 1);
-  stand("waiting only", 0xb, 0);
+  add_candidate("waiting only", 0xb, 0);
   EXPECT_EQ(list({.what = NameScan::What::kElections}).size(), 2U);
   const auto after = list({.what = NameScan::What::kElections, .after = "election"});
   ASSERT_EQ(after.size(), 1U);
@@ -251,7 +251,7 @@ TEST_F(ListingTest, PagesOfNamesInAnyStep) {
         break;
       }
       default:
-        stand(name, random.below(4) + 1, 0);
+        add_candidate(name, random.below(4) + 1, 0);
         elections.try_emplace(name, 0);
     }
   }
@@ -290,7 +290,7 @@ TEST_F(ListingTest, ASessionAndWhatItHas) {
   claim("waited for", 8);
   claim("waited for", 7);
   remember(claim("led", 7), {.kind = ClaimKind::kElection}, 7);
-  for (int i = 0; i < 5; ++i) stand(fmt::format("candidate {}", i), 7, 0);
+  for (int i = 0; i < 5; ++i) add_candidate(fmt::format("candidate {}", i), 7, 0);
   CommandBuilder command;
   command.put("something/else", "", LeaseId(7)).put_record("zzz", "of a later kind", LeaseId(7));
   apply(command);

@@ -7,25 +7,25 @@
 
 namespace conclave::layers {
 
-void NameWatch::want(const std::string& name) {
-  ++names_[name].wanted;
+void NameWatch::watch(const std::string& name) {
+  ++names_[name].watch_count;
 }
 
-void NameWatch::let_go(const std::string& name) {
+void NameWatch::unwatch(const std::string& name) {
   const auto found = names_.find(name);
   ASSERT(found != names_.end());
-  if (--found->second.wanted == 0) names_.erase(found);
+  if (--found->second.watch_count == 0) names_.erase(found);
 }
 
-void NameWatch::note(const keyspace::Version& event) {
+void NameWatch::on_event(const keyspace::Version& event) {
   const auto found = names_.find(name_of(event.key->bytes()));
   if (found == names_.end()) return;
-  Name& name = found->second;
+  WatchedName& name = found->second;
   if (name.change >= changes_.size()) {
     name.change = changes_.size();
     changes_.push_back({.name = found->first});
   } else if (name.revision != event.mod) {
-    changes_[name.change].twice = true;
+    changes_[name.change].changed_repeatedly = true;
   }
   name.revision = event.mod;
 }

@@ -18,23 +18,23 @@ namespace conclave::layers {
 class NameWatch {
  public:
   // Watches are reference-counted, so each watch() needs a matching unwatch().
-  void want(const std::string& name);
-  void let_go(const std::string& name);
+  void watch(const std::string& name);
+  void unwatch(const std::string& name);
   [[nodiscard]] bool empty() const { return names_.empty(); }
 
   // Only keys directly below a name count. For example, `orders/42/HEX` does not change `orders`.
-  void note(const keyspace::Version& event);
+  void on_event(const keyspace::Version& event);
   struct Change {
     std::string name;
-    bool twice = false;  // the name changed in more than one revision
+    bool changed_repeatedly = false;  // the name changed in more than one revision
     friend bool operator==(const Change&, const Change&) = default;
   };
   // Returns and clears the changes of the current entry, sorted by name.
   [[nodiscard]] std::vector<Change> take_changes();
 
  private:
-  struct Name {
-    uint32_t wanted = 0;
+  struct WatchedName {
+    uint32_t watch_count = 0;
     size_t change = SIZE_MAX;  // the index into changes_
     int64_t revision = 0;
   };
@@ -42,7 +42,7 @@ class NameWatch {
     using is_transparent = void;
     size_t operator()(std::string_view name) const { return std::hash<std::string_view>()(name); }
   };
-  std::unordered_map<std::string, Name, Hash, std::equal_to<>> names_;
+  std::unordered_map<std::string, WatchedName, Hash, std::equal_to<>> names_;
   std::vector<Change> changes_;
 };
 

@@ -16,7 +16,7 @@ using enum keyspace::GrpcCode;
 
 constexpr size_t kNamesMax = 128;
 
-std::string_view fault_of_cancel(const v1::SessionRequest& request) {
+std::string_view validate_cancel(const v1::SessionRequest& request) {
   const uint64_t target = request.cancel().operation();
   if (target != 0 && target <= kProtocolNumberMax && target != request.sequence()) return {};
   return "a cancellation must name the sequence number of another operation";
@@ -28,7 +28,7 @@ std::optional<Refusal> validate_request(const Operation* kind, const v1::Session
     return invalid_request("an operation needs a sequence number, starting at 1");
   }
   if (kind == nullptr && !request.has_cancel()) return invalid_request("unknown session operation");
-  const std::string_view fault = kind == nullptr ? fault_of_cancel(request) : kind->fault_of(request);
+  const std::string_view fault = kind == nullptr ? validate_cancel(request) : kind->validate(request);
   if (!fault.empty()) return invalid_request(fault);
   if (kind == nullptr) {
     names.assign(request.cancel().names().begin(), request.cancel().names().end());
@@ -37,7 +37,7 @@ std::optional<Refusal> validate_request(const Operation* kind, const v1::Session
   }
   if (names.empty() || names.size() > kNamesMax) return invalid_request("an operation needs 1 to 128 names");
   for (const std::string& name : names) {
-    if (const auto why = why_no_name(name)) return Refusal{kInvalidArgument, "INVALID_NAME", *why};
+    if (const auto why = validate_name(name)) return Refusal{kInvalidArgument, "INVALID_NAME", *why};
   }
   std::vector<std::string> sorted = names;
   std::ranges::sort(sorted);
@@ -47,7 +47,7 @@ std::optional<Refusal> validate_request(const Operation* kind, const v1::Session
 
 // A client library abandons an operation on any reason that is not retryable. That is safe only for the first attempt
 // to get something new. The caller of a unary call decides about retries itself.
-bool may_give_up(const Speakers::Stream* stream, const v1::SessionRequest& request) {
+bool may_give_up(const StreamRegistry::Stream* stream, const v1::SessionRequest& request) {
   if (stream != nullptr && stream->is_unary_call) return true;
   return !request.again() &&
          (request.has_acquire() || request.has_campaign() || request.has_join() || request.has_enqueue());
@@ -64,14 +64,14 @@ Operations::Entry* Operations::find(SessionId session, uint64_t sequence) {
   return found == of_session->second.end() ? nullptr : &found->second;
 }
 
-void Operations::ask(Instant now, StreamId stream, const v1::SessionRequest& request) {
+void Operations::submit(Instant now, StreamId stream, const v1::SessionRequest& request) {
   const SessionId session(static_cast<uint64_t>(request.session()));
   const uint64_t sequence = request.sequence();
-  const auto found = kinds_.find(request.what_case());
-  Operation* const kind = found == kinds_.end() ? nullptr : found->second.get();
+  const auto found = handlers_.find(request.what_case());
+  Operation* const kind = found == handlers_.end() ? nullptr : found->second.get();
   std::vector<std::string> names;
   if (const std::optional<Refusal> fault = validate_request(kind, request, names)) {
-    speakers_.refuse(stream, session, sequence, *fault);
+    registry_.refuse(stream, session, sequence, *fault);
     return;
   }
   if (Entry* const known = find(session, sequence)) {
@@ -79,25 +79,25 @@ void Operations::ask(Instant now, StreamId stream, const v1::SessionRequest& req
     known->is_withdrawn = false;
     if (known->request && request.again()) known->request->set_again(true);
     if (known->stage == Stage::kParked) {
-      known->parked_at.clear();  // makes park() resend its response
+      known->awaited_key.clear();  // makes park() resend its response
       run(now, session, sequence);
       return;
     }
-    if (known->stage != Stage::kInLine) return;  // the first attempt will send the response
-    speakers_.send(stream, speakers_.addressed(line_.state_of(session, known->names), session, sequence));
+    if (known->stage != Stage::kQueued) return;  // the first attempt will send the response
+    registry_.send(stream, registry_.with_envelope(claims_.state_of(session, known->names), session, sequence));
     return;
   }
   std::map<uint64_t, Entry>& entries = entries_[session];
   // Queued and parked operations have already been answered, so they do not count toward the limit.
-  const auto under_way = std::ranges::count_if(entries, [](const auto& each) {
-    return each.second.stage != Stage::kInLine && each.second.stage != Stage::kParked;
+  const auto in_flight = std::ranges::count_if(entries, [](const auto& each) {
+    return each.second.stage != Stage::kQueued && each.second.stage != Stage::kParked;
   });
   // The limit on claims applies only to operations that create claims, so a release always passes.
-  const bool is_one_too_many =
-      kind != nullptr && kind->stands_in_line() && line_.count_of(session) + names.size() > options_.in_line_max;
-  if (static_cast<size_t>(under_way) >= options_.per_session_max || is_one_too_many) {
+  const bool is_one_too_many = kind != nullptr && kind->queues_claim() &&
+                               claims_.count_of(session) + names.size() > options_.claims_per_session_max;
+  if (static_cast<size_t>(in_flight) >= options_.per_session_max || is_one_too_many) {
     if (entries.empty()) entries_.erase(session);
-    speakers_.refuse(
+    registry_.refuse(
         stream, session, sequence,
         {kResourceExhausted, "OVERLOADED", "the session has too many operations in flight, or too many claims"});
     return;
@@ -107,16 +107,17 @@ void Operations::ask(Instant now, StreamId stream, const v1::SessionRequest& req
   entry.request = std::make_unique<v1::SessionRequest>(request);
   entry.stream = stream;
   entry.names = std::move(names);
-  if (const auto longest = kind == nullptr ? std::nullopt : kind->waits_up_to(request)) entry.deadline = now + *longest;
+  if (const auto longest = kind == nullptr ? std::nullopt : kind->wait_timeout(request))
+    entry.deadline = now + *longest;
   run(now, session, sequence);
 }
 
 // Returns whether another operation of the session might create a claim that is not tracked yet. Operations that an
 // earlier incarnation sent to other servers do not matter, because the client resends or cancels them.
-bool Operations::others_under_way(SessionId session, uint64_t sequence) const {
+bool Operations::others_in_flight(SessionId session, uint64_t sequence) const {
   for (const auto& [number, other] : entries_.at(session)) {
-    if (number == sequence || other.stage == Stage::kInLine) continue;
-    if (other.kind != nullptr && other.kind->stands_in_line()) {
+    if (number == sequence || other.stage == Stage::kQueued) continue;
+    if (other.kind != nullptr && other.kind->queues_claim()) {
       REACHED(session_asks_for_several_at_once);
       return true;
     }
@@ -124,15 +125,15 @@ bool Operations::others_under_way(SessionId session, uint64_t sequence) const {
   return withdrawals_.has_session(session);
 }
 
-Asking Operations::asking_of(SessionId session, uint64_t sequence, const Entry& entry) const {
+OperationContext Operations::context_of(SessionId session, uint64_t sequence, const Entry& entry) const {
   return {.session = session,
           .sequence = sequence,
           .request = *entry.request,
           .names = entry.names,
-          .is_proven = entry.is_proven,
-          .failed_looks = entry.failed_looks,
-          .is_listed = entry.is_listed,
-          .others_under_way = entry.names.size() > 1 && others_under_way(session, sequence)};
+          .is_fresh = entry.is_fresh,
+          .conflicts = entry.conflicts,
+          .are_claims_loaded = entry.are_claims_loaded,
+          .others_in_flight = entry.names.size() > 1 && others_in_flight(session, sequence)};
 }
 
 // Plans the operation and starts its next stage.
@@ -143,62 +144,62 @@ void Operations::run(Instant now, SessionId session, uint64_t sequence) {
     run_cancel(now, session, sequence, *entry);
     return;
   }
-  if (entry->kind->looks(*entry->request) && !world_.is_settled()) {
-    entry->stage = Stage::kSettle;
-    unsettled_.emplace_back(session, sequence);
+  if (entry->kind->reads_keys(*entry->request) && !backend_.is_readable()) {
+    entry->stage = Stage::kDeferred;
+    deferred_.emplace_back(session, sequence);
     return;
   }
-  if (const std::optional<Refusal> denial = world_.check_access(entry->stream, *entry->request, entry->is_proven)) {
-    if (entry->is_proven) {
-      refuse_by_look(now, session, sequence, *entry, *denial);
+  if (const std::optional<Refusal> denial = backend_.check_access(entry->stream, *entry->request, entry->is_fresh)) {
+    if (entry->is_fresh) {
+      refuse_without_proposing(now, session, sequence, *entry, *denial);
     } else {
-      prove(session, sequence, *entry);
+      start_read_round(session, sequence, *entry);
     }
     return;
   }
-  const Plan plan = entry->kind->plan(asking_of(session, sequence, *entry));
+  const Plan plan = entry->kind->plan(context_of(session, sequence, *entry));
   if (const auto* command = std::get_if<CommandBuilder>(&plan)) {
     write(session, sequence, *entry, Stage::kWrite, *command);
   } else if (const auto* refusal = std::get_if<Refusal>(&plan)) {
-    refuse_by_look(now, session, sequence, *entry, *refusal);
-  } else if (std::holds_alternative<ProveFirst>(plan)) {
-    prove(session, sequence, *entry);
-  } else if (std::holds_alternative<LookLater>(plan)) {
-    entry->stage = Stage::kSettle;
-    unsettled_.emplace_back(session, sequence);
+    refuse_without_proposing(now, session, sequence, *entry, *refusal);
+  } else if (std::holds_alternative<NeedsReadRound>(plan)) {
+    start_read_round(session, sequence, *entry);
+  } else if (std::holds_alternative<RetryNextTurn>(plan)) {
+    entry->stage = Stage::kDeferred;
+    deferred_.emplace_back(session, sequence);
   } else if (const auto* parked = std::get_if<Parked>(&plan)) {
     park(now, session, sequence, *entry, *parked);
   } else {
-    entry->stage = Stage::kList;
-    line_.list(now, session, [this, session, sequence](Instant at) {
+    entry->stage = Stage::kLoadingClaims;
+    claims_.list(now, session, [this, session, sequence](Instant at) {
       Entry* const listed = find(session, sequence);
-      if (listed == nullptr || listed->stage != Stage::kList) return;
-      listed->is_listed = true;
+      if (listed == nullptr || listed->stage != Stage::kLoadingClaims) return;
+      listed->are_claims_loaded = true;
       run(at, session, sequence);
     });
   }
 }
 
-void Operations::prove(SessionId session, uint64_t sequence, Entry& entry) {
-  entry.stage = Stage::kProve;
-  const Ticket ticket = entry.ticket = await(session, sequence);
-  world_.read(ticket);
+void Operations::start_read_round(SessionId session, uint64_t sequence, Entry& entry) {
+  entry.stage = Stage::kAwaitingReadRound;
+  const BackendRequestId request_id = entry.request_id = register_callback(session, sequence);
+  backend_.read(request_id);
 }
 
 void Operations::park(Instant now, SessionId session, uint64_t sequence, Entry& entry, const Parked& parked) {
   REACHED(session_operation_parked);
   const auto parked_before =
       std::ranges::count(entries_.at(session), Stage::kParked, [](const auto& each) { return each.second.stage; });
-  if (static_cast<size_t>(parked_before) >= options_.in_line_max) {
+  if (static_cast<size_t>(parked_before) >= options_.claims_per_session_max) {
     fail(now, session, sequence, {kResourceExhausted, "OVERLOADED", "the session waits for too many names"});
     return;
   }
   entry.stage = Stage::kParked;
-  const bool is_told = !entry.parked_at.empty();
-  entry.parked_at = parked.until_gone;
-  parked_.add(parked.until_gone, {session, sequence});
+  const bool is_told = !entry.awaited_key.empty();
+  entry.awaited_key = parked.awaited_key;
+  parked_.add(parked.awaited_key, {session, sequence});
   if (!is_told)
-    speakers_.send(entry.stream, speakers_.addressed(v1::SessionResponse(parked.response), session, sequence));
+    registry_.send(entry.stream, registry_.with_envelope(v1::SessionResponse(parked.response), session, sequence));
 }
 
 void Operations::wake(Instant now, const std::vector<std::string>& keys) {
@@ -210,45 +211,45 @@ void Operations::wake(Instant now, const std::vector<std::string>& keys) {
   }
 }
 
-void Operations::run_settled(Instant now) {
-  for (size_t count = unsettled_.size(); count > 0; --count) {
-    const auto [session, sequence] = unsettled_.front();
-    unsettled_.pop_front();
+void Operations::run_deferred(Instant now) {
+  for (size_t count = deferred_.size(); count > 0; --count) {
+    const auto [session, sequence] = deferred_.front();
+    deferred_.pop_front();
     const Entry* const entry = find(session, sequence);
-    if (entry != nullptr && entry->stage == Stage::kSettle) run(now, session, sequence);
+    if (entry != nullptr && entry->stage == Stage::kDeferred) run(now, session, sequence);
   }
 }
 
-Ticket Operations::await(SessionId session, uint64_t sequence) {
-  return asked_.add([this, session, sequence](Instant now, Ticket ticket, const Answer& answer) {
-    on_answer(now, session, sequence, ticket, answer);
+BackendRequestId Operations::register_callback(SessionId session, uint64_t sequence) {
+  return pending_.add([this, session, sequence](Instant now, BackendRequestId request_id, const RequestResult& answer) {
+    on_answer(now, session, sequence, request_id, answer);
   });
 }
 
 void Operations::write(SessionId session, uint64_t sequence, Entry& entry, Stage stage, const CommandBuilder& command,
                        uint64_t as_sequence) {
   entry.stage = stage;
-  entry.incarnation = speakers_.incarnation_of(session);
-  const Ticket ticket = entry.ticket = await(session, sequence);
-  world_.write_checked(entry.stream, ticket,
-                       {.kind = CommandKind::kInternal,
-                        .session = session,
-                        .incarnation = entry.incarnation,
-                        .sequence = as_sequence == 0 ? sequence : as_sequence},
-                       command.build());
+  entry.incarnation = registry_.incarnation_of(session);
+  const BackendRequestId request_id = entry.request_id = register_callback(session, sequence);
+  backend_.write_checked(entry.stream, request_id,
+                         {.kind = CommandKind::kInternal,
+                          .session = session,
+                          .incarnation = entry.incarnation,
+                          .sequence = as_sequence == 0 ? sequence : as_sequence},
+                         command.build());
 }
 
 // Refuses an operation without proposing it. An earlier attempt of a retried operation may still be in flight, so an
 // empty command first uses up the sequence number.
-void Operations::refuse_by_look(Instant now, SessionId session, uint64_t sequence, Entry& entry,
-                                const Refusal& refusal) {
+void Operations::refuse_without_proposing(Instant now, SessionId session, uint64_t sequence, Entry& entry,
+                                          const Refusal& refusal) {
   if (!entry.request->again()) {
     fail(now, session, sequence, refusal);
     return;
   }
   REACHED(session_refusal_marked);
   entry.refusal = refusal;
-  write(session, sequence, entry, Stage::kRefuse, CommandBuilder());
+  write(session, sequence, entry, Stage::kFencingBeforeRefusal, CommandBuilder());
 }
 
 // ---- Cancel ----
@@ -258,32 +259,32 @@ void Operations::run_cancel(Instant now, SessionId session, uint64_t sequence, E
   if (Entry* const cancelled = find(session, target)) {
     switch (cancelled->stage) {
       case Stage::kWrite:
-      case Stage::kRefuse:
+      case Stage::kFencingBeforeRefusal:
         cancelled->is_cancelled = true;
-        entry.stage = Stage::kTarget;
+        entry.stage = Stage::kAwaitingTarget;
         return;
-      case Stage::kInLine:
+      case Stage::kQueued:
         fail_cancelled(now, session, target);
-        erase_in_line(session, sequence, entry);
+        propose_claim_deletion(session, sequence, entry);
         return;
       default:
         fail_cancelled(now, session, target);
         break;
     }
-  } else if (entry.request->cancel().member().empty() && line_.has_all(session, entry.names)) {
-    erase_in_line(session, sequence, entry);
+  } else if (entry.request->cancel().member().empty() && claims_.has_all(session, entry.names)) {
+    propose_claim_deletion(session, sequence, entry);
     return;
   }
   // We do not know whether the target was applied. Using up its sequence number reveals that, and prevents it from
   // being applied later.
   REACHED(session_cancel_marks);
-  write(session, sequence, entry, Stage::kMark, CommandBuilder(), target);
+  write(session, sequence, entry, Stage::kFencingTarget, CommandBuilder(), target);
 }
 
-void Operations::erase_in_line(SessionId session, uint64_t sequence, Entry& entry) {
+void Operations::propose_claim_deletion(SessionId session, uint64_t sequence, Entry& entry) {
   CommandBuilder command;
-  line_.erase(session, entry.request->cancel(), command);
-  write(session, sequence, entry, Stage::kErase, command);
+  claims_.erase(session, entry.request->cancel(), command);
+  write(session, sequence, entry, Stage::kDeletingClaims, command);
 }
 
 // Resumes the Cancel operations that were waiting for the result of the operation `target`.
@@ -292,29 +293,31 @@ void Operations::run_cancels_of(Instant now, SessionId session, uint64_t target)
   if (found == entries_.end()) return;
   std::vector<uint64_t> cancels;
   for (const auto& [sequence, entry] : found->second) {
-    if (entry.stage == Stage::kTarget && entry.request->cancel().operation() == target) cancels.push_back(sequence);
+    if (entry.stage == Stage::kAwaitingTarget && entry.request->cancel().operation() == target)
+      cancels.push_back(sequence);
   }
   for (const uint64_t cancel : cancels) run(now, session, cancel);
 }
 
 // ---- Handling results ----
 
-void Operations::on_answer(Instant now, SessionId session, uint64_t sequence, Ticket ticket, const Answer& answer) {
+void Operations::on_answer(Instant now, SessionId session, uint64_t sequence, BackendRequestId request_id,
+                           const RequestResult& answer) {
   Entry* const entry = find(session, sequence);
-  if (entry == nullptr || entry->ticket != ticket) return;
-  entry->ticket = 0;
-  switch (answer.what) {
-    case Answer::What::kApplied:
+  if (entry == nullptr || entry->request_id != request_id) return;
+  entry->request_id = 0;
+  switch (answer.kind) {
+    case RequestResult::Kind::kApplied:
       on_written(now, session, sequence, *entry, *answer.reply);
       return;
-    case Answer::What::kReady:
-      entry->is_proven = true;
+    case RequestResult::Kind::kReady:
+      entry->is_fresh = true;
       run(now, session, sequence);
       return;
-    case Answer::What::kRefused:
+    case RequestResult::Kind::kRefused:
       on_not_written(now, session, sequence, *entry, answer.reason);
       return;
-    case Answer::What::kUnknown:
+    case RequestResult::Kind::kUnknown:
       on_not_written(now, session, sequence, *entry, std::nullopt);
       return;
   }
@@ -328,7 +331,7 @@ void Operations::on_written(Instant now, SessionId session, uint64_t sequence, E
     return;
   }
   switch (entry.stage) {
-    case Stage::kRefuse:
+    case Stage::kFencingBeforeRefusal:
       if (entry.is_cancelled) {
         fail_cancelled(now, session, sequence);
       } else if (repeated) {
@@ -339,14 +342,14 @@ void Operations::on_written(Instant now, SessionId session, uint64_t sequence, E
         fail(now, session, sequence, entry.refusal);
       }
       return;
-    case Stage::kMark:
+    case Stage::kFencingTarget:
       if (repeated) {
-        erase_in_line(session, sequence, entry);
+        propose_claim_deletion(session, sequence, entry);
         return;
       }
       [[fallthrough]];
-    case Stage::kErase: {
-      line_.forget_ended(session, entry.names);
+    case Stage::kDeletingClaims: {
+      claims_.forget_ended(session, entry.names);
       v1::SessionResponse out;
       out.mutable_cancelled();
       finish(now, session, sequence, std::move(out));
@@ -366,12 +369,12 @@ void Operations::on_written(Instant now, SessionId session, uint64_t sequence, E
 void Operations::on_refused_entry(Instant now, SessionId session, uint64_t sequence, Entry& entry, ErrorId error) {
   if (entry.is_cancelled) {
     fail_cancelled(now, session, sequence);
-  } else if (entry.is_withdrawn && entry.kind->stands_in_line()) {
-    take_back(now, session, sequence, true);
+  } else if (entry.is_withdrawn && entry.kind->queues_claim()) {
+    start_withdrawal(now, session, sequence, true);
   } else if (error == ErrorId::kAuthOldRevision) {
-    entry.is_proven = true;  // the state includes an entry that was proposed after the request arrived
+    entry.is_fresh = true;  // the state includes an entry that was proposed after the request arrived
     run(now, session, sequence);
-  } else if (error == ErrorId::kStaleIncarnation && speakers_.incarnation_of(session) > entry.incarnation) {
+  } else if (error == ErrorId::kStaleIncarnation && registry_.incarnation_of(session) > entry.incarnation) {
     // The client reattached with a new incarnation and resent the operation while the command was in flight.
     REACHED(session_operation_again);
     run(now, session, sequence);
@@ -384,40 +387,40 @@ void Operations::on_not_written(Instant now, SessionId session, uint64_t sequenc
                                 std::optional<keyspace::ErrorId> reason) {
   if (entry.is_cancelled) {
     fail_cancelled(now, session, sequence);
-  } else if (entry.is_withdrawn && entry.kind->stands_in_line()) {
+  } else if (entry.is_withdrawn && entry.kind->queues_claim()) {
     // If only a read round failed, the command was never proposed.
-    take_back(now, session, sequence, entry.stage != Stage::kProve);
+    start_withdrawal(now, session, sequence, entry.stage != Stage::kAwaitingReadRound);
   } else if (!reason) {
     fail(now, session, sequence, kUnknownOutcome);
   } else {
-    const bool is_final = may_give_up(speakers_.find(entry.stream), *entry.request);
+    const bool is_final = may_give_up(registry_.find(entry.stream), *entry.request);
     fail(now, session, sequence, is_final ? refusal_of(*reason) : retryable_refusal_of(*reason));
   }
 }
 
 void Operations::on_applied(Instant now, SessionId session, uint64_t sequence, Entry& entry, bool repeated) {
   if (repeated) REACHED(session_operation_repeated);
-  Outcome outcome = entry.kind->on_applied(asking_of(session, sequence, entry), repeated);
+  Outcome outcome = entry.kind->on_applied(context_of(session, sequence, entry), repeated);
   if (const auto* refusal = std::get_if<Refusal>(&outcome)) {
     fail(now, session, sequence, *refusal);
     return;
   }
-  if (entry.kind->stands_in_line()) {
+  if (entry.kind->queues_claim()) {
     // A cancelled or withdrawn operation must not report its claims, because they are about to be deleted.
     if (entry.is_cancelled) {
       fail_cancelled(now, session, sequence);
       return;
     }
     if (entry.is_withdrawn) {
-      take_back(now, session, sequence, false);
+      start_withdrawal(now, session, sequence, false);
       return;
     }
   }
-  if (auto* waits = std::get_if<Waits>(&outcome)) {
-    entry.stage = Stage::kInLine;
+  if (auto* waits = std::get_if<Queued>(&outcome)) {
+    entry.stage = Stage::kQueued;
     entry.request.reset();
-    if (entry.deadline != kNever) waits_.insert({entry.deadline, {session, sequence}});
-    speakers_.send(entry.stream, speakers_.addressed(std::move(waits->response), session, sequence));
+    if (entry.deadline != kNever) wait_deadlines_.insert({entry.deadline, {session, sequence}});
+    registry_.send(entry.stream, registry_.with_envelope(std::move(waits->response), session, sequence));
     return;
   }
   auto* response = std::get_if<v1::SessionResponse>(&outcome);
@@ -426,7 +429,7 @@ void Operations::on_applied(Instant now, SessionId session, uint64_t sequence, E
 }
 
 void Operations::on_guard_failed(Instant now, SessionId session, uint64_t sequence, Entry& entry, uint64_t guard) {
-  if (entry.kind->stands_in_line()) {
+  if (entry.kind->queues_claim()) {
     if (entry.is_cancelled) {
       fail_cancelled(now, session, sequence);
       return;
@@ -436,15 +439,15 @@ void Operations::on_guard_failed(Instant now, SessionId session, uint64_t sequen
       return;
     }
   }
-  Outcome outcome = entry.kind->on_guard_failed(asking_of(session, sequence, entry), guard);
+  Outcome outcome = entry.kind->on_guard_failed(context_of(session, sequence, entry), guard);
   if (const auto* refusal = std::get_if<Refusal>(&outcome)) {
     fail(now, session, sequence, *refusal);
   } else if (auto* response = std::get_if<v1::SessionResponse>(&outcome)) {
     finish(now, session, sequence, std::move(*response));
   } else {
-    ASSERT(std::holds_alternative<LookAgain>(outcome));  // a failed command cannot have queued a claim
+    ASSERT(std::holds_alternative<Replan>(outcome));  // a failed command cannot have queued a claim
     REACHED(session_looks_again);
-    ++entry.failed_looks;
+    ++entry.conflicts;
     run(now, session, sequence);
   }
 }
@@ -454,7 +457,7 @@ void Operations::finish(Instant now, SessionId session, uint64_t sequence, v1::S
   const StreamId stream = entry->stream;
   const bool is_cancelled = entry->is_cancelled;
   erase(session, sequence);
-  speakers_.send(stream, speakers_.addressed(std::move(response), session, sequence));
+  registry_.send(stream, registry_.with_envelope(std::move(response), session, sequence));
   if (is_cancelled) run_cancels_of(now, session, sequence);
 }
 
@@ -471,15 +474,15 @@ void Operations::fail_cancelled(Instant now, SessionId session, uint64_t sequenc
 void Operations::erase(SessionId session, uint64_t sequence) {
   const auto of_session = entries_.find(session);
   const auto found = of_session->second.find(sequence);
-  let_go(session, sequence, found->second);
+  unregister(session, sequence, found->second);
   of_session->second.erase(found);
   if (of_session->second.empty()) entries_.erase(of_session);
-  if (!speakers_.is_spoken_for(session)) line_.forget(session);
+  if (!registry_.is_attached(session)) claims_.forget(session);
 }
 
-void Operations::let_go(SessionId session, uint64_t sequence, const Entry& entry) {
-  waits_.erase({entry.deadline, {session, sequence}});
-  parked_.remove(entry.parked_at, {session, sequence});
+void Operations::unregister(SessionId session, uint64_t sequence, const Entry& entry) {
+  wait_deadlines_.erase({entry.deadline, {session, sequence}});
+  parked_.remove(entry.awaited_key, {session, sequence});
 }
 
 // ---- Queued operations ----
@@ -488,7 +491,7 @@ const std::vector<std::string>* Operations::waits_for(SessionId session, uint64_
   const auto of_session = entries_.find(session);
   if (of_session == entries_.end()) return nullptr;
   const auto found = of_session->second.find(sequence);
-  const bool waits = found != of_session->second.end() && found->second.stage == Stage::kInLine;
+  const bool waits = found != of_session->second.end() && found->second.stage == Stage::kQueued;
   return waits ? &found->second.names : nullptr;
 }
 
@@ -509,40 +512,40 @@ void Operations::drop_parked(SessionId session) {
   for (const uint64_t sequence : parked) erase(session, sequence);
 }
 
-void Operations::forget_unheard(SessionId session) {
+void Operations::forget_detached(SessionId session) {
   const auto of_session = entries_.find(session);
   if (of_session != entries_.end()) {
     std::erase_if(of_session->second, [&](const auto& each) {
       if (each.second.is_withdrawn) return false;
-      let_go(session, each.first, each.second);
+      unregister(session, each.first, each.second);
       return true;
     });
     if (of_session->second.empty()) entries_.erase(of_session);
   }
-  line_.forget(session);
+  claims_.forget(session);
 }
 
 void Operations::end(SessionId session) {
   const auto of_session = entries_.find(session);
   if (of_session == entries_.end()) return;
-  for (const auto& [sequence, entry] : of_session->second) let_go(session, sequence, entry);
+  for (const auto& [sequence, entry] : of_session->second) unregister(session, sequence, entry);
   entries_.erase(of_session);
 }
 
 // ---- Timeouts and disconnected clients ----
 
 void Operations::tick(Instant now) {
-  while (!waits_.empty() && waits_.begin()->first <= now) {
-    const auto [session, sequence] = waits_.begin()->second;
-    waits_.erase(waits_.begin());
+  while (!wait_deadlines_.empty() && wait_deadlines_.begin()->first <= now) {
+    const auto [session, sequence] = wait_deadlines_.begin()->second;
+    wait_deadlines_.erase(wait_deadlines_.begin());
     REACHED(session_wait_over);
-    take_back(now, session, sequence, false);
+    start_withdrawal(now, session, sequence, false);
   }
   withdrawals_.tick(now);
 }
 
 Instant Operations::next_deadline() const {
-  const Instant wait = waits_.empty() ? kNever : waits_.begin()->first;
+  const Instant wait = wait_deadlines_.empty() ? kNever : wait_deadlines_.begin()->first;
   return std::min(wait, withdrawals_.next_deadline());
 }
 
@@ -551,12 +554,12 @@ void Operations::withdraw(Instant now, StreamId stream, SessionId session, uint6
   if (entry == nullptr || entry->stream != stream) return;
   entry->is_withdrawn = true;
   switch (entry->stage) {
-    case Stage::kInLine:
-      take_back(now, session, sequence, false);
+    case Stage::kQueued:
+      start_withdrawal(now, session, sequence, false);
       return;
-    case Stage::kSettle:
-    case Stage::kList:
-    case Stage::kProve:
+    case Stage::kDeferred:
+    case Stage::kLoadingClaims:
+    case Stage::kAwaitingReadRound:
     case Stage::kParked: {
       const bool is_cancelled = entry->is_cancelled;
       erase(session, sequence);
@@ -568,14 +571,14 @@ void Operations::withdraw(Instant now, StreamId stream, SessionId session, uint6
   }
 }
 
-void Operations::take_back(Instant now, SessionId session, uint64_t sequence, bool may_happen) {
+void Operations::start_withdrawal(Instant now, SessionId session, uint64_t sequence, bool may_be_in_flight) {
   const Entry& entry = *find(session, sequence);
   Withdrawal withdrawal{.session = session,
                         .sequence = sequence,
                         .incarnation = entry.incarnation,
-                        .may_happen = may_happen,
-                        .tells = !entry.is_withdrawn,
-                        .remains = line_.take_back(session, sequence, entry.names, may_happen)};
+                        .may_be_in_flight = may_be_in_flight,
+                        .reports_timeout = !entry.is_withdrawn,
+                        .claims = claims_.start_withdrawal(session, sequence, entry.names, may_be_in_flight)};
   erase(session, sequence);
   withdrawals_.start(now, std::move(withdrawal));
 }

@@ -15,7 +15,7 @@ std::set<ParkedOperations::SessionAndSequence> ParkedOperations::take(const std:
   return std::move(found.mapped());
 }
 
-void ParkedOperations::note(const keyspace::Version& event) {
+void ParkedOperations::on_event(const keyspace::Version& event) {
   if (event.is_tombstone() && by_key_.contains(event.key->bytes())) deleted_keys_.emplace_back(event.key->bytes());
 }
 

@@ -23,7 +23,7 @@ class ParkedOperations {
   // Removes and returns the operations that wait for `key`.
   [[nodiscard]] std::set<SessionAndSequence> take(const std::string& key);
 
-  void note(const keyspace::Version& event);
+  void on_event(const keyspace::Version& event);
   // Returns the awaited keys that were deleted since the last call.
   [[nodiscard]] std::vector<std::string> take_deleted_keys() { return std::exchange(deleted_keys_, {}); }
   [[nodiscard]] std::vector<std::string> all_keys() const;

@@ -12,17 +12,17 @@ namespace {
 using std::chrono::seconds;
 
 // A recall that the worker does not answer in time is cancelled, and is tried again only after a back-off.
-constexpr Duration kPatience = seconds(60);
-constexpr Duration kRest = std::chrono::minutes(10);
+constexpr Duration kRecallTimeout = seconds(60);
+constexpr Duration kRecallRetryDelay = std::chrono::minutes(10);
 // An item that repeatedly loses its owner soon after the grant may be crashing workers, so it is withheld for a while.
-constexpr uint32_t kSoonSeconds = 60;
+constexpr uint32_t kEarlyLossSeconds = 60;
 constexpr uint32_t kLossesMax = 3;
-constexpr Duration kHeldBackFirst = seconds(10);
-constexpr Duration kHeldBackMax = std::chrono::minutes(10);
+constexpr Duration kPoisonBackoffInitial = seconds(10);
+constexpr Duration kPoisonBackoffMax = std::chrono::minutes(10);
 // At most a tenth of the items are recalled at a time, but this many are always allowed.
-constexpr size_t kMovingMin = 16;
+constexpr size_t kConcurrentMovesMin = 16;
 // The planner samples this many of a worker's items to find one that the worker has owned for long.
-constexpr size_t kHeldLookedAt = 8;
+constexpr size_t kItemSampleSize = 8;
 
 uint32_t seconds_of(Instant now) {
   return static_cast<uint32_t>(std::chrono::duration_cast<seconds>(now.time_since_epoch()).count()) + 1;
@@ -66,175 +66,176 @@ Planner::Member& Planner::member_of(LeaseId lease, ByteView name) {
   return found->second;
 }
 
-Planner::Member* Planner::serving_as(std::string_view name) const {
-  const auto found = serving_.find(name);
-  return found == serving_.end() ? nullptr : found->second;
+Planner::Member* Planner::find_serving_worker(std::string_view name) const {
+  const auto found = serving_workers_.find(name);
+  return found == serving_workers_.end() ? nullptr : found->second;
 }
 
-Planner::Member* Planner::emptiest() {
-  return takers_.empty() ? nullptr : &members_.at(takers_.begin()->lease);
+Planner::Member* Planner::least_loaded_worker() {
+  return available_workers_.empty() ? nullptr : &members_.at(available_workers_.begin()->lease);
 }
 
-void Planner::settle(Member* member) {
+void Planner::reindex_worker(Member* member) {
   const Rank rank{.items = member->load(), .weight = member->weight, .lease = member->lease};
-  const bool takes = has_room(*member);
-  const bool gives = !member->movable.empty();
-  const bool has_too_many = member->held - member->leaving > capacity_of(*member) && (gives || member->resting > 0);
+  const bool has_spare_capacity = has_room(*member);
+  const bool has_movable_items = !member->movable.empty();
+  const bool is_over_capacity =
+      member->held - member->leaving > capacity_of(*member) && (has_movable_items || member->in_backoff > 0);
   const bool moved = rank != member->rank;
-  if (member->takes && (!takes || moved)) takers_.erase(member->rank);
-  if (member->gives && (!gives || moved)) givers_.erase(member->rank);
-  if (takes && (!member->takes || moved)) takers_.insert(rank);
-  if (gives && (!member->gives || moved)) givers_.insert(rank);
-  if (has_too_many && !member->has_too_many) have_too_many_.insert(member->lease);
-  if (!has_too_many && member->has_too_many) have_too_many_.erase(member->lease);
+  if (member->has_spare_capacity && (!has_spare_capacity || moved)) available_workers_.erase(member->rank);
+  if (member->has_movable_items && (!has_movable_items || moved)) donor_workers_.erase(member->rank);
+  if (has_spare_capacity && (!member->has_spare_capacity || moved)) available_workers_.insert(rank);
+  if (has_movable_items && (!member->has_movable_items || moved)) donor_workers_.insert(rank);
+  if (is_over_capacity && !member->is_over_capacity) over_capacity_.insert(member->lease);
+  if (!is_over_capacity && member->is_over_capacity) over_capacity_.erase(member->lease);
   member->rank = rank;
-  member->takes = takes;
-  member->gives = gives;
-  member->has_too_many = has_too_many;
-  if (!member->serves && member->held == 0 && member->coming == 0) members_.erase(member->lease);
+  member->has_spare_capacity = has_spare_capacity;
+  member->has_movable_items = has_movable_items;
+  member->is_over_capacity = is_over_capacity;
+  if (!member->serves && member->held == 0 && member->incoming == 0) members_.erase(member->lease);
 }
 
 void Planner::set_settings(const Settings& settings) {
   settings_ = settings;
   std::vector<Member*> all;
   for (auto& [lease, member] : members_) all.push_back(&member);
-  for (Member* const member : all) settle(member);
+  for (Member* const member : all) reindex_worker(member);
 }
 
 void Planner::set_worker(Instant now, const std::string& name, const Serving& serving) {
-  Member* const before = serving_as(name);
+  Member* const before = find_serving_worker(name);
   Member& member = member_of(serving.lease, name);
-  if (member.serves && member.name != name) serving_.erase(member.name);
+  if (member.serves && member.name != name) serving_workers_.erase(member.name);
   member.name = name;
   member.record_at = serving.record_at;
   member.capacity = serving.capacity;
   member.weight = serving.weight;
   member.serves = true;
-  serving_[name] = &member;
-  settle(&member);
+  serving_workers_[name] = &member;
+  reindex_worker(&member);
   if (before == &member) return;
   if (before != nullptr) {
     // A new session has taken over the worker's name, so the old session's items are recalled.
     REACHED(pool_worker_replaced);
     before->serves = false;
-    settle(before);
+    reindex_worker(before);
   }
   // Items that were reserved for a worker of this name can now be granted.
   std::vector<Entry*> kept;
-  for (const auto& [due, item] : due_) {
+  for (const auto& [due, item] : item_deadlines_) {
     Entry& entry = *items_.find(item);
-    if (entry.second.place != Place::kAside) continue;
-    const Unusual& unusual = unusual_.at(&entry);
-    if (unusual.why == v1::KEPT && unusual.last == name) kept.push_back(&entry);
+    if (entry.second.state != ItemState::kWithheld) continue;
+    const ItemHistory& history = histories_.at(&entry);
+    if (history.why == v1::KEPT && history.last == name) kept.push_back(&entry);
   }
   for (Entry* const entry : kept) {
-    take_out(*entry);
+    leave_state(*entry);
     set_free(now, *entry);
   }
-  settle(&member);
+  reindex_worker(&member);
 }
 
 void Planner::remove_worker(const std::string& name) {
-  const auto found = serving_.find(name);
-  if (found == serving_.end()) return;
+  const auto found = serving_workers_.find(name);
+  if (found == serving_workers_.end()) return;
   Member* const member = found->second;
-  serving_.erase(found);
+  serving_workers_.erase(found);
   member->serves = false;
-  settle(member);
+  reindex_worker(member);
 }
 
 // ---- Item states ----
 
 Planner::List& Planner::list_of(Item& item) {
-  if (item.place == Place::kOwned) return item.owner->movable;
-  if (item.place == Place::kStale) return stale_;
-  return item.next == nullptr ? free_ : expected_;
+  if (item.state == ItemState::kOwned) return item.owner->movable;
+  if (item.state == ItemState::kStale) return stale_;
+  return item.next == nullptr ? free_ : reserved_;
 }
 
 void Planner::set_due(Entry& entry, Instant due) {
-  Unusual& unusual = unusual_[&entry];
-  due_.erase({unusual.due, entry.first});
-  unusual.due = due;
-  due_.emplace(due, entry.first);
+  ItemHistory& history = histories_[&entry];
+  item_deadlines_.erase({history.due, entry.first});
+  history.due = due;
+  item_deadlines_.emplace(due, entry.first);
 }
 
 // Sets the item's state and updates all counters. The caller must then reindex the affected workers.
-void Planner::put(Entry& entry, Place place, Instant due) {
+void Planner::enter_state(Entry& entry, ItemState state, Instant due) {
   Item& item = entry.second;
-  item.place = place;
+  item.state = state;
   item.is_assumed = false;
-  switch (place) {
-    case Place::kFree:
-    case Place::kOwned:
-    case Place::kStale: {
+  switch (state) {
+    case ItemState::kFree:
+    case ItemState::kOwned:
+    case ItemState::kStale: {
       List& list = list_of(item);
       item.at = static_cast<uint32_t>(list.size());
       list.push_back(&entry);
       break;
     }
-    case Place::kAside:
+    case ItemState::kWithheld:
       set_due(entry, due);
-      ++aside_[unusual_.at(&entry).why];
+      ++withheld_counts_[histories_.at(&entry).why];
       break;
-    case Place::kPromised:
-      ++promised_;
+    case ItemState::kGranting:
+      ++grants_in_flight_;
       break;
-    case Place::kWanted:
+    case ItemState::kRecalling:
       set_due(entry, due);
-      ++moving_;
+      ++moving_count_;
       ++item.owner->leaving;
       break;
-    case Place::kResting:
+    case ItemState::kRecallBackoff:
       set_due(entry, due);
-      ++item.owner->resting;
+      ++item.owner->in_backoff;
       break;
-    case Place::kNowhere:
+    case ItemState::kUntracked:
       return;
   }
-  if (item.next != nullptr) ++item.next->coming;
+  if (item.next != nullptr) ++item.next->incoming;
   if (item.owner != nullptr) {
     ++item.owner->held;
-    ++owned_;
+    ++owned_count_;
   }
 }
 
-void Planner::take_out(Entry& entry) {
+void Planner::leave_state(Entry& entry) {
   Item& item = entry.second;
-  switch (item.place) {
-    case Place::kNowhere:
+  switch (item.state) {
+    case ItemState::kUntracked:
       return;
-    case Place::kFree:
-    case Place::kOwned:
-    case Place::kStale: {
+    case ItemState::kFree:
+    case ItemState::kOwned:
+    case ItemState::kStale: {
       List& list = list_of(item);
       list[item.at] = list.back();
       list[item.at]->second.at = item.at;
       list.pop_back();
       break;
     }
-    case Place::kPromised:
-      --promised_;
+    case ItemState::kGranting:
+      --grants_in_flight_;
       break;
-    case Place::kAside:
-    case Place::kWanted:
-    case Place::kResting: {
-      const Unusual& unusual = unusual_.at(&entry);
-      due_.erase({unusual.due, entry.first});
-      if (item.place == Place::kAside) --aside_[unusual.why];
-      if (item.place == Place::kResting) --item.owner->resting;
-      if (item.place == Place::kWanted) {
-        --moving_;
+    case ItemState::kWithheld:
+    case ItemState::kRecalling:
+    case ItemState::kRecallBackoff: {
+      const ItemHistory& history = histories_.at(&entry);
+      item_deadlines_.erase({history.due, entry.first});
+      if (item.state == ItemState::kWithheld) --withheld_counts_[history.why];
+      if (item.state == ItemState::kRecallBackoff) --item.owner->in_backoff;
+      if (item.state == ItemState::kRecalling) {
+        --moving_count_;
         --item.owner->leaving;
       }
       break;
     }
   }
-  if (item.next != nullptr) --item.next->coming;
+  if (item.next != nullptr) --item.next->incoming;
   if (item.owner != nullptr) {
     --item.owner->held;
-    --owned_;
+    --owned_count_;
   }
-  item.place = Place::kNowhere;
+  item.state = ItemState::kUntracked;
 }
 
 bool Planner::knows(ByteView name, Revision created) const {
@@ -247,7 +248,7 @@ void Planner::set_item(Instant now, ByteView name, Revision created, const std::
   if (found == nullptr) {
     if (created == Revision() && !owner) return;
     if (items_.size() >= settings_.items_max && !owner) {
-      ++left_out_;
+      ++ignored_items_;
       return;
     }
     found = items_.add(name);
@@ -256,77 +257,78 @@ void Planner::set_item(Instant now, ByteView name, Revision created, const std::
   Item& item = entry.second;
   const Item before = item;
   const std::string owner_before = before.owner == nullptr ? std::string() : before.owner->name;
-  const auto unusual = unusual_.find(&entry);
-  const Instant due_before = unusual == unusual_.end() ? kNever : unusual->second.due;
-  take_out(entry);
+  const auto history = histories_.find(&entry);
+  const Instant due_before = history == histories_.end() ? kNever : history->second.due;
+  leave_state(entry);
   item.created = created;
   item.next = nullptr;
   if (owner) {
     const bool is_same = before.token == owner->token;
     item.owner = &member_of(owner->lease, owner->worker);
     item.token = owner->token;
-    if (!is_same) item.granted_at = cause == Cause::kFound ? 0 : seconds_of(now);
-    const bool was_asked = before.place == Place::kWanted && !before.is_assumed;
+    if (!is_same) item.granted_at = cause == Cause::kLoadedAtRebuild ? 0 : seconds_of(now);
+    const bool was_asked = before.state == ItemState::kRecalling && !before.is_assumed;
     if (!owner->next.empty()) {
-      item.next = owner->next == kNobody ? nullptr : serving_as(owner->next);
-      put(entry, Place::kWanted, is_same && was_asked ? due_before : now + kPatience);
+      item.next = owner->next == kNobody ? nullptr : find_serving_worker(owner->next);
+      enter_state(entry, ItemState::kRecalling, is_same && was_asked ? due_before : now + kRecallTimeout);
     } else if (created == Revision() || created > owner->token) {
-      put(entry, Place::kStale);
-    } else if (is_same && before.place == Place::kResting) {
-      put(entry, Place::kResting, due_before);
+      enter_state(entry, ItemState::kStale);
+    } else if (is_same && before.state == ItemState::kRecallBackoff) {
+      enter_state(entry, ItemState::kRecallBackoff, due_before);
     } else if (is_same && was_asked) {
-      put(entry, Place::kResting, now + kRest);
+      enter_state(entry, ItemState::kRecallBackoff, now + kRecallRetryDelay);
     } else {
-      put(entry, Place::kOwned);
+      enter_state(entry, ItemState::kOwned);
     }
   } else {
     item.owner = nullptr;
     item.token = Revision();
     // The item may have lost an owner before the index was loaded. To be safe, start its delay at the time of loading.
-    const Instant unknown_until = cause == Cause::kUsual ? complete_since_ : now;
-    if (before.place == Place::kNowhere && now < unknown_until + settings_.delay) {
-      unusual_[&entry].lost_at = unknown_until;
+    const Instant unknown_until = cause == Cause::kOrdinaryChange ? loaded_at_ : now;
+    if (before.state == ItemState::kUntracked && now < unknown_until + settings_.delay) {
+      histories_[&entry].lost_at = unknown_until;
     }
     // A worker can get an item and expire in the same turn. This planner never saw it own the item, and the delay holds
     // all the same.
-    if (before.token != Revision() || cause == Cause::kExpired) note_end(now, entry, before, owner_before, cause);
+    if (before.token != Revision() || cause == Cause::kExpired)
+      record_owner_loss(now, entry, before, owner_before, cause);
     if (created != Revision() || is_delayed(now, entry)) set_free(now, entry);
   }
   std::array<Member*, 4> touched{before.owner, before.next, item.owner, item.next};
   std::ranges::sort(touched);
   const auto repeated = std::ranges::unique(touched);
-  if (item.place == Place::kNowhere) {
-    unusual_.erase(&entry);
+  if (item.state == ItemState::kUntracked) {
+    histories_.erase(&entry);
     items_.erase(entry);
   }
   for (auto at = touched.begin(); at != repeated.begin(); ++at) {
-    if (*at != nullptr) settle(*at);
+    if (*at != nullptr) reindex_worker(*at);
   }
 }
 
 // Records that the item's owner expired or released it.
-void Planner::note_end(Instant now, Entry& entry, const Item& before, const std::string& owner, Cause cause) {
+void Planner::record_owner_loss(Instant now, Entry& entry, const Item& before, const std::string& owner, Cause cause) {
   entry.second.next = before.next;
-  if (before.place == Place::kWanted && cause != Cause::kExpired) {
-    unusual_.erase(&entry);
+  if (before.state == ItemState::kRecalling && cause != Cause::kExpired) {
+    histories_.erase(&entry);
     return;
   }
-  Unusual& unusual = unusual_[&entry];
-  const bool is_soon = before.granted_at != 0 && seconds_of(now) - before.granted_at < kSoonSeconds;
-  unusual.losses = is_soon ? unusual.losses + 1 : 0;
-  if (unusual.losses >= kLossesMax) {
+  ItemHistory& history = histories_[&entry];
+  const bool is_soon = before.granted_at != 0 && seconds_of(now) - before.granted_at < kEarlyLossSeconds;
+  history.losses = is_soon ? history.losses + 1 : 0;
+  if (history.losses >= kLossesMax) {
     REACHED(pool_item_held_back);
-    const uint32_t doubled = std::min<uint32_t>(unusual.losses - kLossesMax, 6);
-    unusual.held_until = now + std::min<Duration>(kHeldBackFirst * (1 << doubled), kHeldBackMax);
+    const uint32_t doubled = std::min<uint32_t>(history.losses - kLossesMax, 6);
+    history.held_until = now + std::min<Duration>(kPoisonBackoffInitial * (1 << doubled), kPoisonBackoffMax);
   }
   if (cause != Cause::kExpired) return;
-  unusual.lost_at = now;
-  unusual.last = owner;
+  history.lost_at = now;
+  history.last = owner;
 }
 
 bool Planner::is_delayed(Instant now, const Entry& entry) const {
-  const auto found = unusual_.find(&entry);
-  if (found == unusual_.end() || found->second.lost_at == Instant::min()) return false;
+  const auto found = histories_.find(&entry);
+  if (found == histories_.end() || found->second.lost_at == Instant::min()) return false;
   return now < found->second.lost_at + settings_.delay;
 }
 
@@ -334,172 +336,173 @@ bool Planner::is_delayed(Instant now, const Entry& entry) const {
 // may recreate it.
 void Planner::set_free(Instant now, Entry& entry) {
   Item& item = entry.second;
-  const auto found = unusual_.find(&entry);
-  if (found == unusual_.end()) {
-    put(entry, Place::kFree);
+  const auto found = histories_.find(&entry);
+  if (found == histories_.end()) {
+    enter_state(entry, ItemState::kFree);
     return;
   }
-  Unusual& unusual = found->second;
-  const bool was_lost = unusual.lost_at != Instant::min();
-  Member* const heir = unusual.last.empty() ? nullptr : serving_as(unusual.last);
+  ItemHistory& history = found->second;
+  const bool was_lost = history.lost_at != Instant::min();
+  Member* const heir = history.last.empty() ? nullptr : find_serving_worker(history.last);
   Instant until = kNever;
   if (is_delayed(now, entry)) {
-    unusual.why = item.created == Revision() ? v1::SERVED : v1::DELAYED;
-    until = unusual.lost_at + settings_.delay;
-  } else if (now < unusual.held_until) {
-    unusual.why = v1::HELD_BACK;
-    until = unusual.held_until;
-  } else if (was_lost && heir == nullptr && !unusual.last.empty() && now < unusual.lost_at + settings_.rejoin) {
-    unusual.why = v1::KEPT;
-    until = unusual.lost_at + settings_.rejoin;
+    history.why = item.created == Revision() ? v1::SERVED : v1::DELAYED;
+    until = history.lost_at + settings_.delay;
+  } else if (now < history.held_until) {
+    history.why = v1::HELD_BACK;
+    until = history.held_until;
+  } else if (was_lost && heir == nullptr && !history.last.empty() && now < history.lost_at + settings_.rejoin) {
+    history.why = v1::KEPT;
+    until = history.lost_at + settings_.rejoin;
   }
   if (until != kNever) {
     item.next = nullptr;
-    put(entry, Place::kAside, until);
+    enter_state(entry, ItemState::kWithheld, until);
     return;
   }
   if (heir != nullptr) item.next = heir;
-  unusual.lost_at = Instant::min();
-  unusual.last.clear();
-  if (unusual.losses == 0) unusual_.erase(found);
-  put(entry, Place::kFree);
+  history.lost_at = Instant::min();
+  history.last.clear();
+  if (history.losses == 0) histories_.erase(found);
+  enter_state(entry, ItemState::kFree);
 }
 
-void Planner::pass_time(Instant now) {
-  while (!due_.empty() && due_.begin()->first <= now) {
-    Entry& entry = *items_.find(due_.begin()->second);
+void Planner::process_deadlines(Instant now) {
+  while (!item_deadlines_.empty() && item_deadlines_.begin()->first <= now) {
+    Entry& entry = *items_.find(item_deadlines_.begin()->second);
     Item& item = entry.second;
     Member* const owner = item.owner;
-    if (item.place == Place::kAside && item.created == Revision()) {
-      take_out(entry);
-      unusual_.erase(&entry);
+    if (item.state == ItemState::kWithheld && item.created == Revision()) {
+      leave_state(entry);
+      histories_.erase(&entry);
       items_.erase(entry);
-    } else if (item.place == Place::kAside) {
-      take_out(entry);
+    } else if (item.state == ItemState::kWithheld) {
+      leave_state(entry);
       set_free(now, entry);
-      if (item.next != nullptr) settle(item.next);
-    } else if (item.place == Place::kResting) {
-      take_out(entry);
-      put(entry, Place::kOwned);
-      settle(owner);
+      if (item.next != nullptr) reindex_worker(item.next);
+    } else if (item.state == ItemState::kRecallBackoff) {
+      leave_state(entry);
+      enter_state(entry, ItemState::kOwned);
+      reindex_worker(owner);
     } else {
       REACHED(pool_item_not_given_back);
       set_due(entry, kNever);
       const bool is_stale = item.created == Revision() || item.created > item.token;
       const bool is_to_go = is_stale || owner->held > capacity_of(*owner);
-      if (!is_to_go) unanswered_.insert(entry.first);
+      if (!is_to_go) timed_out_recalls_.insert(entry.first);
     }
   }
 }
 
 // Makes the worker's items movable again, even those in back-off after an unanswered recall.
-void Planner::rouse(const Member& member) {
-  List resting;
-  for (const auto& [due, name] : due_) {
+void Planner::clear_recall_backoff(const Member& member) {
+  List in_backoff;
+  for (const auto& [due, name] : item_deadlines_) {
     Entry& entry = *items_.find(name);
-    if (entry.second.place == Place::kResting && entry.second.owner == &member) resting.push_back(&entry);
+    if (entry.second.state == ItemState::kRecallBackoff && entry.second.owner == &member) in_backoff.push_back(&entry);
   }
-  for (Entry* const entry : resting) {
-    take_out(*entry);
-    put(*entry, Place::kOwned);
+  for (Entry* const entry : in_backoff) {
+    leave_state(*entry);
+    enter_state(*entry, ItemState::kOwned);
   }
 }
 
 // ---- Planning ----
 
-std::vector<Planner::Step> Planner::take_steps(Instant now, size_t most) {
+std::vector<Planner::Step> Planner::take_steps(Instant now, size_t steps_max) {
   std::vector<Step> steps;
-  pass_time(now);
-  place_free(steps, most);
-  while (steps.size() < most && !stale_.empty()) ask_back(now, *stale_.back(), nullptr, steps);
-  call_off(now, steps, most);
-  make_room(now, steps, most);
-  even_out(now, steps, most);
+  process_deadlines(now);
+  grant_free_items(steps, steps_max);
+  while (steps.size() < steps_max && !stale_.empty()) recall(now, *stale_.back(), nullptr, steps);
+  cancel_timed_out_recalls(now, steps, steps_max);
+  recall_excess_items(now, steps, steps_max);
+  rebalance(now, steps, steps_max);
   return steps;
 }
 
 void Planner::grant(Entry& entry, Member& to, std::vector<Step>& steps) {
-  take_out(entry);
+  leave_state(entry);
   entry.second.next = &to;
-  put(entry, Place::kPromised);
+  enter_state(entry, ItemState::kGranting);
   entry.second.is_assumed = true;
   steps.push_back(
       {.kind = Step::Kind::kGrant, .item = entry.first, .created = entry.second.created, .token = {}, .worker = &to});
-  settle(&to);
+  reindex_worker(&to);
 }
 
-void Planner::place_free(std::vector<Step>& steps, size_t most) {
-  while (steps.size() < most && !expected_.empty()) {
-    Entry& entry = *expected_.back();
+void Planner::grant_free_items(std::vector<Step>& steps, size_t steps_max) {
+  while (steps.size() < steps_max && !reserved_.empty()) {
+    Entry& entry = *reserved_.back();
     Member& next = *entry.second.next;
-    take_out(entry);
-    const bool takes = has_room(next);
+    leave_state(entry);
+    const bool has_spare_capacity = has_room(next);
     entry.second.next = nullptr;
-    put(entry, Place::kFree);
-    if (takes) {
+    enter_state(entry, ItemState::kFree);
+    if (has_spare_capacity) {
       grant(entry, next, steps);
     } else {
-      settle(&next);
+      reindex_worker(&next);
     }
   }
-  while (steps.size() < most && !free_.empty() && !takers_.empty()) grant(*free_.back(), *emptiest(), steps);
+  while (steps.size() < steps_max && !free_.empty() && !available_workers_.empty())
+    grant(*free_.back(), *least_loaded_worker(), steps);
 }
 
-void Planner::ask_back(Instant now, Entry& entry, Member* next, std::vector<Step>& steps) {
+void Planner::recall(Instant now, Entry& entry, Member* next, std::vector<Step>& steps) {
   Member* const owner = entry.second.owner;
-  take_out(entry);
+  leave_state(entry);
   entry.second.next = next;
-  put(entry, Place::kWanted, now + kPatience);
+  enter_state(entry, ItemState::kRecalling, now + kRecallTimeout);
   entry.second.is_assumed = true;
-  steps.push_back({.kind = Step::Kind::kAskBack,
+  steps.push_back({.kind = Step::Kind::kRecall,
                    .item = entry.first,
                    .created = entry.second.created,
                    .token = entry.second.token,
                    .worker = owner,
                    .next = next});
-  settle(owner);
-  if (next != nullptr) settle(next);
+  reindex_worker(owner);
+  if (next != nullptr) reindex_worker(next);
 }
 
-void Planner::call_off(Instant now, std::vector<Step>& steps, size_t most) {
-  while (steps.size() < most && !unanswered_.empty()) {
-    Entry* const found = items_.find(*unanswered_.begin());
-    unanswered_.erase(unanswered_.begin());
-    if (found == nullptr || found->second.place != Place::kWanted) continue;
+void Planner::cancel_timed_out_recalls(Instant now, std::vector<Step>& steps, size_t steps_max) {
+  while (steps.size() < steps_max && !timed_out_recalls_.empty()) {
+    Entry* const found = items_.find(*timed_out_recalls_.begin());
+    timed_out_recalls_.erase(timed_out_recalls_.begin());
+    if (found == nullptr || found->second.state != ItemState::kRecalling) continue;
     Entry& entry = *found;
     Item& item = entry.second;
     // Skip an item that has been released and recalled again since the timeout.
-    if (unusual_.at(&entry).due != kNever) continue;
+    if (histories_.at(&entry).due != kNever) continue;
     Member* const next = item.next;
-    take_out(entry);
+    leave_state(entry);
     item.next = nullptr;
-    put(entry, Place::kResting, now + kRest);
+    enter_state(entry, ItemState::kRecallBackoff, now + kRecallRetryDelay);
     item.is_assumed = true;
-    steps.push_back({.kind = Step::Kind::kCallOff,
+    steps.push_back({.kind = Step::Kind::kCancelRecall,
                      .item = entry.first,
                      .created = item.created,
                      .token = item.token,
                      .worker = item.owner});
-    settle(item.owner);
-    if (next != nullptr) settle(next);
+    reindex_worker(item.owner);
+    if (next != nullptr) reindex_worker(next);
   }
 }
 
 // Recalls items from workers that exceed their capacity because they are draining, were replaced or have left.
-void Planner::make_room(Instant now, std::vector<Step>& steps, size_t most) {
-  const size_t moving_max = std::max(kMovingMin, items_.size() / 10);
-  while (steps.size() < most && moving_ < moving_max && !have_too_many_.empty()) {
-    Member& member = members_.at(*have_too_many_.begin());
-    if (member.movable.empty()) rouse(member);
-    Member* const heir = serving_as(member.name);
+void Planner::recall_excess_items(Instant now, std::vector<Step>& steps, size_t steps_max) {
+  const size_t moving_max = std::max(kConcurrentMovesMin, items_.size() / 10);
+  while (steps.size() < steps_max && moving_count_ < moving_max && !over_capacity_.empty()) {
+    Member& member = members_.at(*over_capacity_.begin());
+    if (member.movable.empty()) clear_recall_backoff(member);
+    Member* const heir = find_serving_worker(member.name);
     const bool inherits = heir != nullptr && heir != &member && has_room(*heir);
-    ask_back(now, *member.movable.back(), inherits ? heir : emptiest(), steps);
+    recall(now, *member.movable.back(), inherits ? heir : least_loaded_worker(), steps);
   }
 }
 
 // Prefers an item that has not moved recently, so that its clients are not redirected twice in a row.
-Planner::Entry* Planner::long_held(const Member& member) {
-  const size_t step = std::max<size_t>(1, member.movable.size() / kHeldLookedAt);
+Planner::Entry* Planner::pick_item_to_move(const Member& member) {
+  const size_t step = std::max<size_t>(1, member.movable.size() / kItemSampleSize);
   Entry* longest = member.movable.front();
   for (size_t at = 0; at < member.movable.size(); at += step) {
     if (member.movable[at]->second.token < longest->second.token) longest = member.movable[at];
@@ -507,52 +510,53 @@ Planner::Entry* Planner::long_held(const Member& member) {
   return longest;
 }
 
-void Planner::even_out(Instant now, std::vector<Step>& steps, size_t most) {
-  if (!have_too_many_.empty() || !free_.empty() || !expected_.empty()) return;
-  const size_t moving_max = std::max(kMovingMin, items_.size() / 10);
-  while (steps.size() < most && moving_ < moving_max && !takers_.empty() && !givers_.empty()) {
-    const Rank& to = *takers_.begin();
-    const Rank& from = *givers_.begin();
+void Planner::rebalance(Instant now, std::vector<Step>& steps, size_t steps_max) {
+  if (!over_capacity_.empty() || !free_.empty() || !reserved_.empty()) return;
+  const size_t moving_max = std::max(kConcurrentMovesMin, items_.size() / 10);
+  while (steps.size() < steps_max && moving_count_ < moving_max && !available_workers_.empty() &&
+         !donor_workers_.empty()) {
+    const Rank& to = *available_workers_.begin();
+    const Rank& from = *donor_workers_.begin();
     if ((to.items + 1) * from.weight >= from.items * to.weight) return;
     Member& giver = members_.at(from.lease);
-    ask_back(now, *long_held(giver), &members_.at(to.lease), steps);
+    recall(now, *pick_item_to_move(giver), &members_.at(to.lease), steps);
   }
 }
 
 // ---- Status and metrics ----
 
-std::optional<Planner::Standing> Planner::standing(ByteView name) const {
+std::optional<Planner::Summary> Planner::summary(ByteView name) const {
   const Entry* const found = items_.find(name);
   if (found == nullptr) return std::nullopt;
-  const auto unusual = unusual_.find(found);
-  switch (found->second.place) {
-    case Place::kFree:
-      if (found->second.next != nullptr || !takers_.empty()) return Standing{.why = v1::BEING_PLACED};
-      return Standing{.why = serving_.empty() ? v1::NO_WORKERS : v1::NO_ROOM};
-    case Place::kPromised:
-      return Standing{.why = v1::BEING_PLACED};
-    case Place::kAside:
-      return Standing{.why = unusual->second.why, .until = unusual->second.due};
-    case Place::kWanted:
-      return Standing{.is_late = unusual->second.due == kNever};
+  const auto history = histories_.find(found);
+  switch (found->second.state) {
+    case ItemState::kFree:
+      if (found->second.next != nullptr || !available_workers_.empty()) return Summary{.why = v1::BEING_PLACED};
+      return Summary{.why = serving_workers_.empty() ? v1::NO_WORKERS : v1::NO_ROOM};
+    case ItemState::kGranting:
+      return Summary{.why = v1::BEING_PLACED};
+    case ItemState::kWithheld:
+      return Summary{.why = history->second.why, .until = history->second.due};
+    case ItemState::kRecalling:
+      return Summary{.is_late = history->second.due == kNever};
     default:
-      return Standing();
+      return Summary();
   }
 }
 
 Planner::Counts Planner::unserved() const {
-  Counts counts = aside_;
+  Counts counts = withheld_counts_;
   counts[v1::SERVED] = 0;  // this slot counted deleted items, which are not reported
-  counts[v1::BEING_PLACED] += expected_.size() + promised_;
-  if (!takers_.empty()) {
+  counts[v1::BEING_PLACED] += reserved_.size() + grants_in_flight_;
+  if (!available_workers_.empty()) {
     counts[v1::BEING_PLACED] += free_.size();
   } else {
-    counts[serving_.empty() ? v1::NO_WORKERS : v1::NO_ROOM] += free_.size();
+    counts[serving_workers_.empty() ? v1::NO_WORKERS : v1::NO_ROOM] += free_.size();
   }
   return counts;
 }
 
-void Planner::each_worker(const std::function<void(const Worker&)>& visit) const {
+void Planner::for_each_worker(const std::function<void(const Worker&)>& visit) const {
   for (const auto& [lease, member] : members_) visit(member);
 }
 

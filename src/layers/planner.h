@@ -40,12 +40,12 @@ class Planner {
     LogIndex record_at;  // the log index at which the worker's record was last written
     uint32_t capacity = 0;
     uint32_t weight = 1;
-    bool serves = false;   // the worker's record exists
-    uint32_t held = 0;     // the number of items that the worker owns
-    uint32_t leaving = 0;  // owned items that are being recalled
-    uint32_t resting = 0;  // owned items whose recall timed out and is in back-off
-    uint32_t coming = 0;   // items that are on their way to this worker
-    [[nodiscard]] uint32_t load() const { return held - leaving + coming; }
+    bool serves = false;      // the worker's record exists
+    uint32_t held = 0;        // the number of items that the worker owns
+    uint32_t leaving = 0;     // owned items that are being recalled
+    uint32_t in_backoff = 0;  // owned items whose recall timed out and is in back-off
+    uint32_t incoming = 0;    // items that are on their way to this worker
+    [[nodiscard]] uint32_t load() const { return held - leaving + incoming; }
   };
   // The decoded ownership key of an item.
   struct Owner {
@@ -56,9 +56,9 @@ class Planner {
   };
   // The reason why set_item() is called.
   enum class Cause : uint8_t {
-    kUsual,
-    kExpired,  // the owner's session expired
-    kFound,    // the item was read while the index was being rebuilt
+    kOrdinaryChange,
+    kExpired,          // the owner's session expired
+    kLoadedAtRebuild,  // the item was read while the index was being rebuilt
   };
 
   explicit Planner(const Settings& settings) : settings_(settings) {}
@@ -80,14 +80,14 @@ class Planner {
   void set_item(Instant now, ByteView name, Revision created, const std::optional<Owner>& owner, Cause cause);
   [[nodiscard]] bool knows(ByteView name, Revision created) const;
   // Call this once all existing items and workers have been loaded.
-  void set_complete(Instant now) { complete_since_ = now; }
+  void set_complete(Instant now) { loaded_at_ = now; }
 
   // ---- Planning ----
   struct Step {
     enum class Kind : uint8_t {
-      kGrant,    // assigns the item to `worker`
-      kAskBack,  // asks `worker` to release the item, for `next` if that is set
-      kCallOff,  // cancels a recall that `worker` has not answered
+      kGrant,         // assigns the item to `worker`
+      kRecall,        // asks `worker` to release the item, for `next` if that is set
+      kCancelRecall,  // cancels a recall that `worker` has not answered
     };
     Kind kind = Kind::kGrant;
     ByteView item;
@@ -98,38 +98,40 @@ class Planner {
   };
   // The planner assumes that the returned steps succeed until set_item() reports otherwise. Their pointers and views
   // are valid until the next change to the planner.
-  [[nodiscard]] std::vector<Step> take_steps(Instant now, size_t most);
+  [[nodiscard]] std::vector<Step> take_steps(Instant now, size_t steps_max);
   // Returns when a timer next produces steps, even if the state does not change.
-  [[nodiscard]] Instant next_deadline() const { return due_.empty() ? kNever : due_.begin()->first; }
+  [[nodiscard]] Instant next_deadline() const {
+    return item_deadlines_.empty() ? kNever : item_deadlines_.begin()->first;
+  }
 
   // ---- Status and metrics ----
   [[nodiscard]] size_t items() const { return items_.size(); }
-  [[nodiscard]] size_t owned() const { return owned_; }
-  [[nodiscard]] size_t asked_back() const { return moving_; }
+  [[nodiscard]] size_t owned() const { return owned_count_; }
+  [[nodiscard]] size_t asked_back() const { return moving_count_; }
   // Counts the items that were ignored because the pool exceeded items_max.
-  [[nodiscard]] size_t left_out() const { return left_out_; }
-  struct Standing {
+  [[nodiscard]] size_t ignored_items() const { return ignored_items_; }
+  struct Summary {
     v1::Unserved why = v1::SERVED;
     Instant until = kNever;  // when the item's delay or back-off ends
     bool is_late = false;    // the owner has ignored a recall for a minute
   };
   // Returns nullopt for an unknown item.
-  [[nodiscard]] std::optional<Standing> standing(ByteView name) const;
+  [[nodiscard]] std::optional<Summary> summary(ByteView name) const;
   using Counts = std::array<size_t, v1::Unserved_ARRAYSIZE>;
   [[nodiscard]] Counts unserved() const;
-  void each_worker(const std::function<void(const Worker&)>& visit) const;
+  void for_each_worker(const std::function<void(const Worker&)>& visit) const;
 
  private:
   struct Member;
-  enum class Place : uint8_t {
-    kNowhere,
+  enum class ItemState : uint8_t {
+    kUntracked,
     kFree,      // can be granted, preferably to `next` if that is set
-    kAside,     // unowned, but withheld until a deadline
-    kPromised,  // a grant has been proposed
+    kWithheld,  // unowned, but withheld until a deadline
+    kGranting,  // a grant has been proposed
     kOwned,
-    kStale,    // still owned, although the item's key was deleted or recreated
-    kWanted,   // the owner has been asked to release the item
-    kResting,  // a recall timed out and is not retried for a while
+    kStale,          // still owned, although the item's key was deleted or recreated
+    kRecalling,      // the owner has been asked to release the item
+    kRecallBackoff,  // a recall timed out and is not retried for a while
   };
   struct Item {
     Revision created;
@@ -138,7 +140,7 @@ class Planner {
     Member* next = nullptr;
     uint32_t at = 0;          // the item's index in the list for its state
     uint32_t granted_at = 0;  // in seconds; zero if unknown
-    Place place = Place::kNowhere;
+    ItemState state = ItemState::kUntracked;
     bool is_assumed = false;  // take_steps() set this state, and the keyspace has not confirmed it yet
   };
   using Entry = std::pair<const std::string, Item>;
@@ -166,8 +168,8 @@ class Planner {
     size_t size_ = 0;
   };
   // Few items need these fields, so they are stored outside Item to save memory.
-  struct Unusual {
-    Instant due = kNever;  // the item's deadline in due_
+  struct ItemHistory {
+    Instant due = kNever;  // the item's deadline in item_deadlines_
     Instant lost_at = Instant::min();
     Instant held_until = Instant::min();
     uint32_t losses = 0;  // counts consecutive owners that were lost soon after the grant
@@ -181,14 +183,14 @@ class Planner {
     friend bool operator==(const Rank&, const Rank&) = default;
   };
   // Orders workers by the load per weight that they would have with one more item, lowest first.
-  struct Emptier {
+  struct LeastLoadedFirst {
     bool operator()(const Rank& a, const Rank& b) const {
       const uint64_t left = (a.items + 1) * b.weight;
       const uint64_t right = (b.items + 1) * a.weight;
       return left != right ? left < right : a.lease < b.lease;
     }
   };
-  struct Fuller {
+  struct MostLoadedFirst {
     bool operator()(const Rank& a, const Rank& b) const {
       const uint64_t left = a.items * b.weight;
       const uint64_t right = b.items * a.weight;
@@ -199,61 +201,63 @@ class Planner {
     List movable;
     // These fields record how the worker is currently filed in the planner's ordered sets.
     Rank rank{};
-    bool takes = false;
-    bool gives = false;
-    bool has_too_many = false;
+    bool has_spare_capacity = false;
+    bool has_movable_items = false;
+    bool is_over_capacity = false;
   };
 
   [[nodiscard]] Member& member_of(LeaseId lease, ByteView name);
-  [[nodiscard]] Member* serving_as(std::string_view name) const;
-  [[nodiscard]] Member* emptiest();
+  [[nodiscard]] Member* find_serving_worker(std::string_view name) const;
+  [[nodiscard]] Member* least_loaded_worker();
   [[nodiscard]] uint32_t capacity_of(const Member& member) const {
     return member.serves && !settings_.ends ? member.capacity : 0;
   }
-  [[nodiscard]] bool has_room(const Member& member) const { return member.held + member.coming < capacity_of(member); }
+  [[nodiscard]] bool has_room(const Member& member) const {
+    return member.held + member.incoming < capacity_of(member);
+  }
   // Updates the ordered sets after the worker's counts changed. Erases a worker that has left and owns nothing.
-  void settle(Member* member);
+  void reindex_worker(Member* member);
 
   [[nodiscard]] List& list_of(Item& item);
-  void put(Entry& entry, Place place, Instant due = kNever);
-  void take_out(Entry& entry);
+  void enter_state(Entry& entry, ItemState state, Instant due = kNever);
+  void leave_state(Entry& entry);
   void set_due(Entry& entry, Instant due);
   void set_free(Instant now, Entry& entry);
   [[nodiscard]] bool is_delayed(Instant now, const Entry& entry) const;
-  void note_end(Instant now, Entry& entry, const Item& before, const std::string& owner, Cause cause);
-  void pass_time(Instant now);
-  void rouse(const Member& member);
+  void record_owner_loss(Instant now, Entry& entry, const Item& before, const std::string& owner, Cause cause);
+  void process_deadlines(Instant now);
+  void clear_recall_backoff(const Member& member);
 
   void grant(Entry& entry, Member& to, std::vector<Step>& steps);
-  void ask_back(Instant now, Entry& entry, Member* next, std::vector<Step>& steps);
-  void place_free(std::vector<Step>& steps, size_t most);
-  void call_off(Instant now, std::vector<Step>& steps, size_t most);
-  void make_room(Instant now, std::vector<Step>& steps, size_t most);
-  [[nodiscard]] static Entry* long_held(const Member& member);
-  void even_out(Instant now, std::vector<Step>& steps, size_t most);
+  void recall(Instant now, Entry& entry, Member* next, std::vector<Step>& steps);
+  void grant_free_items(std::vector<Step>& steps, size_t steps_max);
+  void cancel_timed_out_recalls(Instant now, std::vector<Step>& steps, size_t steps_max);
+  void recall_excess_items(Instant now, std::vector<Step>& steps, size_t steps_max);
+  [[nodiscard]] static Entry* pick_item_to_move(const Member& member);
+  void rebalance(Instant now, std::vector<Step>& steps, size_t steps_max);
 
   Settings settings_;
-  Instant complete_since_{};
+  Instant loaded_at_{};
   Items items_;
-  std::unordered_map<const Entry*, Unusual> unusual_;
+  std::unordered_map<const Entry*, ItemHistory> histories_;
   List free_;
-  List expected_;  // free items that are reserved for a particular worker
+  List reserved_;  // free items that are reserved for a particular worker
   List stale_;
   // the deadlines of items that are withheld, being recalled or in back-off
-  std::set<std::pair<Instant, std::string_view>> due_;
-  std::set<std::string> unanswered_;  // items whose recall timed out and must be cancelled
+  std::set<std::pair<Instant, std::string_view>> item_deadlines_;
+  std::set<std::string> timed_out_recalls_;  // items whose recall timed out and must be cancelled
 
   std::map<LeaseId, Member> members_;
-  std::map<std::string, Member*, std::less<>> serving_;
-  std::set<Rank, Emptier> takers_;
-  std::set<Rank, Fuller> givers_;
-  std::set<LeaseId> have_too_many_;
+  std::map<std::string, Member*, std::less<>> serving_workers_;
+  std::set<Rank, LeastLoadedFirst> available_workers_;
+  std::set<Rank, MostLoadedFirst> donor_workers_;
+  std::set<LeaseId> over_capacity_;
 
-  size_t owned_ = 0;
-  size_t promised_ = 0;
-  size_t moving_ = 0;
-  size_t left_out_ = 0;
-  Counts aside_{};
+  size_t owned_count_ = 0;
+  size_t grants_in_flight_ = 0;
+  size_t moving_count_ = 0;
+  size_t ignored_items_ = 0;
+  Counts withheld_counts_{};
 };
 
 }  // namespace conclave::layers

@@ -25,13 +25,13 @@ class World {
   }
   void make(const std::string& item) {
     created[item] = ++revision;
-    look(item);
+    refresh_item(item);
   }
   void end(const std::string& item) {
     created.erase(item);
-    look(item);
+    refresh_item(item);
   }
-  void look(const std::string& item, Planner::Cause cause = Planner::Cause::kUsual) {
+  void refresh_item(const std::string& item, Planner::Cause cause = Planner::Cause::kOrdinaryChange) {
     std::optional<Planner::Owner> owner;
     const auto owned = owners.find(item);
     if (owned != owners.end()) {
@@ -43,10 +43,10 @@ class World {
   }
   // Applies one batch of steps and formats them: "+ITEM>WORKER" is a grant, "-ITEM<WORKER>NEXT" a recall, and "~ITEM" a
   // cancelled recall.
-  std::string turn(size_t most = 10'000) {
+  std::string turn(size_t steps_max = 10'000) {
     std::string out;
     std::vector<std::string> items;
-    for (const Planner::Step& step : planner.take_steps(now, most)) {
+    for (const Planner::Step& step : planner.take_steps(now, steps_max)) {
       const std::string item(step.item);
       const std::string next = step.next == nullptr ? "-" : step.next->name;
       items.push_back(item);
@@ -56,7 +56,7 @@ class World {
         EXPECT_FALSE(owners.contains(item));
         owners[item] = {.token = ++revision, .lease = step.worker->lease.value(), .worker = step.worker->name};
         out += fmt::format("+{}>{}", item, step.worker->name);
-      } else if (step.kind == Planner::Step::Kind::kAskBack) {
+      } else if (step.kind == Planner::Step::Kind::kRecall) {
         EXPECT_EQ(owners.at(item).token, step.token.value());
         owners.at(item).next = next;
         ++asked;
@@ -66,7 +66,7 @@ class World {
         out += fmt::format("~{}", item);
       }
     }
-    for (const std::string& item : items) look(item);
+    for (const std::string& item : items) refresh_item(item);
     return out;
   }
   // Makes the workers release all recalled items.
@@ -77,7 +77,7 @@ class World {
     }
     for (const std::string& item : back) {
       owners.erase(item);
-      look(item);
+      refresh_item(item);
     }
     return !back.empty();
   }
@@ -95,7 +95,7 @@ class World {
     }
     for (const std::string& item : lost) {
       owners.erase(item);
-      look(item, Planner::Cause::kExpired);
+      refresh_item(item, Planner::Cause::kExpired);
     }
   }
   size_t count(const std::string& worker) const {
@@ -103,8 +103,8 @@ class World {
         std::ranges::count_if(owners, [&](const auto& each) { return each.second.worker == worker; }));
   }
   std::string why(const std::string& item) const {
-    const auto standing = planner.standing(item);
-    return standing ? v1::Unserved_Name(standing->why) : "unknown";
+    const auto summary = planner.summary(item);
+    return summary ? v1::Unserved_Name(summary->why) : "unknown";
   }
 
   struct Owned {
@@ -212,7 +212,7 @@ TEST(PlannerTest, WhatIsNotGivenBackIsCalledOffAndNotAskedForAgainSoon) {
   world.now += 61s;
   EXPECT_EQ(world.turn(), "");
   EXPECT_EQ(world.planner.asked_back(), 4U);
-  EXPECT_TRUE(world.planner.standing("i0000")->is_late);
+  EXPECT_TRUE(world.planner.summary("i0000")->is_late);
 }
 
 TEST(PlannerTest, AKeyThatIsGoneIsAskedBackForNobody) {
@@ -281,7 +281,7 @@ TEST(PlannerTest, ADelayHoldsForAnItemThatIsLostAsSoonAsItIsGiven) {
   world.worker("b", 2);
   // The grant and the expiry are applied in the same turn, so the planner sees the item only after both.
   world.planner.remove_worker("a");
-  world.look("i1", Planner::Cause::kExpired);
+  world.refresh_item("i1", Planner::Cause::kExpired);
   EXPECT_EQ(world.turn(), "");
   world.now += 1900ms;
   EXPECT_EQ(world.turn(), "");
@@ -327,7 +327,7 @@ TEST(PlannerTest, AnItemThatEndsItsWorkersIsHeldBack) {
   EXPECT_EQ(world.turn(), "+poison>w4");
   // A voluntary release soon after the grant also counts as a loss.
   world.owners.erase("poison");
-  world.look("poison");
+  world.refresh_item("poison");
   EXPECT_EQ(world.turn(), "");
   world.now += 19s;
   EXPECT_EQ(world.turn(), "");
@@ -355,7 +355,7 @@ TEST(PlannerTest, ItemsBeyondTheMostAreLeftOut) {
   World world({.items_max = 2});
   world.make(3);
   EXPECT_EQ(world.planner.items(), 2U);
-  EXPECT_EQ(world.planner.left_out(), 1U);
+  EXPECT_EQ(world.planner.ignored_items(), 1U);
 }
 
 // After any sequence of events, the planner assigns all items evenly and then stops producing steps.
@@ -403,11 +403,11 @@ TEST(PlannerTest, ComesToRestAfterAnything) {
     ASSERT_EQ(world.turn(), "") << seed;
     ASSERT_EQ(world.owners.size(), world.created.size()) << seed;
     size_t held = 0;
-    world.planner.each_worker([&](const Planner::Worker& each) {
+    world.planner.for_each_worker([&](const Planner::Worker& each) {
       held += each.held;
       ASSERT_LE(each.held, each.capacity) << seed;
-      ASSERT_EQ(each.leaving + each.coming, 0U) << seed;
-      world.planner.each_worker([&](const Planner::Worker& other) {
+      ASSERT_EQ(each.leaving + each.incoming, 0U) << seed;
+      world.planner.for_each_worker([&](const Planner::Worker& other) {
         if (!each.serves || !other.serves || other.held >= other.capacity) return;
         ASSERT_LE(uint64_t{each.held} * other.weight, (uint64_t{other.held} + 1) * each.weight) << seed;
       });

@@ -46,10 +46,10 @@ std::string other_name_of(const keyspace::View& view, LeaseId lease, const v1::S
 
 // ---- Serve ----
 
-std::string_view ServeOperation::fault_of(const v1::SessionRequest& request) const {
+std::string_view ServeOperation::validate(const v1::SessionRequest& request) const {
   const v1::Serve& serve = request.serve();
-  if (const auto why = why_no_pool_name(serve.pool())) return *why;
-  if (const auto why = why_no_worker_name(serve.worker())) return *why;
+  if (const auto why = validate_pool_name(serve.pool())) return *why;
+  if (const auto why = validate_worker_name(serve.worker())) return *why;
   if (serve.address().size() > kMemberValueBytesMax) return "a worker's address has at most 4 KiB";
   if (serve.capacity() > kItemsPerWorkerMax) return "a worker takes at most 4,000 items";
   if (serve.weight() > kWeightMax) return "a worker's weight is 1 to 1,000";
@@ -60,13 +60,13 @@ std::vector<std::string> ServeOperation::names_of(const v1::SessionRequest& requ
   return {request.serve().pool()};
 }
 
-Plan ServeOperation::plan(const Asking& asking) {
-  const v1::Serve& serve = asking.request.serve();
-  const keyspace::View& view = world_.view();
-  const LeaseId lease = lease_of(asking.session);
+Plan ServeOperation::plan(const OperationContext& context) {
+  const v1::Serve& serve = context.request.serve();
+  const keyspace::View& view = backend_.view();
+  const LeaseId lease = lease_of(context.session);
   const std::string key = member_key(workers_group(serve.pool()), serve.worker());
   const std::optional<keyspace::KeyValue> own = view.get(key);
-  const bool is_its = own && own->lease == lease;
+  const bool is_own_worker = own && own->lease == lease;
   const std::optional<v1::PoolSettings> settings = pool_settings(view, serve.pool());
   const std::string other = other_name_of(view, lease, serve);
   Refusal refusal;
@@ -78,16 +78,16 @@ Plan ServeOperation::plan(const Asking& asking) {
                "the session serves the pool under another name, or still owns items under another name"};
   } else if (own && !own->lease.is_set()) {
     refusal = {kFailedPrecondition, "NAME_TAKEN", "a key of that name exists without a lease, so it is not a worker"};
-  } else if (!is_its && members_.count_of(asking.session) >= kMembershipsMax) {
+  } else if (!is_own_worker && members_.count_of(context.session) >= kMembershipsMax) {
     refusal = {kFailedPrecondition, "TOO_MANY_GROUPS", "a session is a member of at most 1,024 groups"};
   }
-  if (refusal.reason.empty() && serve.update() && !is_its) refusal = kReplaced;
+  if (refusal.reason.empty() && serve.update() && !is_own_worker) refusal = kReplaced;
   if (!refusal.reason.empty()) {
-    if (!asking.is_proven) return ProveFirst{};
+    if (!context.is_fresh) return NeedsReadRound{};
     return refusal;
   }
-  if (own && !is_its && serve.if_free()) {
-    Parked parked{.response = {}, .until_gone = key};
+  if (own && !is_own_worker && serve.if_free()) {
+    Parked parked{.response = {}, .awaited_key = key};
     parked.response.mutable_joined()->set_waits(true);
     return parked;
   }
@@ -96,7 +96,7 @@ Plan ServeOperation::plan(const Asking& asking) {
   WorkerRecord before;
   const keyspace::Record* const known = view.record(record_key);
   // A drain by an operator stays in effect as long as the same session has the worker's name.
-  if (is_its && known != nullptr && decode(known->value, before)) record.is_drained = before.is_drained;
+  if (is_own_worker && known != nullptr && decode(known->value, before)) record.is_drained = before.is_drained;
   CommandBuilder command;
   if (own) {
     command.if_on_lease(key, own->lease);
@@ -107,64 +107,64 @@ Plan ServeOperation::plan(const Asking& asking) {
   return command;
 }
 
-Outcome ServeOperation::on_applied(const Asking& asking, bool) {
-  const v1::Serve& serve = asking.request.serve();
+Outcome ServeOperation::on_applied(const OperationContext& context, bool) {
+  const v1::Serve& serve = context.request.serve();
   const std::string key = member_key(workers_group(serve.pool()), serve.worker());
-  const std::optional<keyspace::KeyValue> own = world_.view().get(key);
-  if (!own || own->lease != lease_of(asking.session)) {
+  const std::optional<keyspace::KeyValue> own = backend_.view().get(key);
+  if (!own || own->lease != lease_of(context.session)) {
     REACHED(session_worker_replaced_before_answer);
     return kReplaced;
   }
-  members_.follow(asking.session, key);
-  items_.list(asking.session, serve.pool());
+  members_.track(context.session, key);
+  items_.list(context.session, serve.pool());
   v1::SessionResponse out;
   out.mutable_joined()->set_revision(own->mod.value());
   return out;
 }
 
-Outcome ServeOperation::on_guard_failed(const Asking&, uint64_t) {
-  return LookAgain{};
+Outcome ServeOperation::on_guard_failed(const OperationContext&, uint64_t) {
+  return Replan{};
 }
 
 // ---- StopServing ----
 
-std::string_view StopServingOperation::fault_of(const v1::SessionRequest& request) const {
-  if (const auto why = why_no_pool_name(request.stop_serving().pool())) return *why;
-  return why_no_worker_name(request.stop_serving().worker()).value_or(std::string_view());
+std::string_view StopServingOperation::validate(const v1::SessionRequest& request) const {
+  if (const auto why = validate_pool_name(request.stop_serving().pool())) return *why;
+  return validate_worker_name(request.stop_serving().worker()).value_or(std::string_view());
 }
 
 std::vector<std::string> StopServingOperation::names_of(const v1::SessionRequest& request) const {
   return {request.stop_serving().pool()};
 }
 
-Plan StopServingOperation::plan(const Asking& asking) {
-  const v1::StopServing& stop = asking.request.stop_serving();
+Plan StopServingOperation::plan(const OperationContext& context) {
+  const v1::StopServing& stop = context.request.stop_serving();
   const std::string key = member_key(workers_group(stop.pool()), stop.worker());
   return CommandBuilder()
-      .if_on_lease(key, lease_of(asking.session))
+      .if_on_lease(key, lease_of(context.session))
       .erase(key)
       .erase_record(worker_record_key(stop.pool(), stop.worker()));
 }
 
-Outcome StopServingOperation::on_applied(const Asking& asking, bool) {
-  const v1::StopServing& stop = asking.request.stop_serving();
-  members_.forget(asking.session, member_key(workers_group(stop.pool()), stop.worker()));
+Outcome StopServingOperation::on_applied(const OperationContext& context, bool) {
+  const v1::StopServing& stop = context.request.stop_serving();
+  members_.forget(context.session, member_key(workers_group(stop.pool()), stop.worker()));
   v1::SessionResponse out;
-  out.mutable_left()->set_revision(world_.view().revision().value());
+  out.mutable_left()->set_revision(backend_.view().revision().value());
   return out;
 }
 
-Outcome StopServingOperation::on_guard_failed(const Asking& asking, uint64_t) {
-  const v1::StopServing& stop = asking.request.stop_serving();
-  members_.forget(asking.session, member_key(workers_group(stop.pool()), stop.worker()));
+Outcome StopServingOperation::on_guard_failed(const OperationContext& context, uint64_t) {
+  const v1::StopServing& stop = context.request.stop_serving();
+  members_.forget(context.session, member_key(workers_group(stop.pool()), stop.worker()));
   return kReplaced;
 }
 
 // ---- GiveBack ----
 
-std::string_view GiveBackOperation::fault_of(const v1::SessionRequest& request) const {
+std::string_view GiveBackOperation::validate(const v1::SessionRequest& request) const {
   const v1::GiveBack& back = request.give_back();
-  if (const auto why = why_no_pool_name(back.pool())) return *why;
+  if (const auto why = validate_pool_name(back.pool())) return *why;
   if (!is_item_name(back.item()) || back.item().find('/') != std::string::npos) {
     return "an item's name has 1 to 512 bytes of UTF-8, without slashes";
   }
@@ -175,22 +175,25 @@ std::vector<std::string> GiveBackOperation::names_of(const v1::SessionRequest& r
   return {request.give_back().pool()};
 }
 
-Plan GiveBackOperation::plan(const Asking& asking) {
-  const v1::GiveBack& back = asking.request.give_back();
+Plan GiveBackOperation::plan(const OperationContext& context) {
+  const v1::GiveBack& back = context.request.give_back();
   const std::string key = owned_key(back.pool(), back.item());
   // The lease guard prevents a session from releasing another session's item with a known token.
-  return CommandBuilder().if_created(key, Revision(back.token())).if_on_lease(key, lease_of(asking.session)).erase(key);
+  return CommandBuilder()
+      .if_created(key, Revision(back.token()))
+      .if_on_lease(key, lease_of(context.session))
+      .erase(key);
 }
 
-Outcome GiveBackOperation::on_applied(const Asking& asking, bool) {
-  const v1::GiveBack& back = asking.request.give_back();
-  items_.forget(asking.session, owned_key(back.pool(), back.item()));
+Outcome GiveBackOperation::on_applied(const OperationContext& context, bool) {
+  const v1::GiveBack& back = context.request.give_back();
+  items_.forget(context.session, owned_key(back.pool(), back.item()));
   v1::SessionResponse out;
-  out.mutable_given_back()->set_revision(world_.view().revision().value());
+  out.mutable_given_back()->set_revision(backend_.view().revision().value());
   return out;
 }
 
-Outcome GiveBackOperation::on_guard_failed(const Asking&, uint64_t) {
+Outcome GiveBackOperation::on_guard_failed(const OperationContext&, uint64_t) {
   return kNotOwner;
 }
 

@@ -13,20 +13,20 @@ namespace {
 
 constexpr uint8_t kVersion = 1;
 constexpr size_t kWorkerNameBytesMax = 128;
-constexpr std::string_view kZero("\0", 1);
+constexpr std::string_view kNulSeparator("\0", 1);
 
 }  // namespace
 
 // ---- Names ----
 
-std::optional<std::string_view> why_no_pool_name(ByteView name) {
-  if (const auto why = why_no_name(name)) return why;
+std::optional<std::string_view> validate_pool_name(ByteView name) {
+  if (const auto why = validate_name(name)) return why;
   if (name.size() > kPoolNameBytesMax) return "a pool's name has at most 500 bytes";
   if (name.ends_with('/')) return "a pool's name must not end with a slash";
   return std::nullopt;
 }
 
-std::optional<std::string_view> why_no_worker_name(ByteView name) {
+std::optional<std::string_view> validate_worker_name(ByteView name) {
   if (name.empty() || name.size() > kWorkerNameBytesMax) return "a worker's name has 1 to 128 bytes";
   const auto is_wrong = [](char c) { return static_cast<unsigned char>(c) <= ' ' || c == '/' || c == '\x7f'; };
   if (name == kNobody || std::ranges::any_of(name, is_wrong) || !is_utf8(name)) {
@@ -39,7 +39,7 @@ bool is_item_name(ByteView name) {
   return !name.empty() && name.size() <= kItemNameBytesMax && is_utf8(name);
 }
 
-std::string joined(std::initializer_list<ByteView> parts) {
+std::string concat(std::initializer_list<ByteView> parts) {
   size_t size = 0;
   for (const ByteView part : parts) size += part.size();
   std::string out;
@@ -48,16 +48,16 @@ std::string joined(std::initializer_list<ByteView> parts) {
   return out;
 }
 std::string pool_key(ByteView pool) {
-  return joined({kPoolKeys, pool});
+  return concat({kPoolKeys, pool});
 }
 std::string item_key(ByteView pool, ByteView item) {
-  return joined({pool, "/", item});
+  return concat({pool, "/", item});
 }
 std::string owned_key(ByteView pool, ByteView item) {
-  return joined({kOwnedKeys, pool, "/", item});
+  return concat({kOwnedKeys, pool, "/", item});
 }
 std::string workers_group(ByteView pool) {
-  return joined({pool, kWorkersSuffix});
+  return concat({pool, kWorkersSuffix});
 }
 
 std::optional<PoolItemName> split_item(ByteView key) {
@@ -116,7 +116,7 @@ std::optional<v1::PoolSettings> pool_settings(const keyspace::View& view, ByteVi
 // ---- Workers ----
 
 std::string worker_record_key(ByteView pool, ByteView worker) {
-  return joined({kWorkerRecords, pool, kZero, worker});
+  return concat({kWorkerRecords, pool, kNulSeparator, worker});
 }
 
 std::optional<WorkerName> split_worker(ByteView record_key) {

@@ -35,19 +35,19 @@ inline constexpr uint32_t kPoolRejoinMsMax = 600'000;
 inline constexpr std::string_view kOwnedKeys = "/.conclave/owned/";
 inline constexpr std::string_view kPoolKeys = "/.conclave/pools/";
 inline constexpr std::string_view kWorkerRecords = "worker/";
-inline constexpr std::string_view kDecidedRecords = "decided/";
+inline constexpr std::string_view kPoolSequencerRecords = "decided/";
 // A pool's workers form a group whose name is the pool's name with this suffix.
 inline constexpr std::string_view kWorkersSuffix = ".workers";
 // Takes the place of the next owner's name when a recalled item has no next owner.
 inline constexpr std::string_view kNobody = "-";
 
 // These return an error message if the name is invalid.
-[[nodiscard]] std::optional<std::string_view> why_no_pool_name(ByteView name);
-[[nodiscard]] std::optional<std::string_view> why_no_worker_name(ByteView name);
+[[nodiscard]] std::optional<std::string_view> validate_pool_name(ByteView name);
+[[nodiscard]] std::optional<std::string_view> validate_worker_name(ByteView name);
 [[nodiscard]] bool is_item_name(ByteView name);
 
 // Keys are built for every event, and fmt::format would take ten times as long as this concatenation.
-[[nodiscard]] std::string joined(std::initializer_list<ByteView> parts);
+[[nodiscard]] std::string concat(std::initializer_list<ByteView> parts);
 [[nodiscard]] std::string pool_key(ByteView pool);
 [[nodiscard]] std::string item_key(ByteView pool, ByteView item);
 [[nodiscard]] std::string owned_key(ByteView pool, ByteView item);

@@ -15,7 +15,7 @@ using std::chrono::milliseconds;
 // Limits the items that one command changes, so that its events fit into the watchers' queues (keyspace/limits.h).
 constexpr size_t kStepsMax = keyspace::kQueuedRevisionEventsMax;
 // A failed proposal is planned again after this delay.
-constexpr Duration kAgain = milliseconds(100);
+constexpr Duration kRetryDelay = milliseconds(100);
 
 Planner::Settings settings_of(const v1::PoolSettings& settings) {
   return {.delay = milliseconds(settings.delay_ms()),
@@ -25,7 +25,7 @@ Planner::Settings settings_of(const v1::PoolSettings& settings) {
 
 // Returns the item's create revision, or zero if there is no item. A key with a lease is a claim or a member, not an
 // item.
-Revision created_of(const std::optional<keyspace::KeyValue>& item) {
+Revision create_revision_of(const std::optional<keyspace::KeyValue>& item) {
   return item && !item->lease.is_set() ? item->create : Revision();
 }
 
@@ -35,20 +35,20 @@ Revision created_of(const std::optional<keyspace::KeyValue>& item) {
 
 void Pools::begin_rebuild() {
   pools_.clear();
-  lost_.clear();
-  changed_.clear();
-  to_read_.clear();
-  to_decide_.clear();
-  due_.clear();
-  go_on_reading(Reading::kWorkers);
+  pending_losses_.clear();
+  pending_changes_.clear();
+  to_load_.clear();
+  needs_planning_.clear();
+  pool_deadlines_.clear();
+  begin_load_phase(LoadPhase::kWorkers);
   is_listing_ = true;
   list_from_.assign(kPoolKeys);
 }
 
-void Pools::note(const keyspace::Version& event, bool expired) {
+void Pools::on_event(const keyspace::Version& event, bool expired) {
   const ByteView key = event.key->bytes();
   if (key.starts_with(kPoolKeys)) {
-    changed_.push_back({.pool = std::string(key.substr(kPoolKeys.size())), .item = {}});
+    pending_changes_.push_back({.pool = std::string(key.substr(kPoolKeys.size())), .item = {}});
     return;
   }
   const bool is_owner = key.starts_with(kOwnedKeys);
@@ -61,7 +61,7 @@ void Pools::note(const keyspace::Version& event, bool expired) {
       found->second->planner.knows(name->item, Revision(event.create))) {
     return;
   }
-  auto& to = is_owner && expired && event.is_tombstone() ? lost_ : changed_;
+  auto& to = is_owner && expired && event.is_tombstone() ? pending_losses_ : pending_changes_;
   to.push_back({.pool = found->first, .item = std::string(name->item)});
 }
 
@@ -71,7 +71,7 @@ void Pools::on_record(Instant now, const keyspace::View& view, ByteView key) {
   const auto found = pools_.find(name->pool);
   if (found == pools_.end()) return;
   Pool& pool = *found->second;
-  to_decide_.insert(found->first);
+  needs_planning_.insert(found->first);
   const std::string worker(name->worker);
   const keyspace::Record* const record = view.record(key);
   WorkerRecord decoded;
@@ -87,12 +87,12 @@ void Pools::on_record(Instant now, const keyspace::View& view, ByteView key) {
                            .weight = decoded.weight});
 }
 
-void Pools::go_on_reading(Reading what) {
-  reading_ = what;
+void Pools::begin_load_phase(LoadPhase what) {
+  load_phase_ = what;
   read_from_.clear();
 }
 
-void Pools::look_at_settings(const keyspace::View& view, const std::string& name) {
+void Pools::refresh_settings(const keyspace::View& view, const std::string& name) {
   const std::optional<v1::PoolSettings> settings = pool_settings(view, name);
   const auto found = pools_.find(name);
   if (!settings) {
@@ -100,32 +100,32 @@ void Pools::look_at_settings(const keyspace::View& view, const std::string& name
     set_due(name, *found->second, kNever);
     pools_.erase(found);
     // If the deleted pool was being loaded, start loading the next pool from its beginning.
-    if (!to_read_.empty() && to_read_.front() == name) go_on_reading(Reading::kWorkers);
-    std::erase(to_read_, name);
+    if (!to_load_.empty() && to_load_.front() == name) begin_load_phase(LoadPhase::kWorkers);
+    std::erase(to_load_, name);
     return;
   }
   if (found != pools_.end()) {
     found->second->planner.set_settings(settings_of(*settings));
-    to_decide_.insert(name);
+    needs_planning_.insert(name);
     return;
   }
   if (pools_.size() >= kPoolsMax) return;
   auto pool = std::make_unique<Pool>(settings_of(*settings));
-  pool->number = ++last_number_;
-  pool->most = kStepsMax;
+  pool->number = ++last_command_number_;
+  pool->steps_max = kStepsMax;
   pools_.emplace(name, std::move(pool));
-  to_read_.push_back(name);
+  to_load_.push_back(name);
 }
 
-void Pools::look_at(Instant now, const keyspace::View& view, const Changed& changed, Planner::Cause cause) {
+void Pools::refresh_item(Instant now, const keyspace::View& view, const PendingChange& changed, Planner::Cause cause) {
   if (changed.item.empty()) {
-    look_at_settings(view, changed.pool);
+    refresh_settings(view, changed.pool);
     return;
   }
   const auto found = pools_.find(changed.pool);
   if (found == pools_.end()) return;
-  to_decide_.insert(found->first);
-  const Revision created = created_of(view.get(item_key(changed.pool, changed.item)));
+  needs_planning_.insert(found->first);
+  const Revision created = create_revision_of(view.get(item_key(changed.pool, changed.item)));
   std::optional<Planner::Owner> owner;
   const std::optional<keyspace::KeyValue> owned = view.get(owned_key(changed.pool, changed.item));
   if (owned) {
@@ -133,33 +133,34 @@ void Pools::look_at(Instant now, const keyspace::View& view, const Changed& chan
     owner = {.token = owned->create, .lease = owned->lease, .worker = value.worker, .next = value.next};
   }
   // While the pool is loading, the cause of a change is unknown unless we saw the session expire.
-  const bool is_known = found->second->is_read || cause == Planner::Cause::kExpired;
-  found->second->planner.set_item(now, changed.item, created, owner, is_known ? cause : Planner::Cause::kFound);
+  const bool is_known = found->second->is_loaded || cause == Planner::Cause::kExpired;
+  found->second->planner.set_item(now, changed.item, created, owner,
+                                  is_known ? cause : Planner::Cause::kLoadedAtRebuild);
 }
 
-void Pools::follow(Instant now, const keyspace::View& view, size_t keys_max) {
-  if (lost_.size() + changed_.size() <= keys_max) look_at_changed(now, view, keys_max);
+void Pools::after_entry(Instant now, const keyspace::View& view, size_t keys_max) {
+  if (pending_losses_.size() + pending_changes_.size() <= keys_max) process_changes(now, view, keys_max);
 }
 
 void Pools::work(Instant now, const keyspace::View& view, size_t keys_max) {
-  keys_max -= look_at_changed(now, view, keys_max);
+  keys_max -= process_changes(now, view, keys_max);
   if (keys_max == 0) return;
   if (is_listing_) {
     list_pools(view, keys_max);
-  } else if (!to_read_.empty()) {
+  } else if (!to_load_.empty()) {
     read(now, view, keys_max);
   }
 }
 
-size_t Pools::look_at_changed(Instant now, const keyspace::View& view, size_t keys_max) {
+size_t Pools::process_changes(Instant now, const keyspace::View& view, size_t keys_max) {
   const size_t before = keys_max;
-  for (; keys_max > 0 && !lost_.empty(); --keys_max) {
-    look_at(now, view, lost_.front(), Planner::Cause::kExpired);
-    lost_.pop_front();
+  for (; keys_max > 0 && !pending_losses_.empty(); --keys_max) {
+    refresh_item(now, view, pending_losses_.front(), Planner::Cause::kExpired);
+    pending_losses_.pop_front();
   }
-  for (; keys_max > 0 && !changed_.empty(); --keys_max) {
-    look_at(now, view, changed_.front(), Planner::Cause::kUsual);
-    changed_.pop_front();
+  for (; keys_max > 0 && !pending_changes_.empty(); --keys_max) {
+    refresh_item(now, view, pending_changes_.front(), Planner::Cause::kOrdinaryChange);
+    pending_changes_.pop_front();
   }
   return before - keys_max;
 }
@@ -172,27 +173,27 @@ void Pools::list_pools(const keyspace::View& view, size_t keys_max) {
         names.emplace_back(key.key.substr(kPoolKeys.size()));
         return true;
       });
-  for (const std::string& name : names) look_at_settings(view, name);
+  for (const std::string& name : names) refresh_settings(view, name);
   is_listing_ = next.has_value();
   if (next) list_from_ = *next;
 }
 
 // Loads a batch of the next pool: first its workers, then its items, then the owners of deleted items.
 void Pools::read(Instant now, const keyspace::View& view, size_t keys_max) {
-  const std::string name = to_read_.front();
+  const std::string name = to_load_.front();
   Pool& pool = *pools_.find(name)->second;
-  if (reading_ == Reading::kWorkers) {
+  if (load_phase_ == LoadPhase::kWorkers) {
     std::vector<std::string> records;
     view.scan_records(worker_record_key(name, {}), read_from_, keys_max, [&](ByteView key, const keyspace::Record&) {
       records.emplace_back(key);
       return true;
     });
     for (const std::string& record : records) on_record(now, view, record);
-    if (records.size() < keys_max) return go_on_reading(Reading::kItems);
+    if (records.size() < keys_max) return begin_load_phase(LoadPhase::kItems);
     read_from_ = records.back() + '\0';
     return;
   }
-  const std::string prefix = reading_ == Reading::kItems ? item_key(name, {}) : owned_key(name, {});
+  const std::string prefix = load_phase_ == LoadPhase::kItems ? item_key(name, {}) : owned_key(name, {});
   if (read_from_.empty()) read_from_ = prefix;
   std::vector<std::string> items;
   const std::optional<std::string> next =
@@ -201,55 +202,55 @@ void Pools::read(Instant now, const keyspace::View& view, size_t keys_max) {
         return true;
       });
   for (std::string& item : items) {
-    look_at(now, view, {.pool = name, .item = std::move(item)}, Planner::Cause::kFound);
+    refresh_item(now, view, {.pool = name, .item = std::move(item)}, Planner::Cause::kLoadedAtRebuild);
   }
   if (next) {
     read_from_ = *next;
-  } else if (reading_ == Reading::kItems) {
-    go_on_reading(Reading::kOwners);
+  } else if (load_phase_ == LoadPhase::kItems) {
+    begin_load_phase(LoadPhase::kOwners);
   } else {
-    go_on_reading(Reading::kWorkers);
-    to_read_.pop_front();
-    pool.is_read = true;
+    begin_load_phase(LoadPhase::kWorkers);
+    to_load_.pop_front();
+    pool.is_loaded = true;
     pool.planner.set_complete(now);
-    to_decide_.insert(name);
+    needs_planning_.insert(name);
   }
 }
 
 // ---- Decisions ----
 
-void Pools::lead(Term term) {
+void Pools::set_leader_term(Term term) {
   if (term_ == term) return;
   term_ = term;
-  for (const auto& [name, pool] : pools_) to_decide_.insert(name);
+  for (const auto& [name, pool] : pools_) needs_planning_.insert(name);
 }
 
 void Pools::set_due(const std::string& name, Pool& pool, Instant due) {
   if (pool.due == due) return;
-  if (pool.due != kNever) due_.erase({pool.due, name});
+  if (pool.due != kNever) pool_deadlines_.erase({pool.due, name});
   pool.due = due;
-  if (due != kNever) due_.emplace(due, name);
+  if (due != kNever) pool_deadlines_.emplace(due, name);
 }
 
 std::optional<Pools::Decision> Pools::decide(Instant now, const keyspace::View& view) {
   // Plan only when the index has caught up with all changes.
-  if (term_ == Term() || !lost_.empty() || !changed_.empty()) return std::nullopt;
-  while (!due_.empty() && due_.begin()->first <= now) {
-    const std::string name = due_.begin()->second;
+  if (term_ == Term() || !pending_losses_.empty() || !pending_changes_.empty()) return std::nullopt;
+  while (!pool_deadlines_.empty() && pool_deadlines_.begin()->first <= now) {
+    const std::string name = pool_deadlines_.begin()->second;
     set_due(name, *pools_.find(name)->second, kNever);
-    to_decide_.insert(name);
+    needs_planning_.insert(name);
   }
-  while (!to_decide_.empty()) {
-    const std::string name = *to_decide_.begin();
-    to_decide_.erase(to_decide_.begin());
+  while (!needs_planning_.empty()) {
+    const std::string name = *needs_planning_.begin();
+    needs_planning_.erase(needs_planning_.begin());
     const auto found = pools_.find(name);
     // A skipped pool is queued again when it has been loaded or its command completes.
-    if (found == pools_.end() || !found->second->is_read || found->second->is_under_way) continue;
+    if (found == pools_.end() || !found->second->is_loaded || found->second->has_command_in_flight) continue;
     Pool& pool = *found->second;
     std::optional<std::string> command = command_for(now, view, name, pool);
     set_due(name, pool, pool.planner.next_deadline());
     if (!command) continue;
-    pool.is_under_way = true;
+    pool.has_command_in_flight = true;
     return Decision{.pool = name, .number = pool.number, .command = std::move(*command)};
   }
   return std::nullopt;
@@ -257,10 +258,10 @@ std::optional<Pools::Decision> Pools::decide(Instant now, const keyspace::View& 
 
 std::optional<std::string> Pools::command_for(Instant now, const keyspace::View& view, const std::string& name,
                                               Pool& pool) {
-  const std::vector<Planner::Step> steps = pool.planner.take_steps(now, pool.most);
+  const std::vector<Planner::Step> steps = pool.planner.take_steps(now, pool.steps_max);
   // An earlier command with an unknown outcome may still be applied. This guard lets only one of the two take effect.
   CommandBuilder command;
-  const std::string decided = std::string(kDecidedRecords) + name;
+  const std::string decided = std::string(kPoolSequencerRecords) + name;
   const keyspace::Record* const last = view.record(decided);
   command.if_record_at(decided, last == nullptr ? LogIndex() : last->written_at);
   if (!steps.empty()) {
@@ -295,7 +296,7 @@ void Pools::add_steps(const keyspace::View& view, const std::string& name, Pool&
       continue;
     }
     std::string_view next;
-    if (step.kind == Planner::Step::Kind::kAskBack) next = step.next == nullptr ? kNobody : step.next->name;
+    if (step.kind == Planner::Step::Kind::kRecall) next = step.next == nullptr ? kNobody : step.next->name;
     // Keep the worker name in the ownership key, because a session can briefly have two names.
     const std::optional<keyspace::KeyValue> owned = view.get(key);
     const ByteView owner = owned ? owner_value_of(owned->value).worker : ByteView(worker.name);
@@ -303,39 +304,39 @@ void Pools::add_steps(const keyspace::View& view, const std::string& name, Pool&
   }
 }
 
-void Pools::on_decided(Instant now, const std::string& name, uint64_t number, Decided outcome) {
+void Pools::on_proposal_finished(Instant now, const std::string& name, uint64_t number, ProposalOutcome outcome) {
   const auto found = pools_.find(name);
   if (found == pools_.end() || found->second->number != number) return;
   Pool& pool = *found->second;
-  pool.is_under_way = false;
+  pool.has_command_in_flight = false;
   std::vector<std::string> items = std::exchange(pool.items, {});
-  to_decide_.insert(name);
-  if (outcome == Decided::kDone) {
-    pool.most = std::min(2 * pool.most, kStepsMax);
+  needs_planning_.insert(name);
+  if (outcome == ProposalOutcome::kDone) {
+    pool.steps_max = std::min(2 * pool.steps_max, kStepsMax);
     return;  // the command's events update the planner
   }
   // The planner assumed that the steps would succeed, so read the items again.
-  for (std::string& item : items) changed_.push_back({.pool = name, .item = std::move(item)});
-  if (outcome == Decided::kNotSo && pool.most > 1) {
+  for (std::string& item : items) pending_changes_.push_back({.pool = name, .item = std::move(item)});
+  if (outcome == ProposalOutcome::kGuardFailed && pool.steps_max > 1) {
     // A smaller batch is less likely to conflict with users who keep creating and deleting items.
     REACHED(pool_steps_not_so);
-    pool.most /= 2;
+    pool.steps_max /= 2;
     return;
   }
-  to_decide_.erase(name);
-  set_due(name, pool, now + kAgain);
+  needs_planning_.erase(name);
+  set_due(name, pool, now + kRetryDelay);
 }
 
 // ---- Status and metrics ----
 
 const Planner* Pools::find(std::string_view pool) const {
   const auto found = pools_.find(pool);
-  return found == pools_.end() || !found->second->is_read ? nullptr : &found->second->planner;
+  return found == pools_.end() || !found->second->is_loaded ? nullptr : &found->second->planner;
 }
 
 void Pools::each(const std::function<void(const std::string& name, const Planner& planner)>& visit) const {
   for (const auto& [name, pool] : pools_) {
-    if (pool->is_read) visit(name, pool->planner);
+    if (pool->is_loaded) visit(name, pool->planner);
   }
 }
 

@@ -21,10 +21,10 @@
 #include "base/bytes.h"
 #include "base/types.h"
 #include "keyspace/interface.h"
-#include "layers/decided.h"
 #include "layers/may_work.h"
 #include "layers/planner.h"
 #include "layers/pool_records.h"
+#include "layers/proposal_outcome.h"
 
 namespace conclave::layers {
 
@@ -39,31 +39,33 @@ class Pools {
   // ---- The index ----
   // Clears the index. work() then reloads it in batches, and entries may be applied between batches.
   void begin_rebuild();
-  [[nodiscard]] bool has_interest() const { return !pools_.empty(); }
+  [[nodiscard]] bool needs_events() const { return !pools_.empty(); }
   // Queues the item that the event changed. `expired` is true if the event's entry expired sessions.
-  void note(const keyspace::Version& event, bool expired);
+  void on_event(const keyspace::Version& event, bool expired);
   void on_record(Instant now, const keyspace::View& view, ByteView key);
-  [[nodiscard]] bool has_work() const { return !lost_.empty() || !changed_.empty() || is_reading(); }
+  [[nodiscard]] bool has_work() const { return !pending_losses_.empty() || !pending_changes_.empty() || is_loading(); }
   // Processes the queued changes after an entry, unless there are more than `keys_max`. Larger backlogs are left to
   // work(), because one turn of the event loop can apply thousands of entries.
-  void follow(Instant now, const keyspace::View& view, size_t keys_max);
+  void after_entry(Instant now, const keyspace::View& view, size_t keys_max);
   // Processes up to `keys_max` keys that have changed or have not been loaded yet.
   void work(Instant now, const keyspace::View& view, size_t keys_max);
 
   // ---- The leader's decisions ----
-  void lead(Term term);
+  void set_leader_term(Term term);
   [[nodiscard]] Term term() const { return term_; }
   struct Decision {
     std::string pool;
     uint64_t number = 0;
     std::string command;
   };
-  // Returns the next command to propose, if this server is the leader. Report its outcome with on_decided().
+  // Returns the next command to propose, if this server is the leader. Report its outcome with on_proposal_finished().
   [[nodiscard]] std::optional<Decision> decide(Instant now, const keyspace::View& view);
-  void on_decided(Instant now, const std::string& pool, uint64_t number, Decided outcome);
-  [[nodiscard]] Instant next_deadline() const { return term_ == Term() || due_.empty() ? kNever : due_.begin()->first; }
+  void on_proposal_finished(Instant now, const std::string& pool, uint64_t number, ProposalOutcome outcome);
+  [[nodiscard]] Instant next_deadline() const {
+    return term_ == Term() || pool_deadlines_.empty() ? kNever : pool_deadlines_.begin()->first;
+  }
   [[nodiscard]] bool has_decisions() const {
-    return term_ != Term() && lost_.empty() && changed_.empty() && !to_decide_.empty();
+    return term_ != Term() && pending_losses_.empty() && pending_changes_.empty() && !needs_planning_.empty();
   }
 
   // ---- Status and metrics ----
@@ -76,25 +78,25 @@ class Pools {
     explicit Pool(const Planner::Settings& settings) : planner(settings) {}
     Planner planner;
     uint64_t number = 0;  // distinguishes this pool from deleted pools of the same name
-    bool is_read = false;
-    bool is_under_way = false;       // a command has been proposed and has not completed
-    std::vector<std::string> items;  // the items that the command in flight changes
-    size_t most = 0;                 // the maximum number of steps in the next command
-    Instant due = kNever;            // the pool's deadline in due_
+    bool is_loaded = false;
+    bool has_command_in_flight = false;  // a command has been proposed and has not completed
+    std::vector<std::string> items;      // the items that the command in flight changes
+    size_t steps_max = 0;                // the maximum number of steps in the next command
+    Instant due = kNever;                // the pool's deadline in pool_deadlines_
   };
-  struct Changed {
+  struct PendingChange {
     std::string pool;
     std::string item;  // empty if the pool's settings changed
   };
-  enum class Reading : uint8_t { kWorkers, kItems, kOwners };
+  enum class LoadPhase : uint8_t { kWorkers, kItems, kOwners };
 
-  [[nodiscard]] bool is_reading() const { return is_listing_ || !to_read_.empty(); }
+  [[nodiscard]] bool is_loading() const { return is_listing_ || !to_load_.empty(); }
   // Returns the number of changes processed.
-  size_t look_at_changed(Instant now, const keyspace::View& view, size_t keys_max);
-  void look_at(Instant now, const keyspace::View& view, const Changed& changed, Planner::Cause cause);
-  void look_at_settings(const keyspace::View& view, const std::string& name);
+  size_t process_changes(Instant now, const keyspace::View& view, size_t keys_max);
+  void refresh_item(Instant now, const keyspace::View& view, const PendingChange& changed, Planner::Cause cause);
+  void refresh_settings(const keyspace::View& view, const std::string& name);
   void list_pools(const keyspace::View& view, size_t keys_max);
-  void go_on_reading(Reading what);
+  void begin_load_phase(LoadPhase what);
   void read(Instant now, const keyspace::View& view, size_t keys_max);
   [[nodiscard]] std::optional<std::string> command_for(Instant now, const keyspace::View& view, const std::string& name,
                                                        Pool& pool);
@@ -103,19 +105,20 @@ class Pools {
   void set_due(const std::string& name, Pool& pool, Instant due);
 
   std::map<std::string, std::unique_ptr<Pool>, std::less<>> pools_;
-  uint64_t last_number_ = 0;
-  std::deque<Changed> lost_;  // items of expired sessions; processed first, so that their delay is applied
-  std::deque<Changed> changed_;
+  uint64_t last_command_number_ = 0;
+  std::deque<PendingChange>
+      pending_losses_;  // items of expired sessions; processed first, so that their delay is applied
+  std::deque<PendingChange> pending_changes_;
   MayWork may_work_;
   Term term_;
-  std::set<std::string> to_decide_;  // pools that changed since they were last planned
-  std::set<std::pair<Instant, std::string>> due_;
+  std::set<std::string> needs_planning_;  // pools that changed since they were last planned
+  std::set<std::pair<Instant, std::string>> pool_deadlines_;
 
   // These fields track the progress of a rebuild.
   bool is_listing_ = false;
   std::string list_from_;
-  std::deque<std::string> to_read_;
-  Reading reading_ = Reading::kWorkers;
+  std::deque<std::string> to_load_;
+  LoadPhase load_phase_ = LoadPhase::kWorkers;
   std::string read_from_;
 };
 

@@ -3,7 +3,7 @@
 
 #include "layers/command_builder.h"
 #include "layers/pool_records.h"
-#include "layers/testing/session_world.h"
+#include "layers/testing/fake_backend.h"
 
 namespace conclave::layers {
 namespace {
@@ -14,12 +14,12 @@ class PoolsTest : public testing::Test {
  protected:
   PoolsTest() {
     for (const int64_t session : {1, 2, 3}) stream_.open(session);
-    world_.sessions().set_leading(Term(1));
+    backend_.sessions().set_leading(Term(1));
     create("p");
   }
   void apply(const CommandBuilder& command) {
-    world_.apply({.kind = keyspace::CommandKind::kInternal}, command.build());
-    world_.settle();
+    backend_.apply({.kind = keyspace::CommandKind::kInternal}, command.build());
+    backend_.settle();
   }
   void create(const std::string& pool, const v1::PoolSettings& settings = {}) {
     apply(CommandBuilder().put(pool_key(pool), encode(settings), {}));
@@ -28,8 +28,8 @@ class PoolsTest : public testing::Test {
     std::string body;
     keyspace::append_bytes_field(body, 1, "p/" + item);
     keyspace::append_bytes_field(body, 2, value);
-    world_.apply({.kind = keyspace::CommandKind::kPut}, body);
-    world_.settle();
+    backend_.apply({.kind = keyspace::CommandKind::kPut}, body);
+    backend_.settle();
   }
   static v1::SessionRequest serve_of(int64_t session, uint64_t sequence, const std::string& worker,
                                      std::optional<uint32_t> capacity = {}, bool if_free = false) {
@@ -41,46 +41,46 @@ class PoolsTest : public testing::Test {
     if (capacity) request.mutable_serve()->set_capacity(*capacity);
     return request;
   }
-  std::string asked(const v1::SessionRequest& request) {
-    stream_.ask(request);
-    return stream_.said();
+  std::string round_trip(const v1::SessionRequest& request) {
+    stream_.send_request(request);
+    return stream_.responses();
   }
   std::string give_back(int64_t session, uint64_t sequence, const std::string& item, int64_t token) {
     v1::SessionRequest request = TestStream::operation_of(session, sequence);
     request.mutable_give_back()->set_pool("p");
     request.mutable_give_back()->set_item(item);
     request.mutable_give_back()->set_token(token);
-    return asked(request);
+    return round_trip(request);
   }
   std::string owner_of(const std::string& item) {
-    const auto found = world_.view().get(owned_key("p", item));
+    const auto found = backend_.view().get(owned_key("p", item));
     return found ? fmt::format("{} on {}", found->value, found->lease.value()) : "none";
   }
-  int64_t token_of(const std::string& item) { return world_.view().get(owned_key("p", item))->create.value(); }
+  int64_t token_of(const std::string& item) { return backend_.view().get(owned_key("p", item))->create.value(); }
 
-  TestWorld world_;
-  TestStream stream_{world_};
+  FakeBackend backend_;
+  TestStream stream_{backend_};
 };
 
 TEST_F(PoolsTest, AWorkerIsToldWhatItOwns) {
   make("a", "half done");
-  EXPECT_EQ(asked(serve_of(1, 1, "w1")), "1#1 joined 4; 1 items of p whole +a@5=half done");
+  EXPECT_EQ(round_trip(serve_of(1, 1, "w1")), "1#1 joined 4; 1 items of p whole +a@5=half done");
   EXPECT_EQ(owner_of("a"), "w1 on 1");
-  const auto member = world_.view().get("p.workers/w1");
+  const auto member = backend_.view().get("p.workers/w1");
   ASSERT_TRUE(member);
   EXPECT_EQ(member->value, "at w1");
   make("b");
-  EXPECT_EQ(stream_.said(), "1 items of p +b@7=");
+  EXPECT_EQ(stream_.responses(), "1 items of p +b@7=");
   make("a", "nearly done");
-  EXPECT_EQ(stream_.said(), "") << "how far the work got is its own affair";
+  EXPECT_EQ(stream_.responses(), "") << "how far the work got is its own affair";
 }
 
 TEST_F(PoolsTest, ItemsAreAskedBackAndHandedOver) {
   make("a");
   make("b");
-  (void)asked(serve_of(1, 1, "w1"));
-  const std::string said = asked(serve_of(2, 1, "w2"));
-  EXPECT_TRUE(said.find("1 items of p ?b@") != std::string::npos) << said;
+  (void)round_trip(serve_of(1, 1, "w1"));
+  const std::string responses = round_trip(serve_of(2, 1, "w2"));
+  EXPECT_TRUE(responses.find("1 items of p ?b@") != std::string::npos) << responses;
   EXPECT_EQ(owner_of("b"), "w1 w2 on 1");
   const int64_t token = token_of("b");
   EXPECT_EQ(give_back(1, 2, "b", token - 1), "1#2 error NOT_OWNER");
@@ -95,96 +95,96 @@ TEST_F(PoolsTest, ItemsAreAskedBackAndHandedOver) {
 
 TEST_F(PoolsTest, AllOfASessionGoesAtOnceAndIsPlacedAnew) {
   for (int i = 0; i < 200; ++i) make(fmt::format("i{}", i));
-  (void)asked(serve_of(1, 1, "w1"));
+  (void)round_trip(serve_of(1, 1, "w1"));
   EXPECT_EQ(owner_of("i199"), "w1 on 1");
-  (void)asked(serve_of(2, 1, "w2", 4000));
-  world_.expire(1);
-  world_.settle();
+  (void)round_trip(serve_of(2, 1, "w2", 4000));
+  backend_.expire(1);
+  backend_.settle();
   for (int i = 0; i < 200; ++i) EXPECT_TRUE(owner_of(fmt::format("i{}", i)).ends_with(" on 2"));
 }
 
 TEST_F(PoolsTest, WhoComesTakesTheNameAndHasTheItemsAfterwards) {
   make("a");
-  (void)asked(serve_of(1, 1, "w"));
-  const std::string said = asked(serve_of(2, 1, "w"));
-  EXPECT_TRUE(said.find("1 replaced in p.workers/w by 2") != std::string::npos) << said;
-  EXPECT_TRUE(said.find("1 items of p ?a@") != std::string::npos) << said;
+  (void)round_trip(serve_of(1, 1, "w"));
+  const std::string responses = round_trip(serve_of(2, 1, "w"));
+  EXPECT_TRUE(responses.find("1 replaced in p.workers/w by 2") != std::string::npos) << responses;
+  EXPECT_TRUE(responses.find("1 items of p ?a@") != std::string::npos) << responses;
   EXPECT_EQ(owner_of("a"), "w w on 1");
   v1::SessionRequest update = serve_of(1, 2, "w", 7);
   update.mutable_serve()->set_update(true);
-  EXPECT_EQ(asked(update), "1#2 error NOT_MEMBER") << "another capacity does not bring the name back";
-  EXPECT_EQ(asked(serve_of(1, 3, "w", {}, true)), "1#3 waits") << "who was replaced throws nobody out";
+  EXPECT_EQ(round_trip(update), "1#2 error NOT_MEMBER") << "another capacity does not bring the name back";
+  EXPECT_EQ(round_trip(serve_of(1, 3, "w", {}, true)), "1#3 waits") << "who was replaced throws nobody out";
   (void)give_back(1, 4, "a", token_of("a"));
   EXPECT_EQ(owner_of("a"), "w on 2");
 }
 
 TEST_F(PoolsTest, ADrainedWorkerGivesBackAllItHas) {
   make("a");
-  (void)asked(serve_of(1, 1, "w1"));
-  const std::string said = asked(serve_of(1, 2, "w1", 0));
-  EXPECT_TRUE(said.find("?a@") != std::string::npos) << said;
+  (void)round_trip(serve_of(1, 1, "w1"));
+  const std::string responses = round_trip(serve_of(1, 2, "w1", 0));
+  EXPECT_TRUE(responses.find("?a@") != std::string::npos) << responses;
   EXPECT_EQ(owner_of("a"), "w1 - on 1");
   (void)give_back(1, 3, "a", token_of("a"));
   EXPECT_EQ(owner_of("a"), "none");
-  EXPECT_EQ(world_.sessions().pools().find("p")->standing("a")->why, v1::NO_ROOM);
+  EXPECT_EQ(backend_.sessions().pools().find("p")->summary("a")->why, v1::NO_ROOM);
   v1::SessionRequest stop = TestStream::operation_of(1, 4);
   stop.mutable_stop_serving()->set_pool("p");
   stop.mutable_stop_serving()->set_worker("w1");
-  EXPECT_TRUE(asked(stop).starts_with("1#4 left"));
-  EXPECT_EQ(world_.sessions().pools().find("p")->standing("a")->why, v1::NO_WORKERS);
+  EXPECT_TRUE(round_trip(stop).starts_with("1#4 left"));
+  EXPECT_EQ(backend_.sessions().pools().find("p")->summary("a")->why, v1::NO_WORKERS);
 }
 
 TEST_F(PoolsTest, AnAttachedSessionIsToldAllItOwns) {
   make("a", "x");
   make("b", std::string(5000, 'v'));
-  (void)asked(serve_of(1, 1, "w1"));
+  (void)round_trip(serve_of(1, 1, "w1"));
   stream_.close();
-  TestStream other(world_);
-  other.ask(TestStream::attach_of(1, 2));
-  const std::string said = other.said();
-  EXPECT_TRUE(said.find("items of p whole") != std::string::npos) << said;
-  EXPECT_TRUE(said.find("=x") != std::string::npos) << said;
-  EXPECT_TRUE(said.find("large") != std::string::npos) << said;
+  TestStream other(backend_);
+  other.send_request(TestStream::attach_of(1, 2));
+  const std::string responses = other.responses();
+  EXPECT_TRUE(responses.find("items of p whole") != std::string::npos) << responses;
+  EXPECT_TRUE(responses.find("=x") != std::string::npos) << responses;
+  EXPECT_TRUE(responses.find("large") != std::string::npos) << responses;
 }
 
 TEST_F(PoolsTest, OnlyTheLeaderDecides) {
-  world_.sessions().set_leading(Term());
+  backend_.sessions().set_leading(Term());
   make("a");
-  (void)asked(serve_of(1, 1, "w1"));
+  (void)round_trip(serve_of(1, 1, "w1"));
   EXPECT_EQ(owner_of("a"), "none");
-  EXPECT_EQ(world_.sessions().pools().find("p")->items(), 1U) << "the others follow";
-  world_.term = 2;
-  world_.sessions().set_leading(Term(2));
-  world_.settle();
+  EXPECT_EQ(backend_.sessions().pools().find("p")->items(), 1U) << "the others follow";
+  backend_.term = 2;
+  backend_.sessions().set_leading(Term(2));
+  backend_.settle();
   EXPECT_EQ(owner_of("a"), "w1 on 1");
 }
 
 TEST_F(PoolsTest, NoTwoDecisionsAreMadeOnOneState) {
   make("b");
   make("a");
-  stream_.ask(serve_of(1, 1, "w1", 1));
-  EXPECT_TRUE(world_.step());
-  ASSERT_EQ(world_.writes_waiting(), 1U) << "it gets an item";
+  stream_.send_request(serve_of(1, 1, "w1", 1));
+  EXPECT_TRUE(backend_.step());
+  ASSERT_EQ(backend_.writes_waiting(), 1U) << "it gets an item";
   // The grant stays in flight while a snapshot makes the server forget it.
-  world_.delay_write();
-  world_.sessions().on_state_replaced(world_.now);
-  world_.settle();
+  backend_.delay_write();
+  backend_.sessions().on_state_replaced(backend_.now);
+  backend_.settle();
   EXPECT_EQ(owner_of("b"), "w1 on 1");
-  world_.apply_late();
+  backend_.apply_delayed_writes();
   EXPECT_EQ(owner_of("a"), "none") << "it takes one";
 }
 
 TEST_F(PoolsTest, AnIndexIsReadFromTheState) {
   for (int i = 0; i < 50; ++i) make(fmt::format("i{}", i));
-  world_.put("p/claim", LeaseId(3));
+  backend_.put("p/claim", LeaseId(3));
   make("deeper/item");
-  (void)asked(serve_of(1, 1, "w1"));
-  world_.erase("p/i7");
-  world_.settle();
+  (void)round_trip(serve_of(1, 1, "w1"));
+  backend_.erase("p/i7");
+  backend_.settle();
   const std::string before = owner_of("i7");
-  world_.sessions().on_state_replaced(world_.now);
-  world_.settle();
-  const Planner* const planner = world_.sessions().pools().find("p");
+  backend_.sessions().on_state_replaced(backend_.now);
+  backend_.settle();
+  const Planner* const planner = backend_.sessions().pools().find("p");
   ASSERT_NE(planner, nullptr);
   EXPECT_EQ(planner->items(), 50U) << "one of them is gone, and owned still";
   EXPECT_EQ(planner->owned(), 50U);
@@ -194,36 +194,36 @@ TEST_F(PoolsTest, AnIndexIsReadFromTheState) {
 
 TEST_F(PoolsTest, APoolIsGoneOnceItsItemsAreBack) {
   make("a");
-  (void)asked(serve_of(1, 1, "w1"));
+  (void)round_trip(serve_of(1, 1, "w1"));
   v1::PoolSettings ends;
   ends.set_ends(true);
   create("p", ends);
   EXPECT_EQ(owner_of("a"), "w1 - on 1");
-  EXPECT_EQ(asked(serve_of(2, 1, "w2")).substr(0, 18), "1 items of p ?a@5;");
+  EXPECT_EQ(round_trip(serve_of(2, 1, "w2")).substr(0, 18), "1 items of p ?a@5;");
   (void)give_back(1, 2, "a", token_of("a"));
-  EXPECT_FALSE(world_.view().get(pool_key("p")));
-  EXPECT_TRUE(world_.view().get("p/a")) << "the items are their user's";
+  EXPECT_FALSE(backend_.view().get(pool_key("p")));
+  EXPECT_TRUE(backend_.view().get("p/a")) << "the items are their user's";
   create("p");
   EXPECT_EQ(owner_of("a"), "w1 on 1") << "who served it serves it again";
 }
 
 TEST_F(PoolsTest, BadRequestsAreRefused) {
-  EXPECT_EQ(asked(serve_of(1, 1, "a b")), "1#1 error INVALID_REQUEST");
-  EXPECT_EQ(asked(serve_of(1, 1, "-")), "1#1 error INVALID_REQUEST");
-  EXPECT_EQ(asked(serve_of(1, 1, "w", 4001)), "1#1 error INVALID_REQUEST");
+  EXPECT_EQ(round_trip(serve_of(1, 1, "a b")), "1#1 error INVALID_REQUEST");
+  EXPECT_EQ(round_trip(serve_of(1, 1, "-")), "1#1 error INVALID_REQUEST");
+  EXPECT_EQ(round_trip(serve_of(1, 1, "w", 4001)), "1#1 error INVALID_REQUEST");
   v1::SessionRequest other = serve_of(1, 1, "w");
   other.mutable_serve()->set_pool("none");
-  EXPECT_EQ(asked(other), "1#1 error NO_POOL");
-  EXPECT_TRUE(asked(serve_of(1, 2, "w")).starts_with("1#2 joined"));
-  EXPECT_EQ(asked(serve_of(1, 3, "v")), "1#3 error ALREADY_SERVES");
+  EXPECT_EQ(round_trip(other), "1#1 error NO_POOL");
+  EXPECT_TRUE(round_trip(serve_of(1, 2, "w")).starts_with("1#2 joined"));
+  EXPECT_EQ(round_trip(serve_of(1, 3, "v")), "1#3 error ALREADY_SERVES");
   make("a");
   v1::SessionRequest stop = TestStream::operation_of(1, 4);
   stop.mutable_stop_serving()->set_pool("p");
   stop.mutable_stop_serving()->set_worker("w");
-  (void)asked(stop);
-  EXPECT_EQ(asked(serve_of(1, 5, "v")), "1#5 error ALREADY_SERVES") << "it has an item under the other name";
+  (void)round_trip(stop);
+  EXPECT_EQ(round_trip(serve_of(1, 5, "v")), "1#5 error ALREADY_SERVES") << "it has an item under the other name";
   (void)give_back(1, 6, "a", token_of("a"));
-  EXPECT_TRUE(asked(serve_of(1, 7, "v")).starts_with("1#7 joined"));
+  EXPECT_TRUE(round_trip(serve_of(1, 7, "v")).starts_with("1#7 joined"));
 }
 
 }  // namespace

@@ -18,7 +18,7 @@ bool add_retry(const keyspace::View& view, ByteView queue, ByteView task, Comman
   }
   if (!view.get(key) || view.get(owner) || view.record(record) == nullptr) return false;
   command.if_created(owner, Revision()).erase_record(record);
-  const std::string later = later_record_key(queue, task);
+  const std::string later = delay_record_key(queue, task);
   if (view.record(later) != nullptr) command.erase_record(later);
   return true;
 }

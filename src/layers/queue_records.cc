@@ -9,23 +9,23 @@ namespace {
 
 constexpr uint8_t kVersion = 1;
 constexpr std::string_view kDeadSuffix = ".dead";
-constexpr std::string_view kZero("\0", 1);
+constexpr std::string_view kNulSeparator("\0", 1);
 
 // Returns whether a record with this create revision applies to the task.
-bool is_of(Revision created, const keyspace::KeyValue& task) {
+bool record_applies_to(Revision created, const keyspace::KeyValue& task) {
   return created == Revision() || created == task.create;
 }
 
 }  // namespace
 
 std::string queue_key(ByteView queue) {
-  return joined({kQueueKeys, queue});
+  return concat({kQueueKeys, queue});
 }
 bool is_queue(const keyspace::View& view, ByteView name) {
   return view.get(queue_key(name)).has_value();
 }
 std::string dead_queue(ByteView queue) {
-  return joined({queue, kDeadSuffix});
+  return concat({queue, kDeadSuffix});
 }
 
 // ---- Consumers ----
@@ -34,7 +34,7 @@ std::string consumer_record_key(LeaseId lease) {
   return fmt::format("{}{:x}", kConsumerRecords, static_cast<uint64_t>(lease.value()));
 }
 
-std::optional<LeaseId> consumer_in(ByteView record_key) {
+std::optional<LeaseId> parse_consumer_key(ByteView record_key) {
   if (!record_key.starts_with(kConsumerRecords)) return std::nullopt;
   const std::optional<uint64_t> lease = parse_hex(record_key.substr(kConsumerRecords.size()));
   return lease ? std::optional(LeaseId(static_cast<int64_t>(*lease))) : std::nullopt;
@@ -60,7 +60,7 @@ bool decode(ByteView bytes, ConsumerRecord& out) {
   const ByteView worker = reader.sized();
   const uint64_t count = reader.varint();
   if (!reader.ok() || version != kVersion || capacity == 0 || capacity > kTasksPerConsumerMax || once > 1 ||
-      why_no_worker_name(worker) || count == 0 || count > kQueuesPerConsumerMax) {
+      validate_worker_name(worker) || count == 0 || count > kQueuesPerConsumerMax) {
     return false;
   }
   ConsumerRecord record{.capacity = static_cast<uint32_t>(capacity), .once = once == 1, .worker = std::string(worker)};
@@ -81,7 +81,7 @@ std::optional<TaskName> split_task(ByteView record_key, std::string_view records
 }
 
 std::string task_record_key(ByteView queue, ByteView task) {
-  return joined({kTaskRecords, queue, kZero, task});
+  return concat({kTaskRecords, queue, kNulSeparator, task});
 }
 
 std::string encode(const TaskRecord& record) {
@@ -113,17 +113,17 @@ bool decode(ByteView bytes, TaskRecord& out) {
 TaskRecord task_record(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task) {
   const keyspace::Record* const found = view.record(task_record_key(queue, task.key.substr(queue.size() + 1)));
   TaskRecord record;
-  if (found == nullptr || !decode(found->value, record) || !is_of(record.created, task)) {
+  if (found == nullptr || !decode(found->value, record) || !record_applies_to(record.created, task)) {
     return {.created = task.create};
   }
   return record;
 }
 
-std::string later_record_key(ByteView queue, ByteView task) {
-  return joined({kLaterRecords, queue, kZero, task});
+std::string delay_record_key(ByteView queue, ByteView task) {
+  return concat({kDelayRecords, queue, kNulSeparator, task});
 }
 
-std::string encode_later(Revision created) {
+std::string encode_delay_record(Revision created) {
   std::string out;
   ByteWriter writer(out);
   writer.fixed(kVersion);
@@ -131,7 +131,7 @@ std::string encode_later(Revision created) {
   return out;
 }
 
-std::optional<Revision> decode_later(ByteView bytes) {
+std::optional<Revision> decode_delay_record(ByteView bytes) {
   ByteReader reader(bytes);
   const uint8_t version = reader.fixed<uint8_t>();
   const uint64_t created = reader.varint();
@@ -139,10 +139,10 @@ std::optional<Revision> decode_later(ByteView bytes) {
   return Revision(static_cast<int64_t>(created));
 }
 
-bool is_later(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task) {
-  const keyspace::Record* const found = view.record(later_record_key(queue, task.key.substr(queue.size() + 1)));
-  const std::optional<Revision> created = found == nullptr ? std::nullopt : decode_later(found->value);
-  return created && is_of(*created, task);
+bool is_delayed(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task) {
+  const keyspace::Record* const found = view.record(delay_record_key(queue, task.key.substr(queue.size() + 1)));
+  const std::optional<Revision> created = found == nullptr ? std::nullopt : decode_delay_record(found->value);
+  return created && record_applies_to(*created, task);
 }
 
 }  // namespace conclave::layers

@@ -36,8 +36,8 @@ inline constexpr uint32_t kAttemptsMax = 10;
 inline constexpr std::string_view kQueueKeys = "/.conclave/queues/";
 inline constexpr std::string_view kConsumerRecords = "consumer/";
 inline constexpr std::string_view kTaskRecords = "task/";
-inline constexpr std::string_view kLaterRecords = "later/";
-inline constexpr std::string_view kHandedOutRecord = "handed-out";
+inline constexpr std::string_view kDelayRecords = "later/";
+inline constexpr std::string_view kQueueSequencerRecord = "handed-out";
 
 [[nodiscard]] std::string queue_key(ByteView queue);
 [[nodiscard]] bool is_queue(const keyspace::View& view, ByteView name);
@@ -53,7 +53,7 @@ struct ConsumerRecord {
 };
 [[nodiscard]] std::string consumer_record_key(LeaseId lease);
 // Returns nullopt if the key is not that of a consumer record.
-[[nodiscard]] std::optional<LeaseId> consumer_in(ByteView record_key);
+[[nodiscard]] std::optional<LeaseId> parse_consumer_key(ByteView record_key);
 [[nodiscard]] std::string encode(const ConsumerRecord& record);
 [[nodiscard]] bool decode(ByteView bytes, ConsumerRecord& out);
 
@@ -70,11 +70,11 @@ struct TaskRecord {
 // Returns the task's record, or one with zero attempts if the task has none.
 [[nodiscard]] TaskRecord task_record(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task);
 
-[[nodiscard]] std::string later_record_key(ByteView queue, ByteView task);
+[[nodiscard]] std::string delay_record_key(ByteView queue, ByteView task);
 // A delay record stores the task's create revision, with the same meaning as TaskRecord::created.
-[[nodiscard]] std::string encode_later(Revision created);
-[[nodiscard]] std::optional<Revision> decode_later(ByteView bytes);
-[[nodiscard]] bool is_later(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task);
+[[nodiscard]] std::string encode_delay_record(Revision created);
+[[nodiscard]] std::optional<Revision> decode_delay_record(ByteView bytes);
+[[nodiscard]] bool is_delayed(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task);
 
 // The two parts of the key of a task record or delay record.
 struct TaskName {

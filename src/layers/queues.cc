@@ -13,15 +13,15 @@ namespace {
 // A command's events must fit into the watchers' queues (keyspace/limits.h).
 constexpr size_t kEventsMax = keyspace::kQueuedRevisionEventsMax;
 // Moving a task to the dead-letter queue copies its payload, so it counts as many events to keep commands small.
-constexpr size_t kBurialCounts = kEventsMax / 4;
+constexpr size_t kDeadLetterEventCost = kEventsMax / 4;
 // A failed proposal is planned again after this delay.
-constexpr Duration kAgain = std::chrono::milliseconds(100);
+constexpr Duration kRetryDelay = std::chrono::milliseconds(100);
 
 // A key with a lease is a lock claim or a group member, not a task.
 bool is_task(const std::optional<keyspace::KeyValue>& key) {
   return key && !key->lease.is_set();
 }
-Revision created_of(const std::optional<keyspace::KeyValue>& key) {
+Revision create_revision_of(const std::optional<keyspace::KeyValue>& key) {
   return key ? key->create : Revision();
 }
 
@@ -32,23 +32,23 @@ Revision created_of(const std::optional<keyspace::KeyValue>& key) {
 void Queues::begin_rebuild() {
   queues_.clear();
   consumers_.clear();
-  takers_.clear();
-  consumers_of_.clear();
+  available_workers_.clear();
+  consumer_counts_.clear();
   changed_.clear();
-  left_.clear();
-  to_decide_.clear();
-  to_read_.clear();
-  under_way_.clear();
-  is_under_way_ = false;
-  again_at_ = kNever;
-  ++number_;
+  to_clean_up_.clear();
+  needs_planning_.clear();
+  to_load_.clear();
+  in_flight_.clear();
+  has_command_in_flight_ = false;
+  retry_at_ = kNever;
+  ++command_number_;
   is_complete_ = false;
   is_listing_ = true;
   list_from_.assign(kConsumerRecords);
-  go_on_reading(Reading::kTasks);
+  begin_load_phase(LoadPhase::kTasks);
 }
 
-void Queues::note(const keyspace::Version& event, bool ended) {
+void Queues::on_event(const keyspace::Version& event, bool ended) {
   const ByteView key = event.key->bytes();
   if (key.starts_with(kQueueKeys)) {
     changed_.push_back({.queue = std::string(key.substr(kQueueKeys.size())), .task = {}, .created = {}});
@@ -59,7 +59,7 @@ void Queues::note(const keyspace::Version& event, bool ended) {
   if (!name) return;
   const auto found = queues_.find(name->pool);
   if (found == queues_.end() || !is_item_name(name->item)) return;
-  Changed changed{.queue = found->first, .task = std::string(name->item), .created = {}};
+  PendingChange changed{.queue = found->first, .task = std::string(name->item), .created = {}};
   if (is_owner) {
     changed.is_lost = ended && event.is_tombstone();
   } else {
@@ -68,13 +68,13 @@ void Queues::note(const keyspace::Version& event, bool ended) {
     if (event.version > 1 && event.lease() == 0 && before != nullptr && before->lease() == 0) return;
     changed.created = Revision(event.is_tombstone() && before != nullptr ? before->create : event.create);
   }
-  note_changed(std::move(changed));
+  queue_change(std::move(changed));
 }
 
 // Completing a task deletes two keys. Merging consecutive changes avoids reading the task twice.
-void Queues::note_changed(Changed changed) {
+void Queues::queue_change(PendingChange changed) {
   if (!changed_.empty()) {
-    Changed& last = changed_.back();
+    PendingChange& last = changed_.back();
     const bool is_same =
         last.task == changed.task && last.queue == changed.queue &&
         (last.created == changed.created || last.created == Revision() || changed.created == Revision());
@@ -88,7 +88,7 @@ void Queues::note_changed(Changed changed) {
 }
 
 void Queues::on_record(const keyspace::View& view, ByteView key) {
-  if (const std::optional<LeaseId> lease = consumer_in(key)) {
+  if (const std::optional<LeaseId> lease = parse_consumer_key(key)) {
     const keyspace::Record* const record = view.record(key);
     Consumer& consumer = consumers_[*lease];
     ConsumerRecord decoded;
@@ -96,47 +96,47 @@ void Queues::on_record(const keyspace::View& view, ByteView key) {
     std::erase_if(decoded.queues, [&](const std::string& queue) { return !may_work_(*lease, queue); });
     set_record(*lease, consumer, std::move(decoded));
     consumer.record_at = record == nullptr ? LogIndex() : record->written_at;
-    settle(*lease);
+    reindex_worker(*lease);
     return;
   }
   std::optional<TaskName> name = split_task(key, kTaskRecords);
-  if (!name) name = split_task(key, kLaterRecords);
+  if (!name) name = split_task(key, kDelayRecords);
   if (!name || !queues_.contains(name->queue)) return;
-  note_changed({.queue = std::string(name->queue), .task = std::string(name->task), .created = {}});
+  queue_change({.queue = std::string(name->queue), .task = std::string(name->task), .created = {}});
 }
 
 void Queues::set_record(LeaseId lease, Consumer& consumer, ConsumerRecord record) {
-  leave_line(lease, consumer);
+  remove_from_available(lease, consumer);
   for (const std::string& queue : consumer.record.queues) {
-    const auto count = consumers_of_.find(queue);
-    if (--count->second == 0) consumers_of_.erase(count);
+    const auto count = consumer_counts_.find(queue);
+    if (--count->second == 0) consumer_counts_.erase(count);
   }
   consumer.record = std::move(record);
-  for (const std::string& queue : consumer.record.queues) ++consumers_of_[queue];
+  for (const std::string& queue : consumer.record.queues) ++consumer_counts_[queue];
 }
 
-void Queues::leave_line(LeaseId lease, Consumer& consumer) {
+void Queues::remove_from_available(LeaseId lease, Consumer& consumer) {
   if (!consumer.rank) return;
   for (const std::string& queue : consumer.record.queues) {
-    const auto line = takers_.find(queue);
+    const auto line = available_workers_.find(queue);
     line->second.erase({*consumer.rank, lease});
-    if (line->second.empty()) takers_.erase(line);
+    if (line->second.empty()) available_workers_.erase(line);
   }
   consumer.rank.reset();
 }
 
-void Queues::settle(LeaseId lease) {
+void Queues::reindex_worker(LeaseId lease) {
   const auto found = consumers_.find(lease);
   Consumer& consumer = found->second;
-  const uint32_t has = consumer.running + consumer.promised;
-  const bool takes = has < consumer.record.capacity;
+  const uint32_t has = consumer.running + consumer.assignments_in_flight;
+  const bool has_spare_capacity = has < consumer.record.capacity;
   const bool took = consumer.rank.has_value();
-  if (takes && consumer.rank == has) return;
-  leave_line(lease, consumer);
-  if (takes) {
+  if (has_spare_capacity && consumer.rank == has) return;
+  remove_from_available(lease, consumer);
+  if (has_spare_capacity) {
     for (const std::string& queue : consumer.record.queues) {
-      takers_[queue].emplace(has, lease);
-      if (!took) to_decide_.insert(queue);
+      available_workers_[queue].emplace(has, lease);
+      if (!took) needs_planning_.insert(queue);
     }
     consumer.rank = has;
   } else if (consumer.record.capacity == 0 && has == 0) {
@@ -144,63 +144,63 @@ void Queues::settle(LeaseId lease) {
   }
 }
 
-void Queues::look_at_queue(const keyspace::View& view, const std::string& name) {
+void Queues::refresh_queue(const keyspace::View& view, const std::string& name) {
   const auto found = queues_.find(name);
   if (is_queue(view, name)) {
     if (found == queues_.end()) {
       queues_.try_emplace(name);
-      to_read_.push_back(name);
+      to_load_.push_back(name);
     }
     return;
   }
   if (found == queues_.end()) return;
   while (!found->second.running.empty()) end_running(found->second, std::string(found->second.running.begin()->first));
   queues_.erase(found);
-  if (!to_read_.empty() && to_read_.front() == name) go_on_reading(Reading::kTasks);
-  std::erase(to_read_, name);
-  if (!is_reading()) is_complete_ = true;
+  if (!to_load_.empty() && to_load_.front() == name) begin_load_phase(LoadPhase::kTasks);
+  std::erase(to_load_, name);
+  if (!is_loading()) is_complete_ = true;
 }
 
 void Queues::end_running(Queue& queue, const std::string& task) {
   const auto had = queue.running.find(task);
   const LeaseId lease = had->second.lease;
-  queue.handed_out.erase({had->second.token, task});
+  queue.running_by_token.erase({had->second.token, task});
   queue.running.erase(had);
   --consumers_.at(lease).running;
-  settle(lease);
+  reindex_worker(lease);
 }
 
-void Queues::look_at(const keyspace::View& view, const Changed& changed) {
-  if (changed.task.empty()) return look_at_queue(view, changed.queue);
+void Queues::refresh_item(const keyspace::View& view, const PendingChange& changed) {
+  if (changed.task.empty()) return refresh_queue(view, changed.queue);
   const auto found = queues_.find(changed.queue);
   if (found == queues_.end()) return;
   Queue& queue = found->second;
   const std::string& name = changed.task;
   const std::optional<keyspace::KeyValue> task = view.get(item_key(changed.queue, name));
   const std::optional<keyspace::KeyValue> owner = view.get(owned_key(changed.queue, name));
-  const bool stands = is_task(task);
+  const bool exists = is_task(task);
 
   const auto had = queue.running.find(name);
-  if (had != queue.running.end() && had->second.token != created_of(owner)) end_running(queue, name);
+  if (had != queue.running.end() && had->second.token != create_revision_of(owner)) end_running(queue, name);
   if (owner && queue.running.try_emplace(name, Running{.lease = owner->lease, .token = owner->create}).second) {
-    queue.handed_out.emplace(owner->create, name);
+    queue.running_by_token.emplace(owner->create, name);
     ++consumers_[owner->lease].running;
-    settle(owner->lease);
+    reindex_worker(owner->lease);
   }
-  if (owner || !stands) {
+  if (owner || !exists) {
     queue.lost.erase(name);
   } else if (changed.is_lost) {
     REACHED(queue_task_lost);
     queue.lost[name] = task_record(view, changed.queue, *task).attempts + 1;
   }
 
-  const bool is_to_come = stands && !owner && is_later(view, changed.queue, *task);
-  const bool waits = stands && !owner && !is_to_come;
-  if (changed.created != created_of(task)) queue.waiting.erase({.created = changed.created, .name = name});
+  const bool is_to_come = exists && !owner && is_delayed(view, changed.queue, *task);
+  const bool waits = exists && !owner && !is_to_come;
+  if (changed.created != create_revision_of(task)) queue.waiting.erase({.created = changed.created, .name = name});
   if (waits) {
     // The task is usually the newest, so the end is a good insertion hint.
     queue.waiting.insert(queue.waiting.end(), {.created = task->create, .name = name});
-    to_decide_.insert(found->first);
+    needs_planning_.insert(found->first);
   } else if (task) {
     queue.waiting.erase({.created = task->create, .name = name});
   }
@@ -211,34 +211,34 @@ void Queues::look_at(const keyspace::View& view, const Changed& changed) {
   }
 
   // A deleted or recreated task can leave an ownership key or records behind, which the leader must clean up.
-  const bool is_left = owner ? !stands || task->create > owner->create
+  const bool is_left = owner ? !exists || task->create > owner->create
                              : !task && (view.record(task_record_key(changed.queue, name)) != nullptr ||
-                                         view.record(later_record_key(changed.queue, name)) != nullptr);
+                                         view.record(delay_record_key(changed.queue, name)) != nullptr);
   if (is_left) {
-    left_.emplace(changed.queue, name);
+    to_clean_up_.emplace(changed.queue, name);
   } else {
-    left_.erase({changed.queue, name});
+    to_clean_up_.erase({changed.queue, name});
   }
 }
 
-void Queues::follow(const keyspace::View& view, size_t keys_max) {
-  if (changed_.size() <= keys_max) look_at_changed(view, keys_max);
+void Queues::after_entry(const keyspace::View& view, size_t keys_max) {
+  if (changed_.size() <= keys_max) process_changes(view, keys_max);
 }
 
 void Queues::work(const keyspace::View& view, size_t keys_max) {
-  keys_max -= look_at_changed(view, keys_max);
+  keys_max -= process_changes(view, keys_max);
   if (keys_max == 0) return;
   if (is_listing_) {
     list(view, keys_max);
-  } else if (!to_read_.empty()) {
+  } else if (!to_load_.empty()) {
     read(view, keys_max);
   }
 }
 
-size_t Queues::look_at_changed(const keyspace::View& view, size_t keys_max) {
+size_t Queues::process_changes(const keyspace::View& view, size_t keys_max) {
   size_t looked_at = 0;
   for (; looked_at < keys_max && !changed_.empty(); ++looked_at) {
-    look_at(view, changed_.front());
+    refresh_item(view, changed_.front());
     changed_.pop_front();
   }
   return looked_at;
@@ -265,128 +265,128 @@ void Queues::list(const keyspace::View& view, size_t keys_max) {
         names.emplace_back(key.key.substr(kQueueKeys.size()));
         return true;
       });
-  for (const std::string& name : names) look_at_queue(view, name);
+  for (const std::string& name : names) refresh_queue(view, name);
   is_listing_ = next.has_value();
   if (next) list_from_ = *next;
-  if (!is_reading()) is_complete_ = true;
+  if (!is_loading()) is_complete_ = true;
 }
 
-void Queues::go_on_reading(Reading what) {
-  reading_ = what;
+void Queues::begin_load_phase(LoadPhase what) {
+  load_phase_ = what;
   read_from_.clear();
 }
 
 // Loads a batch of the next queue: first its tasks, then their owners, then failure and delay records.
 void Queues::read(const keyspace::View& view, size_t keys_max) {
-  const std::string queue = to_read_.front();
+  const std::string queue = to_load_.front();
   std::vector<std::string> names;
   std::optional<std::string> next;
-  if (reading_ == Reading::kTasks || reading_ == Reading::kOwners) {
-    const std::string prefix = reading_ == Reading::kTasks ? item_key(queue, {}) : owned_key(queue, {});
+  if (load_phase_ == LoadPhase::kTasks || load_phase_ == LoadPhase::kOwners) {
+    const std::string prefix = load_phase_ == LoadPhase::kTasks ? item_key(queue, {}) : owned_key(queue, {});
     if (read_from_.empty()) read_from_ = prefix;
     next = scan_below(view, prefix, read_from_, keys_max, [&](ByteView name, const keyspace::KeyValue&) {
       if (is_item_name(name)) names.emplace_back(name);
       return true;
     });
   } else {
-    const bool are_failures = reading_ == Reading::kFailures;
-    const std::string prefix = are_failures ? task_record_key(queue, {}) : later_record_key(queue, {});
+    const bool are_failures = load_phase_ == LoadPhase::kFailures;
+    const std::string prefix = are_failures ? task_record_key(queue, {}) : delay_record_key(queue, {});
     view.scan_records(prefix, read_from_, keys_max, [&](ByteView key, const keyspace::Record&) {
       names.emplace_back(key.substr(prefix.size()));
       return true;
     });
     if (names.size() == keys_max) next = prefix + names.back() + '\0';
   }
-  for (std::string& name : names) look_at(view, {.queue = queue, .task = std::move(name), .created = {}});
+  for (std::string& name : names) refresh_item(view, {.queue = queue, .task = std::move(name), .created = {}});
   if (next) {
     read_from_ = *next;
-  } else if (reading_ != Reading::kDelays) {
-    go_on_reading(static_cast<Reading>(static_cast<uint8_t>(reading_) + 1));
+  } else if (load_phase_ != LoadPhase::kDelays) {
+    begin_load_phase(static_cast<LoadPhase>(static_cast<uint8_t>(load_phase_) + 1));
   } else {
-    go_on_reading(Reading::kTasks);
-    to_read_.pop_front();
-    queues_.find(queue)->second.is_read = true;
-    to_decide_.insert(queue);
-    if (!is_reading()) is_complete_ = true;
+    begin_load_phase(LoadPhase::kTasks);
+    to_load_.pop_front();
+    queues_.find(queue)->second.is_loaded = true;
+    needs_planning_.insert(queue);
+    if (!is_loading()) is_complete_ = true;
   }
 }
 
 // ---- Decisions ----
 
-void Queues::lead(Term term) {
+void Queues::set_leader_term(Term term) {
   if (term_ == term) return;
   term_ = term;
-  for (const auto& [name, queue] : queues_) to_decide_.insert(name);
+  for (const auto& [name, queue] : queues_) needs_planning_.insert(name);
 }
 
 // A command under construction.
 struct Queues::Command {
   CommandBuilder builder;
-  size_t left = 0;           // the number of events that still fit
-  std::set<LeaseId> takers;  // the consumers whose records are already guarded
+  size_t events_left = 0;               // the number of events that still fit
+  std::set<LeaseId> guarded_consumers;  // the consumers whose records are already guarded
 };
 
 std::optional<Queues::Decision> Queues::decide(Instant now, const keyspace::View& view) {
   // Plan only when the index has caught up with all changes.
-  if (!may_decide() || (again_at_ != kNever && now < again_at_)) return std::nullopt;
-  again_at_ = kNever;
-  Command command{.builder = {}, .left = most_, .takers = {}};
+  if (!may_decide() || (retry_at_ != kNever && now < retry_at_)) return std::nullopt;
+  retry_at_ = kNever;
+  Command command{.builder = {}, .events_left = batch_events_max_, .guarded_consumers = {}};
   // An earlier command with an unknown outcome may still be applied. This guard lets only one of the two take effect.
-  const keyspace::Record* const last = view.record(kHandedOutRecord);
-  command.builder.if_record_at(kHandedOutRecord, last == nullptr ? LogIndex() : last->written_at)
-      .put_record(kHandedOutRecord, "\1", {});
+  const keyspace::Record* const last = view.record(kQueueSequencerRecord);
+  command.builder.if_record_at(kQueueSequencerRecord, last == nullptr ? LogIndex() : last->written_at)
+      .put_record(kQueueSequencerRecord, "\1", {});
   clean_up(view, command);
-  while (command.left > 0 && !to_decide_.empty()) {
-    const std::string name = *to_decide_.begin();
-    if (!hand_out(view, name, command)) to_decide_.erase(name);
+  while (command.events_left > 0 && !needs_planning_.empty()) {
+    const std::string name = *needs_planning_.begin();
+    if (!assign_task(view, name, command)) needs_planning_.erase(name);
   }
-  if (under_way_.empty()) return std::nullopt;
-  is_under_way_ = true;
-  return Decision{.number = ++number_, .command = command.builder.build()};
+  if (in_flight_.empty()) return std::nullopt;
+  has_command_in_flight_ = true;
+  return Decision{.number = ++command_number_, .command = command.builder.build()};
 }
 
 void Queues::clean_up(const keyspace::View& view, Command& out) {
-  for (; out.left > 0 && !left_.empty(); --out.left) {
-    const auto [queue, name] = *left_.begin();
-    left_.erase(left_.begin());
+  for (; out.events_left > 0 && !to_clean_up_.empty(); --out.events_left) {
+    const auto [queue, name] = *to_clean_up_.begin();
+    to_clean_up_.erase(to_clean_up_.begin());
     const std::string key = owned_key(queue, name);
     const std::optional<keyspace::KeyValue> task = view.get(item_key(queue, name));
     const std::optional<keyspace::KeyValue> owner = view.get(key);
-    out.builder.if_created(key, created_of(owner)).if_created(item_key(queue, name), created_of(task));
+    out.builder.if_created(key, create_revision_of(owner)).if_created(item_key(queue, name), create_revision_of(task));
     if (owner) out.builder.erase(key);
     if (!task) {
-      for (const std::string& record : {task_record_key(queue, name), later_record_key(queue, name)}) {
+      for (const std::string& record : {task_record_key(queue, name), delay_record_key(queue, name)}) {
         if (view.record(record) != nullptr) out.builder.erase_record(record);
       }
     }
-    under_way_.push_back({.queue = queue, .task = name, .to = {}});
+    in_flight_.push_back({.queue = queue, .task = name, .to = {}});
   }
 }
 
-bool Queues::has_any(const std::string& queue) const {
+bool Queues::has_waiting_task(const std::string& queue) const {
   const auto found = queues_.find(queue);
-  return found != queues_.end() && found->second.is_read && !found->second.waiting.empty();
+  return found != queues_.end() && found->second.is_loaded && !found->second.waiting.empty();
 }
 
-bool Queues::hand_out(const keyspace::View& view, const std::string& name, Command& out) {
-  const auto line = takers_.find(name);
-  if (line == takers_.end() || !has_any(name)) return false;
+bool Queues::assign_task(const keyspace::View& view, const std::string& name, Command& out) {
+  const auto line = available_workers_.find(name);
+  if (line == available_workers_.end() || !has_waiting_task(name)) return false;
   const LeaseId lease = line->second.begin()->second;
   Consumer& consumer = consumers_.at(lease);
   // The consumer may also serve a queue of higher priority that has tasks.
-  const std::string from =
-      *std::ranges::find_if(consumer.record.queues, [this](const std::string& queue) { return has_any(queue); });
+  const std::string from = *std::ranges::find_if(consumer.record.queues,
+                                                 [this](const std::string& queue) { return has_waiting_task(queue); });
   Queue& queue = queues_.find(from)->second;
   const Task task = *queue.waiting.begin();
   const auto lost = queue.lost.find(task.name);
   if (lost != queue.lost.end() && lost->second >= kAttemptsMax) {
-    bury(view, from, task, out);
+    move_to_dead_queue(view, from, task, out);
     return true;
   }
   const std::string key = owned_key(from, task.name);
   const std::string task_key = item_key(from, task.name);
   const std::optional<keyspace::KeyValue> found = view.get(task_key);
-  if (out.takers.insert(lease).second) {
+  if (out.guarded_consumers.insert(lease).second) {
     const std::string record = consumer_record_key(lease);
     out.builder.if_record_at(record, consumer.record_at);
     if (consumer.record.once) out.builder.erase_record(record);
@@ -399,15 +399,15 @@ bool Queues::hand_out(const keyspace::View& view, const std::string& name, Comma
     TaskRecord record{.created = task.created, .attempts = lost->second, .error = "its worker was lost"};
     out.builder.put_record(task_record_key(from, task.name), encode(record), {});
   }
-  under_way_.push_back({.queue = from, .task = task.name, .to = lease});
+  in_flight_.push_back({.queue = from, .task = task.name, .to = lease});
   queue.waiting.erase(queue.waiting.begin());
-  ++consumer.promised;
-  settle(lease);
-  --out.left;
+  ++consumer.assignments_in_flight;
+  reindex_worker(lease);
+  --out.events_left;
   return true;
 }
 
-void Queues::bury(const keyspace::View& view, const std::string& name, const Task& task, Command& out) {
+void Queues::move_to_dead_queue(const keyspace::View& view, const std::string& name, const Task& task, Command& out) {
   REACHED(queue_task_buried);
   const std::string key = item_key(name, task.name);
   const std::optional<keyspace::KeyValue> found = view.get(key);
@@ -419,54 +419,54 @@ void Queues::bury(const keyspace::View& view, const std::string& name, const Tas
       .put(item_key(dead, task.name), found ? found->value : ByteView(), {})
       .put_record(task_record_key(dead, task.name), encode(TaskRecord{.created = {}, .error = "its worker was lost"}),
                   {});
-  under_way_.push_back({.queue = name, .task = task.name, .to = {}});
+  in_flight_.push_back({.queue = name, .task = task.name, .to = {}});
   queues_.find(name)->second.waiting.erase(task);
-  out.left -= std::min(out.left, kBurialCounts);
+  out.events_left -= std::min(out.events_left, kDeadLetterEventCost);
 }
 
-void Queues::on_decided(Instant now, uint64_t number, Decided outcome) {
-  if (number != number_) return;
-  is_under_way_ = false;
-  for (UnderWay& each : std::exchange(under_way_, {})) {
+void Queues::on_proposal_finished(Instant now, uint64_t number, ProposalOutcome outcome) {
+  if (number != command_number_) return;
+  has_command_in_flight_ = false;
+  for (InFlightChange& each : std::exchange(in_flight_, {})) {
     if (each.to.is_set()) {
-      --consumers_.at(each.to).promised;
-      settle(each.to);
+      --consumers_.at(each.to).assignments_in_flight;
+      reindex_worker(each.to);
     }
     // The index assumed that the command would succeed, so read its tasks again.
-    if (outcome != Decided::kDone) {
+    if (outcome != ProposalOutcome::kDone) {
       changed_.push_back({.queue = std::move(each.queue), .task = std::move(each.task), .created = {}});
     }
   }
-  if (outcome == Decided::kDone) {
-    most_ = std::min(2 * most_, kEventsMax);
-  } else if (outcome == Decided::kNotSo) {
+  if (outcome == ProposalOutcome::kDone) {
+    batch_events_max_ = std::min(2 * batch_events_max_, kEventsMax);
+  } else if (outcome == ProposalOutcome::kGuardFailed) {
     // A smaller batch is less likely to conflict with users who keep deleting tasks.
     REACHED(queue_steps_not_so);
-    most_ = std::max<size_t>(1, most_ / 2);
+    batch_events_max_ = std::max<size_t>(1, batch_events_max_ / 2);
   } else {
-    again_at_ = now + kAgain;
+    retry_at_ = now + kRetryDelay;
   }
 }
 
 // ---- Status and metrics ----
 
-std::optional<Queues::Standing> Queues::standing(const std::string& queue) const {
+std::optional<Queues::Summary> Queues::summary(const std::string& queue) const {
   const auto found = queues_.find(queue);
-  if (found == queues_.end() || !found->second.is_read) return std::nullopt;
+  if (found == queues_.end() || !found->second.is_loaded) return std::nullopt;
   const Queue& known = found->second;
-  Standing out{.waiting = known.waiting.size(), .running = known.running.size(), .later = known.later.size()};
-  if (const auto count = consumers_of_.find(queue); count != consumers_of_.end()) out.workers = count->second;
+  Summary out{.waiting = known.waiting.size(), .running = known.running.size(), .later = known.later.size()};
+  if (const auto count = consumer_counts_.find(queue); count != consumer_counts_.end()) out.workers = count->second;
   if (!known.waiting.empty()) out.oldest = known.waiting.begin()->created;
-  if (!known.handed_out.empty()) {
-    out.longest_token = known.handed_out.begin()->first;
-    out.longest = known.handed_out.begin()->second;
+  if (!known.running_by_token.empty()) {
+    out.longest_token = known.running_by_token.begin()->first;
+    out.longest = known.running_by_token.begin()->second;
   }
   return out;
 }
 
-void Queues::each(const std::function<void(const std::string& queue, const Standing& standing)>& visit) const {
+void Queues::each(const std::function<void(const std::string& queue, const Summary& summary)>& visit) const {
   for (const auto& [name, queue] : queues_) {
-    if (const std::optional<Standing> known = standing(name)) visit(name, *known);
+    if (const std::optional<Summary> known = summary(name)) visit(name, *known);
   }
 }
 

@@ -22,8 +22,8 @@
 #include "base/time.h"
 #include "base/types.h"
 #include "keyspace/interface.h"
-#include "layers/decided.h"
 #include "layers/may_work.h"
+#include "layers/proposal_outcome.h"
 #include "layers/queue_records.h"
 #include "layers/revision_times.h"
 
@@ -38,19 +38,19 @@ class Queues {
   // ---- The index ----
   // Clears the index. work() then reloads it in batches, and entries may be applied between batches.
   void begin_rebuild();
-  [[nodiscard]] bool has_interest() const { return !queues_.empty(); }
-  void note_revision(Instant now, Revision revision) { times_.note(now, revision); }
+  [[nodiscard]] bool needs_events() const { return !queues_.empty(); }
+  void record_revision_time(Instant now, Revision revision) { revision_times_.note(now, revision); }
   // Queues the task that the event changed. `ended` is true if the event's entry ended leases.
-  void note(const keyspace::Version& event, bool ended);
+  void on_event(const keyspace::Version& event, bool ended);
   void on_record(const keyspace::View& view, ByteView key);
-  [[nodiscard]] bool has_work() const { return !changed_.empty() || is_reading(); }
+  [[nodiscard]] bool has_work() const { return !changed_.empty() || is_loading(); }
   // Processes the queued changes after an entry. A backlog of more than `keys_max` is left to work().
-  void follow(const keyspace::View& view, size_t keys_max);
+  void after_entry(const keyspace::View& view, size_t keys_max);
   // Processes up to `keys_max` keys that have changed or have not been loaded yet.
   void work(const keyspace::View& view, size_t keys_max);
 
   // ---- The leader's decisions ----
-  void lead(Term term);
+  void set_leader_term(Term term);
   [[nodiscard]] Term term() const { return term_; }
   struct Decision {
     uint64_t number = 0;
@@ -58,14 +58,14 @@ class Queues {
   };
   // Returns the next command to propose, if this server is the leader and its previous command has completed.
   [[nodiscard]] std::optional<Decision> decide(Instant now, const keyspace::View& view);
-  void on_decided(Instant now, uint64_t number, Decided outcome);
-  [[nodiscard]] Instant next_deadline() const { return term_ == Term() ? kNever : again_at_; }
+  void on_proposal_finished(Instant now, uint64_t number, ProposalOutcome outcome);
+  [[nodiscard]] Instant next_deadline() const { return term_ == Term() ? kNever : retry_at_; }
   [[nodiscard]] bool has_decisions() const {
-    return may_decide() && again_at_ == kNever && (!to_decide_.empty() || !left_.empty());
+    return may_decide() && retry_at_ == kNever && (!needs_planning_.empty() || !to_clean_up_.empty());
   }
 
   // ---- Status and metrics ----
-  struct Standing {
+  struct Summary {
     size_t waiting = 0;
     size_t running = 0;
     size_t later = 0;
@@ -75,9 +75,9 @@ class Queues {
     Revision longest_token{};  // the revision at which the longest-running task was assigned
   };
   // Returns nullopt if the queue does not exist or is still being loaded.
-  [[nodiscard]] std::optional<Standing> standing(const std::string& queue) const;
-  void each(const std::function<void(const std::string& queue, const Standing& standing)>& visit) const;
-  [[nodiscard]] Duration age_of(Instant now, Revision revision) const { return times_.age_of(now, revision); }
+  [[nodiscard]] std::optional<Summary> summary(const std::string& queue) const;
+  void each(const std::function<void(const std::string& queue, const Summary& summary)>& visit) const;
+  [[nodiscard]] Duration age_of(Instant now, Revision revision) const { return revision_times_.age_of(now, revision); }
 
  private:
   struct Task {
@@ -93,80 +93,80 @@ class Queues {
     std::set<Task> waiting;
     std::set<std::string, std::less<>> later;
     std::map<std::string, Running, std::less<>> running;
-    std::set<std::pair<Revision, std::string>> handed_out;  // the running tasks, ordered by fencing token
+    std::set<std::pair<Revision, std::string>> running_by_token;  // the running tasks, ordered by fencing token
     // Counts the failed attempts of tasks whose worker was lost. The count is stored when the task is next assigned.
     std::map<std::string, uint32_t, std::less<>> lost;
-    bool is_read = false;
+    bool is_loaded = false;
   };
   struct Consumer {
     ConsumerRecord record{.capacity = 0};  // the capacity is zero while the consumer has no record
     LogIndex record_at;
     uint32_t running = 0;
-    uint32_t promised = 0;         // tasks assigned by the command in flight
-    std::optional<uint32_t> rank;  // the task count under which available_workers_ lists this consumer
+    uint32_t assignments_in_flight = 0;  // tasks assigned by the command in flight
+    std::optional<uint32_t> rank;        // the task count under which available_workers_ lists this consumer
   };
-  struct Changed {
+  struct PendingChange {
     std::string queue;
     std::string task;      // empty if the queue's declaration changed
     Revision created;      // the task's create revision at the time of the event
     bool is_lost = false;  // the session that was running the task has ended
   };
-  struct UnderWay {
+  struct InFlightChange {
     std::string queue;
     std::string task;
     LeaseId to;  // unset for a clean-up, which assigns nothing
   };
-  enum class Reading : uint8_t { kTasks, kOwners, kFailures, kDelays };
+  enum class LoadPhase : uint8_t { kTasks, kOwners, kFailures, kDelays };
 
-  [[nodiscard]] bool is_reading() const { return is_listing_ || !to_read_.empty(); }
+  [[nodiscard]] bool is_loading() const { return is_listing_ || !to_load_.empty(); }
   [[nodiscard]] bool may_decide() const {
-    return term_ != Term() && is_complete_ && !is_under_way_ && changed_.empty();
+    return term_ != Term() && is_complete_ && !has_command_in_flight_ && changed_.empty();
   }
-  void note_changed(Changed changed);
-  size_t look_at_changed(const keyspace::View& view, size_t keys_max);
-  void look_at(const keyspace::View& view, const Changed& changed);
-  void look_at_queue(const keyspace::View& view, const std::string& name);
+  void queue_change(PendingChange changed);
+  size_t process_changes(const keyspace::View& view, size_t keys_max);
+  void refresh_item(const keyspace::View& view, const PendingChange& changed);
+  void refresh_queue(const keyspace::View& view, const std::string& name);
   void list(const keyspace::View& view, size_t keys_max);
   void read(const keyspace::View& view, size_t keys_max);
-  void go_on_reading(Reading what);
+  void begin_load_phase(LoadPhase what);
   void end_running(Queue& queue, const std::string& task);
   // Updates the consumer's rank after its counts changed. Erases a consumer that has no capacity and no tasks.
-  void settle(LeaseId lease);
-  void leave_line(LeaseId lease, Consumer& consumer);
+  void reindex_worker(LeaseId lease);
+  void remove_from_available(LeaseId lease, Consumer& consumer);
   void set_record(LeaseId lease, Consumer& consumer, ConsumerRecord record);
 
-  [[nodiscard]] bool has_any(const std::string& queue) const;
+  [[nodiscard]] bool has_waiting_task(const std::string& queue) const;
   struct Command;
   void clean_up(const keyspace::View& view, Command& out);
   // Assigns one task. Returns false if the queue has no waiting task or no available consumer.
-  [[nodiscard]] bool hand_out(const keyspace::View& view, const std::string& name, Command& out);
-  void bury(const keyspace::View& view, const std::string& name, const Task& task, Command& out);
+  [[nodiscard]] bool assign_task(const keyspace::View& view, const std::string& name, Command& out);
+  void move_to_dead_queue(const keyspace::View& view, const std::string& name, const Task& task, Command& out);
 
   std::map<std::string, Queue, std::less<>> queues_;
   std::map<LeaseId, Consumer> consumers_;
   // For each queue, lists the consumers with spare capacity, ordered by their number of tasks.
-  std::map<std::string, std::set<std::pair<uint32_t, LeaseId>>, std::less<>> takers_;
-  std::map<std::string, size_t, std::less<>> consumers_of_;
-  std::deque<Changed> changed_;
+  std::map<std::string, std::set<std::pair<uint32_t, LeaseId>>, std::less<>> available_workers_;
+  std::map<std::string, size_t, std::less<>> consumer_counts_;
+  std::deque<PendingChange> changed_;
   // deleted tasks whose ownership key or records must be cleaned up
-  std::set<std::pair<std::string, std::string>> left_;
-  RevisionTimes times_;
+  std::set<std::pair<std::string, std::string>> to_clean_up_;
+  RevisionTimes revision_times_;
 
   MayWork may_work_;
   Term term_;
-  std::set<std::string> to_decide_;  // queues that gained tasks or capacity
-  bool is_under_way_ = false;
-  std::vector<UnderWay> under_way_;
-  uint64_t number_ = 0;
-  size_t most_ = keyspace::kQueuedRevisionEventsMax;  // the maximum number of events in the next command
-  Instant again_at_ = kNever;
+  std::set<std::string> needs_planning_;  // queues that gained tasks or capacity
+  bool has_command_in_flight_ = false;
+  std::vector<InFlightChange> in_flight_;
+  uint64_t command_number_ = 0;
+  size_t batch_events_max_ = keyspace::kQueuedRevisionEventsMax;  // the maximum number of events in the next command
+  Instant retry_at_ = kNever;
 
   // These fields track the progress of a rebuild.
   bool is_listing_ = false;
   bool is_complete_ = false;  // the index is fully loaded, so the consumers' task counts are correct
   std::string list_from_;
-  std::deque<std::string> to_read_;
-  Reading reading_ = Reading::kTasks;
+  std::deque<std::string> to_load_;
+  LoadPhase load_phase_ = LoadPhase::kTasks;
   std::string read_from_;
 };
 

@@ -5,7 +5,7 @@
 #include "layers/pool_records.h"
 #include "layers/queue_commands.h"
 #include "layers/queue_records.h"
-#include "layers/testing/session_world.h"
+#include "layers/testing/fake_backend.h"
 
 namespace conclave::layers {
 namespace {
@@ -16,23 +16,23 @@ class QueuesTest : public testing::Test {
  protected:
   QueuesTest() {
     for (const int64_t session : {1, 2, 3}) stream_.open(session);
-    world_.sessions().set_leading(Term(1));
+    backend_.sessions().set_leading(Term(1));
   }
   // Writes a key with a plain etcd Put.
   void put(const std::string& key, const std::string& value = "") {
     std::string body;
     keyspace::append_bytes_field(body, 1, key);
     keyspace::append_bytes_field(body, 2, value);
-    world_.apply({.kind = keyspace::CommandKind::kPut}, body);
-    world_.settle();
+    backend_.apply({.kind = keyspace::CommandKind::kPut}, body);
+    backend_.settle();
   }
   void apply(const std::string& command) {
-    world_.apply({.kind = keyspace::CommandKind::kInternal}, command);
-    world_.settle();
+    backend_.apply({.kind = keyspace::CommandKind::kInternal}, command);
+    backend_.settle();
   }
-  std::string asked(const v1::SessionRequest& request) {
-    stream_.ask(request);
-    return stream_.said();
+  std::string round_trip(const v1::SessionRequest& request) {
+    stream_.send_request(request);
+    return stream_.responses();
   }
   v1::SessionRequest operation_of(int64_t session) { return TestStream::operation_of(session, ++sequence_); }
   std::string consume(int64_t session, uint32_t capacity, const std::vector<std::string>& queues = {"q"},
@@ -42,14 +42,14 @@ class QueuesTest : public testing::Test {
     request.mutable_consume()->set_capacity(capacity);
     request.mutable_consume()->set_worker(fmt::format("w{}", session));
     request.mutable_consume()->set_once(once);
-    return asked(request);
+    return round_trip(request);
   }
   std::string done(int64_t session, const std::string& task, int64_t token) {
     v1::SessionRequest request = operation_of(session);
     request.mutable_done()->set_queue("q");
     request.mutable_done()->set_task(task);
     request.mutable_done()->set_token(token);
-    return asked(request);
+    return round_trip(request);
   }
   std::string failed(int64_t session, const std::string& task, const std::string& error = "broken") {
     v1::SessionRequest request = operation_of(session);
@@ -57,29 +57,29 @@ class QueuesTest : public testing::Test {
     request.mutable_failed()->set_task(task);
     request.mutable_failed()->set_token(token_of(task));
     request.mutable_failed()->set_error(error);
-    return asked(request);
+    return round_trip(request);
   }
-  void end_later(const std::string& task) {
-    const keyspace::Record* const later = world_.view().record(later_record_key("q", task));
+  void expire_delay(const std::string& task) {
+    const keyspace::Record* const later = backend_.view().record(delay_record_key("q", task));
     ASSERT_NE(later, nullptr);
-    world_.expire(later->lease.value());
-    world_.settle();
+    backend_.expire(later->lease.value());
+    backend_.settle();
   }
   std::string worker_of(const std::string& task, const std::string& queue = "q") {
-    const auto found = world_.view().get(owned_key(queue, task));
+    const auto found = backend_.view().get(owned_key(queue, task));
     return found ? std::string(found->value) : "none";
   }
   int64_t token_of(const std::string& task) {
-    const auto found = world_.view().get(owned_key("q", task));
+    const auto found = backend_.view().get(owned_key("q", task));
     return found ? found->create.value() : 0;
   }
-  bool stands(const std::string& key) { return world_.view().get(key).has_value(); }
+  bool exists(const std::string& key) { return backend_.view().get(key).has_value(); }
   TaskRecord record_of(const std::string& queue, const std::string& task) {
-    return task_record(world_.view(), queue, *world_.view().get(item_key(queue, task)));
+    return task_record(backend_.view(), queue, *backend_.view().get(item_key(queue, task)));
   }
 
-  TestWorld world_;
-  TestStream stream_{world_};
+  FakeBackend backend_;
+  TestStream stream_{backend_};
   uint64_t sequence_ = 0;
 };
 
@@ -87,11 +87,11 @@ TEST_F(QueuesTest, ATaskIsHandedOutAndDone) {
   EXPECT_EQ(consume(1, 1), "1#1 consuming; 1 items of q whole");
   put("q/a", "hello");
   const int64_t token = token_of("a");
-  EXPECT_EQ(stream_.said(), fmt::format("1 items of q +a@{}=hello", token));
+  EXPECT_EQ(stream_.responses(), fmt::format("1 items of q +a@{}=hello", token));
   EXPECT_EQ(done(2, "a", token), "2#2 error NOT_OWNER");
   EXPECT_EQ(done(1, "a", token + 1), "1#3 error NOT_OWNER");
   EXPECT_EQ(done(1, "a", token), "1#4 ended");
-  EXPECT_FALSE(stands("q/a"));
+  EXPECT_FALSE(exists("q/a"));
   EXPECT_EQ(worker_of("a"), "none");
   EXPECT_EQ(done(1, "a", token), "1#5 error NOT_OWNER");
 }
@@ -127,13 +127,13 @@ TEST_F(QueuesTest, ATaskThatIsPutAgainIsDoneAgain) {
   const int64_t token = token_of("a");
   put("q/a", "two");
   EXPECT_EQ(token_of("a"), token) << "who has it has it still";
-  (void)stream_.said();
-  const std::string said = done(1, "a", token);
-  EXPECT_TRUE(said.starts_with("1#2 ended, again")) << said;
-  EXPECT_TRUE(said.ends_with("=two")) << said;
+  (void)stream_.responses();
+  const std::string responses = done(1, "a", token);
+  EXPECT_TRUE(responses.starts_with("1#2 ended, again")) << responses;
+  EXPECT_TRUE(responses.ends_with("=two")) << responses;
   EXPECT_GT(token_of("a"), token);
   (void)done(1, "a", token_of("a"));
-  EXPECT_FALSE(stands("q/a"));
+  EXPECT_FALSE(exists("q/a"));
 }
 
 TEST_F(QueuesTest, ATaskMayBeEndedByATransactionOfItsWorker) {
@@ -141,18 +141,18 @@ TEST_F(QueuesTest, ATaskMayBeEndedByATransactionOfItsWorker) {
   put("q/a");
   const int64_t token = token_of("a");
   // An etcd client completes the task by deleting its key.
-  world_.erase("q/a");
+  backend_.erase("q/a");
   put("q/b");
   EXPECT_EQ(worker_of("a"), "none") << "the leader cleans up";
   EXPECT_EQ(worker_of("b"), "w1");
   // The task is deleted and recreated before the leader notices.
-  world_.erase("q/b");
+  backend_.erase("q/b");
   put("q/b", "new");
   EXPECT_EQ(worker_of("b"), "w1");
   EXPECT_GT(token_of("b"), token);
-  const std::string said = stream_.said();
-  EXPECT_TRUE(said.find("!a@") != std::string::npos) << said;
-  EXPECT_TRUE(said.ends_with("=new")) << said;
+  const std::string responses = stream_.responses();
+  EXPECT_TRUE(responses.find("!a@") != std::string::npos) << responses;
+  EXPECT_TRUE(responses.ends_with("=new")) << responses;
 }
 
 TEST_F(QueuesTest, WhatALostSessionHadIsHandedOutAgain) {
@@ -161,9 +161,9 @@ TEST_F(QueuesTest, WhatALostSessionHadIsHandedOutAgain) {
   put("q/b");
   const int64_t token = token_of("a");
   (void)consume(2, 2);
-  (void)stream_.said();
-  world_.expire(1);
-  EXPECT_EQ(stream_.said().substr(0, 15), "1 ended EXPIRED");
+  (void)stream_.responses();
+  backend_.expire(1);
+  EXPECT_EQ(stream_.responses().substr(0, 15), "1 ended EXPIRED");
   EXPECT_EQ(worker_of("a"), "w2");
   EXPECT_EQ(worker_of("b"), "w2");
   EXPECT_GT(token_of("a"), token);
@@ -178,7 +178,7 @@ TEST_F(QueuesTest, WhatIsGivenBackWasNotTried) {
   back.mutable_give_back()->set_item("a");
   back.mutable_give_back()->set_token(token_of("a"));
   (void)consume(1, 0);
-  (void)asked(back);
+  (void)round_trip(back);
   EXPECT_EQ(worker_of("a"), "none");
   EXPECT_EQ(record_of("q", "a").attempts, 0U);
 }
@@ -187,30 +187,30 @@ TEST_F(QueuesTest, AFailureIsTriedAgainLaterAndTheTenthIsTheLast) {
   (void)consume(1, 1);
   put("q/a", "poison");
   for (uint32_t attempt = 1; attempt < kAttemptsMax; ++attempt) {
-    const std::string said = failed(1, "a");
-    EXPECT_TRUE(said.ends_with("ended, again")) << said;
+    const std::string responses = failed(1, "a");
+    EXPECT_TRUE(responses.ends_with("ended, again")) << responses;
     EXPECT_EQ(record_of("q", "a").attempts, attempt);
     EXPECT_EQ(worker_of("a"), "none");
-    EXPECT_EQ(world_.sessions().queues().standing("q")->later, 1U);
-    const auto lease = world_.view().lease(world_.view().record(later_record_key("q", "a"))->lease);
+    EXPECT_EQ(backend_.sessions().queues().summary("q")->later, 1U);
+    const auto lease = backend_.view().lease(backend_.view().record(delay_record_key("q", "a"))->lease);
     EXPECT_EQ(lease->ttl_ms, std::min<int64_t>(1000 << (attempt - 1), 600'000));
-    end_later("a");
+    expire_delay("a");
     EXPECT_EQ(worker_of("a"), "w1");
-    const std::string told = stream_.said();
+    const std::string told = stream_.responses();
     EXPECT_TRUE(told.ends_with(fmt::format("=poison after {}", attempt))) << told;
   }
-  const std::string said = failed(1, "a", "no such address");
-  EXPECT_TRUE(said.ends_with("ended")) << said;
-  EXPECT_FALSE(stands("q/a"));
-  EXPECT_EQ(world_.view().record(task_record_key("q", "a")), nullptr);
-  EXPECT_EQ(world_.view().get("q.dead/a")->value, "poison");
+  const std::string responses = failed(1, "a", "no such address");
+  EXPECT_TRUE(responses.ends_with("ended")) << responses;
+  EXPECT_FALSE(exists("q/a"));
+  EXPECT_EQ(backend_.view().record(task_record_key("q", "a")), nullptr);
+  EXPECT_EQ(backend_.view().get("q.dead/a")->value, "poison");
   EXPECT_EQ(record_of("q.dead", "a").error, "no such address");
   CommandBuilder retry;
-  ASSERT_TRUE(add_retry(world_.view(), "q", "a", retry));
+  ASSERT_TRUE(add_retry(backend_.view(), "q", "a", retry));
   apply(retry.build());
   EXPECT_EQ(worker_of("a"), "w1");
   EXPECT_EQ(record_of("q", "a").attempts, 0U);
-  EXPECT_FALSE(stands("q.dead/a"));
+  EXPECT_FALSE(exists("q.dead/a"));
 }
 
 TEST_F(QueuesTest, ATaskThatTakesItsWorkersAlongDiesToo) {
@@ -219,12 +219,12 @@ TEST_F(QueuesTest, ATaskThatTakesItsWorkersAlongDiesToo) {
     stream_.open(session);
     (void)consume(session, 1);
     EXPECT_NE(worker_of("a"), "none");
-    world_.expire(session);
-    world_.settle();
+    backend_.expire(session);
+    backend_.settle();
   }
   (void)consume(1, 1);
-  EXPECT_FALSE(stands("q/a"));
-  EXPECT_EQ(world_.view().get("q.dead/a")->value, "poison");
+  EXPECT_FALSE(exists("q/a"));
+  EXPECT_EQ(backend_.view().get("q.dead/a")->value, "poison");
 }
 
 TEST_F(QueuesTest, ADelayedTaskComesWhenItIsDue) {
@@ -234,9 +234,9 @@ TEST_F(QueuesTest, ADelayedTaskComesWhenItIsDue) {
   request.mutable_enqueue()->set_task("a");
   request.mutable_enqueue()->set_payload("later");
   request.mutable_enqueue()->set_delay_ms(60'000);
-  EXPECT_EQ(asked(request), "2#2 enqueued");
+  EXPECT_EQ(round_trip(request), "2#2 enqueued");
   EXPECT_EQ(worker_of("a"), "none");
-  end_later("a");
+  expire_delay("a");
   EXPECT_EQ(worker_of("a"), "w1");
 }
 
@@ -253,15 +253,15 @@ TEST_F(QueuesTest, AnIndexIsReadFromTheState) {
   (void)consume(1, 3);
   for (int i = 0; i < 50; ++i) put(fmt::format("q/{:02}", i));
   put("q/deeper/item");
-  world_.put("q/claim", LeaseId(3));
-  world_.sessions().on_state_replaced(world_.now);
-  world_.settle();
-  const auto standing = world_.sessions().queues().standing("q");
-  ASSERT_TRUE(standing);
-  EXPECT_EQ(standing->waiting, 47U);
-  EXPECT_EQ(standing->running, 3U);
-  EXPECT_EQ(standing->workers, 1U);
-  EXPECT_EQ(standing->longest, "00");
+  backend_.put("q/claim", LeaseId(3));
+  backend_.sessions().on_state_replaced(backend_.now);
+  backend_.settle();
+  const auto summary = backend_.sessions().queues().summary("q");
+  ASSERT_TRUE(summary);
+  EXPECT_EQ(summary->waiting, 47U);
+  EXPECT_EQ(summary->running, 3U);
+  EXPECT_EQ(summary->workers, 1U);
+  EXPECT_EQ(summary->longest, "00");
   EXPECT_EQ(worker_of("03"), "none");
 }
 
@@ -269,10 +269,10 @@ TEST_F(QueuesTest, AQueueThatIsForgottenWhileItIsReadHoldsUpNoOther) {
   (void)consume(1, 1);
   (void)consume(2, 1, {"z"});
   (void)consume(2, 0, {"z"});
-  world_.sessions().on_state_replaced(world_.now);
-  while (!world_.sessions().queues().standing("q")) ASSERT_TRUE(world_.step());
-  ASSERT_FALSE(world_.sessions().queues().standing("z"));
-  apply(encode_delete_queue(world_.view(), "z"));
+  backend_.sessions().on_state_replaced(backend_.now);
+  while (!backend_.sessions().queues().summary("q")) ASSERT_TRUE(backend_.step());
+  ASSERT_FALSE(backend_.sessions().queues().summary("z"));
+  apply(encode_delete_queue(backend_.view(), "z"));
   put("q/a");
   EXPECT_EQ(worker_of("a"), "w1");
 }
@@ -283,14 +283,14 @@ TEST_F(QueuesTest, NoTwoDecisionsAreMadeOnOneState) {
   request.mutable_consume()->add_queues("urgent");
   request.mutable_consume()->add_queues("q");
   request.mutable_consume()->set_capacity(1);
-  stream_.ask(request);
-  while (world_.writes_waiting() == 0 || !world_.sessions().queues().standing("q")) ASSERT_TRUE(world_.step());
+  stream_.send_request(request);
+  while (backend_.writes_waiting() == 0 || !backend_.sessions().queues().summary("q")) ASSERT_TRUE(backend_.step());
   // The assignment stays in flight while a snapshot makes the server forget it.
-  world_.delay_write();
-  world_.sessions().on_state_replaced(world_.now);
+  backend_.delay_write();
+  backend_.sessions().on_state_replaced(backend_.now);
   put("urgent/b");
   EXPECT_EQ(worker_of("b", "urgent"), "1");
-  world_.apply_late();
+  backend_.apply_delayed_writes();
   EXPECT_EQ(worker_of("a"), "none") << "it takes one";
 }
 
@@ -302,7 +302,7 @@ TEST_F(QueuesTest, BadRequestsAreRefused) {
   EXPECT_EQ(done(1, "a", 0), "1#5 error INVALID_REQUEST");
   apply(CommandBuilder().put(pool_key("p"), "{}", {}).build());
   EXPECT_EQ(consume(1, 1, {"p"}), "1#6 error IS_A_POOL");
-  world_.level = kQueuesLevel - 1;
+  backend_.level = kQueuesLevel - 1;
   EXPECT_EQ(consume(1, 1), "1#7 error NOT_YET");
 }
 
@@ -311,7 +311,7 @@ TEST(QueueRecords, AreReadAsTheyWereWritten) {
   ConsumerRecord consumer_again;
   ASSERT_TRUE(decode(encode(consumer), consumer_again));
   EXPECT_EQ(consumer_again, consumer);
-  EXPECT_EQ(consumer_in(consumer_record_key(LeaseId(0x1f))), LeaseId(0x1f));
+  EXPECT_EQ(parse_consumer_key(consumer_record_key(LeaseId(0x1f))), LeaseId(0x1f));
   const TaskRecord task{.created = Revision(9), .attempts = 3, .error = "no"};
   TaskRecord task_again;
   ASSERT_TRUE(decode(encode(task), task_again));

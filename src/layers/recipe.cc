@@ -95,12 +95,12 @@ std::optional<keyspace::KeyValue> oldest_child(const keyspace::View& view, ByteV
   const keyspace::KeyRange range = keyspace::KeyRange::of(prefix, prefix_end);
   // The oldest key is nearly always a claim. If it is not, search in batches of growing size.
   for (size_t count = 1;; count *= 16) {
-    const std::vector<keyspace::KeyValue> oldest = view.oldest_of(range, count);
+    const std::vector<keyspace::KeyValue> oldest = view.oldest_keys(range, count);
     for (const keyspace::KeyValue& key : oldest) {
       if (is_claim(prefix, key)) return key;
     }
     if (oldest.size() < count) return std::nullopt;
-    if (count >= kElderBelowMax) return oldest.front();
+    if (count >= kNestedKeysScanMax) return oldest.front();
   }
 }
 

@@ -23,7 +23,7 @@ namespace conclave::layers {
 
 // Derives an id for a lease that the cluster grants to itself. The caller must guard against a collision. A retry at a
 // later log index gets a different id.
-[[nodiscard]] constexpr LeaseId lease_of_cluster(LeaseId about, LogIndex index, uint64_t salt) {
+[[nodiscard]] constexpr LeaseId derive_internal_lease_id(LeaseId about, LogIndex index, uint64_t salt) {
   const uint64_t mixed = mix64(static_cast<uint64_t>(about.value()) ^ index.value() * 0x9e3779b97f4a7c15ULL ^ salt);
   return LeaseId(static_cast<int64_t>(mixed >> 1 | 1));
 }
@@ -42,7 +42,7 @@ namespace conclave::layers {
 [[nodiscard]] bool is_claim(ByteView prefix, const keyspace::KeyValue& key);
 // oldest_child() returns the owner of a native lock. It skips at most this many older keys of nested locks, such as
 // `orders/42` below `orders`. Beyond that it returns one of those keys, so that the caller waits, which is safe.
-inline constexpr size_t kElderBelowMax = 4096;
+inline constexpr size_t kNestedKeysScanMax = 4096;
 [[nodiscard]] std::optional<keyspace::KeyValue> oldest_child(const keyspace::View& view, ByteView prefix,
                                                              ByteView prefix_end);
 [[nodiscard]] bool is_child(ByteView prefix, ByteView key);

@@ -21,7 +21,7 @@ class RevisionTimes {
       samples_.back().last = revision;
       return;
     }
-    if (samples_.size() >= kSamplesMax) thin_out(now);
+    if (samples_.size() >= kSamplesMax) merge_old_samples(now);
     samples_.push_back({.last = revision, .since = now});
   }
   // A revision that predates the first sample gets the age of that sample.
@@ -40,7 +40,7 @@ class RevisionTimes {
     Instant since{};
   };
   // Merges neighbouring samples whose distance is small compared with their age.
-  void thin_out(Instant now) {
+  void merge_old_samples(Instant now) {
     size_t kept = 1;
     for (size_t at = 1; at < samples_.size(); ++at) {
       const Sample& sample = samples_[at];

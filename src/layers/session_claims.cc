@@ -30,9 +30,9 @@ const SessionClaims::Claim* SessionClaims::find(SessionId session, const std::st
   return found == of_session->second.claims.end() ? nullptr : &found->second;
 }
 
-bool SessionClaims::is_listed(SessionId session) const {
+bool SessionClaims::are_claims_loaded(SessionId session) const {
   const auto found = sessions_.find(session);
-  return found != sessions_.end() && found->second.is_listed;
+  return found != sessions_.end() && found->second.are_claims_loaded;
 }
 
 size_t SessionClaims::count_of(SessionId session) const {
@@ -52,8 +52,8 @@ const SessionClaims::Claim& SessionClaims::track(SessionId session, const std::s
     candidacies_[claim.key] = {session, name};
   } else {
     claim.waiter = ++last_waiter_;
-    const ClaimQueue::Outcome outcome =
-        queue_.wait(world_.view(), claim.waiter, claim_prefix(name), claim.key, token, ClaimQueue::Until::kLost);
+    const ClaimQueue::Outcome outcome = queue_.wait(backend_.view(), claim.waiter, claim_prefix(name), claim.key, token,
+                                                    ClaimQueue::NotifyUntil::kLost);
     ASSERT(outcome != ClaimQueue::Outcome::kLost);  // the caller has just read the claim
     claim.granted = outcome == ClaimQueue::Outcome::kGranted;
     waiters_[claim.waiter] = {session, name};
@@ -87,9 +87,9 @@ void SessionClaims::forget_ended(SessionId session, const std::vector<std::strin
     // If the cancelled operation never took effect, the claim belongs to another operation and must stay.
     const Claim* const claim = find(session, name);
     if (claim == nullptr) continue;
-    const std::optional<keyspace::KeyValue> own = world_.view().get(claim->key);
+    const std::optional<keyspace::KeyValue> own = backend_.view().get(claim->key);
     if (own && own->create == claim->token) continue;
-    const bool is_candidate = world_.view().record(candidate_record_key(name, session)) != nullptr;
+    const bool is_candidate = backend_.view().record(candidate_record_key(name, session)) != nullptr;
     if (claim->token == Revision() && is_candidate) continue;
     forget(session, name);
   }
@@ -110,21 +110,21 @@ v1::SessionResponse SessionClaims::state_of(SessionId session, const std::vector
 
 bool SessionClaims::owns(const std::string& name, const Claim& claim) {
   if (claim.granted || claim.token == Revision()) return claim.granted;
-  const keyspace::View& view = world_.view();
+  const keyspace::View& view = backend_.view();
   const std::optional<keyspace::KeyValue> owner = owner_of(view, name);
   if (!owner || owner->key == claim.key) return owner.has_value();
-  return at_once_of(view, *owner) > 1 && shared_.holds(view, name, {.create = claim.token, .key = claim.key});
+  return holder_limit_of(view, *owner) > 1 && shared_.holds(view, name, {.create = claim.token, .key = claim.key});
 }
 
 void SessionClaims::describe(SessionId session, v1::SessionAttached& out) {
   const auto found = sessions_.find(session);
   if (found == sessions_.end()) return;
   for (const auto& [name, claim] : found->second.claims) {
-    v1::Claim& told = *out.add_claims();
-    told.set_name(name);
-    told.set_kind(claim.kind == ClaimKind::kLock ? v1::LOCK : v1::ELECTION);
-    told.set_token(claim.token.value());
-    told.set_granted(owns(name, claim));
+    v1::Claim& claim_message = *out.add_claims();
+    claim_message.set_name(name);
+    claim_message.set_kind(claim.kind == ClaimKind::kLock ? v1::LOCK : v1::ELECTION);
+    claim_message.set_token(claim.token.value());
+    claim_message.set_granted(owns(name, claim));
   }
 }
 
@@ -132,11 +132,11 @@ void SessionClaims::describe(SessionId session, v1::SessionAttached& out) {
 
 void SessionClaims::erase(SessionId session, const v1::Cancel& cancel, CommandBuilder& command) const {
   if (!cancel.member().empty()) {
-    erase_member(command, world_.view(), session, member_key(cancel.names(0), cancel.member()));
+    erase_member(command, backend_.view(), session, member_key(cancel.names(0), cancel.member()));
     return;
   }
   for (const std::string& name : cancel.names()) {
-    erase_claim(command, world_.view(), session, name);
+    erase_claim(command, backend_.view(), session, name);
     // The leader can convert between a candidate record and a claim while this command is in flight, so delete both.
     command.erase_record(candidate_record_key(name, session));
   }
@@ -144,7 +144,7 @@ void SessionClaims::erase(SessionId session, const v1::Cancel& cancel, CommandBu
 
 // A granted claim must never be withdrawn, because another server may already have notified the client. Each deletion
 // is therefore guarded by the earlier claims that keep this one waiting.
-class SessionClaims::Remnant final : public Remains {
+class SessionClaims::ClaimWithdrawal final : public AbandonedClaims {
  public:
   struct Name {
     std::string name;
@@ -154,22 +154,22 @@ class SessionClaims::Remnant final : public Remains {
   };
 
   // `is_partly_lost` means that one of several claims was lost, so the operation can never be granted as a whole.
-  Remnant(SessionClaims& claims, SessionId session, std::vector<Name> names, bool is_void)
-      : claims_(claims), session_(session), names_(std::move(names)), is_void_(is_void) {}
+  ClaimWithdrawal(SessionClaims& claims, SessionId session, std::vector<Name> names, bool is_partly_lost)
+      : claims_(claims), session_(session), names_(std::move(names)), is_partly_lost_(is_partly_lost) {}
 
   void clear() override { names_.clear(); }
 
   std::optional<CommandBuilder> next() override {
-    const keyspace::View& view = claims_.world_.view();
-    standing_.clear();
-    std::vector<SharedLine::Claim> before;
+    const keyspace::View& view = claims_.backend_.view();
+    remaining_.clear();
+    std::vector<SharedLockQueue::Claim> before;
     for (const auto& [name, token, may_be_candidate] : names_) {
       const std::string key = claim_key(name, lease_of(session_));
       const std::optional<keyspace::KeyValue> own = view.get(key);
       const bool is_it = token == Revision() || may_be_candidate || (own && own->create == token);
       if (own && own->lease == lease_of(session_) && is_it) {
-        if (before.empty()) before = ahead_of(view, name, *own);
-        standing_.emplace_back(name, own->create);
+        if (before.empty()) before = blockers_of(view, name, *own);
+        remaining_.emplace_back(name, own->create);
         continue;
       }
       const std::string candidate = candidate_record_key(name, session_);
@@ -180,13 +180,13 @@ class SessionClaims::Remnant final : public Remains {
       if (token != Revision() && (!decode(record->value, decoded) || decoded.since == LogIndex())) continue;
       return CommandBuilder().if_record_at(candidate, record->written_at).erase_record(candidate);
     }
-    if (standing_.empty() || (before.empty() && !is_void_)) return std::nullopt;
+    if (remaining_.empty() || (before.empty() && !is_partly_lost_)) return std::nullopt;
     CommandBuilder command;
-    if (!is_void_) {
+    if (!is_partly_lost_) {
       for (const auto& [create, claim] : before) command.if_created(claim, create);
     }
-    for (const auto& [name, create] : standing_) command.if_created(claim_key(name, lease_of(session_)), create);
-    for (const auto& [name, create] : standing_) erase_claim(command, view, session_, name);
+    for (const auto& [name, create] : remaining_) command.if_created(claim_key(name, lease_of(session_)), create);
+    for (const auto& [name, create] : remaining_) erase_claim(command, view, session_, name);
     return command;
   }
 
@@ -194,45 +194,46 @@ class SessionClaims::Remnant final : public Remains {
 
  private:
   // Returns the claims that block `own`. The result is empty if `own` holds the lock.
-  [[nodiscard]] std::vector<SharedLine::Claim> ahead_of(const keyspace::View& view, const std::string& name,
-                                                        const keyspace::KeyValue& own) {
+  [[nodiscard]] std::vector<SharedLockQueue::Claim> blockers_of(const keyspace::View& view, const std::string& name,
+                                                                const keyspace::KeyValue& own) {
     const std::optional<keyspace::KeyValue> owner = owner_of(view, name);
     if (!owner || owner->key == own.key) return {};
-    if (at_once_of(view, *owner) == 1) return {{.create = owner->create, .key = std::string(owner->key)}};
-    const SharedLine::Claim claim{.create = own.create, .key = std::string(own.key)};
-    const SharedLine& line = claims_.shared_.know(view, name);
-    return line.holds(claim) ? std::vector<SharedLine::Claim>() : line.ahead(claim, at_once_of(view, own));
+    if (holder_limit_of(view, *owner) == 1) return {{.create = owner->create, .key = std::string(owner->key)}};
+    const SharedLockQueue::Claim claim{.create = own.create, .key = std::string(own.key)};
+    const SharedLockQueue& line = claims_.shared_.load_now(view, name);
+    return line.holds(claim) ? std::vector<SharedLockQueue::Claim>() : line.blockers(claim, holder_limit_of(view, own));
   }
 
   SessionClaims& claims_;
   const SessionId session_;
   std::vector<Name> names_;
-  const bool is_void_;
-  std::vector<std::pair<std::string, Revision>> standing_;  // the name and token of each claim that next() found
+  const bool is_partly_lost_;
+  std::vector<std::pair<std::string, Revision>> remaining_;  // the name and token of each claim that next() found
 };
 
-bool SessionClaims::Remnant::finish() {
-  if (standing_.empty()) return true;
-  if (!claims_.speakers_.is_spoken_for(session_)) return false;
+bool SessionClaims::ClaimWithdrawal::finish() {
+  if (remaining_.empty()) return true;
+  if (!claims_.registry_.is_attached(session_)) return false;
   REACHED(session_withdrawn_too_late);
-  for (const auto& [name, create] : standing_) {
-    const ClaimKind kind = claim_record_of(claims_.world_.view(), claim_key(name, lease_of(session_))).kind;
+  for (const auto& [name, create] : remaining_) {
+    const ClaimKind kind = claim_record_of(claims_.backend_.view(), claim_key(name, lease_of(session_))).kind;
     const Claim& claim = claims_.track(session_, name, kind, create, 0);
-    if (claim.granted) claims_.tell_granted(session_, name, claim);
+    if (claim.granted) claims_.send_granted(session_, name, claim);
   }
   return false;
 }
 
-std::unique_ptr<Remains> SessionClaims::take_back(SessionId session, uint64_t sequence,
-                                                  const std::vector<std::string>& names, bool may_happen) {
-  std::vector<Remnant::Name> remaining;
-  bool is_void = false;
+std::unique_ptr<AbandonedClaims> SessionClaims::start_withdrawal(SessionId session, uint64_t sequence,
+                                                                 const std::vector<std::string>& names,
+                                                                 bool may_be_in_flight) {
+  std::vector<ClaimWithdrawal::Name> remaining;
+  bool is_partly_lost = false;
   for (const std::string& name : names) {
     const Claim* const claim = find(session, name);
     // Leave a claim alone if it belongs to another operation or was loaded when the session attached.
-    const bool is_its = claim != nullptr && claim->operation == sequence;
-    if (!is_its && !may_happen) {
-      is_void = true;
+    const bool belongs_to_operation = claim != nullptr && claim->operation == sequence;
+    if (!belongs_to_operation && !may_be_in_flight) {
+      is_partly_lost = true;
       continue;
     }
     if (claim == nullptr) {
@@ -241,30 +242,30 @@ std::unique_ptr<Remains> SessionClaims::take_back(SessionId session, uint64_t se
       remaining.push_back(
           {.name = name, .token = claim->token, .may_be_candidate = claim->kind == ClaimKind::kElection});
     }
-    if (is_its) forget(session, name);
+    if (belongs_to_operation) forget(session, name);
   }
-  return std::make_unique<Remnant>(*this, session, std::move(remaining), is_void);
+  return std::make_unique<ClaimWithdrawal>(*this, session, std::move(remaining), is_partly_lost);
 }
 
 // ---- Loading claims from the keyspace ----
 
-void SessionClaims::list(Instant now, SessionId session, std::move_only_function<void(Instant now)> then) {
-  Listing listing{.session = session, .from = {}, .names = {}, .then = std::move(then)};
+void SessionClaims::list(Instant now, SessionId session, std::move_only_function<void(Instant now)> callback) {
+  LeaseScan listing{.session = session, .from = {}, .names = {}, .callback = std::move(callback)};
   if (step(listing)) {
     finish(now, std::move(listing));
     return;
   }
   REACHED(session_listed_in_pieces);
   // Only the first scan sees concurrent changes, so a scan that has to wait must restart from the beginning.
-  if (!listings_.empty()) listing.from.clear();
-  listings_.push_back(std::move(listing));
+  if (!lease_scans_.empty()) listing.from.clear();
+  lease_scans_.push_back(std::move(listing));
 }
 
 // Scans one batch of the lease's keys. Returns true when the scan is complete.
-bool SessionClaims::step(Listing& listing) const {
+bool SessionClaims::step(LeaseScan& listing) const {
   const LeaseId lease = lease_of(listing.session);
   const std::string suffix = claim_key("", lease);  // a slash and the lease id in hexadecimal
-  const std::vector<std::string> keys = world_.view().lease_keys(lease, listing.from, lease_keys_per_turn_);
+  const std::vector<std::string> keys = backend_.view().lease_keys(lease, listing.from, lease_keys_per_turn_);
   // The lease can also have keys that are not claims.
   for (const std::string& key : keys) {
     if (key.size() > suffix.size() && key.ends_with(suffix)) {
@@ -277,14 +278,14 @@ bool SessionClaims::step(Listing& listing) const {
 }
 
 // Reads each claim again, because some may have been deleted during the scan.
-void SessionClaims::finish(Instant now, Listing listing) {
-  const keyspace::View& view = world_.view();
+void SessionClaims::finish(Instant now, LeaseScan listing) {
+  const keyspace::View& view = backend_.view();
   const SessionId session = listing.session;
-  struct Standing {
+  struct LoadedClaim {
     ClaimKind kind = ClaimKind::kElection;
     Revision token;  // zero for a candidate that has no claim yet
   };
-  std::map<std::string, Standing> found;
+  std::map<std::string, LoadedClaim> found;
   for (const std::string& name : listing.names) {
     const std::string key = claim_key(name, lease_of(session));
     const std::optional<keyspace::KeyValue> own = view.get(key);
@@ -311,47 +312,47 @@ void SessionClaims::finish(Instant now, Listing listing) {
     if (known != nullptr && known->token == standing.token) continue;
     track(session, name, standing.kind, standing.token, known == nullptr ? 0 : known->operation);
   }
-  if (!found.empty()) sessions_.at(session).is_listed = true;
-  listing.then(now);
-  if (!speakers_.is_spoken_for(session)) forget(session);
+  if (!found.empty()) sessions_.at(session).are_claims_loaded = true;
+  listing.callback(now);
+  if (!registry_.is_attached(session)) forget(session);
 }
 
 void SessionClaims::work(Instant now, size_t rechecks_max) {
   if (queue_.is_rechecking()) {
-    (void)queue_.recheck(world_.view(), rechecks_max);
+    (void)queue_.recheck(backend_.view(), rechecks_max);
     take_decisions();
   }
   if (shared_.has_work()) {
-    queue_.decide_shared(world_.view());
+    queue_.decide_shared(backend_.view());
     take_decisions();
   }
-  if (listings_.empty() || !step(listings_.front())) return;
-  Listing listing = std::move(listings_.front());
-  listings_.pop_front();
+  if (lease_scans_.empty() || !step(lease_scans_.front())) return;
+  LeaseScan listing = std::move(lease_scans_.front());
+  lease_scans_.pop_front();
   finish(now, std::move(listing));
 }
 
 // ---- Applied entries ----
 
-void SessionClaims::note(const keyspace::Version& event) {
-  queue_.note(event);
-  if (!shared_.empty()) shared_.note(world_.view(), event.key->bytes());
+void SessionClaims::on_event(const keyspace::Version& event) {
+  queue_.on_event(event);
+  if (!shared_.empty()) shared_.on_event(backend_.view(), event.key->bytes());
   if (event.is_tombstone()) return;
   const ByteView key = event.key->bytes();
   const auto candidacy = candidacies_.find(key);
-  if (candidacy != candidacies_.end()) noted_candidacies_.push_back(candidacy->second);
-  if (listings_.empty()) return;
-  const LeaseId listed = lease_of(listings_.front().session);
+  if (candidacy != candidacies_.end()) changed_candidacies_.push_back(candidacy->second);
+  if (lease_scans_.empty()) return;
+  const LeaseId listed = lease_of(lease_scans_.front().session);
   if (LeaseId(event.lease()) == listed && key == claim_key(name_of(key), listed)) {
     REACHED(session_claimed_while_listed);
-    listings_.front().names.insert(std::string(name_of(key)));
+    lease_scans_.front().names.insert(std::string(name_of(key)));
   }
 }
 
-void SessionClaims::take_noted() {
-  queue_.decide_noted(world_.view());
+void SessionClaims::finish_entry() {
+  queue_.finish_entry(backend_.view());
   take_decisions();
-  for (const auto& [session, name] : std::exchange(noted_candidacies_, {})) follow_candidate(session, name);
+  for (const auto& [session, name] : std::exchange(changed_candidacies_, {})) refresh_candidate(session, name);
 }
 
 void SessionClaims::on_too_many_events() {
@@ -361,32 +362,32 @@ void SessionClaims::on_too_many_events() {
   all.reserve(candidacies_.size());
   for (const auto& [key, candidacy] : candidacies_) all.push_back(candidacy);
   std::ranges::sort(all);
-  for (const auto& [session, name] : all) follow_candidate(session, name);
+  for (const auto& [session, name] : all) refresh_candidate(session, name);
   // Restart the scan, because the entry may have created claims in the part that was already scanned.
-  if (!listings_.empty()) listings_.front().from.clear();
+  if (!lease_scans_.empty()) lease_scans_.front().from.clear();
 }
 
 void SessionClaims::on_state_replaced() {
   shared_.clear();
-  if (!listings_.empty()) listings_.front().from.clear();
+  if (!lease_scans_.empty()) lease_scans_.front().from.clear();
 }
 
 void SessionClaims::on_candidate_record(SessionId session, const std::string& name) {
   // A candidacy that the session withdrew itself is no longer tracked, so it is not reported as lost.
-  if (sessions_.contains(session)) follow_candidate(session, name);
+  if (sessions_.contains(session)) refresh_candidate(session, name);
 }
 
 // Checks whether a tracked candidate has received a claim, is still waiting, or has been removed.
-void SessionClaims::follow_candidate(SessionId session, const std::string& name) {
+void SessionClaims::refresh_candidate(SessionId session, const std::string& name) {
   const Claim* const known = find(session, name);
   if (known == nullptr || known->token != Revision()) return;
-  const std::optional<keyspace::KeyValue> own = world_.view().get(known->key);
+  const std::optional<keyspace::KeyValue> own = backend_.view().get(known->key);
   if (own && own->lease == lease_of(session)) {
     const Claim& claim = track(session, name, ClaimKind::kElection, own->create, known->operation);
-    if (claim.granted) tell_granted(session, name, claim);
+    if (claim.granted) send_granted(session, name, claim);
     return;
   }
-  if (world_.view().record(candidate_record_key(name, session)) == nullptr) tell_lost(session, name);
+  if (backend_.view().record(candidate_record_key(name, session)) == nullptr) send_lost(session, name);
 }
 
 void SessionClaims::take_decisions() {
@@ -397,24 +398,24 @@ void SessionClaims::take_decisions() {
     Claim& claim = sessions_.at(session).claims.at(name);
     if (decision.outcome == ClaimQueue::Outcome::kGranted) {
       claim.granted = true;
-      tell_granted(session, name, claim);
+      send_granted(session, name, claim);
     } else if (!claim.granted && claim.kind == ClaimKind::kElection &&
-               world_.view().record(candidate_record_key(name, session)) != nullptr) {
+               backend_.view().record(candidate_record_key(name, session)) != nullptr) {
       REACHED(session_candidate_again);
       track(session, name, ClaimKind::kElection, {}, claim.operation);
     } else {
-      tell_lost(session, name);
+      send_lost(session, name);
     }
   }
 }
 
 // ---- Notifications ----
 
-void SessionClaims::tell_granted(SessionId session, const std::string& name, const Claim& claim) {
-  v1::SessionResponse out = speakers_.response(session, 0);
+void SessionClaims::send_granted(SessionId session, const std::string& name, const Claim& claim) {
+  v1::SessionResponse out = registry_.response(session, 0);
   out.mutable_granted()->set_name(name);
   out.mutable_granted()->set_token(claim.token.value());
-  speakers_.push(session, out);
+  registry_.push(session, out);
   const std::vector<std::string>* const names = operations_->waits_for(session, claim.operation);
   if (names == nullptr) return;
   const auto waits = [&](const std::string& other) {
@@ -424,14 +425,14 @@ void SessionClaims::tell_granted(SessionId session, const std::string& name, con
   if (std::ranges::none_of(*names, waits)) operations_->end_wait(session, claim.operation);
 }
 
-void SessionClaims::tell_lost(SessionId session, const std::string& name) {
+void SessionClaims::send_lost(SessionId session, const std::string& name) {
   const Claim claim = *find(session, name);
-  v1::SessionResponse out = speakers_.response(session, 0);
+  v1::SessionResponse out = registry_.response(session, 0);
   v1::Lost& lost = *out.mutable_lost();
   lost.set_name(name);
   lost.set_token(claim.token.value());
   RequestRecord record;
-  const keyspace::Record* request = world_.view().record(request_record_key(claim.key));
+  const keyspace::Record* request = backend_.view().record(request_record_key(claim.key));
   if (request != nullptr && decode(request->value, record) && record.forced && record.token == claim.token.value()) {
     lost.set_reason(v1::Lost::FORCED);
     lost.set_note(record.note);
@@ -439,60 +440,60 @@ void SessionClaims::tell_lost(SessionId session, const std::string& name) {
   forget(session, name);
   const std::vector<std::string>* const names = operations_->waits_for(session, claim.operation);
   // The operation's other claims remain until the client cancels them or the wait times out.
-  const auto stands = [&](const std::string& other) { return find(session, other) != nullptr; };
-  if (names != nullptr && std::ranges::none_of(*names, stands)) operations_->end_wait(session, claim.operation);
-  speakers_.push(session, out);
+  const auto exists = [&](const std::string& other) { return find(session, other) != nullptr; };
+  if (names != nullptr && std::ranges::none_of(*names, exists)) operations_->end_wait(session, claim.operation);
+  registry_.push(session, out);
 }
 
 // Reports claims that an operator released by force. This is repeated on every attachment, and the client ignores
 // tokens that it does not hold.
-void SessionClaims::tell_forced(StreamId stream, SessionId session) {
-  world_.view().scan_lease_records(
+void SessionClaims::send_forced_releases(StreamId stream, SessionId session) {
+  backend_.view().scan_lease_records(
       lease_of(session), kRequestRecords, SIZE_MAX, [&](ByteView key, const keyspace::Record& record) {
         if (!key.starts_with(kRequestRecords)) return false;
         RequestRecord request;
         const std::string name(name_of(key.substr(kRequestRecords.size())));
         if (!decode(record.value, request) || !request.forced || find(session, name) != nullptr) return true;
-        v1::SessionResponse out = speakers_.response(session, 0);
+        v1::SessionResponse out = registry_.response(session, 0);
         v1::Lost& lost = *out.mutable_lost();
         lost.set_name(name);
         lost.set_token(request.token);
         lost.set_reason(v1::Lost::FORCED);
         lost.set_note(request.note);
-        speakers_.send(stream, std::move(out));
+        registry_.send(stream, std::move(out));
         return true;
       });
 }
 
-void SessionClaims::tell_requests(SessionId session) {
+void SessionClaims::send_release_requests(SessionId session) {
   const auto found = sessions_.find(session);
   if (found == sessions_.end()) return;
   for (const auto& [name, claim] : found->second.claims) {
     if (!owns(name, claim)) continue;
     RequestRecord record;
-    const keyspace::Record* request = world_.view().record(request_record_key(claim.key));
-    if (request != nullptr && decode(request->value, record)) tell_request(session, name, claim, record);
+    const keyspace::Record* request = backend_.view().record(request_record_key(claim.key));
+    if (request != nullptr && decode(request->value, record)) send_release_request(session, name, claim, record);
   }
 }
 
 void SessionClaims::on_request_record(ByteView key) {
-  const keyspace::Record* record = world_.view().record(key);
+  const keyspace::Record* record = backend_.view().record(key);
   if (record == nullptr) return;
   const SessionId session = session_of(record->lease);
   const std::string name(name_of(key.substr(kRequestRecords.size())));
   const Claim* const claim = find(session, name);
   RequestRecord request;
-  if (claim != nullptr && decode(record->value, request)) tell_request(session, name, *claim, request);
+  if (claim != nullptr && decode(record->value, request)) send_release_request(session, name, *claim, request);
 }
 
-void SessionClaims::tell_request(SessionId session, const std::string& name, const Claim& claim,
-                                 const RequestRecord& record) {
+void SessionClaims::send_release_request(SessionId session, const std::string& name, const Claim& claim,
+                                         const RequestRecord& record) {
   if (record.forced || record.token != claim.token.value()) return;
-  v1::SessionResponse out = speakers_.response(session, 0);
+  v1::SessionResponse out = registry_.response(session, 0);
   out.mutable_release_requested()->set_name(name);
   out.mutable_release_requested()->set_token(record.token);
   out.mutable_release_requested()->set_note(record.note);
-  speakers_.push(session, out);
+  registry_.push(session, out);
 }
 
 }  // namespace conclave::layers

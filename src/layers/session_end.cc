@@ -7,7 +7,7 @@
 #include "layers/claim_record.h"
 #include "layers/command_builder.h"
 #include "layers/recipe.h"
-#include "layers/shared_line.h"
+#include "layers/shared_lock_queue.h"
 
 namespace conclave::layers {
 namespace {
@@ -15,7 +15,7 @@ namespace {
 // Limits the delayed claims of one session. SessionsOptions allows a session fewer claims than this.
 constexpr size_t kClaimsMax = 4000;
 // Limits the scan of a shared lock's queue. To be safe, a claim behind this many holders is treated as a holder.
-constexpr size_t kElderMax = 1024;
+constexpr size_t kHoldersScanMax = 1024;
 
 // Returns the lock delays of the lease's claims, by key.
 std::map<std::string, uint32_t> delays_of(const keyspace::View& view, LeaseId lease, size_t count) {
@@ -32,47 +32,47 @@ std::map<std::string, uint32_t> delays_of(const keyspace::View& view, LeaseId le
 }
 
 // Returns the claims that block `own`. If there are none, `own` holds the lock and its lock delay applies.
-std::vector<SharedLine::Claim> ahead_of(const keyspace::View& view, const keyspace::KeyValue& own) {
+std::vector<SharedLockQueue::Claim> blockers_of(const keyspace::View& view, const keyspace::KeyValue& own) {
   const ByteView name = name_of(own.key);
   const std::string prefix = claim_prefix(name);
   const std::string end = claim_prefix_end(prefix);
   const std::optional<keyspace::KeyValue> owner = oldest_child(view, prefix, end);
   if (!owner || owner->key == own.key) return {};
-  if (at_once_of(view, *owner) == 1) return {{.create = owner->create, .key = std::string(owner->key)}};
-  SharedLine line;
-  for (const keyspace::KeyValue& elder : view.oldest_of(keyspace::KeyRange::of(prefix, end), kElderMax)) {
+  if (holder_limit_of(view, *owner) == 1) return {{.create = owner->create, .key = std::string(owner->key)}};
+  SharedLockQueue line;
+  for (const keyspace::KeyValue& elder : view.oldest_keys(keyspace::KeyRange::of(prefix, end), kHoldersScanMax)) {
     if (is_claim(prefix, elder))
-      line.put({.create = elder.create, .key = std::string(elder.key)}, at_once_of(view, elder));
+      line.put({.create = elder.create, .key = std::string(elder.key)}, holder_limit_of(view, elder));
   }
-  (void)line.settle(kElderMax);
-  const SharedLine::Claim claim{.create = own.create, .key = std::string(own.key)};
+  (void)line.compute_holders(kHoldersScanMax);
+  const SharedLockQueue::Claim claim{.create = own.create, .key = std::string(own.key)};
   if (line.holds(claim) || line.holders() == line.claims()) return {};
-  return line.ahead(claim, at_once_of(view, own));
+  return line.blockers(claim, holder_limit_of(view, own));
 }
 
 }  // namespace
 
-bool may_linger(const keyspace::View& view, LeaseId lease) {
+bool has_lock_delay(const keyspace::View& view, LeaseId lease) {
   return !delays_of(view, lease, 1).empty();
 }
 
-std::optional<std::string> encode_lingering_end(const keyspace::View& view, LeaseId lease) {
+std::optional<std::string> encode_expiry_with_lock_delay(const keyspace::View& view, LeaseId lease) {
   CommandBuilder command;
   command.if_lease(lease);
   std::map<uint32_t, std::vector<std::string>> owned;  // the keys of held claims, grouped by lock delay
   for (const auto& [key, delay_ms] : delays_of(view, lease, kClaimsMax)) {
     const std::optional<keyspace::KeyValue> own = view.get(key);
     if (!own || own->lease != lease) continue;
-    const std::vector<SharedLine::Claim> ahead = ahead_of(view, *own);
-    for (const auto& [create, elder] : ahead) command.if_created(elder, create);
-    if (!ahead.empty()) continue;
+    const std::vector<SharedLockQueue::Claim> blockers = blockers_of(view, *own);
+    for (const auto& [create, elder] : blockers) command.if_created(elder, create);
+    if (!blockers.empty()) continue;
     command.if_created(key, own->create);
     owned[delay_ms].push_back(key);
   }
   if (owned.empty()) return std::nullopt;
   REACHED(session_end_lingers);
   for (const auto& [delay_ms, keys] : owned) {
-    const LeaseId linger = lease_of_cluster(lease, view.index(), delay_ms);
+    const LeaseId linger = derive_internal_lease_id(lease, view.index(), delay_ms);
     command.if_no_lease(linger);
     command.grant(linger, delay_ms);
     for (const std::string& key : keys) command.move(key, linger);

@@ -12,8 +12,8 @@
 namespace conclave::layers {
 
 // Returns whether any claim on the lease has a lock delay. It reads no keys, so it is safe during a large entry.
-[[nodiscard]] bool may_linger(const keyspace::View& view, LeaseId lease);
+[[nodiscard]] bool has_lock_delay(const keyspace::View& view, LeaseId lease);
 // Returns the command, or nullopt if an ordinary lease expiry has the same effect.
-[[nodiscard]] std::optional<std::string> encode_lingering_end(const keyspace::View& view, LeaseId lease);
+[[nodiscard]] std::optional<std::string> encode_expiry_with_lock_delay(const keyspace::View& view, LeaseId lease);
 
 }  // namespace conclave::layers

@@ -8,10 +8,10 @@
 namespace conclave::layers {
 namespace {
 
-constexpr int kItemsTold = 1000;
-constexpr size_t kBytesTold = size_t{1} << 20;
-constexpr size_t kKeysPerLook = 1024;
-constexpr size_t kSessionsPerLook = 256;
+constexpr int kItemsPerMessageMax = 1000;
+constexpr size_t kMessageBytesMax = size_t{1} << 20;
+constexpr size_t kKeysPerBatch = 1024;
+constexpr size_t kSessionsPerTurn = 256;
 
 void set_item(v1::OwnedItem& out, ByteView item, int64_t token) {
   out.set_item(std::string(item));
@@ -30,22 +30,22 @@ void set_value(v1::OwnedItem& out, const keyspace::View& view, ByteView pool) {
   }
 }
 
-PoolItemName name_in(ByteView owner_key) {
+PoolItemName parse_owner_key(ByteView owner_key) {
   return split_item(owner_key.substr(kOwnedKeys.size())).value_or(PoolItemName());
 }
 
 }  // namespace
 
 // Splits the updates for one pool or queue into messages of limited size.
-class SessionItems::Messages {
+class SessionItems::ItemMessages {
  public:
   // Returns the message to append to, and starts a new one if the last is full.
   [[nodiscard]] v1::Items& last() {
-    if (all_.empty() || all_.back().yours_size() == kItemsTold || bytes_ > kBytesTold) {
+    if (messages_.empty() || messages_.back().yours_size() == kItemsPerMessageMax || bytes_ > kMessageBytesMax) {
       bytes_ = 0;
-      all_.emplace_back();
+      messages_.emplace_back();
     }
-    return all_.back();
+    return messages_.back();
   }
   void add(ByteView name, int64_t token, const keyspace::View& view, ByteView pool) {
     v1::OwnedItem& item = *last().add_yours();
@@ -53,21 +53,21 @@ class SessionItems::Messages {
     set_value(item, view, pool);
     bytes_ += item.ByteSizeLong();
   }
-  [[nodiscard]] std::vector<v1::Items>& all() { return all_; }
+  [[nodiscard]] std::vector<v1::Items>& all() { return messages_; }
 
  private:
-  std::vector<v1::Items> all_;
+  std::vector<v1::Items> messages_;
   size_t bytes_ = 0;  // the size of the last message
 };
 
 void SessionItems::list(SessionId session, const std::string& serves) {
-  if (!speakers_.is_spoken_for(session)) return;
-  bool is_worker = !serves.empty() || world_.view().record(consumer_record_key(lease_of(session))) != nullptr;
-  world_.view().scan_lease_records(lease_of(session), kWorkerRecords, 1, [&](ByteView key, const keyspace::Record&) {
+  if (!registry_.is_attached(session)) return;
+  bool is_worker = !serves.empty() || backend_.view().record(consumer_record_key(lease_of(session))) != nullptr;
+  backend_.view().scan_lease_records(lease_of(session), kWorkerRecords, 1, [&](ByteView key, const keyspace::Record&) {
     is_worker = is_worker || key.starts_with(kWorkerRecords);
     return false;
   });
-  for (const std::string& key : world_.view().lease_keys(lease_of(session), kOwnedKeys, 1)) {
+  for (const std::string& key : backend_.view().lease_keys(lease_of(session), kOwnedKeys, 1)) {
     is_worker = is_worker || key.starts_with(kOwnedKeys);
   }
   if (!is_worker) return;
@@ -92,19 +92,19 @@ void SessionItems::forget(SessionId session) {
 // ---- Full lists ----
 
 void SessionItems::work() {
-  for (size_t left = kSessionsPerLook; left > 0 && !to_check_.empty(); --left) {
+  for (size_t left = kSessionsPerTurn; left > 0 && !to_check_.empty(); --left) {
     list(to_check_.back());
     to_check_.pop_back();
   }
   if (to_list_.empty()) return;
   const auto next = to_list_.extract(to_list_.begin());
   const SessionId session = next.key();
-  if (!speakers_.is_spoken_for(session)) return;
+  if (!registry_.is_attached(session)) return;
   forget(session);
-  const keyspace::View& view = world_.view();
+  const keyspace::View& view = backend_.view();
   std::set<std::string>& own = sessions_[session];
   // Group the items by pool or queue.
-  std::map<std::string, Messages> pools;
+  std::map<std::string, ItemMessages> pools;
   for (const std::string& pool : next.mapped()) (void)pools[pool].last();
   view.scan_lease_records(lease_of(session), kWorkerRecords, SIZE_MAX, [&](ByteView key, const keyspace::Record&) {
     const std::optional<WorkerName> worker = split_worker(key);
@@ -118,17 +118,17 @@ void SessionItems::work() {
   }
   std::string from(kOwnedKeys);
   for (bool more = true; more;) {
-    const std::vector<std::string> keys = view.lease_keys(lease_of(session), from, kKeysPerLook);
-    more = keys.size() == kKeysPerLook;
+    const std::vector<std::string> keys = view.lease_keys(lease_of(session), from, kKeysPerBatch);
+    more = keys.size() == kKeysPerBatch;
     for (const std::string& key : keys) {
       if (!key.starts_with(kOwnedKeys)) {
         more = false;
         break;
       }
       const std::optional<keyspace::KeyValue> owned = view.get(key);
-      const PoolItemName name = name_in(key);
+      const PoolItemName name = parse_owner_key(key);
       if (!owned || name.item.empty()) continue;
-      Messages& messages = pools[std::string(name.pool)];
+      ItemMessages& messages = pools[std::string(name.pool)];
       const int64_t token = owned->create.value();
       messages.add(name.item, token, view, name.pool);
       const bool is_wanted = !owner_value_of(owned->value).next.empty();
@@ -138,52 +138,52 @@ void SessionItems::work() {
     }
     if (more) from = keys.back() + '\0';
   }
-  for (auto& [pool, messages] : pools) tell(session, pool, messages, true);
+  for (auto& [pool, messages] : pools) send_items(session, pool, messages, true);
 }
 
-void SessionItems::tell(SessionId session, const std::string& name, Messages& messages, bool whole) {
+void SessionItems::send_items(SessionId session, const std::string& name, ItemMessages& messages, bool whole) {
   for (v1::Items& items : messages.all()) {
-    v1::SessionResponse out = speakers_.response(session, 0);
+    v1::SessionResponse out = registry_.response(session, 0);
     items.set_pool(name);
     items.set_whole(whole);
     items.set_more(whole && &items != &messages.all().back());
     *out.mutable_items() = std::move(items);
-    speakers_.push(session, out);
+    registry_.push(session, out);
   }
 }
 
 // ---- Incremental updates ----
 
-void SessionItems::note(const keyspace::Version& event) {
+void SessionItems::on_event(const keyspace::Version& event) {
   const ByteView key = event.key->bytes();
   if (!key.starts_with(kOwnedKeys)) return;
-  const bool is_its = event.lease() != 0 && speakers_.is_spoken_for(session_of(LeaseId(event.lease())));
-  if (is_its || owned_.contains(key)) noted_.emplace_back(key);
+  const bool owner_is_attached = event.lease() != 0 && registry_.is_attached(session_of(LeaseId(event.lease())));
+  if (owner_is_attached || owned_.contains(key)) changed_keys_.emplace_back(key);
 }
 
-void SessionItems::tell_noted() {
-  if (noted_.empty()) return;
-  News news;
-  for (const std::string& key : std::exchange(noted_, {})) check(key, news);
-  for (auto& [to, messages] : news) tell(to.first, to.second, messages, false);
+void SessionItems::finish_entry() {
+  if (changed_keys_.empty()) return;
+  PendingUpdates updates;
+  for (const std::string& key : std::exchange(changed_keys_, {})) check(key, updates);
+  for (auto& [to, messages] : updates) send_items(to.first, to.second, messages, false);
 }
 
 // Compares an ownership key with its tracked state, and reports any loss, grant or recall.
-void SessionItems::check(const std::string& key, News& news) {
-  const keyspace::View& view = world_.view();
+void SessionItems::check(const std::string& key, PendingUpdates& updates) {
+  const keyspace::View& view = backend_.view();
   const std::optional<keyspace::KeyValue> now = view.get(key);
-  const PoolItemName name = name_in(key);
+  const PoolItemName name = parse_owner_key(key);
   const std::string pool(name.pool);
   const auto known = owned_.find(key);
   if (known != owned_.end() && (!now || now->create.value() != known->second.token)) {
     REACHED(session_item_lost);
     const SessionId session = known->second.session;
-    set_item(*news[{session, pool}].last().add_lost(), name.item, known->second.token);
+    set_item(*updates[{session, pool}].last().add_lost(), name.item, known->second.token);
     forget(session, key);
   }
   if (!now) return;
   const SessionId session = session_of(now->lease);
-  if (!speakers_.is_spoken_for(session)) return;
+  if (!registry_.is_attached(session)) return;
   const auto owner = sessions_.find(session);
   if (owner == sessions_.end()) {
     // The session has had no full list from this server, because its Serve was cancelled or ran on another server.
@@ -196,14 +196,14 @@ void SessionItems::check(const std::string& key, News& news) {
   const bool is_wanted = !owner_value_of(now->value).next.empty();
   if (is_new) {
     owner->second.insert(key);
-    news[{session, pool}].add(name.item, token, view, pool);
+    updates[{session, pool}].add(name.item, token, view, pool);
   }
-  if (is_wanted && !owned->second.is_wanted) set_item(*news[{session, pool}].last().add_wanted(), name.item, token);
+  if (is_wanted && !owned->second.is_wanted) set_item(*updates[{session, pool}].last().add_wanted(), name.item, token);
   owned->second = {.session = session, .token = token, .is_wanted = is_wanted};
 }
 
 void SessionItems::on_too_many_events() {
-  to_check_ = speakers_.all_sessions();
+  to_check_ = registry_.all_sessions();
 }
 
 }  // namespace conclave::layers

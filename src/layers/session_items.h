@@ -14,13 +14,13 @@
 
 #include "conclave/v1/session.pb.h"
 #include "keyspace/interface.h"
-#include "layers/speakers.h"
+#include "layers/stream_registry.h"
 
 namespace conclave::layers {
 
 class SessionItems {
  public:
-  SessionItems(SessionsWorld& world, Speakers& speakers) : world_(world), speakers_(speakers) {}
+  SessionItems(SessionsBackend& backend, StreamRegistry& registry) : backend_(backend), registry_(registry) {}
 
   // Schedules sending the session's full list. The pool or queue `serves` is included even if its list is empty.
   void list(SessionId session, const std::string& serves = {});
@@ -30,8 +30,8 @@ class SessionItems {
 
   // Call on_event() for each event of an entry and then finish_entry(). For a very large entry, call
   // on_too_many_events() instead, which resends all lists.
-  void note(const keyspace::Version& event);
-  void tell_noted();
+  void on_event(const keyspace::Version& event);
+  void finish_entry();
   void on_too_many_events();
   [[nodiscard]] bool has_work() const { return !to_list_.empty() || !to_check_.empty(); }
   // Sends the next scheduled list, or checks a batch of sessions for items.
@@ -47,16 +47,17 @@ class SessionItems {
     using is_transparent = void;
     size_t operator()(std::string_view key) const { return std::hash<std::string_view>()(key); }
   };
-  class Messages;
-  using News = std::map<std::pair<SessionId, std::string>, Messages>;  // by session and the name of the pool or queue
-  void check(const std::string& key, News& news);
-  void tell(SessionId session, const std::string& name, Messages& messages, bool whole);
+  class ItemMessages;
+  using PendingUpdates =
+      std::map<std::pair<SessionId, std::string>, ItemMessages>;  // by session and the name of the pool or queue
+  void check(const std::string& key, PendingUpdates& updates);
+  void send_items(SessionId session, const std::string& name, ItemMessages& messages, bool whole);
 
-  SessionsWorld& world_;
-  Speakers& speakers_;
+  SessionsBackend& backend_;
+  StreamRegistry& registry_;
   std::unordered_map<SessionId, std::set<std::string>> sessions_;        // the ownership keys of each session
   std::unordered_map<std::string, Owned, Hash, std::equal_to<>> owned_;  // by ownership key
-  std::vector<std::string> noted_;
+  std::vector<std::string> changed_keys_;
   std::vector<SessionId> to_check_;
   // sessions that await a full list, with the pools they just joined
   std::map<SessionId, std::set<std::string>> to_list_;

@@ -31,22 +31,22 @@ void SessionLifecycle::open(StreamId id, const v1::SessionRequest& request) {
   const v1::OpenSession& open = request.open();
   const SessionId session = session_of(request.session());
   if (open.session() != 0 && open.session() != request.session()) {
-    speakers_.refuse(id, session, 0, invalid_request("two different sessions are named"));
+    registry_.refuse(id, session, 0, invalid_request("two different sessions are named"));
     return;
   }
   if (open.secret().size() < kSecretBytesMin || open.secret().size() > kSecretBytesMax) {
-    speakers_.refuse(id, session, 0, invalid_request("a secret has 16 to 64 bytes"));
+    registry_.refuse(id, session, 0, invalid_request("a secret has 16 to 64 bytes"));
     return;
   }
   if (open.ttl_ms() < kTtlMsMin || open.ttl_ms() > kTtlMsMax) {
-    speakers_.refuse(id, session, 0, {kInvalidArgument, "INVALID_TTL", "ttl_ms must be between 1 second and 30 days"});
+    registry_.refuse(id, session, 0, {kInvalidArgument, "INVALID_TTL", "ttl_ms must be between 1 second and 30 days"});
     return;
   }
   if (open.description().size() > keyspace::kSessionDescriptionBytesMax) {
-    speakers_.refuse(id, session, 0, invalid_request("a description has at most 256 bytes"));
+    registry_.refuse(id, session, 0, invalid_request("a description has at most 256 bytes"));
     return;
   }
-  const std::string hash = world_.hash_of(open.secret());
+  const std::string hash = backend_.hash_of(open.secret());
   std::string body;
   keyspace::encode(keyspace::SessionOpen{.session = session,
                                          .lease = lease_of(session),
@@ -58,94 +58,95 @@ void SessionLifecycle::open(StreamId id, const v1::SessionRequest& request) {
 }
 
 // The caller is checked again after a read round if it was refused, and after the entry if the rules changed before it.
-void SessionLifecycle::propose_open(StreamId id, SessionId session, const std::string& body, bool is_proven) {
+void SessionLifecycle::propose_open(StreamId id, SessionId session, const std::string& body, bool is_fresh) {
   v1::SessionRequest request;
   request.mutable_open();
-  const std::optional<Refusal> denial = world_.check_access(id, request, is_proven);
-  if (denial && is_proven) {
-    speakers_.refuse(id, session, 0, *denial);
+  const std::optional<Refusal> denial = backend_.check_access(id, request, is_fresh);
+  if (denial && is_fresh) {
+    registry_.refuse(id, session, 0, *denial);
     return;
   }
-  ++speakers_.find(id)->requests_under_way;
-  const Ticket ticket = asked_.add([this, id, session, body](Instant, Ticket, const Answer& answer) {
-    Speakers::Stream* const stream = speakers_.find(id);
-    if (stream == nullptr) return;
-    --stream->requests_under_way;
-    const bool rules_changed = answer.reply != nullptr && answer.reply->error == ErrorId::kAuthOldRevision;
-    if (answer.what == Answer::What::kReady || rules_changed) {
-      propose_open(id, session, body, true);
-    } else {
-      on_opened(id, session, answer);
-    }
-  });
+  ++registry_.find(id)->requests_in_flight;
+  const BackendRequestId request_id =
+      pending_.add([this, id, session, body](Instant, BackendRequestId, const RequestResult& answer) {
+        StreamRegistry::Stream* const stream = registry_.find(id);
+        if (stream == nullptr) return;
+        --stream->requests_in_flight;
+        const bool rules_changed = answer.reply != nullptr && answer.reply->error == ErrorId::kAuthOldRevision;
+        if (answer.kind == RequestResult::Kind::kReady || rules_changed) {
+          propose_open(id, session, body, true);
+        } else {
+          on_opened(id, session, answer);
+        }
+      });
   if (denial) {
-    world_.read(ticket);
+    backend_.read(request_id);
   } else {
-    world_.write_checked(id, ticket, {.kind = CommandKind::kSessionOpen}, body);
+    backend_.write_checked(id, request_id, {.kind = CommandKind::kSessionOpen}, body);
   }
 }
 
-void SessionLifecycle::on_opened(StreamId id, SessionId session, const Answer& answer) {
-  if (answer.what != Answer::What::kApplied) {
-    const bool is_known = answer.what == Answer::What::kRefused;
-    speakers_.refuse(id, session, 0, is_known ? refusal_of(answer.reason) : kUnknownOutcome);
+void SessionLifecycle::on_opened(StreamId id, SessionId session, const RequestResult& answer) {
+  if (answer.kind != RequestResult::Kind::kApplied) {
+    const bool is_known = answer.kind == RequestResult::Kind::kRefused;
+    registry_.refuse(id, session, 0, is_known ? refusal_of(answer.reason) : kUnknownOutcome);
     return;
   }
   const ErrorId error = answer.reply->error;
   if (error == ErrorId::kSessionExists || error == ErrorId::kLeaseExists) {
-    speakers_.refuse(
+    registry_.refuse(
         id, session, 0,
         {kAlreadyExists, "SESSION_EXISTS", "another session or lease has that number: choose one at random"});
     return;
   }
   if (error != ErrorId::kNone) {
-    speakers_.refuse(id, session, 0, invalid_request(keyspace::error_text(error)));
+    registry_.refuse(id, session, 0, invalid_request(keyspace::error_text(error)));
     return;
   }
-  const keyspace::Session* known = world_.view().session(session);
-  const std::optional<keyspace::LeaseInfo> lease = world_.view().lease(lease_of(session));
+  const keyspace::Session* known = backend_.view().session(session);
+  const std::optional<keyspace::LeaseInfo> lease = backend_.view().lease(lease_of(session));
   // A retried Open can find a session whose incarnation has already advanced.
   const uint64_t incarnation = known == nullptr ? 1 : std::max<uint64_t>(1, known->incarnation);
-  if (!check_user(id, session) || !speak_for(id, session, incarnation)) return;
-  v1::SessionResponse out = speakers_.response(session, 0);
+  if (!check_user(id, session) || !add_attachment(id, session, incarnation)) return;
+  v1::SessionResponse out = registry_.response(session, 0);
   out.mutable_opened()->set_ttl_ms(lease ? lease->ttl_ms : 0);
-  speakers_.send(id, std::move(out));
+  registry_.send(id, std::move(out));
 }
 
 void SessionLifecycle::attach(StreamId id, SessionId session, const v1::AttachSession& request) {
   if (request.incarnation() == 0 || request.incarnation() > kProtocolNumberMax) {
-    speakers_.refuse(id, session, 0, invalid_request("an incarnation is counted from 1"));
+    registry_.refuse(id, session, 0, invalid_request("an incarnation is counted from 1"));
     return;
   }
   if (request.secret().size() > kSecretBytesMax) {
-    speakers_.refuse(id, session, 0, {kUnauthenticated, "WRONG_SECRET", "that is not the session's secret"});
+    registry_.refuse(id, session, 0, {kUnauthenticated, "WRONG_SECRET", "that is not the session's secret"});
     return;
   }
   Attachment attachment{.stream = id,
                         .session = session,
-                        .secret_hash = world_.hash_of(request.secret()),
+                        .secret_hash = backend_.hash_of(request.secret()),
                         .incarnation = request.incarnation(),
-                        .asked = request};
-  attachment.asked.clear_secret();
+                        .request = request};
+  attachment.request.clear_secret();
   attach_after_read(std::move(attachment));
 }
 
-void SessionLifecycle::introduce(Instant now, StreamId stream, const v1::SessionIdentity& identity) {
+void SessionLifecycle::attach_for_call(Instant now, StreamId stream, const v1::SessionIdentity& identity) {
   const SessionId session = session_of(identity.session());
   if (identity.session() <= 0 || identity.incarnation() == 0 || identity.incarnation() > kProtocolNumberMax ||
       identity.secret().size() > kSecretBytesMax) {
-    speakers_.refuse(stream, session, 0,
+    registry_.refuse(stream, session, 0,
                      invalid_request("session and incarnation must be positive, and the secret at most 64 bytes"));
     return;
   }
   Attachment attachment{.stream = stream,
                         .session = session,
-                        .secret_hash = world_.hash_of(identity.secret()),
+                        .secret_hash = backend_.hash_of(identity.secret()),
                         .incarnation = identity.incarnation(),
-                        .lists = false};
-  if (Speakers::Stream* const call = speakers_.find(stream)) call->is_unary_call = true;
+                        .lists_claims = false};
+  if (StreamRegistry::Stream* const call = registry_.find(stream)) call->is_unary_call = true;
   // A session that is unknown here may have just been opened elsewhere, so that case needs a read round.
-  if (world_.view().session(session) != nullptr) {
+  if (backend_.view().session(session) != nullptr) {
     begin_attachment(now, attachment);
   } else {
     attach_after_read(std::move(attachment));
@@ -153,56 +154,57 @@ void SessionLifecycle::introduce(Instant now, StreamId stream, const v1::Session
 }
 
 void SessionLifecycle::attach_after_read(Attachment attachment) {
-  Speakers::Stream* const stream = speakers_.find(attachment.stream);
+  StreamRegistry::Stream* const stream = registry_.find(attachment.stream);
   if (stream == nullptr) return;
-  ++stream->requests_under_way;
-  world_.read(asked_.add([this, attachment = std::move(attachment)](Instant now, Ticket, const Answer& answer) mutable {
-    Speakers::Stream* const asking = speakers_.find(attachment.stream);
-    if (asking == nullptr) return;
-    --asking->requests_under_way;
-    if (answer.what != Answer::What::kReady) {
-      speakers_.refuse(attachment.stream, attachment.session, 0, retryable_refusal_of(answer.reason));
-    } else if (world_.is_settled()) {
-      begin_attachment(now, attachment);
-    } else {
-      REACHED(session_attached_after_large_entry);
-      unsettled_.push_back(std::move(attachment));
-    }
-  }));
+  ++stream->requests_in_flight;
+  backend_.read(pending_.add(
+      [this, attachment = std::move(attachment)](Instant now, BackendRequestId, const RequestResult& answer) mutable {
+        StreamRegistry::Stream* const context = registry_.find(attachment.stream);
+        if (context == nullptr) return;
+        --context->requests_in_flight;
+        if (answer.kind != RequestResult::Kind::kReady) {
+          registry_.refuse(attachment.stream, attachment.session, 0, retryable_refusal_of(answer.reason));
+        } else if (backend_.is_readable()) {
+          begin_attachment(now, attachment);
+        } else {
+          REACHED(session_attached_after_large_entry);
+          deferred_.push_back(std::move(attachment));
+        }
+      }));
 }
 
 // For a full Attach, a read round has confirmed that the state is no older than the request.
 void SessionLifecycle::begin_attachment(Instant now, const Attachment& attachment) {
   const StreamId stream = attachment.stream;
   const SessionId session = attachment.session;
-  const keyspace::View& view = world_.view();
+  const keyspace::View& view = backend_.view();
   const keyspace::Session* known = view.session(session);
   if (known == nullptr) {
-    speakers_.refuse(stream, session, 0, {kNotFound, "SESSION_EXPIRED", "the session does not exist or has ended"});
+    registry_.refuse(stream, session, 0, {kNotFound, "SESSION_EXPIRED", "the session does not exist or has ended"});
     return;
   }
   if (ByteView(known->secret_hash.data(), known->secret_hash.size()) != attachment.secret_hash) {
-    speakers_.refuse(stream, session, 0, {kUnauthenticated, "WRONG_SECRET", "that is not the session's secret"});
+    registry_.refuse(stream, session, 0, {kUnauthenticated, "WRONG_SECRET", "that is not the session's secret"});
     return;
   }
   // A unary call is authorised per operation instead, because releasing needs only the session's secret.
-  if (attachment.lists && !check_user(stream, session)) return;
-  const v1::Place& place = attachment.asked.place();
+  if (attachment.lists_claims && !check_user(stream, session)) return;
+  const v1::Place& place = attachment.request.place();
   if (place.index() > view.index().value() || place.revision() > view.revision().value()) {
     REACHED(session_place_unknown);
-    speakers_.refuse(stream, session, 0,
+    registry_.refuse(stream, session, 0,
                      {kOutOfRange, "PLACE_UNKNOWN",
                       "the client has seen a newer state than the cluster's, which must have been restored"});
     return;
   }
   if (attachment.incarnation < known->incarnation) {
-    speakers_.refuse(stream, session, 0, refusal_of(keyspace::ErrorId::kStaleIncarnation));
+    registry_.refuse(stream, session, 0, refusal_of(keyspace::ErrorId::kStaleIncarnation));
     return;
   }
-  const bool is_later = attachment.incarnation > speakers_.incarnation_of(session);
-  if (!speak_for(stream, session, attachment.incarnation)) return;
+  const bool is_later = attachment.incarnation > registry_.incarnation_of(session);
+  if (!add_attachment(stream, session, attachment.incarnation)) return;
   if (is_later) operations_.drop_parked(session);
-  if (attachment.lists) {
+  if (attachment.lists_claims) {
     claims_.list(now, session, [this, attachment](Instant) { finish_attachment(attachment); });
   } else {
     finish_attachment(attachment);
@@ -212,21 +214,21 @@ void SessionLifecycle::begin_attachment(Instant now, const Attachment& attachmen
 void SessionLifecycle::finish_attachment(const Attachment& attachment) {
   const SessionId session = attachment.session;
   // The session may have ended or been taken over while its claims were loading.
-  if (!speakers_.speaks(attachment.stream, session)) return;
-  v1::SessionResponse out = speakers_.response(session, 0);
+  if (!registry_.is_attached_to(attachment.stream, session)) return;
+  v1::SessionResponse out = registry_.response(session, 0);
   v1::SessionAttached& attached = *out.mutable_attached();
-  if (const std::optional<keyspace::LeaseInfo> lease = world_.view().lease(lease_of(session))) {
+  if (const std::optional<keyspace::LeaseInfo> lease = backend_.view().lease(lease_of(session))) {
     attached.set_ttl_ms(lease->ttl_ms);
   }
-  if (attachment.lists) {
+  if (attachment.lists_claims) {
     claims_.describe(session, attached);
-    members_.describe(session, attachment.asked, attached);
+    members_.describe(session, attachment.request, attached);
     // Report forced releases first. Otherwise the client would see a claim missing from the list without the reason.
-    claims_.tell_forced(attachment.stream, session);
+    claims_.send_forced_releases(attachment.stream, session);
   }
-  speakers_.send(attachment.stream, std::move(out));
-  if (!attachment.lists) return;
-  claims_.tell_requests(session);
+  registry_.send(attachment.stream, std::move(out));
+  if (!attachment.lists_claims) return;
+  claims_.send_release_requests(session);
   items_.list(session);
 }
 
@@ -235,14 +237,14 @@ bool SessionLifecycle::check_user(StreamId stream, SessionId session) {
   v1::SessionRequest request;
   request.set_session(lease_of(session).value());
   request.mutable_attach();
-  const std::optional<Refusal> denial = world_.check_access(stream, request, true);
-  if (denial) speakers_.refuse(stream, session, 0, *denial);
+  const std::optional<Refusal> denial = backend_.check_access(stream, request, true);
+  if (denial) registry_.refuse(stream, session, 0, *denial);
   return !denial;
 }
 
 // Sends an error and returns false if the session cannot be attached.
-bool SessionLifecycle::speak_for(StreamId stream, SessionId session, uint64_t incarnation) {
-  const std::optional<std::vector<StreamId>> before = speakers_.add(stream, session, incarnation);
+bool SessionLifecycle::add_attachment(StreamId stream, SessionId session, uint64_t incarnation) {
+  const std::optional<std::vector<StreamId>> before = registry_.add(stream, session, incarnation);
   if (!before) return false;
   for (const StreamId other : *before) observers_.stop(other, session);
   return true;
@@ -251,42 +253,43 @@ bool SessionLifecycle::speak_for(StreamId stream, SessionId session, uint64_t in
 void SessionLifecycle::close(StreamId stream, SessionId session) {
   std::string body;
   keyspace::append_int64_field(body, 1, lease_of(session).value());
-  const Ticket ticket = asked_.add([this, stream, session](Instant, Ticket, const Answer& answer) {
-    if (answer.what == Answer::What::kApplied) {
-      // Closing also succeeds if the session had already ended.
-      end_session(session, v1::SessionEnded::CLOSED);
-      v1::SessionResponse out = speakers_.response(session, 0);
-      out.mutable_closed();
-      speakers_.send(stream, std::move(out));
-    } else {
-      const bool is_known = answer.what == Answer::What::kRefused;
-      speakers_.refuse(stream, session, 0, is_known ? retryable_refusal_of(answer.reason) : kUnknownOutcome);
-    }
-  });
-  world_.write(ticket, {.kind = CommandKind::kLeaseRevoke}, body);
+  const BackendRequestId request_id =
+      pending_.add([this, stream, session](Instant, BackendRequestId, const RequestResult& answer) {
+        if (answer.kind == RequestResult::Kind::kApplied) {
+          // Closing also succeeds if the session had already ended.
+          end_session(session, v1::SessionEnded::CLOSED);
+          v1::SessionResponse out = registry_.response(session, 0);
+          out.mutable_closed();
+          registry_.send(stream, std::move(out));
+        } else {
+          const bool is_known = answer.kind == RequestResult::Kind::kRefused;
+          registry_.refuse(stream, session, 0, is_known ? retryable_refusal_of(answer.reason) : kUnknownOutcome);
+        }
+      });
+  backend_.write(request_id, {.kind = CommandKind::kLeaseRevoke}, body);
 }
 
 // ---- Detaching and ending ----
 
 void SessionLifecycle::detach(StreamId stream, SessionId session) {
   observers_.stop(stream, session);
-  speakers_.remove(stream, session);
-  drop_if_unheard(session);
+  registry_.remove(stream, session);
+  forget_if_detached(session);
 }
 
 // Forgets a session that has no stream left on this server. Pending withdrawals continue.
-void SessionLifecycle::drop_if_unheard(SessionId session) {
-  if (speakers_.is_spoken_for(session)) return;
-  operations_.forget_unheard(session);
+void SessionLifecycle::forget_if_detached(SessionId session) {
+  if (registry_.is_attached(session)) return;
+  operations_.forget_detached(session);
   members_.forget(session);
   items_.forget(session);
 }
 
 void SessionLifecycle::end_session(SessionId session, v1::SessionEnded::Reason reason) {
-  v1::SessionResponse out = speakers_.response(session, 0);
+  v1::SessionResponse out = registry_.response(session, 0);
   out.mutable_ended()->set_reason(reason);
-  speakers_.push(session, out);
-  for (const StreamId stream : speakers_.end(session)) observers_.stop(stream, session);
+  registry_.push(session, out);
+  for (const StreamId stream : registry_.end(session)) observers_.stop(stream, session);
   operations_.end(session);
   claims_.forget(session);
   members_.forget(session);
@@ -296,43 +299,43 @@ void SessionLifecycle::end_session(SessionId session, v1::SessionEnded::Reason r
 void SessionLifecycle::set_lagging(Instant now, bool lagging) {
   if (lagging == is_lagging_) return;
   is_lagging_ = lagging;
-  to_hand_over_.clear();
+  streams_to_redirect_.clear();
   if (!lagging) return;
-  hand_over_at_ = std::max(hand_over_at_, now);
-  for (const auto& [id, stream] : speakers_.streams()) {
-    if (!stream.sessions.empty()) to_hand_over_.push_back(id);
+  next_redirect_at_ = std::max(next_redirect_at_, now);
+  for (const auto& [id, stream] : registry_.streams()) {
+    if (!stream.sessions.empty()) streams_to_redirect_.push_back(id);
   }
 }
 
-void SessionLifecycle::hand_over(Instant now) {
-  while (!to_hand_over_.empty() && hand_over_at_ <= now) {
-    const StreamId id = to_hand_over_.front();
-    to_hand_over_.pop_front();
-    const Speakers::Stream* const stream = speakers_.find(id);
+void SessionLifecycle::redirect_due_sessions(Instant now) {
+  while (!streams_to_redirect_.empty() && next_redirect_at_ <= now) {
+    const StreamId id = streams_to_redirect_.front();
+    streams_to_redirect_.pop_front();
+    const StreamRegistry::Stream* const stream = registry_.find(id);
     if (stream == nullptr) continue;
     const std::set<SessionId> sessions = stream->sessions;
     for (const SessionId session : sessions) {
       REACHED(session_handed_over);
-      v1::SessionResponse out = speakers_.response(session, 0);
+      v1::SessionResponse out = registry_.response(session, 0);
       out.mutable_ended()->set_reason(v1::SessionEnded::MOVED);
-      speakers_.send(id, std::move(out));
+      registry_.send(id, std::move(out));
       detach(id, session);
     }
-    handed_over_ += sessions.size();
-    hand_over_at_ = now + Duration(std::chrono::seconds(1)) * static_cast<int64_t>(sessions.size()) /
-                              static_cast<int64_t>(handed_over_per_second_);
+    redirected_sessions_ += sessions.size();
+    next_redirect_at_ = now + Duration(std::chrono::seconds(1)) * static_cast<int64_t>(sessions.size()) /
+                                  static_cast<int64_t>(redirects_per_second_);
   }
 }
 
 void SessionLifecycle::close_stream(StreamId stream) {
   observers_.stop(stream);
-  for (const SessionId session : speakers_.close(stream)) drop_if_unheard(session);
+  for (const SessionId session : registry_.close(stream)) forget_if_detached(session);
 }
 
-void SessionLifecycle::run_settled(Instant now) {
-  for (size_t count = unsettled_.size(); count > 0; --count) {
-    const Attachment attachment = std::move(unsettled_.front());
-    unsettled_.pop_front();
+void SessionLifecycle::run_deferred(Instant now) {
+  for (size_t count = deferred_.size(); count > 0; --count) {
+    const Attachment attachment = std::move(deferred_.front());
+    deferred_.pop_front();
     begin_attachment(now, attachment);
   }
 }

@@ -15,13 +15,13 @@ namespace conclave::layers {
 
 class SessionLifecycle {
  public:
-  SessionLifecycle(size_t handed_over_per_second, SessionsWorld& world, Asked& asked, Speakers& speakers,
-                   Operations& operations, SessionClaims& claims, SessionMembers& members, SessionItems& items,
-                   ElectionObservers& observers)
-      : handed_over_per_second_(handed_over_per_second),
-        world_(world),
-        asked_(asked),
-        speakers_(speakers),
+  SessionLifecycle(size_t redirects_per_second, SessionsBackend& backend, PendingRequests& pending,
+                   StreamRegistry& registry, Operations& operations, SessionClaims& claims, SessionMembers& members,
+                   SessionItems& items, ElectionObservers& observers)
+      : redirects_per_second_(redirects_per_second),
+        backend_(backend),
+        pending_(pending),
+        registry_(registry),
         operations_(operations),
         claims_(claims),
         members_(members),
@@ -30,7 +30,7 @@ class SessionLifecycle {
 
   void open(StreamId stream, const v1::SessionRequest& request);
   void attach(StreamId stream, SessionId session, const v1::AttachSession& request);
-  void introduce(Instant now, StreamId stream, const v1::SessionIdentity& identity);
+  void attach_for_call(Instant now, StreamId stream, const v1::SessionIdentity& identity);
   void close(StreamId stream, SessionId session);
   void detach(StreamId stream, SessionId session);
   void close_stream(StreamId stream);
@@ -38,14 +38,14 @@ class SessionLifecycle {
   void end_session(SessionId session, v1::SessionEnded::Reason reason);
 
   // Attachments are deferred while a large entry is being applied.
-  [[nodiscard]] bool has_unsettled() const { return !unsettled_.empty(); }
-  void run_settled(Instant now);
+  [[nodiscard]] bool has_deferred() const { return !deferred_.empty(); }
+  void run_deferred(Instant now);
 
   // A server that lags behind the leader redirects its sessions to other servers, at a limited rate.
   void set_lagging(Instant now, bool lagging);
-  void hand_over(Instant now);
-  [[nodiscard]] Instant next_deadline() const { return to_hand_over_.empty() ? kNever : hand_over_at_; }
-  [[nodiscard]] uint64_t handed_over() const { return handed_over_; }
+  void redirect_due_sessions(Instant now);
+  [[nodiscard]] Instant next_deadline() const { return streams_to_redirect_.empty() ? kNever : next_redirect_at_; }
+  [[nodiscard]] uint64_t redirected_sessions() const { return redirected_sessions_; }
 
  private:
   // A pending request to attach a session to a stream.
@@ -54,34 +54,34 @@ class SessionLifecycle {
     SessionId session;
     std::string secret_hash;
     uint64_t incarnation = 0;
-    v1::AttachSession asked;  // the secret has been removed
-    bool lists = true;        // the response lists everything that the session owns; false for a unary call
+    v1::AttachSession request;  // the secret has been removed
+    bool lists_claims = true;   // the response lists everything that the session owns; false for a unary call
   };
 
-  void propose_open(StreamId stream, SessionId session, const std::string& body, bool is_proven);
-  void on_opened(StreamId stream, SessionId session, const Answer& answer);
+  void propose_open(StreamId stream, SessionId session, const std::string& body, bool is_fresh);
+  void on_opened(StreamId stream, SessionId session, const RequestResult& answer);
   void attach_after_read(Attachment attachment);
   void begin_attachment(Instant now, const Attachment& attachment);
   void finish_attachment(const Attachment& attachment);
   [[nodiscard]] bool check_user(StreamId stream, SessionId session);
-  [[nodiscard]] bool speak_for(StreamId stream, SessionId session, uint64_t incarnation);
-  void drop_if_unheard(SessionId session);
+  [[nodiscard]] bool add_attachment(StreamId stream, SessionId session, uint64_t incarnation);
+  void forget_if_detached(SessionId session);
 
-  const size_t handed_over_per_second_;
-  SessionsWorld& world_;
-  Asked& asked_;
-  Speakers& speakers_;
+  const size_t redirects_per_second_;
+  SessionsBackend& backend_;
+  PendingRequests& pending_;
+  StreamRegistry& registry_;
   Operations& operations_;
   SessionClaims& claims_;
   SessionMembers& members_;
   SessionItems& items_;
   ElectionObservers& observers_;
 
-  std::deque<Attachment> unsettled_;
+  std::deque<Attachment> deferred_;
   bool is_lagging_ = false;
-  std::deque<StreamId> to_hand_over_;  // may contain streams that have closed since
-  Instant hand_over_at_{};
-  uint64_t handed_over_ = 0;
+  std::deque<StreamId> streams_to_redirect_;  // may contain streams that have closed since
+  Instant next_redirect_at_{};
+  uint64_t redirected_sessions_ = 0;
 };
 
 }  // namespace conclave::layers

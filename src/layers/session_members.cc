@@ -36,8 +36,8 @@ size_t SessionMembers::count_of(SessionId session) const {
   return found == keys_.end() ? 0 : found->second.size();
 }
 
-void SessionMembers::follow(SessionId session, const std::string& key) {
-  if (!speakers_.is_spoken_for(session)) return;
+void SessionMembers::track(SessionId session, const std::string& key) {
+  if (!registry_.is_attached(session)) return;
   keys_[session].insert(key);
   by_key_[key].insert(session);
 }
@@ -57,26 +57,26 @@ void SessionMembers::forget(SessionId session) {
   }
 }
 
-void SessionMembers::describe(SessionId session, const v1::AttachSession& asked, v1::SessionAttached& out) {
-  if (!asked.members().empty()) out.set_knows_members(true);
+void SessionMembers::describe(SessionId session, const v1::AttachSession& request, v1::SessionAttached& out) {
+  if (!request.members().empty()) out.set_knows_members(true);
   size_t looked_at = 0;
-  for (const v1::Membership& membership : asked.members()) {
+  for (const v1::Membership& membership : request.members()) {
     if (++looked_at > kMembershipsMax) return;
     const std::string key = member_key(membership.group(), membership.member());
-    if (!is_member(world_.view(), session, key)) continue;
+    if (!is_member(backend_.view(), session, key)) continue;
     *out.add_members() = membership;
-    follow(session, key);
+    track(session, key);
   }
 }
 
-void SessionMembers::note(const keyspace::Version& event) {
+void SessionMembers::on_event(const keyspace::Version& event) {
   if (by_key_.empty()) return;
   const auto found = by_key_.find(event.key->bytes());
-  if (found != by_key_.end()) noted_.push_back(found->first);
+  if (found != by_key_.end()) changed_keys_.push_back(found->first);
 }
 
-void SessionMembers::tell_noted() {
-  for (const std::string& key : std::exchange(noted_, {})) check(key);
+void SessionMembers::finish_entry() {
+  for (const std::string& key : std::exchange(changed_keys_, {})) check(key);
 }
 
 void SessionMembers::on_too_many_events() {
@@ -97,18 +97,18 @@ void SessionMembers::work(size_t keys_max) {
 void SessionMembers::check(const std::string& key) {
   const auto found = by_key_.find(key);
   if (found == by_key_.end()) return;
-  const std::optional<keyspace::KeyValue> now = world_.view().get(key);
+  const std::optional<keyspace::KeyValue> now = backend_.view().get(key);
   const LeaseId has_it = now ? now->lease : LeaseId();
   const std::set<SessionId> sessions = found->second;
   for (const SessionId session : sessions) {
     if (lease_of(session) == has_it) continue;
     REACHED(session_member_replaced);
-    v1::SessionResponse out = speakers_.response(session, 0);
+    v1::SessionResponse out = registry_.response(session, 0);
     out.mutable_replaced()->set_group(std::string(name_of(key)));
     out.mutable_replaced()->set_member(key.substr(name_of(key).size() + 1));
     out.mutable_replaced()->set_by(has_it.value());
     forget(session, key);
-    speakers_.push(session, out);
+    registry_.push(session, out);
   }
 }
 

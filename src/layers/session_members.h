@@ -13,7 +13,7 @@
 #include "conclave/v1/session.pb.h"
 #include "keyspace/interface.h"
 #include "layers/command_builder.h"
-#include "layers/speakers.h"
+#include "layers/stream_registry.h"
 
 namespace conclave::layers {
 
@@ -25,22 +25,22 @@ void erase_member(CommandBuilder& command, const keyspace::View& view, SessionId
 
 class SessionMembers {
  public:
-  SessionMembers(SessionsWorld& world, Speakers& speakers) : world_(world), speakers_(speakers) {}
+  SessionMembers(SessionsBackend& backend, StreamRegistry& registry) : backend_(backend), registry_(registry) {}
 
   [[nodiscard]] size_t count_of(SessionId session) const;
   // Starts tracking an existing membership. Does nothing if the session is not attached to this server.
-  void follow(SessionId session, const std::string& key);
+  void track(SessionId session, const std::string& key);
   void forget(SessionId session, const std::string& key);
   void forget(SessionId session);
   // Reports which of the memberships named in the request still exist, and starts tracking those.
-  void describe(SessionId session, const v1::AttachSession& asked, v1::SessionAttached& out);
+  void describe(SessionId session, const v1::AttachSession& request, v1::SessionAttached& out);
 
   // Call on_event() for each event of an entry and then finish_entry(). For a very large entry, call
   // on_too_many_events() instead, which rechecks all memberships.
-  void note(const keyspace::Version& event);
-  void tell_noted();
+  void on_event(const keyspace::Version& event);
+  void finish_entry();
   void on_too_many_events();
-  [[nodiscard]] bool has_interest() const { return !by_key_.empty(); }
+  [[nodiscard]] bool needs_events() const { return !by_key_.empty(); }
   [[nodiscard]] bool has_work() const { return !to_check_.empty(); }
   void work(size_t keys_max);
 
@@ -51,13 +51,13 @@ class SessionMembers {
   };
   void check(const std::string& key);
 
-  SessionsWorld& world_;
-  Speakers& speakers_;
+  SessionsBackend& backend_;
+  StreamRegistry& registry_;
   std::unordered_map<SessionId, std::set<std::string>> keys_;
   // sort before iterating, to stay deterministic
   std::unordered_map<std::string, std::set<SessionId>, Hash, std::equal_to<>> by_key_;
-  std::vector<std::string> noted_;     // the tracked keys that the current entry changed
-  std::vector<std::string> to_check_;  // processed from the back
+  std::vector<std::string> changed_keys_;  // the tracked keys that the current entry changed
+  std::vector<std::string> to_check_;      // processed from the back
 };
 
 }  // namespace conclave::layers

@@ -9,7 +9,6 @@
 #include "base/mark.h"
 #include "keyspace/clearance.h"
 #include "keyspace/errors.h"
-#include "layers/asked.h"
 #include "layers/claim_record.h"
 #include "layers/election_observers.h"
 #include "layers/election_operations.h"
@@ -18,6 +17,7 @@
 #include "layers/lock_operations.h"
 #include "layers/name_watch.h"
 #include "layers/operations.h"
+#include "layers/pending_requests.h"
 #include "layers/pool_operations.h"
 #include "layers/pools.h"
 #include "layers/queue_operations.h"
@@ -25,10 +25,10 @@
 #include "layers/recipe.h"
 #include "layers/session_claims.h"
 #include "layers/session_items.h"
-#include "layers/session_keeper.h"
 #include "layers/session_lifecycle.h"
 #include "layers/session_members.h"
-#include "layers/speakers.h"
+#include "layers/session_renewer.h"
+#include "layers/stream_registry.h"
 #include "layers/worker_review.h"
 
 namespace conclave::layers {
@@ -39,18 +39,18 @@ using keyspace::ErrorId;
 using enum keyspace::GrpcCode;
 
 // Limits the unanswered Open, Attach and Observe requests of one stream.
-constexpr size_t kRequestsUnderWayMax = 32'768;
+constexpr size_t kRequestsInFlightMax = 32'768;
 // A failed proposal is planned again after this delay.
-constexpr Duration kAgain = std::chrono::milliseconds(100);
+constexpr Duration kRetryDelay = std::chrono::milliseconds(100);
 // Limits the candidate records read per turn of the event loop while the election index is rebuilt.
 constexpr size_t kRecordsPerTurn = 1024;
 
-MayWork may_work_in(SessionsWorld& world) {
-  return [&world](LeaseId lease, ByteView name) { return world.may_work(session_of(lease), name); };
+MayWork make_permission_check(SessionsBackend& backend) {
+  return [&backend](LeaseId lease, ByteView name) { return backend.may_work(session_of(lease), name); };
 }
-Decided decided_by(const Answer& answer) {
-  if (answer.what != Answer::What::kApplied) return Decided::kPutOff;
-  return answer.reply->error == ErrorId::kNone ? Decided::kDone : Decided::kNotSo;
+ProposalOutcome outcome_of(const RequestResult& answer) {
+  if (answer.kind != RequestResult::Kind::kApplied) return ProposalOutcome::kRetryLater;
+  return answer.reply->error == ErrorId::kNone ? ProposalOutcome::kDone : ProposalOutcome::kGuardFailed;
 }
 
 }  // namespace
@@ -58,7 +58,7 @@ Decided decided_by(const Answer& answer) {
 // Owns the components and routes requests, applied entries and timers to them.
 class Sessions::Impl {
  public:
-  Impl(const SessionsOptions& options, SessionsWorld& world);
+  Impl(const SessionsOptions& options, SessionsBackend& backend);
 
   void request(Instant now, StreamId stream, const v1::SessionRequest& request);
   void on_applied(Instant now, const keyspace::Applied& applied);
@@ -69,9 +69,9 @@ class Sessions::Impl {
   [[nodiscard]] bool has_work() const;
   void work(Instant now);
 
-  [[nodiscard]] Asked& asked() { return asked_; }
-  [[nodiscard]] SessionKeeper& keeper() { return keeper_; }
-  [[nodiscard]] Speakers& speakers() { return speakers_; }
+  [[nodiscard]] PendingRequests& pending() { return pending_; }
+  [[nodiscard]] SessionRenewer& renewer() { return renewer_; }
+  [[nodiscard]] StreamRegistry& registry() { return registry_; }
   [[nodiscard]] Operations& operations() { return operations_; }
   [[nodiscard]] WorkerReview& review() { return review_; }
   [[nodiscard]] const SessionClaims& claims() const { return claims_; }
@@ -81,20 +81,20 @@ class Sessions::Impl {
 
  private:
   // Returns whether any component needs to see an entry's events.
-  [[nodiscard]] bool has_interest() {
-    return claims_.has_interest() || members_.has_interest() || !operations_.parked().empty() || !watch_.empty();
+  [[nodiscard]] bool needs_events() {
+    return claims_.needs_events() || members_.needs_events() || !operations_.parked().empty() || !watch_.empty();
   }
-  void run_settled(Instant now);
+  void run_deferred(Instant now);
   void decide_elections();
-  void note_owned(const keyspace::Applied& applied, bool expired);
+  void update_pools_and_queues(const keyspace::Applied& applied, bool expired);
   void decide_pools(Instant now);
   void decide_queues(Instant now);
 
   const SessionsOptions options_;
-  SessionsWorld& world_;
-  Asked asked_;
-  Speakers speakers_;
-  SessionKeeper keeper_;
+  SessionsBackend& backend_;
+  PendingRequests pending_;
+  StreamRegistry registry_;
+  SessionRenewer renewer_;
   NameWatch watch_;
   SessionClaims claims_;
   SessionMembers members_;
@@ -103,44 +103,44 @@ class Sessions::Impl {
   Elections elections_{watch_};
   ElectionObservers observers_;
   SessionLifecycle lifecycle_{
-      options_.handed_over_per_second, world_, asked_, speakers_, operations_, claims_, members_, items_, observers_};
-  Pools pools_{may_work_in(world_)};
-  Queues queues_{may_work_in(world_)};
+      options_.redirects_per_second, backend_, pending_, registry_, operations_, claims_, members_, items_, observers_};
+  Pools pools_{make_permission_check(backend_)};
+  Queues queues_{make_permission_check(backend_)};
   WorkerReview review_{pools_, queues_};
 
-  std::set<std::pair<Instant, std::string>> elections_again_;
+  std::set<std::pair<Instant, std::string>> election_retries_;
 };
 
-Sessions::Impl::Impl(const SessionsOptions& options, SessionsWorld& world)
+Sessions::Impl::Impl(const SessionsOptions& options, SessionsBackend& backend)
     : options_(options),
-      world_(world),
-      speakers_(options.sessions_per_stream_max, world),
-      keeper_(options.keep_alives_under_way_max, world, speakers_),
-      claims_(options.lease_keys_per_turn, world, speakers_),
-      members_(world, speakers_),
-      items_(world, speakers_),
-      operations_(
-          {.per_session_max = options.operations_per_session_max, .in_line_max = options.claims_per_session_max}, world,
-          asked_, speakers_, claims_),
-      observers_(options.claims_per_session_max, world, asked_, speakers_, elections_, watch_) {
+      backend_(backend),
+      registry_(options.sessions_per_stream_max, backend),
+      renewer_(options.keep_alives_in_flight_max, backend, registry_),
+      claims_(options.lease_keys_per_turn, backend, registry_),
+      members_(backend, registry_),
+      items_(backend, registry_),
+      operations_({.per_session_max = options.operations_per_session_max,
+                   .claims_per_session_max = options.claims_per_session_max},
+                  backend, pending_, registry_, claims_),
+      observers_(options.claims_per_session_max, backend, pending_, registry_, elections_, watch_) {
   claims_.set_operations(operations_);
   using What = v1::SessionRequest::WhatCase;
-  operations_.add(What::kAcquire, std::make_unique<AcquireOperation>(world, claims_));
-  operations_.add(What::kRelease, std::make_unique<ReleaseOperation>(world, claims_));
-  operations_.add(What::kCampaign, std::make_unique<CampaignOperation>(world, claims_));
-  operations_.add(What::kProclaim, std::make_unique<ProclaimOperation>(world));
-  operations_.add(What::kResign, std::make_unique<EndTermOperation>(world, claims_, elections_));
-  operations_.add(What::kTransfer, std::make_unique<EndTermOperation>(world, claims_, elections_));
-  operations_.add(What::kJoin, std::make_unique<JoinOperation>(world, members_));
-  operations_.add(What::kUpdate, std::make_unique<UpdateMemberOperation>(world, members_));
-  operations_.add(What::kLeave, std::make_unique<LeaveOperation>(world, members_));
-  operations_.add(What::kServe, std::make_unique<ServeOperation>(world, members_, items_));
-  operations_.add(What::kStopServing, std::make_unique<StopServingOperation>(world, members_));
-  operations_.add(What::kGiveBack, std::make_unique<GiveBackOperation>(world, items_));
-  operations_.add(What::kConsume, std::make_unique<ConsumeOperation>(world, items_));
-  operations_.add(What::kDone, std::make_unique<EndTaskOperation>(world, items_));
-  operations_.add(What::kFailed, std::make_unique<EndTaskOperation>(world, items_));
-  operations_.add(What::kEnqueue, std::make_unique<EnqueueOperation>(world));
+  operations_.add(What::kAcquire, std::make_unique<AcquireOperation>(backend, claims_));
+  operations_.add(What::kRelease, std::make_unique<ReleaseOperation>(backend, claims_));
+  operations_.add(What::kCampaign, std::make_unique<CampaignOperation>(backend, claims_));
+  operations_.add(What::kProclaim, std::make_unique<ProclaimOperation>(backend));
+  operations_.add(What::kResign, std::make_unique<EndTermOperation>(backend, claims_, elections_));
+  operations_.add(What::kTransfer, std::make_unique<EndTermOperation>(backend, claims_, elections_));
+  operations_.add(What::kJoin, std::make_unique<JoinOperation>(backend, members_));
+  operations_.add(What::kUpdate, std::make_unique<UpdateMemberOperation>(backend, members_));
+  operations_.add(What::kLeave, std::make_unique<LeaveOperation>(backend, members_));
+  operations_.add(What::kServe, std::make_unique<ServeOperation>(backend, members_, items_));
+  operations_.add(What::kStopServing, std::make_unique<StopServingOperation>(backend, members_));
+  operations_.add(What::kGiveBack, std::make_unique<GiveBackOperation>(backend, items_));
+  operations_.add(What::kConsume, std::make_unique<ConsumeOperation>(backend, items_));
+  operations_.add(What::kDone, std::make_unique<EndTaskOperation>(backend, items_));
+  operations_.add(What::kFailed, std::make_unique<EndTaskOperation>(backend, items_));
+  operations_.add(What::kEnqueue, std::make_unique<EnqueueOperation>(backend));
   elections_.begin_rebuild();
   pools_.begin_rebuild();
   queues_.begin_rebuild();
@@ -149,24 +149,24 @@ Sessions::Impl::Impl(const SessionsOptions& options, SessionsWorld& world)
 // ---- Streams ----
 
 void Sessions::Impl::request(Instant now, StreamId id, const v1::SessionRequest& request) {
-  const Speakers::Stream* const stream = speakers_.find(id);
+  const StreamRegistry::Stream* const stream = registry_.find(id);
   if (stream == nullptr) return;
   using What = v1::SessionRequest::WhatCase;
   const SessionId session(static_cast<uint64_t>(request.session()));
   const What what = request.what_case();
   if ((what == What::kOpen || what == What::kAttach || what == What::kObserve) &&
-      stream->requests_under_way >= kRequestsUnderWayMax) {
-    speakers_.refuse(id, session, request.sequence(),
+      stream->requests_in_flight >= kRequestsInFlightMax) {
+    registry_.refuse(id, session, request.sequence(),
                      {kResourceExhausted, "OVERLOADED", "too many requests in flight"});
     return;
   }
   // Observing an election does not require a session.
   const bool observes = what == What::kObserve || what == What::kStopObserving;
   if (what != What::kKeepAlive && request.session() <= (observes ? -1 : 0)) {
-    speakers_.refuse(id, session, request.sequence(), invalid_request("a session id must be positive"));
+    registry_.refuse(id, session, request.sequence(), invalid_request("a session id must be positive"));
     return;
   }
-  const bool is_attached = speakers_.speaks(id, session);
+  const bool is_attached = registry_.is_attached_to(id, session);
   switch (what) {
     case What::kOpen:
       lifecycle_.open(id, request);
@@ -175,19 +175,19 @@ void Sessions::Impl::request(Instant now, StreamId id, const v1::SessionRequest&
       lifecycle_.attach(id, session, request.attach());
       return;
     case What::kKeepAlive:
-      keeper_.keep(id, request.keep_alive());
+      renewer_.renew(id, request.keep_alive());
       return;
     case What::kDetach:
       if (is_attached) lifecycle_.detach(id, session);
       return;
     case What::WHAT_NOT_SET:
-      speakers_.refuse(id, session, request.sequence(), invalid_request("the request is empty"));
+      registry_.refuse(id, session, request.sequence(), invalid_request("the request is empty"));
       return;
     default:
       break;
   }
   if (!is_attached && !(observes && request.session() == 0)) {
-    speakers_.refuse(id, session, request.sequence(),
+    registry_.refuse(id, session, request.sequence(),
                      {kFailedPrecondition, "NOT_ATTACHED", "the session is not attached to this stream"});
     return;
   }
@@ -202,7 +202,7 @@ void Sessions::Impl::request(Instant now, StreamId id, const v1::SessionRequest&
       observers_.stop(id, session, request.stop_observing().name());
       return;
     default:
-      operations_.ask(now, id, request);
+      operations_.submit(now, id, request);
   }
 }
 
@@ -214,7 +214,7 @@ void Sessions::Impl::on_applied(Instant now, const keyspace::Applied& applied) {
   const bool expired = header.term != Term() || header.kind == CommandKind::kLeaseExpire;
   for (const LeaseId lease : applied.effects.leases_ended) {
     const SessionId session = session_of(lease);
-    if (!speakers_.is_spoken_for(session)) continue;
+    if (!registry_.is_attached(session)) continue;
     lifecycle_.end_session(session, expired ? v1::SessionEnded::EXPIRED : v1::SessionEnded::CLOSED);
   }
   if (applied.event_count > options_.events_per_entry_max) {
@@ -224,15 +224,15 @@ void Sessions::Impl::on_applied(Instant now, const keyspace::Applied& applied) {
     operations_.wake(now, operations_.parked().all_keys());
     elections_.on_all_changed();
     observers_.on_all_changed();
-  } else if (applied.event_count > 0 && has_interest()) {
+  } else if (applied.event_count > 0 && needs_events()) {
     applied.events([this](const keyspace::Version& event) {
-      claims_.note(event);
-      members_.note(event);
-      operations_.parked().note(event);
-      watch_.note(event);
+      claims_.on_event(event);
+      members_.on_event(event);
+      operations_.parked().on_event(event);
+      watch_.on_event(event);
     });
-    claims_.take_noted();
-    members_.tell_noted();
+    claims_.finish_entry();
+    members_.finish_entry();
     operations_.wake(now, operations_.parked().take_deleted_keys());
     const std::vector<NameWatch::Change> changes = watch_.take_changes();
     for (const NameWatch::Change& change : changes) elections_.on_claims_changed(change.name);
@@ -242,36 +242,36 @@ void Sessions::Impl::on_applied(Instant now, const keyspace::Applied& applied) {
     std::string name;
     SessionId candidate;
     if (change.key.starts_with(kCandidateRecords)) {
-      elections_.on_record(world_.view(), change.key);
+      elections_.on_record(backend_.view(), change.key);
       if (!decode_candidate_key(change.key, name, candidate)) continue;
       observers_.on_candidates_changed(name);
       claims_.on_candidate_record(candidate, name);
     } else if (change.key.starts_with(kRequestRecords) && !change.deleted) {
       claims_.on_request_record(change.key);
     } else if (change.key.starts_with(keyspace::kSessionUserRecords)) {
-      const keyspace::Record* const user = world_.view().record(change.key);
-      if (user != nullptr) review_.review_session(now, world_.view(), user->lease);
+      const keyspace::Record* const user = backend_.view().record(change.key);
+      if (user != nullptr) review_.review_session(now, backend_.view(), user->lease);
     } else if (change.key.starts_with(kWorkerRecords)) {
-      pools_.on_record(now, world_.view(), change.key);
+      pools_.on_record(now, backend_.view(), change.key);
     } else {
-      queues_.on_record(world_.view(), change.key);
+      queues_.on_record(backend_.view(), change.key);
     }
   }
-  queues_.note_revision(now, world_.view().revision());
-  note_owned(applied, expired);
-  run_settled(now);
+  queues_.record_revision_time(now, backend_.view().revision());
+  update_pools_and_queues(applied, expired);
+  run_deferred(now);
   decide_elections();
-  pools_.follow(now, world_.view(), options_.pool_keys_per_turn);
-  queues_.follow(world_.view(), options_.pool_keys_per_turn);
+  pools_.after_entry(now, backend_.view(), options_.pool_keys_per_turn);
+  queues_.after_entry(backend_.view(), options_.pool_keys_per_turn);
   decide_pools(now);
   decide_queues(now);
 }
 
 // Passes the entry's events to pools and queues. While none exist, only an internal command can create one.
-void Sessions::Impl::note_owned(const keyspace::Applied& applied, bool expired) {
+void Sessions::Impl::update_pools_and_queues(const keyspace::Applied& applied, bool expired) {
   if (applied.event_count == 0) return;
-  const bool has_interest = pools_.has_interest() || queues_.has_interest();
-  if (!has_interest && applied.reply.header.kind != CommandKind::kInternal) return;
+  const bool needs_events = pools_.needs_events() || queues_.needs_events();
+  if (!needs_events && applied.reply.header.kind != CommandKind::kInternal) return;
   if (applied.event_count > options_.pool_events_per_entry_max) {
     REACHED(pools_read_again);
     pools_.begin_rebuild();
@@ -281,17 +281,17 @@ void Sessions::Impl::note_owned(const keyspace::Applied& applied, bool expired) 
   }
   const bool ended = !applied.effects.leases_ended.empty();
   applied.events([this, expired, ended](const keyspace::Version& event) {
-    pools_.note(event, expired && ended);
-    queues_.note(event, ended);
-    items_.note(event);
+    pools_.on_event(event, expired && ended);
+    queues_.on_event(event, ended);
+    items_.on_event(event);
   });
-  items_.tell_noted();
+  items_.finish_entry();
 }
 
 // The events between the old state and the snapshot were never seen here, so all sessions must attach again.
 void Sessions::Impl::on_state_replaced() {
   REACHED(sessions_state_replaced);
-  for (const SessionId session : speakers_.all_sessions()) lifecycle_.end_session(session, v1::SessionEnded::MOVED);
+  for (const SessionId session : registry_.all_sessions()) lifecycle_.end_session(session, v1::SessionEnded::MOVED);
   claims_.on_state_replaced();
   observers_.on_state_replaced();
   elections_.begin_rebuild();
@@ -301,50 +301,52 @@ void Sessions::Impl::on_state_replaced() {
 
 void Sessions::Impl::set_leading(Term term) {
   if (term == elections_.term()) return;
-  pools_.lead(term);
-  queues_.lead(term);
+  pools_.set_leader_term(term);
+  queues_.set_leader_term(term);
   if (term == Term()) {
-    elections_.follow();
+    elections_.step_down();
   } else {
-    elections_.lead(term);
+    elections_.set_leader_term(term);
   }
   // Elections that were waiting for a retry can be planned again immediately.
-  for (const auto& [at, name] : std::exchange(elections_again_, {})) elections_.on_decided(name);
+  for (const auto& [at, name] : std::exchange(election_retries_, {})) elections_.on_proposal_finished(name);
 }
 
 void Sessions::Impl::decide_elections() {
-  if (!world_.is_settled()) return;
-  while (std::optional<Elections::Decision> decision = elections_.decide(world_.view())) {
-    const Ticket ticket = asked_.add([this, name = decision->name](Instant now, Ticket, const Answer& answer) {
-      if (answer.what == Answer::What::kApplied) {
-        elections_.on_decided(name);
-      } else {
-        elections_again_.emplace(now + kAgain, name);
-      }
-    });
-    world_.write(ticket, {.kind = CommandKind::kInternal, .term = elections_.term()}, decision->command);
+  if (!backend_.is_readable()) return;
+  while (std::optional<Elections::Decision> decision = elections_.decide(backend_.view())) {
+    const BackendRequestId request_id =
+        pending_.add([this, name = decision->name](Instant now, BackendRequestId, const RequestResult& answer) {
+          if (answer.kind == RequestResult::Kind::kApplied) {
+            elections_.on_proposal_finished(name);
+          } else {
+            election_retries_.emplace(now + kRetryDelay, name);
+          }
+        });
+    backend_.write(request_id, {.kind = CommandKind::kInternal, .term = elections_.term()}, decision->command);
   }
 }
 
 void Sessions::Impl::decide_pools(Instant now) {
-  if (!world_.is_settled() || review_.is_running()) return;
-  while (std::optional<Pools::Decision> decision = pools_.decide(now, world_.view())) {
-    const Ticket ticket =
-        asked_.add([this, pool = decision->pool, number = decision->number](Instant at, Ticket, const Answer& answer) {
-          pools_.on_decided(at, pool, number, decided_by(answer));
-        });
-    world_.write(ticket, {.kind = CommandKind::kInternal, .term = pools_.term()}, decision->command);
+  if (!backend_.is_readable() || review_.is_running()) return;
+  while (std::optional<Pools::Decision> decision = pools_.decide(now, backend_.view())) {
+    const BackendRequestId request_id = pending_.add([this, pool = decision->pool, number = decision->number](
+                                                         Instant at, BackendRequestId, const RequestResult& answer) {
+      pools_.on_proposal_finished(at, pool, number, outcome_of(answer));
+    });
+    backend_.write(request_id, {.kind = CommandKind::kInternal, .term = pools_.term()}, decision->command);
   }
 }
 
 void Sessions::Impl::decide_queues(Instant now) {
-  if (!world_.is_settled() || review_.is_running()) return;
-  const std::optional<Queues::Decision> decision = queues_.decide(now, world_.view());
+  if (!backend_.is_readable() || review_.is_running()) return;
+  const std::optional<Queues::Decision> decision = queues_.decide(now, backend_.view());
   if (!decision) return;
-  const Ticket ticket = asked_.add([this, number = decision->number](Instant at, Ticket, const Answer& answer) {
-    queues_.on_decided(at, number, decided_by(answer));
-  });
-  world_.write(ticket, {.kind = CommandKind::kInternal, .term = queues_.term()}, decision->command);
+  const BackendRequestId request_id =
+      pending_.add([this, number = decision->number](Instant at, BackendRequestId, const RequestResult& answer) {
+        queues_.on_proposal_finished(at, number, outcome_of(answer));
+      });
+  backend_.write(request_id, {.kind = CommandKind::kInternal, .term = queues_.term()}, decision->command);
 }
 
 // ---- Timers and background work ----
@@ -353,59 +355,59 @@ void Sessions::Impl::tick(Instant now) {
   if (pools_.next_deadline() <= now) decide_pools(now);
   if (queues_.next_deadline() <= now) decide_queues(now);
   operations_.tick(now);
-  lifecycle_.hand_over(now);
+  lifecycle_.redirect_due_sessions(now);
   observers_.tick(now);
-  while (!elections_again_.empty() && elections_again_.begin()->first <= now) {
-    elections_.on_decided(elections_again_.begin()->second);
-    elections_again_.erase(elections_again_.begin());
+  while (!election_retries_.empty() && election_retries_.begin()->first <= now) {
+    elections_.on_proposal_finished(election_retries_.begin()->second);
+    election_retries_.erase(election_retries_.begin());
   }
 }
 
 Instant Sessions::Impl::next_deadline() const {
   Instant next = std::min({operations_.next_deadline(), observers_.next_deadline(), pools_.next_deadline(),
                            queues_.next_deadline(), lifecycle_.next_deadline()});
-  if (!elections_again_.empty()) next = std::min(next, elections_again_.begin()->first);
+  if (!election_retries_.empty()) next = std::min(next, election_retries_.begin()->first);
   return next;
 }
 
 bool Sessions::Impl::has_work() const {
-  if (keeper_.has_work()) return true;
-  if (!world_.is_settled()) return false;
+  if (renewer_.has_work()) return true;
+  if (!backend_.is_readable()) return false;
   return claims_.has_work() || members_.has_work() || elections_.is_rebuilding() || elections_.has_decisions() ||
-         operations_.has_unsettled() || observers_.has_unsettled() || lifecycle_.has_unsettled() || items_.has_work() ||
+         operations_.has_deferred() || observers_.has_deferred() || lifecycle_.has_deferred() || items_.has_work() ||
          pools_.has_work() || pools_.has_decisions() || queues_.has_work() || queues_.has_decisions() ||
          review_.is_running();
 }
 
 void Sessions::Impl::work(Instant now) {
-  keeper_.work();
-  if (!world_.is_settled()) return;
-  run_settled(now);
-  if (elections_.is_rebuilding()) (void)elections_.rebuild(world_.view(), kRecordsPerTurn);
+  renewer_.work();
+  if (!backend_.is_readable()) return;
+  run_deferred(now);
+  if (elections_.is_rebuilding()) (void)elections_.rebuild(backend_.view(), kRecordsPerTurn);
   claims_.work(now, options_.rechecks_per_turn);
   members_.work(options_.rechecks_per_turn);
   items_.work();
-  if (review_.is_running()) review_.work(now, world_.view(), options_.pool_keys_per_turn);
-  if (pools_.has_work()) pools_.work(now, world_.view(), options_.pool_keys_per_turn);
-  if (queues_.has_work()) queues_.work(world_.view(), options_.pool_keys_per_turn);
+  if (review_.is_running()) review_.work(now, backend_.view(), options_.pool_keys_per_turn);
+  if (pools_.has_work()) pools_.work(now, backend_.view(), options_.pool_keys_per_turn);
+  if (queues_.has_work()) queues_.work(backend_.view(), options_.pool_keys_per_turn);
   decide_elections();
   decide_pools(now);
   decide_queues(now);
 }
 
-void Sessions::Impl::run_settled(Instant now) {
-  lifecycle_.run_settled(now);
-  observers_.run_settled();
-  operations_.run_settled(now);
+void Sessions::Impl::run_deferred(Instant now) {
+  lifecycle_.run_deferred(now);
+  observers_.run_deferred();
+  operations_.run_deferred(now);
 }
 
 // ---- Public interface ----
 
-Sessions::Sessions(const SessionsOptions& options, SessionsWorld& world)
-    : impl_(std::make_unique<Impl>(options, world)) {}
+Sessions::Sessions(const SessionsOptions& options, SessionsBackend& backend)
+    : impl_(std::make_unique<Impl>(options, backend)) {}
 Sessions::~Sessions() = default;
 StreamId Sessions::open_stream() {
-  return impl_->speakers().open();
+  return impl_->registry().open();
 }
 void Sessions::close_stream(StreamId stream) {
   impl_->lifecycle().close_stream(stream);
@@ -413,32 +415,32 @@ void Sessions::close_stream(StreamId stream) {
 void Sessions::request(Instant now, StreamId stream, const v1::SessionRequest& request) {
   impl_->request(now, stream, request);
 }
-void Sessions::introduce(Instant now, StreamId stream, const v1::SessionIdentity& identity) {
-  impl_->lifecycle().introduce(now, stream, identity);
+void Sessions::attach_for_call(Instant now, StreamId stream, const v1::SessionIdentity& identity) {
+  impl_->lifecycle().attach_for_call(now, stream, identity);
 }
 void Sessions::withdraw(Instant now, StreamId stream, SessionId session, uint64_t sequence) {
   impl_->operations().withdraw(now, stream, session, sequence);
 }
-void Sessions::on_written(Instant now, Ticket ticket, const keyspace::Reply& reply) {
-  impl_->asked().answer(now, ticket, {.what = Answer::What::kApplied, .reply = &reply});
+void Sessions::on_written(Instant now, BackendRequestId request_id, const keyspace::Reply& reply) {
+  impl_->pending().answer(now, request_id, {.kind = RequestResult::Kind::kApplied, .reply = &reply});
 }
-void Sessions::on_write_refused(Instant now, Ticket ticket, keyspace::ErrorId reason) {
-  impl_->asked().answer(now, ticket, {.what = Answer::What::kRefused, .reason = reason});
+void Sessions::on_write_refused(Instant now, BackendRequestId request_id, keyspace::ErrorId reason) {
+  impl_->pending().answer(now, request_id, {.kind = RequestResult::Kind::kRefused, .reason = reason});
 }
-void Sessions::on_write_unknown(Instant now, Ticket ticket) {
-  impl_->asked().answer(now, ticket, {.what = Answer::What::kUnknown});
+void Sessions::on_write_unknown(Instant now, BackendRequestId request_id) {
+  impl_->pending().answer(now, request_id, {.kind = RequestResult::Kind::kUnknown});
 }
-void Sessions::on_read(Instant now, Ticket ticket) {
-  impl_->asked().answer(now, ticket, {.what = Answer::What::kReady});
+void Sessions::on_read(Instant now, BackendRequestId request_id) {
+  impl_->pending().answer(now, request_id, {.kind = RequestResult::Kind::kReady});
 }
-void Sessions::on_read_refused(Instant now, Ticket ticket, keyspace::ErrorId reason) {
-  impl_->asked().answer(now, ticket, {.what = Answer::What::kRefused, .reason = reason});
+void Sessions::on_read_refused(Instant now, BackendRequestId request_id, keyspace::ErrorId reason) {
+  impl_->pending().answer(now, request_id, {.kind = RequestResult::Kind::kRefused, .reason = reason});
 }
-void Sessions::on_kept_alive(Ticket ticket, std::span<const int64_t> ttl_ms) {
-  impl_->keeper().on_kept(ticket, ttl_ms);
+void Sessions::on_kept_alive(BackendRequestId request_id, std::span<const int64_t> ttl_ms) {
+  impl_->renewer().on_renewed(request_id, ttl_ms);
 }
-void Sessions::on_keep_alive_refused(Ticket ticket) {
-  impl_->keeper().on_not_kept(ticket);
+void Sessions::on_keep_alive_refused(BackendRequestId request_id) {
+  impl_->renewer().on_renewal_failed(request_id);
 }
 void Sessions::on_applied(Instant now, const keyspace::Applied& applied) {
   impl_->on_applied(now, applied);
@@ -468,13 +470,13 @@ void Sessions::work(Instant now) {
   impl_->work(now);
 }
 size_t Sessions::streams() const {
-  return impl_->speakers().streams().size();
+  return impl_->registry().streams().size();
 }
 size_t Sessions::attached() const {
-  return impl_->speakers().sessions();
+  return impl_->registry().sessions();
 }
-uint64_t Sessions::handed_over() const {
-  return impl_->lifecycle().handed_over();
+uint64_t Sessions::redirected_sessions() const {
+  return impl_->lifecycle().redirected_sessions();
 }
 const Pools& Sessions::pools() const {
   return impl_->pools();

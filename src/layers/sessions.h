@@ -17,7 +17,7 @@
 #include "keyspace/interface.h"
 #include "layers/pools.h"
 #include "layers/queues.h"
-#include "layers/sessions_world.h"
+#include "layers/sessions_backend.h"
 
 namespace conclave::layers {
 
@@ -27,7 +27,7 @@ struct SessionsOptions {
   size_t operations_per_session_max = 64;
   size_t claims_per_session_max = 1024;
   // Renewals beyond this limit wait here, so that the replica does not refuse them.
-  size_t keep_alives_under_way_max = 16'384;
+  size_t keep_alives_in_flight_max = 16'384;
   // Limits the keys scanned per turn of the event loop when loading a session's claims or a shared lock's queue.
   size_t lease_keys_per_turn = 256;
   // Limits the claims rechecked per turn after an entry with more than events_per_entry_max events.
@@ -37,12 +37,12 @@ struct SessionsOptions {
   size_t pool_events_per_entry_max = 65'536;
   size_t pool_keys_per_turn = 256;
   // A lagging server redirects sessions at this rate, because each one costs the receiving server an attachment.
-  size_t handed_over_per_second = 2000;
+  size_t redirects_per_second = 2000;
 };
 
 class Sessions {
  public:
-  Sessions(const SessionsOptions& options, SessionsWorld& world);
+  Sessions(const SessionsOptions& options, SessionsBackend& backend);
   Sessions(const Sessions&) = delete;
   Sessions& operator=(const Sessions&) = delete;
   ~Sessions();
@@ -55,23 +55,25 @@ class Sessions {
   void request(Instant now, StreamId stream, const v1::SessionRequest& request);
   // Attaches a session for the duration of one unary call. Unlike Attach, it lists no claims, and it needs no read
   // round if this server already knows the session. Other streams of the same incarnation stay attached.
-  void introduce(Instant now, StreamId stream, const v1::SessionIdentity& identity);
+  void attach_for_call(Instant now, StreamId stream, const v1::SessionIdentity& identity);
   // Removes the waiting claims of an Acquire or Campaign whose client has disconnected. No response is sent.
   void withdraw(Instant now, StreamId stream, SessionId session, uint64_t sequence);
 
   // ---- Results from the replica ----
-  void on_written(Instant now, Ticket ticket, const keyspace::Reply& reply);  // call right after applying the entry
-  void on_write_refused(Instant now, Ticket ticket, keyspace::ErrorId reason);
-  void on_write_unknown(Instant now, Ticket ticket);
-  void on_read(Instant now, Ticket ticket);
-  void on_read_refused(Instant now, Ticket ticket, keyspace::ErrorId reason);
-  void on_kept_alive(Ticket ticket, std::span<const int64_t> ttl_ms);  // a TTL of zero means that the lease has ended
-  void on_keep_alive_refused(Ticket ticket);
+  void on_written(Instant now, BackendRequestId request_id,
+                  const keyspace::Reply& reply);  // call right after applying the entry
+  void on_write_refused(Instant now, BackendRequestId request_id, keyspace::ErrorId reason);
+  void on_write_unknown(Instant now, BackendRequestId request_id);
+  void on_read(Instant now, BackendRequestId request_id);
+  void on_read_refused(Instant now, BackendRequestId request_id, keyspace::ErrorId reason);
+  void on_kept_alive(BackendRequestId request_id,
+                     std::span<const int64_t> ttl_ms);  // a TTL of zero means that the lease has ended
+  void on_keep_alive_refused(BackendRequestId request_id);
 
   // ---- State changes ----
   // Call this for every applied entry, after on_written() if this server proposed the entry.
   void on_applied(Instant now, const keyspace::Applied& applied);
-  // The answers of SessionsWorld::may_work may have changed. Called before that entry's on_applied.
+  // The answers of SessionsBackend::may_work may have changed. Called before that entry's on_applied.
   void on_access_changed();
   // Call this when a snapshot has replaced the keyspace. All clients are asked to attach their sessions again.
   void on_state_replaced(Instant now);
@@ -91,8 +93,8 @@ class Sessions {
   // ---- Status and metrics ----
   [[nodiscard]] size_t streams() const;
   [[nodiscard]] size_t attached() const;
-  [[nodiscard]] uint64_t handed_over() const;  // the total number of sessions redirected to other servers
-  [[nodiscard]] size_t waiters() const;        // the number of waiting claims of attached sessions
+  [[nodiscard]] uint64_t redirected_sessions() const;  // the total number of sessions redirected to other servers
+  [[nodiscard]] size_t waiters() const;                // the number of waiting claims of attached sessions
   [[nodiscard]] const Pools& pools() const;
   [[nodiscard]] const Queues& queues() const;
 

@@ -10,9 +10,9 @@ using keyspace::ErrorId;
 using enum keyspace::GrpcCode;
 
 // A failed proposal is retried after this delay.
-constexpr Duration kAgain = std::chrono::milliseconds(100);
+constexpr Duration kRetryDelay = std::chrono::milliseconds(100);
 // A withdrawal is postponed by this delay while a large entry is being applied.
-constexpr Duration kUnsettledAgain = std::chrono::milliseconds(1);
+constexpr Duration kBusyRetryDelay = std::chrono::milliseconds(1);
 
 }  // namespace
 
@@ -36,41 +36,42 @@ void Withdrawals::tick(Instant now) {
 // Proposes one command at a time until no waiting claim is left.
 void Withdrawals::run_withdrawal(Instant now, uint64_t number) {
   Withdrawal& withdrawal = withdrawals_.at(number);
-  if (!world_.is_settled()) {
-    retries_.emplace(now + kUnsettledAgain, number);
+  if (!backend_.is_readable()) {
+    retries_.emplace(now + kBusyRetryDelay, number);
     return;
   }
-  const bool marks = withdrawal.may_happen;
-  const std::optional<CommandBuilder> command = marks ? CommandBuilder() : withdrawal.remains->next();
+  const bool marks = withdrawal.may_be_in_flight;
+  const std::optional<CommandBuilder> command = marks ? CommandBuilder() : withdrawal.claims->next();
   if (command) {
-    const Ticket ticket = asked_.add([this, number, marks](Instant at, Ticket, const Answer& answer) {
-      if (answer.what != Answer::What::kApplied) {
-        retries_.emplace(at + kAgain, number);
-        return;
-      }
-      // kRepeated means that the operation had been applied. With any other result there is nothing to delete: the
-      // operation never took effect, or a later incarnation now owns its claims.
-      if (marks) {
-        Withdrawal& marked = withdrawals_.at(number);
-        marked.may_happen = false;
-        if (answer.reply->error != ErrorId::kRepeated) marked.remains->clear();
-      }
-      run_withdrawal(at, number);
-    });
+    const BackendRequestId request_id =
+        pending_.add([this, number, marks](Instant at, BackendRequestId, const RequestResult& answer) {
+          if (answer.kind != RequestResult::Kind::kApplied) {
+            retries_.emplace(at + kRetryDelay, number);
+            return;
+          }
+          // kRepeated means that the operation had been applied. With any other result there is nothing to delete: the
+          // operation never took effect, or a later incarnation now owns its claims.
+          if (marks) {
+            Withdrawal& marked = withdrawals_.at(number);
+            marked.may_be_in_flight = false;
+            if (answer.reply->error != ErrorId::kRepeated) marked.claims->clear();
+          }
+          run_withdrawal(at, number);
+        });
     keyspace::CommandHeader header{.kind = CommandKind::kInternal};
     if (marks) {
       header.session = withdrawal.session;
       header.incarnation = withdrawal.incarnation;
       header.sequence = withdrawal.sequence;
     }
-    world_.write(ticket, header, command->build());
+    backend_.write(request_id, header, command->build());
     return;
   }
   // Respond on all of the session's streams, because the client may have reattached since its request.
-  if (withdrawal.remains->finish() && withdrawal.tells) {
-    v1::SessionResponse out = speakers_.response(withdrawal.session, withdrawal.sequence);
+  if (withdrawal.claims->finish() && withdrawal.reports_timeout) {
+    v1::SessionResponse out = registry_.response(withdrawal.session, withdrawal.sequence);
     set_error(out, {kAborted, "WOULD_BLOCK", "the lock was not granted in time, and the claim was withdrawn"});
-    speakers_.push(withdrawal.session, out);
+    registry_.push(withdrawal.session, out);
   }
   withdrawals_.erase(number);
 }

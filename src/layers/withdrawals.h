@@ -8,16 +8,16 @@
 #include <optional>
 #include <set>
 #include <utility>
-#include "layers/asked.h"
 #include "layers/command_builder.h"
-#include "layers/speakers.h"
+#include "layers/pending_requests.h"
+#include "layers/stream_registry.h"
 
 namespace conclave::layers {
 
 // The claims of an operation that no client is waiting for any more.
-class Remains {
+class AbandonedClaims {
  public:
-  virtual ~Remains() = default;
+  virtual ~AbandonedClaims() = default;
   // Called when the operation turns out never to have taken effect, so that there is nothing to delete.
   virtual void clear() = 0;
   // Returns the next command that deletes waiting claims, or nullopt if none are left.
@@ -30,15 +30,15 @@ struct Withdrawal {
   SessionId session;
   uint64_t sequence = 0;
   uint64_t incarnation = 0;
-  bool may_happen = false;  // the operation could still be applied, so its sequence number must be used up first
-  bool tells = false;       // the wait timed out, and the client expects a response
-  std::unique_ptr<Remains> remains;
+  bool may_be_in_flight = false;  // the operation could still be applied, so its sequence number must be used up first
+  bool reports_timeout = false;   // the wait timed out, and the client expects a response
+  std::unique_ptr<AbandonedClaims> claims;
 };
 
 class Withdrawals {
  public:
-  Withdrawals(SessionsWorld& world, Asked& asked, Speakers& speakers)
-      : world_(world), asked_(asked), speakers_(speakers) {}
+  Withdrawals(SessionsBackend& backend, PendingRequests& pending, StreamRegistry& registry)
+      : backend_(backend), pending_(pending), registry_(registry) {}
 
   void start(Instant now, Withdrawal withdrawal);
   [[nodiscard]] bool has_session(SessionId session) const;
@@ -48,9 +48,9 @@ class Withdrawals {
  private:
   void run_withdrawal(Instant now, uint64_t number);
 
-  SessionsWorld& world_;
-  Asked& asked_;
-  Speakers& speakers_;
+  SessionsBackend& backend_;
+  PendingRequests& pending_;
+  StreamRegistry& registry_;
   std::map<uint64_t, Withdrawal> withdrawals_;
   uint64_t last_number_ = 0;
   std::set<std::pair<Instant, uint64_t>> retries_;

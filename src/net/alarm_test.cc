@@ -12,22 +12,22 @@ using std::chrono::milliseconds;
 
 class AlarmTest : public LoopTest {
  protected:
-  int rings = 0;
-  Alarm alarm{loop, [this] { ++rings; }};
+  int expiry_count = 0;
+  Alarm alarm{loop, [this] { ++expiry_count; }};
 };
 
 TEST_F(AlarmTest, RingsOnceForEachTimeItIsSet) {
   alarm.set(clock.now() + milliseconds(5));
-  EXPECT_TRUE(run_until([&] { return rings == 1; }));
+  EXPECT_TRUE(run_until([&] { return expiry_count == 1; }));
   alarm.set(clock.now() - hours(1));
-  EXPECT_TRUE(run_until([&] { return rings == 2; })) << "what is over already rings at once";
+  EXPECT_TRUE(run_until([&] { return expiry_count == 2; })) << "what is over already rings at once";
 }
 
 TEST_F(AlarmTest, TheLatestSetWins) {
   const Instant begin = clock.now();
   alarm.set(begin + hours(1));
   alarm.set(begin + milliseconds(5));
-  EXPECT_TRUE(run_until([&] { return rings == 1; }));
+  EXPECT_TRUE(run_until([&] { return expiry_count == 1; }));
   EXPECT_GE(clock.now(), begin + milliseconds(5));
 }
 
@@ -43,7 +43,7 @@ TEST_F(AlarmTest, IsSilentWhenTakenBackOrGone) {
   last.set(clock.now() + milliseconds(5));
   EXPECT_TRUE(run_until([&] { return others > 0; }));
   EXPECT_EQ(others, 1);
-  EXPECT_EQ(rings, 0);
+  EXPECT_EQ(expiry_count, 0);
 }
 
 }  // namespace

@@ -10,7 +10,7 @@ namespace conclave::net {
 
 class BufferQuota {
  public:
-  explicit BufferQuota(HeldBytes& server_total) : server_total_(server_total) {}
+  explicit BufferQuota(BufferedBytes& server_total) : server_total_(server_total) {}
 
   [[nodiscard]] size_t queued_bytes() const { return queued_bytes_; }
   void add_queued(size_t bytes) {
@@ -40,7 +40,7 @@ class BufferQuota {
   // Flow control does not limit incomplete requests, because a message must be complete before it is handled.
   static constexpr size_t kPartialBytesMax = size_t{64} << 20;
 
-  HeldBytes& server_total_;
+  BufferedBytes& server_total_;
   size_t queued_bytes_ = 0;
   size_t partial_request_bytes_ = 0;
 };

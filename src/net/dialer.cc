@@ -37,7 +37,7 @@ void Dialer::begin(const std::string& host, uint16_t port) {
                                 self->addresses_.push_back(endpoint);
                             }
                             if (failed || self->addresses_.empty()) {
-                              self->error_ = TcpEnd::kNameNotFound;
+                              self->error_ = CloseReason::kNameNotFound;
                               return self->end();
                             }
                             self->try_next();
@@ -73,10 +73,10 @@ void Dialer::on_attempt_finished(size_t attempt, const asio::error_code& error) 
     return done(std::move(connected));
   }
   // Prefer to report a refusal, which is more informative than a timeout.
-  if (error == asio::error::connection_refused) error_ = TcpEnd::kRefused;
-  ++failed_;
-  if (failed_ == addresses_.size()) return end();
-  if (failed_ == attempts_.size()) try_next();
+  if (error == asio::error::connection_refused) error_ = CloseReason::kRefused;
+  ++failed_attempts_;
+  if (failed_attempts_ == addresses_.size()) return end();
+  if (failed_attempts_ == attempts_.size()) try_next();
 }
 
 void Dialer::end() {

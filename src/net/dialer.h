@@ -20,7 +20,7 @@ class Dialer : public std::enable_shared_from_this<Dialer> {
  public:
   using Socket = asio::ip::tcp::socket;
   // Receives the socket or the error. It is called once, never from within begin() and never after cancel().
-  using Done = std::function<void(std::expected<Socket, TcpEnd>)>;
+  using Done = std::function<void(std::expected<Socket, CloseReason>)>;
 
   Dialer(Loop& loop, Done done) : loop_(loop), resolver_(loop.context()), done_(std::move(done)) {}
   void begin(const std::string& host, uint16_t port);
@@ -38,8 +38,8 @@ class Dialer : public std::enable_shared_from_this<Dialer> {
   bool is_resolving_ = false;
   std::vector<asio::ip::tcp::endpoint> addresses_;
   std::vector<Socket> attempts_;  // one socket for each address tried so far
-  size_t failed_ = 0;
-  TcpEnd error_ = TcpEnd::kUnreachable;
+  size_t failed_attempts_ = 0;
+  CloseReason error_ = CloseReason::kUnreachable;
   TimerId next_attempt_timer_ = 0;
 };
 

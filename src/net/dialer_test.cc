@@ -13,9 +13,9 @@ struct Caller final : TcpEvents {
   void on_connected() override { is_connected = true; }
   void on_bytes(ByteView) override {}
   void on_writable() override {}
-  void on_closed(TcpEnd how) override { end = how; }
+  void on_closed(CloseReason how) override { end = how; }
   bool is_connected = false;
-  std::optional<TcpEnd> end;
+  std::optional<CloseReason> end;
 };
 
 class DialTest : public LoopTest {
@@ -26,7 +26,7 @@ class DialTest : public LoopTest {
     return listener ? std::move(*listener) : nullptr;
   }
   // Returns the error, or nullopt if the connection succeeded.
-  std::optional<TcpEnd> call(const std::string& host, uint16_t port) {
+  std::optional<CloseReason> call(const std::string& host, uint16_t port) {
     Caller caller;
     const auto socket = TcpSocket::connect(loop, caller, host, port);
     EXPECT_TRUE(run_until([&] { return caller.is_connected || caller.end; }));
@@ -46,9 +46,9 @@ TEST_F(DialTest, AListenerTakesEveryAddressOfItsName) {
 }
 
 TEST_F(DialTest, ConnectErrorsAreReported) {
-  EXPECT_EQ(call("no..name", 1), TcpEnd::kNameNotFound);
-  EXPECT_EQ(call("127.0.0.1", 1), TcpEnd::kRefused);
-  EXPECT_EQ(call("localhost", 1), TcpEnd::kRefused);
+  EXPECT_EQ(call("no..name", 1), CloseReason::kNameNotFound);
+  EXPECT_EQ(call("127.0.0.1", 1), CloseReason::kRefused);
+  EXPECT_EQ(call("localhost", 1), CloseReason::kRefused);
 }
 
 TEST_F(DialTest, AHeldPortIsTakenAndSilent) {
@@ -64,7 +64,7 @@ TEST_F(DialTest, AHeldPortIsTakenAndSilent) {
   const auto held = PortReservation::take(loop, "127.0.0.1", port);
   ASSERT_TRUE(held) << held.error().message;
   EXPECT_TRUE((*held)->is_loopback());
-  EXPECT_EQ(call("127.0.0.1", port), TcpEnd::kRefused);
+  EXPECT_EQ(call("127.0.0.1", port), CloseReason::kRefused);
   const auto listener = listen("127.0.0.1", port);
   ASSERT_NE(listener, nullptr);
   EXPECT_EQ(call("127.0.0.1", port), std::nullopt);

@@ -133,15 +133,15 @@ void GrpcCall::read_messages(ByteView piece) {
 
 void GrpcCall::read_compressed(ByteView message) {
   std::string inflated;
-  const Gunzip how = gunzip(message, kRequestBytesMax, inflated);
+  const GunzipResult how = gunzip(message, kRequestBytesMax, inflated);
   connection_.charge_decompression(message.size(), inflated.size());
   switch (how) {
-    case Gunzip::kDone:
+    case GunzipResult::kDone:
       return handler_->on_message(inflated);
-    case Gunzip::kTooLarge:
+    case GunzipResult::kTooLarge:
       REACHED(net_gzip_bomb);
       return abort_with_status(kResourceExhausted, "request message is too large once it is decompressed");
-    case Gunzip::kMalformed:
+    case GunzipResult::kMalformed:
       return abort_with_status(kInternal, "request message is not gzip");
   }
 }
@@ -276,7 +276,7 @@ void GrpcCall::submit_trailers_only() {
   if (sends_accept_encoding_) headers[count++] = http2_constant("grpc-accept-encoding", kEncodings);
   count = details.add(headers, count);
   nghttp2_submit_response(connection_.session(), id_, headers.data(), count, nullptr);
-  connection_.touch();
+  connection_.request_flush();
 }
 
 void GrpcCall::notify_drained() {

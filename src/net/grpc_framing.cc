@@ -75,8 +75,9 @@ void OutboundMessages::add_prefix(std::string& segment, size_t size) {
   bytes_ += kGrpcPrefixBytes + size;
 }
 
-std::string& OutboundMessages::open_segment(size_t coming) {
-  if (segments_.size() == first_ || segments_.back().size() + coming > kSegmentBytes) segments_.emplace_back();
+std::string& OutboundMessages::open_segment(size_t incoming_bytes) {
+  if (segments_.size() == first_segment_ || segments_.back().size() + incoming_bytes > kSegmentBytes)
+    segments_.emplace_back();
   return segments_.back();
 }
 
@@ -116,7 +117,7 @@ void OutboundMessages::take(size_t count, std::string& out) {
   ASSERT_CMP(count, <=, bytes_);
   bytes_ -= count;
   while (count > 0) {
-    std::string& segment = segments_[first_];
+    std::string& segment = segments_[first_segment_];
     const size_t piece = std::min(count, segment.size() - offset_);
     out.append(segment, offset_, piece);
     offset_ += piece;
@@ -125,19 +126,19 @@ void OutboundMessages::take(size_t count, std::string& out) {
     offset_ = 0;
     // Free a consumed segment immediately. The vector is compacted once half of it is consumed.
     segment = std::string();
-    ++first_;
+    ++first_segment_;
   }
   if (bytes_ == 0) {
     clear();
-  } else if (first_ >= 64 && first_ * 2 >= segments_.size()) {
-    segments_.erase(segments_.begin(), segments_.begin() + static_cast<std::ptrdiff_t>(first_));
-    first_ = 0;
+  } else if (first_segment_ >= 64 && first_segment_ * 2 >= segments_.size()) {
+    segments_.erase(segments_.begin(), segments_.begin() + static_cast<std::ptrdiff_t>(first_segment_));
+    first_segment_ = 0;
   }
 }
 
 void OutboundMessages::clear() {
   segments_.clear();
-  first_ = 0;
+  first_segment_ = 0;
   offset_ = 0;
   bytes_ = 0;
 }

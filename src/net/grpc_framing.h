@@ -72,12 +72,12 @@ class OutboundMessages {
   void clear();
 
  private:
-  [[nodiscard]] std::string& open_segment(size_t coming);
+  [[nodiscard]] std::string& open_segment(size_t incoming_bytes);
   void add_prefix(std::string& segment, size_t size);
 
   std::vector<std::string> segments_;
-  size_t first_ = 0;   // the index of the first segment with unsent bytes
-  size_t offset_ = 0;  // the bytes of that segment that were already taken
+  size_t first_segment_ = 0;  // the index of the first segment with unsent bytes
+  size_t offset_ = 0;         // the bytes of that segment that were already taken
   size_t bytes_ = 0;
 };
 

@@ -27,12 +27,12 @@ class Inflater {
   }
 
   // Returns zlib's result code, which is Z_OK if more output follows.
-  int next(std::array<char, kPieceBytes>& piece, size_t& made) {
+  int next(std::array<char, kPieceBytes>& piece, size_t& produced_bytes) {
     if (!is_ready_) return Z_MEM_ERROR;
     stream_.next_out = reinterpret_cast<Bytef*>(piece.data());
     stream_.avail_out = static_cast<uInt>(piece.size());
     const int code = inflate(&stream_, Z_NO_FLUSH);
-    made = piece.size() - stream_.avail_out;
+    produced_bytes = piece.size() - stream_.avail_out;
     return code;
   }
   [[nodiscard]] bool has_trailing_input() const { return stream_.avail_in > 0; }
@@ -44,19 +44,19 @@ class Inflater {
 
 }  // namespace
 
-Gunzip gunzip(ByteView compressed, size_t bytes_max, std::string& out) {
-  if (compressed.size() > std::numeric_limits<uInt>::max()) return Gunzip::kTooLarge;
+GunzipResult gunzip(ByteView compressed, size_t bytes_max, std::string& out) {
+  if (compressed.size() > std::numeric_limits<uInt>::max()) return GunzipResult::kTooLarge;
   Inflater inflater(compressed);
   const size_t before = out.size();
   for (;;) {
     std::array<char, kPieceBytes> piece;
-    size_t made = 0;
+    size_t produced_bytes = 0;
     // zlib reports truncated input as an error, so this loop always ends.
-    const int code = inflater.next(piece, made);
-    if (code != Z_OK && code != Z_STREAM_END) return Gunzip::kMalformed;
-    if (made > bytes_max - (out.size() - before)) return Gunzip::kTooLarge;
-    out.append(piece.data(), made);
-    if (code == Z_STREAM_END) return inflater.has_trailing_input() ? Gunzip::kMalformed : Gunzip::kDone;
+    const int code = inflater.next(piece, produced_bytes);
+    if (code != Z_OK && code != Z_STREAM_END) return GunzipResult::kMalformed;
+    if (produced_bytes > bytes_max - (out.size() - before)) return GunzipResult::kTooLarge;
+    out.append(piece.data(), produced_bytes);
+    if (code == Z_STREAM_END) return inflater.has_trailing_input() ? GunzipResult::kMalformed : GunzipResult::kDone;
   }
 }
 

@@ -18,43 +18,43 @@ std::string some_text(Random& random, size_t size) {
   return text;
 }
 
-TEST(Gunzip, GivesBackWhatWasCompressed) {
+TEST(GunzipResult, GivesBackWhatWasCompressed) {
   Random random(1);
   for (const size_t size : {size_t{0}, size_t{1}, size_t{16'383}, size_t{16'384}, size_t{16'385}, size_t{300'000}}) {
     const std::string plain = some_text(random, size);
     std::string out = "before";
-    EXPECT_EQ(gunzip(gzip_bytes(plain), size, out), Gunzip::kDone) << size;
+    EXPECT_EQ(gunzip(gzip_bytes(plain), size, out), GunzipResult::kDone) << size;
     EXPECT_TRUE(out == "before" + plain) << size;
   }
 }
 
-TEST(Gunzip, RespectsTheOutputLimit) {
+TEST(GunzipResult, RespectsTheOutputLimit) {
   const std::string bomb = gzip_bytes(std::string(8'000'000, '\0'));
   EXPECT_LT(bomb.size(), 50'000U);
   std::string out;
-  EXPECT_EQ(gunzip(bomb, 1'000'000, out), Gunzip::kTooLarge);
+  EXPECT_EQ(gunzip(bomb, 1'000'000, out), GunzipResult::kTooLarge);
   EXPECT_LE(out.size(), 1'000'000U);
   out.clear();
-  EXPECT_EQ(gunzip(gzip_bytes("four"), 3, out), Gunzip::kTooLarge);
-  EXPECT_EQ(gunzip(gzip_bytes("four"), 4, out), Gunzip::kDone);
+  EXPECT_EQ(gunzip(gzip_bytes("four"), 3, out), GunzipResult::kTooLarge);
+  EXPECT_EQ(gunzip(gzip_bytes("four"), 4, out), GunzipResult::kDone);
 }
 
-TEST(Gunzip, RejectsTruncatedDamagedOrTrailingInput) {
+TEST(GunzipResult, RejectsTruncatedDamagedOrTrailingInput) {
   Random random(2);
   const std::string whole = gzip_bytes(some_text(random, 3000));
   std::string out;
   for (size_t size = 0; size < whole.size(); ++size) {
-    EXPECT_EQ(gunzip(ByteView(whole).substr(0, size), 10'000, out), Gunzip::kMalformed) << size;
+    EXPECT_EQ(gunzip(ByteView(whole).substr(0, size), 10'000, out), GunzipResult::kMalformed) << size;
   }
-  EXPECT_EQ(gunzip(whole + "x", 10'000, out), Gunzip::kMalformed);
-  EXPECT_EQ(gunzip(whole + whole, 10'000, out), Gunzip::kMalformed) << "one member";
+  EXPECT_EQ(gunzip(whole + "x", 10'000, out), GunzipResult::kMalformed);
+  EXPECT_EQ(gunzip(whole + whole, 10'000, out), GunzipResult::kMalformed) << "one member";
   // Corrupt each byte of the trailing checksum and length.
   for (size_t i = whole.size() - 8; i < whole.size(); ++i) {
     std::string damaged = whole;
     damaged[i] = static_cast<char>(damaged[i] ^ 1);
-    EXPECT_EQ(gunzip(damaged, 10'000, out), Gunzip::kMalformed) << i;
+    EXPECT_EQ(gunzip(damaged, 10'000, out), GunzipResult::kMalformed) << i;
   }
-  EXPECT_EQ(gunzip("no gzip at all, but long enough for it", 10'000, out), Gunzip::kMalformed);
+  EXPECT_EQ(gunzip("no gzip at all, but long enough for it", 10'000, out), GunzipResult::kMalformed);
 }
 
 std::string compressed_message(std::string_view compressed) {

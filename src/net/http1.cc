@@ -182,14 +182,14 @@ std::string allow(const HttpResponse& response) {
 
 }  // namespace
 
-Http1Next parse_http1(ByteView bytes, Http1Request& out) {
+Http1ParseResult parse_http1(ByteView bytes, Http1Request& out) {
   out = {};
   const size_t searched = std::min(bytes.size(), kHttp1HeaderBytesMax);
   const size_t end = bytes.substr(0, searched).find("\r\n\r\n");
   // Reject a bad first byte immediately, so that a client of another protocol is not left waiting.
   const ByteView head = bytes.substr(0, end == ByteView::npos ? searched : end);
-  if (!head.empty() && !is_token(head.front())) return Http1Next::kBad;
-  if (end == ByteView::npos) return searched == kHttp1HeaderBytesMax ? Http1Next::kBad : Http1Next::kMore;
+  if (!head.empty() && !is_token(head.front())) return Http1ParseResult::kBad;
+  if (end == ByteView::npos) return searched == kHttp1HeaderBytesMax ? Http1ParseResult::kBad : Http1ParseResult::kMore;
 
   Fields fields;
   bool is_1_1 = false;
@@ -199,36 +199,36 @@ Http1Next parse_http1(ByteView bytes, Http1Request& out) {
     const std::string_view line = rest.substr(0, line_end);
     rest.remove_prefix(std::min(line_end + 2, rest.size()));
     const bool good = first ? parse_request_line(line, out, is_1_1) : parse_field(line, fields, out.request);
-    if (!good) return Http1Next::kBad;
+    if (!good) return Http1ParseResult::kBad;
   }
-  if (is_1_1 && !fields.host) return Http1Next::kBad;
+  if (is_1_1 && !fields.host) return Http1ParseResult::kBad;
   // Chunked encoding with a Content-Length, or in HTTP/1.0, would allow request smuggling.
-  if (fields.chunked && (fields.content_length || !is_1_1)) return Http1Next::kBad;
+  if (fields.chunked && (fields.content_length || !is_1_1)) return Http1ParseResult::kBad;
   const size_t length = fields.content_length.value_or(0);
-  if (length > kHttpBodyBytesMax) return Http1Next::kTooLarge;
+  if (length > kHttpBodyBytesMax) return Http1ParseResult::kTooLarge;
   if (out.request.authority.empty()) out.request.authority = fields.host.value_or("");
   const size_t begin = end + 4;
   out.is_1_1 = is_1_1;
   out.bytes = begin + length;
   out.expects_continue = is_1_1 && fields.expects_continue;
   out.keep_alive = !fields.close && (is_1_1 || fields.keep_alive);
-  if (fields.chunked) return Http1Next::kChunks;
-  if (bytes.size() - begin < length) return Http1Next::kMore;
+  if (fields.chunked) return Http1ParseResult::kChunks;
+  if (bytes.size() - begin < length) return Http1ParseResult::kMore;
   out.request.body = bytes.substr(begin, length);
-  return Http1Next::kRequest;
+  return Http1ParseResult::kRequest;
 }
 
-Http1Next ChunkedBody::take(std::string& input, std::string& body) {
+Http1ParseResult ChunkedBody::take(std::string& input, std::string& body) {
   size_t used = 0;
-  Http1Next next = Http1Next::kMore;
-  while (next == Http1Next::kMore) {
+  Http1ParseResult next = Http1ParseResult::kMore;
+  while (next == Http1ParseResult::kMore) {
     const std::string_view rest = std::string_view(input).substr(used);
     if (part_ == Part::kData) {
-      const size_t taken = std::min(left_, rest.size());
+      const size_t taken = std::min(remaining_bytes_, rest.size());
       body.append(rest.substr(0, taken));
       used += taken;
-      left_ -= taken;
-      if (left_ > 0) break;
+      remaining_bytes_ -= taken;
+      if (remaining_bytes_ > 0) break;
       part_ = Part::kDataEnd;
       continue;
     }
@@ -237,7 +237,8 @@ Http1Next ChunkedBody::take(std::string& input, std::string& body) {
                                                      : kHttp1HeaderBytesMax - trailer_bytes_;
     const size_t end = rest.substr(0, longest + 2).find("\r\n");
     if (end == std::string_view::npos) {
-      if (rest.size() >= longest + 2 || (longest == 0 && !rest.empty() && rest.front() != '\r')) next = Http1Next::kBad;
+      if (rest.size() >= longest + 2 || (longest == 0 && !rest.empty() && rest.front() != '\r'))
+        next = Http1ParseResult::kBad;
       break;
     }
     used += end + 2;
@@ -248,26 +249,27 @@ Http1Next ChunkedBody::take(std::string& input, std::string& body) {
 }
 
 // Returns kMore if the line is valid and the body continues.
-Http1Next ChunkedBody::take_line(std::string_view line, size_t body_bytes) {
+Http1ParseResult ChunkedBody::take_line(std::string_view line, size_t body_bytes) {
   if (part_ == Part::kDataEnd) {
     part_ = Part::kSize;
-    return Http1Next::kMore;
+    return Http1ParseResult::kMore;
   }
   if (part_ == Part::kTrailers) {
-    if (line.empty()) return Http1Next::kRequest;
+    if (line.empty()) return Http1ParseResult::kRequest;
     trailer_bytes_ += line.size() + 2;
     const size_t colon = std::min(line.find(':'), line.size());
     const bool is_field = colon < line.size() && is_token(line.substr(0, colon)) && is_field_value(line.substr(colon));
-    return is_field && trailer_bytes_ < kHttp1HeaderBytesMax ? Http1Next::kMore : Http1Next::kBad;
+    return is_field && trailer_bytes_ < kHttp1HeaderBytesMax ? Http1ParseResult::kMore : Http1ParseResult::kBad;
   }
   const std::string_view digits = line.substr(0, line.find(';'));
-  const auto [end, error] = std::from_chars(digits.data(), digits.data() + digits.size(), left_, 16);
+  const auto [end, error] = std::from_chars(digits.data(), digits.data() + digits.size(), remaining_bytes_, 16);
   if (digits.empty() || error != std::errc() || end != digits.data() + digits.size() || !is_field_value(line)) {
-    return Http1Next::kBad;
+    return Http1ParseResult::kBad;
   }
-  if (left_ > kHttpBodyBytesMax || body_bytes + left_ > kHttpBodyBytesMax) return Http1Next::kTooLarge;
-  part_ = left_ == 0 ? Part::kTrailers : Part::kData;
-  return Http1Next::kMore;
+  if (remaining_bytes_ > kHttpBodyBytesMax || body_bytes + remaining_bytes_ > kHttpBodyBytesMax)
+    return Http1ParseResult::kTooLarge;
+  part_ = remaining_bytes_ == 0 ? Part::kTrailers : Part::kData;
+  return Http1ParseResult::kMore;
 }
 
 void format_http1(const HttpResponse& response, bool keep_alive, bool head, std::string& out) {

@@ -13,7 +13,7 @@ namespace conclave::net {
 
 inline constexpr size_t kHttp1HeaderBytesMax = size_t{16} << 10;
 
-enum class Http1Next : uint8_t {
+enum class Http1ParseResult : uint8_t {
   kRequest,
   kChunks,    // The headers are complete, and a chunked body follows (see ChunkedBody).
   kMore,      // More input is needed.
@@ -30,21 +30,21 @@ struct Http1Request {
 };
 
 // Parses the request at the start of `bytes`. After kMore, call it again with the longer input.
-[[nodiscard]] Http1Next parse_http1(ByteView bytes, Http1Request& out);
+[[nodiscard]] Http1ParseResult parse_http1(ByteView bytes, Http1Request& out);
 
 // Decodes a chunked body (RFC 9112, 7.1). Chunk extensions and trailers are ignored.
 class ChunkedBody {
  public:
   // Consumes bytes from the front of `input` and appends the decoded data to `body`. Returns kRequest when the body is
   // complete.
-  [[nodiscard]] Http1Next take(std::string& input, std::string& body);
+  [[nodiscard]] Http1ParseResult take(std::string& input, std::string& body);
 
  private:
   enum class Part : uint8_t { kSize, kData, kDataEnd, kTrailers };
-  [[nodiscard]] Http1Next take_line(std::string_view line, size_t body_bytes);
+  [[nodiscard]] Http1ParseResult take_line(std::string_view line, size_t body_bytes);
 
   Part part_ = Part::kSize;
-  size_t left_ = 0;  // the bytes remaining in the current chunk
+  size_t remaining_bytes_ = 0;  // the bytes remaining in the current chunk
   size_t trailer_bytes_ = 0;
 };
 

@@ -16,20 +16,20 @@ constexpr Duration kIdleTimeout = std::chrono::seconds(60);
 constexpr size_t kPipelinedBytesMax = size_t{160} << 10;
 constexpr size_t kInputBytesMax = kHttp1HeaderBytesMax + kHttpBodyBytesMax + kPipelinedBytesMax;
 
-class Http1Server final : public Protocol, private HttpAnswer {
+class Http1Server final : public Protocol, private HttpResponder {
  public:
   Http1Server(ProtocolHost& host, const ProtocolContext& context)
       : host_(host),
         loop_(context.loop),
         service_(context.service),
         guard_(context.guard),
-        held_(context.held),
-        patience_(loop_.now() + kHttpRequestTimeout) {}
+        buffered_bytes_(context.held),
+        timeout_at_(loop_.now() + kHttpRequestTimeout) {}
   Http1Server(const Http1Server&) = delete;
   Http1Server& operator=(const Http1Server&) = delete;
   ~Http1Server() override {
-    held_.requests -= counted_input_;
-    held_.responses -= counted_output_;
+    buffered_bytes_.requests -= counted_input_;
+    buffered_bytes_.responses -= counted_output_;
   }
 
   void on_bytes(ByteView bytes) override {
@@ -38,7 +38,7 @@ class Http1Server final : public Protocol, private HttpAnswer {
     if (input_.size() + bytes.size() > (answering_ ? kPipelinedBytesMax : kInputBytesMax)) return refuse(400);
     input_.append(bytes);
     update_buffered_bytes();
-    if (held_.requests > kRequestBytesHeldMax) {
+    if (buffered_bytes_.requests > kRequestBytesHeldMax) {
       REACHED(net_http1_requests_full);
       return refuse(503);
     }
@@ -46,7 +46,7 @@ class Http1Server final : public Protocol, private HttpAnswer {
     if (!answering_ && input_.size() >= bytes_needed_) serve();
   }
 
-  void pump(std::string& out, size_t bytes_max) override {
+  void produce_output(std::string& out, size_t bytes_max) override {
     exchange_.destroy_finished_handler();
     const size_t taken = std::min(queued_bytes(), bytes_max - std::min(bytes_max, out.size()));
     out.append(output_, sent_, taken);
@@ -62,11 +62,11 @@ class Http1Server final : public Protocol, private HttpAnswer {
       exchange_.on_drained();
     }
   }
-  [[nodiscard]] bool is_over() const override { return finished_ && queued_bytes() == 0; }
+  [[nodiscard]] bool is_finished() const override { return finished_ && queued_bytes() == 0; }
   [[nodiscard]] size_t queued_bytes() const override { return output_.size() - sent_; }
   [[nodiscard]] std::string client() const override { return host_.client(); }
   [[nodiscard]] ClientIdentity identity() const override { return host_.identity(); }
-  [[nodiscard]] Instant timeout_at() const override { return patience_; }
+  [[nodiscard]] Instant timeout_at() const override { return timeout_at_; }
   [[nodiscard]] Activity activity() const override {
     if (answering_) return Activity::kBusy;
     return has_received_request_ && !finished_ ? Activity::kIdle : Activity::kNoRequestYet;
@@ -75,7 +75,7 @@ class Http1Server final : public Protocol, private HttpAnswer {
   void drain() override {
     draining_ = true;
     if (!answering_) finished_ = true;
-    host_.touch();
+    host_.request_flush();
   }
   void end() override {
     finished_ = true;
@@ -88,14 +88,14 @@ class Http1Server final : public Protocol, private HttpAnswer {
     exchange_.cancel();
     // An error response cannot be sent in the middle of another response.
     if (!answering_) format_http1(http_refusal(status), false, false, output_);
-    host_.touch();
+    host_.request_flush();
   }
 
   // Updates the server-wide count of buffered bytes.
   void update_buffered_bytes() {
     const size_t input = input_.size() + parsed_.request.body.size();
-    held_.requests += input - counted_input_;
-    held_.responses += queued_bytes() - counted_output_;
+    buffered_bytes_.requests += input - counted_input_;
+    buffered_bytes_.responses += queued_bytes() - counted_output_;
     counted_input_ = input;
     counted_output_ = queued_bytes();
   }
@@ -106,13 +106,13 @@ class Http1Server final : public Protocol, private HttpAnswer {
     const Http1Request asked = std::exchange(parsed_, {});
     if (input_.capacity() > kInputBytesMax / 2) input_.shrink_to_fit();
     update_buffered_bytes();
-    if (held_.responses > kResponseBytesHeldMax) {
+    if (buffered_bytes_.responses > kResponseBytesHeldMax) {
       REACHED(net_http1_answers_full);
       return refuse(503);
     }
     answering_ = true;
     has_received_request_ = true;
-    patience_ = kNever;
+    timeout_at_ = kNever;
     keep_alive_ = asked.keep_alive;
     is_head_ = asked.request.method == "HEAD";
     is_1_1_ = asked.is_1_1;
@@ -122,50 +122,50 @@ class Http1Server final : public Protocol, private HttpAnswer {
 
   // This function and the next return true once `parsed_` holds a complete request.
   bool take_request() {
-    const Http1Next next = parse_http1(input_, parsed_);
-    if (next == Http1Next::kMore) {
+    const Http1ParseResult next = parse_http1(input_, parsed_);
+    if (next == Http1ParseResult::kMore) {
       if (bytes_needed_ == 0 && parsed_.bytes > 0) send_continue();
       bytes_needed_ = parsed_.bytes;
       return false;
     }
-    if (!is_good(next)) return false;
+    if (!check_parse_result(next)) return false;
     bytes_needed_ = 0;
     input_.erase(0, parsed_.bytes);
-    if (next == Http1Next::kRequest) return true;
+    if (next == Http1ParseResult::kRequest) return true;
     chunks_.emplace();
     if (input_.empty()) send_continue();
     return take_chunks();
   }
   bool take_chunks() {
-    const Http1Next next = chunks_->take(input_, parsed_.request.body);
+    const Http1ParseResult next = chunks_->take(input_, parsed_.request.body);
     update_buffered_bytes();
-    return next != Http1Next::kMore && is_good(next);
+    return next != Http1ParseResult::kMore && check_parse_result(next);
   }
 
   void send_continue() {
     if (!parsed_.expects_continue) return;
     output_.append(kHttp1Continue);
-    host_.touch();
+    host_.request_flush();
   }
 
-  bool is_good(Http1Next next) {
-    if (next == Http1Next::kBad) refuse(400);
-    if (next == Http1Next::kTooLarge) refuse(413);
+  bool check_parse_result(Http1ParseResult next) {
+    if (next == Http1ParseResult::kBad) refuse(400);
+    if (next == Http1ParseResult::kTooLarge) refuse(413);
     return !finished_;
   }
 
-  // ---- HttpAnswer ----
+  // ---- HttpResponder ----
 
   void answer(const HttpResponse& response) override {
     if (finished_) return;
     format_http1(response, keeps_alive(), is_head_, output_);
-    answered();
+    on_response_complete();
   }
   void begin(const HttpResponse& head) override {
     if (finished_) return;
     if (!is_1_1_) keep_alive_ = false;
     format_http1_head(head, keeps_alive(), is_1_1_, output_);
-    host_.touch();
+    host_.request_flush();
   }
   void send(std::string_view piece) override {
     if (finished_ || is_head_) return;
@@ -176,23 +176,23 @@ class Http1Server final : public Protocol, private HttpAnswer {
     }
     update_buffered_bytes();
     if (queued_bytes() > kHttpDrainedBytes) above_drain_threshold_ = true;
-    host_.touch();
+    host_.request_flush();
   }
   void finish() override {
     if (finished_) return;
     if (is_1_1_ && !is_head_) output_.append(kHttp1LastChunk);
-    answered();
+    on_response_complete();
   }
 
   [[nodiscard]] bool keeps_alive() const { return keep_alive_ && !draining_; }
 
-  void answered() {
+  void on_response_complete() {
     finished_ = !keeps_alive();
     answering_ = false;
     if (exchange_.is_open()) exchange_.end();
-    patience_ = loop_.now() + kIdleTimeout;
+    timeout_at_ = loop_.now() + kIdleTimeout;
     update_buffered_bytes();
-    host_.touch();
+    host_.request_flush();
     // Serve pipelined requests in a later turn, so that immediate responses do not recurse.
     if (!finished_ && !input_.empty()) {
       loop_.post([at = std::weak_ptr(alive_)] {
@@ -205,8 +205,8 @@ class Http1Server final : public Protocol, private HttpAnswer {
   ProtocolHost& host_;
   Loop& loop_;
   Service& service_;
-  const PageGuard& guard_;
-  HeldBytes& held_;
+  const OriginGuard& guard_;
+  BufferedBytes& buffered_bytes_;
   const std::shared_ptr<Http1Server*> alive_ = std::make_shared<Http1Server*>(this);
   std::string input_;
   size_t bytes_needed_ = 0;  // the input size at which parsing is tried again
@@ -217,7 +217,7 @@ class Http1Server final : public Protocol, private HttpAnswer {
   Http1Request parsed_;                // the request whose body is being received
   std::optional<ChunkedBody> chunks_;  // set while a chunked body is being received
   HttpExchange exchange_;              // the request that is being answered
-  Instant patience_;
+  Instant timeout_at_;
   bool answering_ = false;
   bool has_received_request_ = false;  // At least one complete request has arrived.
   bool keep_alive_ = false;

@@ -15,7 +15,7 @@ namespace {
 using std::chrono::milliseconds;
 using namespace std::string_literals;
 
-Http1Next parse(ByteView bytes) {
+Http1ParseResult parse(ByteView bytes) {
   Http1Request request;
   return parse_http1(bytes, request);
 }
@@ -24,21 +24,21 @@ TEST(Http1Parser, ReadsARequestAndSaysHowLongItIs) {
   const std::string bytes =
       "POST /v1/x?y=%20z HTTP/1.1\r\nHost: here\r\nX-Odd:\t a b \r\ncontent-LENGTH: 4\r\n\r\nbodyGET /next";
   Http1Request request;
-  ASSERT_EQ(parse_http1(bytes, request), Http1Next::kRequest);
+  ASSERT_EQ(parse_http1(bytes, request), Http1ParseResult::kRequest);
   EXPECT_EQ(request.request.method, "POST");
   EXPECT_EQ(request.request.target, "/v1/x?y=%20z");
   EXPECT_EQ(request.request.body, "body");
   EXPECT_TRUE(request.keep_alive);
   EXPECT_EQ(bytes.substr(request.bytes), "GET /next");
   for (size_t size = 0; size + 9 < bytes.size(); ++size) {
-    EXPECT_EQ(parse(ByteView(bytes).substr(0, size)), Http1Next::kMore) << size;
+    EXPECT_EQ(parse(ByteView(bytes).substr(0, size)), Http1ParseResult::kMore) << size;
   }
 }
 
 TEST(Http1Parser, KnowsWhenTheConnectionEnds) {
   const auto keeps = [](const std::string& bytes) {
     Http1Request request;
-    EXPECT_EQ(parse_http1(bytes, request), Http1Next::kRequest);
+    EXPECT_EQ(parse_http1(bytes, request), Http1ParseResult::kRequest);
     return request.keep_alive;
   };
   EXPECT_TRUE(keeps("GET / HTTP/1.1\r\nHost: x\r\n\r\n"));
@@ -84,23 +84,23 @@ TEST(Http1Parser, RejectsMalformedRequests) {
            std::string("\x16\x03\x01\x02\x00", 5),  // TLS
            "GET / HTTP/1.1\r\nHost: x\r\nX: " + std::string(kHttp1HeaderBytesMax, 'y'),
        }) {
-    EXPECT_EQ(parse(bytes), Http1Next::kBad) << bytes.substr(0, 100);
+    EXPECT_EQ(parse(bytes), Http1ParseResult::kBad) << bytes.substr(0, 100);
   }
-  EXPECT_EQ(parse("POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 4194305\r\n\r\n"), Http1Next::kTooLarge);
+  EXPECT_EQ(parse("POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 4194305\r\n\r\n"), Http1ParseResult::kTooLarge);
   EXPECT_EQ(parse("POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 4194304\r\n\r\n" + std::string(4 << 20, 'b')),
-            Http1Next::kRequest);
+            Http1ParseResult::kRequest);
 }
 
 TEST(Http1Parser, GivesTheFieldsAndWhatIsMissing) {
   Http1Request request;
   const std::string head =
       "POST / HTTP/1.1\r\nHost: x\r\nExpect: 100-Continue\r\nX-Two: a\r\nContent-Length: 10\r\n\r\n";
-  ASSERT_EQ(parse_http1(head + "12345", request), Http1Next::kMore);
+  ASSERT_EQ(parse_http1(head + "12345", request), Http1ParseResult::kMore);
   EXPECT_EQ(request.bytes, head.size() + 10);
   EXPECT_TRUE(request.expects_continue);
-  ASSERT_EQ(parse_http1(head.substr(0, 30), request), Http1Next::kMore);
+  ASSERT_EQ(parse_http1(head.substr(0, 30), request), Http1ParseResult::kMore);
   EXPECT_EQ(request.bytes, 0U);
-  ASSERT_EQ(parse_http1(head + "1234567890", request), Http1Next::kRequest);
+  ASSERT_EQ(parse_http1(head + "1234567890", request), Http1ParseResult::kRequest);
   ASSERT_EQ(request.request.fields.size(), 4U);
   EXPECT_EQ(request.request.fields[2], std::pair("x-two"s, "a"s));
 }
@@ -108,7 +108,7 @@ TEST(Http1Parser, GivesTheFieldsAndWhatIsMissing) {
 TEST(Http1Parser, ATargetMayNameItsServer) {
   const auto read = [](const std::string& target) {
     Http1Request request;
-    EXPECT_EQ(parse_http1("GET " + target + " HTTP/1.1\r\nHost: field:1\r\n\r\n", request), Http1Next::kRequest);
+    EXPECT_EQ(parse_http1("GET " + target + " HTTP/1.1\r\nHost: field:1\r\n\r\n", request), Http1ParseResult::kRequest);
     return std::pair(request.request.authority, request.request.target);
   };
   EXPECT_EQ(read("/health?a=http://b/"), std::pair("field:1"s, "/health?a=http://b/"s));
@@ -124,10 +124,11 @@ std::string chunked(const std::string& bytes, size_t piece) {
   std::string body;
   for (size_t at = 0; at < bytes.size(); at += piece) {
     input += bytes.substr(at, piece);
-    const Http1Next next = chunks.take(input, body);
-    if (next == Http1Next::kBad) return "bad";
-    if (next == Http1Next::kTooLarge) return "large";
-    if (next == Http1Next::kRequest) return body + "|" + input + bytes.substr(std::min(at + piece, bytes.size()));
+    const Http1ParseResult next = chunks.take(input, body);
+    if (next == Http1ParseResult::kBad) return "bad";
+    if (next == Http1ParseResult::kTooLarge) return "large";
+    if (next == Http1ParseResult::kRequest)
+      return body + "|" + input + bytes.substr(std::min(at + piece, bytes.size()));
   }
   return "more";
 }
@@ -328,9 +329,10 @@ TEST_F(Http1ServerTest, ABodyMayComeInChunks) {
 }
 
 TEST_F(Http1ServerTest, AnOversizedBodyIsRejected) {
-  for (const std::string said : {"Content-Length: 4194305\r\n\r\n", "Transfer-Encoding: chunked\r\n\r\n400001\r\n"}) {
+  for (const std::string request_tail :
+       {"Content-Length: 4194305\r\n\r\n", "Transfer-Encoding: chunked\r\n\r\n400001\r\n"}) {
     RawPeer peer(loop, server->port());
-    peer.send("POST /b HTTP/1.1\r\nHost: x\r\n" + said);
+    peer.send("POST /b HTTP/1.1\r\nHost: x\r\n" + request_tail);
     EXPECT_TRUE(run_until([&] { return peer.is_closed(); }));
     EXPECT_TRUE(peer.received().starts_with("HTTP/1.1 413 Content Too Large\r\n")) << peer.received();
   }

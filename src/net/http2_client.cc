@@ -180,12 +180,12 @@ class Session final : public Http2Client, public TcpEvents, public std::enable_s
 
   void on_connected() override;
   void on_bytes(ByteView bytes) override;
-  void on_writable() override { touch(); }
-  void on_closed(TcpEnd end) override;
+  void on_writable() override { request_flush(); }
+  void on_closed(CloseReason end) override;
 
   Loop& loop() { return loop_; }
   nghttp2_session* session() { return session_; }
-  void touch();
+  void request_flush();
 
  private:
   struct Callbacks;
@@ -264,48 +264,48 @@ struct CallState {
 
 class OpenStream final : public Stream {
  public:
-  OpenStream(Session& session, std::shared_ptr<CallState> link) : Stream(session), link_(std::move(link)) {
-    link_->stream = this;
+  OpenStream(Session& session, std::shared_ptr<CallState> link) : Stream(session), call_state_(std::move(link)) {
+    call_state_->stream = this;
   }
   OpenStream(const OpenStream&) = delete;
   OpenStream& operator=(const OpenStream&) = delete;
-  ~OpenStream() override { link_->stream = nullptr; }
+  ~OpenStream() override { call_state_->stream = nullptr; }
 
  protected:
   void deliver_message(ByteView message) override {
-    if (link_->events.on_message) link_->events.on_message(message);
+    if (call_state_->events.on_message) call_state_->events.on_message(message);
   }
   void deliver_status(const GrpcStatus& status) override {
-    if (link_->events.on_finished) link_->events.on_finished(status);
+    if (call_state_->events.on_finished) call_state_->events.on_finished(status);
   }
 
  private:
-  const std::shared_ptr<CallState> link_;
+  const std::shared_ptr<CallState> call_state_;
 };
 
 class OpenCall final : public ClientCall {
  public:
-  explicit OpenCall(std::shared_ptr<CallState> link) : link_(std::move(link)) {}
+  explicit OpenCall(std::shared_ptr<CallState> link) : call_state_(std::move(link)) {}
   OpenCall(const OpenCall&) = delete;
   OpenCall& operator=(const OpenCall&) = delete;
   ~OpenCall() override {
-    Stream* const stream = link_->stream;
+    Stream* const stream = call_state_->stream;
     if (stream == nullptr || stream->finished()) return;
     stream->detach();
     stream->reset();
   }
   void send(std::string_view message) override {
-    if (link_->stream != nullptr) link_->stream->send(message);
+    if (call_state_->stream != nullptr) call_state_->stream->send(message);
   }
   void half_close() override {
-    if (link_->stream != nullptr) link_->stream->half_close();
+    if (call_state_->stream != nullptr) call_state_->stream->half_close();
   }
   [[nodiscard]] size_t queued_bytes() const override {
-    return link_->stream == nullptr ? 0 : link_->stream->out().size();
+    return call_state_->stream == nullptr ? 0 : call_state_->stream->out().size();
   }
 
  private:
-  const std::shared_ptr<CallState> link_;
+  const std::shared_ptr<CallState> call_state_;
 };
 
 void Stream::add_header(std::string_view name, std::string_view value) {
@@ -385,20 +385,20 @@ void Stream::fail(uint32_t code, std::string message) {
 void Stream::reset() {
   if (session_.is_dead()) return;
   nghttp2_submit_rst_stream(session_.session(), NGHTTP2_FLAG_NONE, id, NGHTTP2_CANCEL);
-  session_.touch();
+  session_.request_flush();
 }
 
 void Stream::send(std::string_view message) {
   if (sent_all_ || finished_ || session_.is_dead()) return;
   out_.add(message);
   if (std::exchange(deferred_, false)) nghttp2_session_resume_data(session_.session(), id);
-  session_.touch();
+  session_.request_flush();
 }
 
 void Stream::half_close() {
   if (std::exchange(sent_all_, true) || session_.is_dead()) return;
   if (std::exchange(deferred_, false)) nghttp2_session_resume_data(session_.session(), id);
-  session_.touch();
+  session_.request_flush();
 }
 
 ssize_t Stream::read(size_t length, uint32_t* flags) {
@@ -538,7 +538,7 @@ void Session::start(std::unique_ptr<Stream> stream, std::string_view path, Durat
   streams_ = raw;
   ++calls_;
   if (keep_alive_timer_ == 0) arm_keep_alive();
-  touch();
+  request_flush();
 }
 
 void Session::arm_keep_alive() {
@@ -552,7 +552,7 @@ void Session::arm_keep_alive() {
     if (established_ && !ping_sent_at_ && now - last_received_at_ >= kChannelPingInterval) {
       ping_sent_at_ = now;
       nghttp2_submit_ping(session_, NGHTTP2_FLAG_NONE, nullptr);
-      touch();
+      request_flush();
     }
     arm_keep_alive();
   });
@@ -584,7 +584,7 @@ void Session::on_frame(const nghttp2_frame& frame) {
   if (Stream* stream = find(frame.hd.stream_id)) stream->on_end();
 }
 
-void Session::touch() {
+void Session::request_flush() {
   if (flush_scheduled_ || dead_) return;
   flush_scheduled_ = true;
   loop_.at_turn_end([at = weak_from_this()] {
@@ -599,12 +599,12 @@ void Session::on_connected() {
   connected_ = true;
   socket_->set_ack_timeout(kAckTimeout);
   socket_->read_next();
-  touch();
+  request_flush();
 }
 
 void Session::on_bytes(ByteView bytes) {
   const std::shared_ptr<Session> alive = shared_from_this();
-  touch();  // The flush requests the next read.
+  request_flush();  // The flush requests the next read.
   last_received_at_ = loop_.now();
   ping_sent_at_.reset();
   const ssize_t used = nghttp2_session_mem_recv(session_, reinterpret_cast<const uint8_t*>(bytes.data()), bytes.size());
@@ -613,8 +613,8 @@ void Session::on_bytes(ByteView bytes) {
         {.code = kUnavailable, .message = fmt::format("not HTTP/2: {}", nghttp2_strerror(static_cast<int>(used)))});
 }
 
-void Session::on_closed(TcpEnd end) {
-  if (end == TcpEnd::kTls) {
+void Session::on_closed(CloseReason end) {
+  if (end == CloseReason::kTls) {
     return fail_connection({.code = kUnavailable, .message = fmt::format("TLS: {}", socket_->tls()->failure())});
   }
   fail_connection({.code = kUnavailable, .message = std::string(to_string(end))});
@@ -648,7 +648,7 @@ bool Session::send_output() {
     }
     if (piece.size() < kPumpBytes) return true;
   }
-  touch();  // Send the rest in the next turn.
+  request_flush();  // Send the rest in the next turn.
   return true;
 }
 

@@ -338,11 +338,11 @@ TEST_F(Http2HostileTest, TenMebibytesToASlowReaderStayWithinBounds) {
     std::string& received = peer->received();
     const std::vector<Frame> frames = frames_in(received);
     size_t used = 0;
-    bool is_over = false;
+    bool is_finished = false;
     for (const Frame& got : frames) {
       used += 9 + got.payload.size();
       if (got.type == kData) body += got.payload.size();
-      is_over = is_over || (got.type == kHeaders && (got.flags & kEndStream) != 0);
+      is_finished = is_finished || (got.type == kHeaders && (got.flags & kEndStream) != 0);
     }
     received.erase(0, used);
     EXPECT_LE(body, opened);
@@ -352,7 +352,7 @@ TEST_F(Http2HostileTest, TenMebibytesToASlowReaderStayWithinBounds) {
       opened += body - parsed;
       parsed = body;
     }
-    return is_over;
+    return is_finished;
   }));
   EXPECT_EQ(body, (size_t{10} << 20) + size_t{160} * 5);
   EXPECT_GT(service.counts.drained, 10U);

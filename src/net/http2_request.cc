@@ -15,14 +15,15 @@ namespace conclave::net {
 namespace {
 
 // Returns an error response if the headers alone make the request invalid.
-std::optional<HttpResponse> early_refusal(const RequestHead& head, const HttpRequest& request, const PageGuard& guard) {
+std::optional<HttpResponse> early_refusal(const RequestHead& head, const HttpRequest& request,
+                                          const OriginGuard& guard) {
   if (head.is_too_large()) return http_refusal(431);
   const bool is_path = request.target.starts_with('/') &&
                        std::ranges::all_of(request.target, [](char c) { return c > 0x20 && c < 0x7f; });
   return is_path ? guard.refusal(request) : http_refusal(400);
 }
 
-class Http2Request final : public Http2Stream, private HttpAnswer {
+class Http2Request final : public Http2Stream, private HttpResponder {
  public:
   Http2Request(Http2Server& connection, int32_t id, const RequestHead& head)
       : Http2Stream(connection, id),
@@ -54,7 +55,7 @@ class Http2Request final : public Http2Stream, private HttpAnswer {
     if (!expects_continue_) return;
     const nghttp2_nv continue_status = http2_constant(":status", "100");
     nghttp2_submit_headers(connection_.session(), NGHTTP2_FLAG_NONE, id_, nullptr, &continue_status, 1, nullptr);
-    connection_.touch();
+    connection_.request_flush();
   }
   void on_data(ByteView piece) override {
     if (finished_ || refusal_) return;
@@ -85,7 +86,7 @@ class Http2Request final : public Http2Stream, private HttpAnswer {
   void notify_drained() override { exchange_.on_drained(); }
 
  private:
-  // ---- HttpAnswer ----
+  // ---- HttpResponder ----
   void answer(const HttpResponse& response) override {
     ASSERT(!finished_);
     const std::string length = std::to_string(response.body.size());

@@ -30,7 +30,7 @@ class Http2RequestTest : public Http2Test {
     }
     return all;
   }
-  static size_t over(RawPeer& peer) {
+  static size_t ended_stream_count(RawPeer& peer) {
     const auto frames = frames_in(peer.received());
     return static_cast<size_t>(std::ranges::count_if(frames, [](const Frame& got) {
       return (got.type == kHeaders || got.type == kData) && (got.flags & kEndStream) != 0;
@@ -40,7 +40,7 @@ class Http2RequestTest : public Http2Test {
   std::string ask(const std::string& bytes) {
     auto peer = connect();
     peer->send(bytes);
-    EXPECT_TRUE(run_until([&] { return over(*peer) == 1; }));
+    EXPECT_TRUE(run_until([&] { return ended_stream_count(*peer) == 1; }));
     return headers(*peer)[1][":status"] + " " + body(*peer);
   }
 };
@@ -54,7 +54,7 @@ TEST_F(Http2RequestTest, IsServedAsOverHttp1) {
             "200 POST /b body");
   auto peer = connect();
   peer->send(frame(kHeaders, kEndHeaders | kEndStream, 1, head("HEAD", "/c")));
-  EXPECT_TRUE(run_until([&] { return over(*peer) == 1; }));
+  EXPECT_TRUE(run_until([&] { return ended_stream_count(*peer) == 1; }));
   EXPECT_EQ(body(*peer), "");
   auto fields = headers(*peer)[1];
   EXPECT_EQ(fields["content-length"], "8");
@@ -68,7 +68,7 @@ TEST_F(Http2RequestTest, ManyAtOnceAreAllAnswered) {
   std::string all;
   for (uint32_t i = 0; i < 500; ++i) all += get(2 * i + 1, "/" + std::to_string(i));
   peer->send(all + request(1001, "/test.Echo/Unary", message("a call beside them")));
-  EXPECT_TRUE(run_until([&] { return over(*peer) == 501; }));
+  EXPECT_TRUE(run_until([&] { return ended_stream_count(*peer) == 501; }));
   EXPECT_EQ(body(*peer, 999), "GET /499 ");
   EXPECT_EQ(service.http_requests, 500U);
 }
@@ -80,7 +80,7 @@ TEST_F(Http2RequestTest, OneIsServedInATurn) {
   std::string all;
   for (uint32_t i = 0; i < 100; ++i) all += get(2 * i + 1, "/x");
   peer->send(all);
-  EXPECT_TRUE(run_until([&] { return over(*peer) == 100; }));
+  EXPECT_TRUE(run_until([&] { return ended_stream_count(*peer) == 100; }));
   EXPECT_GE(turns, 100U);
 }
 
@@ -91,10 +91,10 @@ TEST_F(Http2RequestTest, AnswersInPieces) {
   service.pieces->begin({.content_type = "application/json"});
   service.pieces->send("one\n");
   EXPECT_TRUE(run_until([&] { return body(*peer) == "one\n"; }));
-  EXPECT_EQ(over(*peer), 0U);
+  EXPECT_EQ(ended_stream_count(*peer), 0U);
   service.pieces->send("two");
   service.pieces->finish();
-  EXPECT_TRUE(run_until([&] { return over(*peer) == 1; }));
+  EXPECT_TRUE(run_until([&] { return ended_stream_count(*peer) == 1; }));
   EXPECT_EQ(body(*peer), "one\ntwo");
   EXPECT_EQ(headers(*peer)[1]["content-type"], "application/json");
   EXPECT_EQ(service.counts.cancelled, 0U);
@@ -112,7 +112,7 @@ TEST_F(Http2RequestTest, AClientThatTakesItBackCancels) {
   service.later({.body = "nobody waits"});
   // A request that is reset while it is queued is never served.
   peer->send(get(5, "/never") + frame(kReset, 0, 5, be32(8)) + get(7, "/next"));
-  EXPECT_TRUE(run_until([&] { return over(*peer) == 1; }));
+  EXPECT_TRUE(run_until([&] { return ended_stream_count(*peer) == 1; }));
   EXPECT_EQ(body(*peer, 7), "GET /next ");
   EXPECT_EQ(service.http_requests, 2U);
 }
@@ -129,7 +129,7 @@ TEST_F(Http2RequestTest, TheHandlerSeesBackpressure) {
   peer->send(frame(kWindowUpdate, 0, 1, be32(1 << 20)) + frame(kWindowUpdate, 0, 0, be32(1 << 20)));
   EXPECT_TRUE(run_until([&] { return service.counts.drained == 1; }));
   service.pieces->finish();
-  EXPECT_TRUE(run_until([&] { return over(*peer) == 1; }));
+  EXPECT_TRUE(run_until([&] { return ended_stream_count(*peer) == 1; }));
   EXPECT_EQ(body(*peer).size(), 160'000U);
 }
 
@@ -139,9 +139,9 @@ TEST_F(Http2RequestTest, ContinueIsSent) {
   EXPECT_TRUE(run_until([&] {
     return std::ranges::any_of(frames_in(peer->received()), [](const Frame& got) { return got.type == kHeaders; });
   }));
-  EXPECT_EQ(over(*peer), 0U);
+  EXPECT_EQ(ended_stream_count(*peer), 0U);
   peer->send(frame(kData, kEndStream, 1, "body"));
-  EXPECT_TRUE(run_until([&] { return over(*peer) == 1; }));
+  EXPECT_TRUE(run_until([&] { return ended_stream_count(*peer) == 1; }));
   EXPECT_EQ(body(*peer), "POST /b body");
 }
 
@@ -167,9 +167,9 @@ TEST_F(Http2RequestTest, ABodyHasALimit) {
   peer->send(all);
   EXPECT_TRUE(run_until([&] { return peer->sent_all(); }));
   run_for(milliseconds(5));
-  EXPECT_EQ(over(*peer), 0U) << "told when the client listens";
+  EXPECT_EQ(ended_stream_count(*peer), 0U) << "told when the client listens";
   peer->send(frame(kData, kEndStream, 1));
-  EXPECT_TRUE(run_until([&] { return over(*peer) == 1; }));
+  EXPECT_TRUE(run_until([&] { return ended_stream_count(*peer) == 1; }));
   EXPECT_EQ(headers(*peer)[1][":status"], "413");
   EXPECT_EQ(service.http_requests, 0U);
   expect_alive();

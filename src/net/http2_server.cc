@@ -127,7 +127,7 @@ struct Http2Server::Callbacks {
 };
 
 Http2Server::Http2Server(ProtocolHost& host, const ProtocolContext& context, const ServerOptions& options,
-                         FrameMemory& memory)
+                         FrameAllocator& memory)
     : host_(host),
       loop_(context.loop),
       service_(context.service),
@@ -147,7 +147,7 @@ Http2Server::Http2Server(ProtocolHost& host, const ProtocolContext& context, con
        {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, static_cast<uint32_t>(kHeaderListBytesMax)}}};
   nghttp2_submit_settings(session_, NGHTTP2_FLAG_NONE, settings.data(), settings.size());
   nghttp2_session_set_local_window_size(session_, NGHTTP2_FLAG_NONE, 0, kConnectionWindowBytes);
-  host_.touch();
+  host_.request_flush();
 }
 
 Http2Server::~Http2Server() {
@@ -168,10 +168,10 @@ void Http2Server::on_bytes(ByteView bytes) {
   const ssize_t used = nghttp2_session_mem_recv(session_, reinterpret_cast<const uint8_t*>(bytes.data()), bytes.size());
   // This is a fatal error without a GOAWAY: the input is not HTTP/2, or memory ran out.
   if (used < 0) broken_ = true;
-  host_.touch();
+  host_.request_flush();
 }
 
-void Http2Server::pump(std::string& out, size_t bytes_max) {
+void Http2Server::produce_output(std::string& out, size_t bytes_max) {
   to_destroy_.clear();
   out_ = &out;
   while (!broken_ && out.size() < bytes_max) {
@@ -186,8 +186,8 @@ void Http2Server::pump(std::string& out, size_t bytes_max) {
 }
 
 void Http2Server::notify_drained() {
-  if (drained_.empty()) return;
-  const std::vector<int32_t> drained = std::exchange(drained_, {});
+  if (drained_streams_.empty()) return;
+  const std::vector<int32_t> drained = std::exchange(drained_streams_, {});
   for (const int32_t stream : drained) {
     if (Http2Stream* found = find(stream)) found->notify_drained();
   }
@@ -249,7 +249,7 @@ void Http2Server::keep_alive() {
     nghttp2_submit_ping(session_, NGHTTP2_FLAG_NONE, nullptr);
     ping_outstanding_ = true;
     ping_deadline_ = now + keep_alive_.timeout;
-    host_.touch();
+    host_.request_flush();
   }
   start_keep_alive_timer();
 }
@@ -332,9 +332,9 @@ void Http2Server::drain() {
     drain_timer_ = 0;
     nghttp2_submit_goaway(session_, NGHTTP2_FLAG_NONE, nghttp2_session_get_last_proc_stream_id(session_),
                           NGHTTP2_NO_ERROR, nullptr, 0);
-    host_.touch();
+    host_.request_flush();
   });
-  host_.touch();
+  host_.request_flush();
 }
 
 void Http2Server::end() {
@@ -350,7 +350,7 @@ void Http2Server::end() {
 }
 
 std::unique_ptr<Protocol> make_http2_protocol(ProtocolHost& host, const ProtocolContext& context,
-                                              const ServerOptions& options, FrameMemory& memory) {
+                                              const ServerOptions& options, FrameAllocator& memory) {
   return std::make_unique<Http2Server>(host, context, options, memory);
 }
 

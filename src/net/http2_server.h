@@ -2,7 +2,7 @@
 // request (http2_request.cc). For use inside src/net only.
 //
 // A connection keeps its streams in a linked list, and finds them through nghttp2's user data. nghttp2 receives bytes
-// only in on_bytes() and produces them only in pump(). Handlers just queue their output.
+// only in on_bytes() and produces them only in produce_output(). Handlers just queue their output.
 #pragma once
 
 #include <nghttp2/nghttp2.h>
@@ -78,14 +78,14 @@ class Http2Stream {
 
 class Http2Server final : public Protocol {
  public:
-  Http2Server(ProtocolHost& host, const ProtocolContext& context, const ServerOptions& options, FrameMemory& memory);
+  Http2Server(ProtocolHost& host, const ProtocolContext& context, const ServerOptions& options, FrameAllocator& memory);
   Http2Server(const Http2Server&) = delete;
   Http2Server& operator=(const Http2Server&) = delete;
   ~Http2Server() override;
 
   void on_bytes(ByteView bytes) override;
-  void pump(std::string& out, size_t bytes_max) override;
-  [[nodiscard]] bool is_over() const override {
+  void produce_output(std::string& out, size_t bytes_max) override;
+  [[nodiscard]] bool is_finished() const override {
     return broken_ || (nghttp2_session_want_read(session_) == 0 && nghttp2_session_want_write(session_) == 0);
   }
   [[nodiscard]] size_t queued_bytes() const override { return quota_.queued_bytes(); }
@@ -104,9 +104,9 @@ class Http2Server final : public Protocol {
 
   Loop& loop() { return loop_; }
   Service& service() { return service_; }
-  const PageGuard& guard() { return guard_; }
+  const OriginGuard& guard() { return guard_; }
   nghttp2_session* session() { return session_; }
-  void touch() { host_.touch(); }
+  void request_flush() { host_.request_flush(); }
   [[nodiscard]] std::string client() const { return host_.client(); }
   [[nodiscard]] ClientIdentity identity() const { return host_.identity(); }
   BufferQuota& quota() { return quota_; }
@@ -117,7 +117,7 @@ class Http2Server final : public Protocol {
   void charge_decompression(size_t compressed, size_t inflated);
   // Destroys the handler later, because one of its functions may be running.
   void destroy_later(std::unique_ptr<CallHandler> handler) { to_destroy_.push_back(std::move(handler)); }
-  void queue_drained_event(int32_t stream) { drained_.push_back(stream); }
+  void queue_drained_event(int32_t stream) { drained_streams_.push_back(stream); }
   void on_stream_active() {
     has_received_request_ = true;
     ++active_streams_;
@@ -142,13 +142,13 @@ class Http2Server final : public Protocol {
   ProtocolHost& host_;
   Loop& loop_;
   Service& service_;
-  const PageGuard& guard_;
+  const OriginGuard& guard_;
   BufferQuota quota_;
   nghttp2_session* session_ = nullptr;
   Http2Stream* streams_ = nullptr;  // the head of the list, which owns the streams
-  std::string* out_ = nullptr;      // set only during pump()
+  std::string* out_ = nullptr;      // set only during produce_output()
   std::vector<std::unique_ptr<CallHandler>> to_destroy_;
-  std::vector<int32_t> drained_;
+  std::vector<int32_t> drained_streams_;
   Instant created_at_;
   Instant last_received_at_;
   TimerId drain_timer_ = 0;

@@ -30,11 +30,11 @@ void Http2Stream::start(std::span<const nghttp2_nv> headers) {
                               nghttp2_data_source* source,
                               void*) { return static_cast<Http2Stream*>(source->ptr)->read(length, flags); };
   nghttp2_submit_response(connection_.session(), id_, headers.data(), headers.size(), &provider);
-  connection_.touch();
+  connection_.request_flush();
 }
 
 void Http2Stream::resume() {
-  connection_.touch();
+  connection_.request_flush();
   if (std::exchange(deferred_, false)) nghttp2_session_resume_data(connection_.session(), id_);
 }
 

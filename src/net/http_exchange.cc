@@ -24,9 +24,9 @@ std::string format_retry_after(const HttpResponse& response) {
   return std::to_string(std::chrono::ceil<std::chrono::seconds>(response.retry_after).count());
 }
 
-void HttpExchange::begin(Service& service, const HttpRequest& request, HttpAnswer& answer) {
-  const auto open = std::make_shared<HttpAnswer*>(&answer);
-  answer_ = open;
+void HttpExchange::begin(Service& service, const HttpRequest& request, HttpResponder& answer) {
+  const auto open = std::make_shared<HttpResponder*>(&answer);
+  responder_ = open;
   std::unique_ptr<HttpHandler> handler = service.open_http(request, answer);
   if (*open == nullptr) {
     to_destroy_ = std::move(handler);  // The handler has already responded.
@@ -40,7 +40,7 @@ void HttpExchange::begin(Service& service, const HttpRequest& request, HttpAnswe
 }
 
 void HttpExchange::end() {
-  *answer_ = nullptr;
+  *responder_ = nullptr;
   to_destroy_ = std::move(handler_);
 }
 

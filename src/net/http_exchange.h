@@ -23,8 +23,8 @@ inline constexpr size_t kHttpDrainedBytes = size_t{64} << 10;
 class HttpExchange {
  public:
   // The service may use `answer` immediately, and until end() or cancel() is called.
-  void begin(Service& service, const HttpRequest& request, HttpAnswer& answer);
-  [[nodiscard]] bool is_open() const { return answer_ != nullptr && *answer_ != nullptr; }
+  void begin(Service& service, const HttpRequest& request, HttpResponder& answer);
+  [[nodiscard]] bool is_open() const { return responder_ != nullptr && *responder_ != nullptr; }
   // Marks the request as answered.
   void end();
   // Cancels the request because the client has gone.
@@ -37,7 +37,7 @@ class HttpExchange {
 
  private:
   // shared with the response callback; points to null once the exchange has ended
-  std::shared_ptr<HttpAnswer*> answer_;
+  std::shared_ptr<HttpResponder*> responder_;
   std::unique_ptr<HttpHandler> handler_;
   std::unique_ptr<HttpHandler> to_destroy_;
 };

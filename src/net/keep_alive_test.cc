@@ -145,7 +145,7 @@ class SilentServerTest : public KeepAliveTest, private TcpEvents {
  protected:
   void on_bytes(ByteView) override {}
   void on_writable() override {}
-  void on_closed(TcpEnd) override {}
+  void on_closed(CloseReason) override {}
 
   void call(Duration timeout) {
     status.reset();
@@ -201,9 +201,9 @@ TEST_F(KeepAliveTest, TooManyPingsCauseGoaway) {
   EXPECT_TRUE(run_until([&] { return peer->is_closed(); }));
   EXPECT_EQ(goaway(*peer), kEnhanceYourCalm);
   const auto frames = frames_in(peer->received());
-  const auto told = std::ranges::find_if(frames, [](const Frame& got) { return got.type == kGoAway; });
-  ASSERT_NE(told, frames.end());
-  EXPECT_EQ(told->payload.substr(8), "too_many_pings");
+  const auto goaway_frame = std::ranges::find_if(frames, [](const Frame& got) { return got.type == kGoAway; });
+  ASSERT_NE(goaway_frame, frames.end());
+  EXPECT_EQ(goaway_frame->payload.substr(8), "too_many_pings");
   EXPECT_TRUE(run_until([&] { return service.counts.cancelled == 1; }));
   expect_alive();
 }

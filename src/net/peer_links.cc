@@ -34,7 +34,7 @@ class PeerReader final : public TcpEvents {
   void on_connected() override { handshake_done_ = true; }
   void on_bytes(ByteView bytes) override;
   void on_writable() override {}
-  void on_closed(TcpEnd end) override;
+  void on_closed(CloseReason end) override;
 
   void read_next() { socket_->read_next(); }
   // Closes the link without notifying the receiver.
@@ -117,7 +117,7 @@ class TcpPeerLinks final : public PeerLinks {
   void count_corruption(NodeId from) { count(corruptions_, from); }
   void count_received(NodeId from, size_t bytes) {
     port_counts_.bytes_received += bytes;
-    count(received_, from, bytes);
+    count(received_bytes_, from, bytes);
   }
 
  private:
@@ -154,11 +154,12 @@ class TcpPeerLinks final : public PeerLinks {
   std::vector<std::unique_ptr<PeerSender>> senders_;  // small enough for a linear search
   std::vector<RemovedPeer> removed_peers_;            // removed peers whose grace period is still running
   TimerId removal_timer_ = 0;
-  std::vector<std::unique_ptr<PeerSender>> stopped_;  // destroyed in the next flush(), because they may be on the stack
+  std::vector<std::unique_ptr<PeerSender>>
+      stopped_senders_;  // destroyed in the next flush(), because they may be on the stack
   std::vector<std::unique_ptr<PeerReader>> readers_;
   Counts corruptions_;
   Counts impostors_;
-  Counts received_;  // bytes received from each peer
+  Counts received_bytes_;  // bytes received from each peer
   uint64_t tls_failures_ = 0;
   PortCounts port_counts_;
 };
@@ -193,7 +194,7 @@ void PeerReader::break_link() {
   if (from_.is_set()) links_.receiver().on_link_broken(from_);
 }
 
-void PeerReader::on_closed(TcpEnd) {
+void PeerReader::on_closed(CloseReason) {
   break_link();
 }
 
@@ -356,7 +357,7 @@ void TcpPeerLinks::retire(std::unique_ptr<PeerSender> sender) {
   if (find(sender->address().id) != nullptr) {
     // The peer only changed its address. Its queued frames can be dropped, because they are retransmitted.
     sender->stop();
-    stopped_.push_back(std::move(sender));
+    stopped_senders_.push_back(std::move(sender));
     return;
   }
   removed_peers_.push_back({.sender = std::move(sender), .until = loop_.now() + kRemovedPeerGracePeriod});
@@ -372,7 +373,7 @@ void TcpPeerLinks::expire_removed_peers() {
       if (reader->from() == leaving.sender->address().id) reader->close();
     }
     leaving.sender->stop();
-    stopped_.push_back(std::move(leaving.sender));
+    stopped_senders_.push_back(std::move(leaving.sender));
   }
   std::erase_if(removed_peers_, [](const RemovedPeer& leaving) { return leaving.sender == nullptr; });
   if (!removed_peers_.empty())
@@ -380,7 +381,7 @@ void TcpPeerLinks::expire_removed_peers() {
 }
 
 void TcpPeerLinks::flush() {
-  stopped_.clear();
+  stopped_senders_.clear();
   std::erase_if(readers_, [](const auto& reader) { return reader->is_closed(); });
   for (const auto& reader : readers_) reader->read_next();
   bool more = false;
@@ -416,7 +417,7 @@ std::vector<PeerLinkState> TcpPeerLinks::states() const {
   std::vector<PeerLinkState> states;
   for (const auto& sender : senders_) {
     states.push_back(sender->state());
-    states.back().bytes_received = count_of(received_, states.back().id);
+    states.back().bytes_received = count_of(received_bytes_, states.back().id);
     states.back().corruptions = count_of(corruptions_, states.back().id);
     states.back().impostors = count_of(impostors_, states.back().id);
     states.back().has_incoming_link = std::ranges::any_of(

@@ -69,7 +69,7 @@ struct PeerLinkState {
   PeerVerdict refusal = PeerVerdict::kAccepted;
   std::string tls_error;  // details of kUntrusted, if this side detected the problem
   // Why the last attempt failed to connect. It is unset if a server responded or no attempt has finished.
-  std::optional<TcpEnd> connect_error;
+  std::optional<CloseReason> connect_error;
   bool has_incoming_link = false;  // The incoming link from the peer is established.
   // The number of incoming links that were closed because a frame had a bad checksum, length or lane.
   uint64_t corruptions = 0;

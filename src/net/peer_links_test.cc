@@ -24,17 +24,17 @@ struct RecordingReceiver final : env::NetworkReceiver {
     frames.emplace_back(from, frame);
     bytes += frame.size();
   }
-  void on_link_up(NodeId peer) override { ++ups[peer]; }
+  void on_link_up(NodeId peer) override { ++link_up_counts[peer]; }
   void on_link_broken(NodeId peer) override { ++breaks[peer]; }
 
   std::vector<std::pair<NodeId, std::string>> frames;
   size_t bytes = 0;
-  std::map<NodeId, int> ups;
+  std::map<NodeId, int> link_up_counts;
   std::map<NodeId, int> breaks;
 };
 
 struct Machine {
-  RecordingReceiver heard;
+  RecordingReceiver recorder;
   std::unique_ptr<PeerLinks> links;
 };
 
@@ -50,7 +50,7 @@ class PeerLinksTest : public LoopTest {
 
   Machine& start(uint64_t id, uint64_t boot = 1, uint16_t port = 0, ClusterId cluster = kCluster) {
     Machine& machine = machines[id];
-    auto made = PeerLinks::listen(loop, machine.heard,
+    auto made = PeerLinks::listen(loop, machine.recorder,
                                   {.cluster = cluster, .self = NodeId(id), .boot = Boot(boot), .port = port});
     EXPECT_TRUE(made.has_value()) << made.error().message;
     machine.links = std::move(*made);
@@ -91,18 +91,19 @@ TEST_F(PeerLinksTest, EachSendsOnTheLinkItMade) {
   configure_peers(1, {2});
   configure_peers(2, {1});
   EXPECT_TRUE(run_until([&] { return is_established(1, 2) && is_established(2, 1); }));
-  EXPECT_EQ(machines[1].heard.ups[NodeId(2)], 1);
-  EXPECT_EQ(machines[2].heard.ups[NodeId(1)], 1);
+  EXPECT_EQ(machines[1].recorder.link_up_counts[NodeId(2)], 1);
+  EXPECT_EQ(machines[2].recorder.link_up_counts[NodeId(1)], 1);
   machines[1].links->send(NodeId(2), Lane::kConsensus, "to two");
   machines[2].links->send(NodeId(1), Lane::kForward, "to one");
   machines[2].links->send(NodeId(1), Lane::kForward, "");
-  EXPECT_TRUE(run_until([&] { return machines[1].heard.frames.size() == 2 && machines[2].heard.frames.size() == 1; }));
-  EXPECT_EQ(machines[2].heard.frames[0], std::make_pair(NodeId(1), std::string("to two")));
-  EXPECT_EQ(machines[1].heard.frames[0], std::make_pair(NodeId(2), std::string("to one")));
-  EXPECT_EQ(machines[1].heard.frames[1].second, "");
+  EXPECT_TRUE(
+      run_until([&] { return machines[1].recorder.frames.size() == 2 && machines[2].recorder.frames.size() == 1; }));
+  EXPECT_EQ(machines[2].recorder.frames[0], std::make_pair(NodeId(1), std::string("to two")));
+  EXPECT_EQ(machines[1].recorder.frames[0], std::make_pair(NodeId(2), std::string("to one")));
+  EXPECT_EQ(machines[1].recorder.frames[1].second, "");
   EXPECT_EQ(state(1, 2).frames_sent, 1U);
   EXPECT_EQ(state(1, 2).frames_dropped, 0U);
-  EXPECT_TRUE(machines[1].heard.breaks.empty());
+  EXPECT_TRUE(machines[1].recorder.breaks.empty());
 }
 
 TEST_F(PeerLinksTest, FramesSentWhileConnectingArrive) {
@@ -110,7 +111,7 @@ TEST_F(PeerLinksTest, FramesSentWhileConnectingArrive) {
   start(2);
   configure_peers(1, {2});
   machines[1].links->send(NodeId(2), Lane::kConsensus, "early");
-  EXPECT_TRUE(run_until([&] { return machines[2].heard.frames.size() == 1; }));
+  EXPECT_TRUE(run_until([&] { return machines[2].recorder.frames.size() == 1; }));
 }
 
 TEST_F(PeerLinksTest, HigherLanesGoFirstAndEachLaneKeepsItsOrder) {
@@ -122,10 +123,10 @@ TEST_F(PeerLinksTest, HigherLanesGoFirstAndEachLaneKeepsItsOrder) {
   for (int i = 0; i < 3; ++i) links.send(NodeId(2), Lane::kBulk, "b" + std::to_string(i));
   for (int i = 0; i < 3; ++i) links.send(NodeId(2), Lane::kForward, "f" + std::to_string(i));
   for (int i = 0; i < 3; ++i) links.send(NodeId(2), Lane::kConsensus, "c" + std::to_string(i));
-  EXPECT_TRUE(run_until([&] { return machines[2].heard.frames.size() == 9; }));
+  EXPECT_TRUE(run_until([&] { return machines[2].recorder.frames.size() == 9; }));
   std::vector<std::string> order;
   order.reserve(9);
-  for (const auto& [from, text] : machines[2].heard.frames) order.push_back(text);
+  for (const auto& [from, text] : machines[2].recorder.frames) order.push_back(text);
   EXPECT_EQ(order, (std::vector<std::string>{"c0", "c1", "c2", "f0", "f1", "f2", "b0", "b1", "b2"}));
 }
 
@@ -136,15 +137,15 @@ TEST_F(PeerLinksTest, AHeartbeatWaitsForLittleOfABulkTransfer) {
   EXPECT_TRUE(run_until([&] { return is_established(1, 2); }));
   PeerLinks& links = *machines[1].links;
   for (int i = 0; i < 60; ++i) links.send(NodeId(2), Lane::kBulk, std::string(1 << 20, 'b'));
-  EXPECT_TRUE(run_until([&] { return machines[2].heard.frames.size() > 4; }));
-  const size_t before = machines[2].heard.bytes;
+  EXPECT_TRUE(run_until([&] { return machines[2].recorder.frames.size() > 4; }));
+  const size_t before = machines[2].recorder.bytes;
   links.send(NodeId(2), Lane::kConsensus, "heartbeat");
   size_t waited_for = 0;
   EXPECT_TRUE(run_until([&] {
-    if (waited_for == 0 && machines[2].heard.frames.back().second == "heartbeat") {
-      waited_for = machines[2].heard.bytes - before;
+    if (waited_for == 0 && machines[2].recorder.frames.back().second == "heartbeat") {
+      waited_for = machines[2].recorder.bytes - before;
     }
-    return machines[2].heard.frames.size() == 61;
+    return machines[2].recorder.frames.size() == 61;
   }));
   // The urgent frame waits only for the data in the kernel buffers, not for the whole bulk queue.
   EXPECT_LT(waited_for, size_t{16} << 20);
@@ -163,14 +164,14 @@ TEST_F(PeerLinksTest, AFrameLargerThanAnyBufferArrivesWhole) {
   // resends after a break.
   int breaks = 0;
   EXPECT_TRUE(run_until([&] {
-    if (machines[1].heard.breaks[NodeId(2)] > breaks) {
-      breaks = machines[1].heard.breaks[NodeId(2)];
+    if (machines[1].recorder.breaks[NodeId(2)] > breaks) {
+      breaks = machines[1].recorder.breaks[NodeId(2)];
       machines[1].links->send(NodeId(2), Lane::kBulk, large);
     }
-    return machines[2].heard.frames.size() == 1;
+    return machines[2].recorder.frames.size() == 1;
   }));
-  ASSERT_EQ(machines[2].heard.frames.size(), 1U);
-  EXPECT_TRUE(machines[2].heard.frames[0].second == large);
+  ASSERT_EQ(machines[2].recorder.frames.size(), 1U);
+  EXPECT_TRUE(machines[2].recorder.frames[0].second == large);
   EXPECT_EQ(state(1, 2).frames_dropped, 1U) << "one byte too many";
 }
 
@@ -196,10 +197,10 @@ TEST_F(PeerLinksTest, ABrokenLinkIsReportedAndReconnected) {
   machines[2].links.reset();
   const Instant before = clock.now();
   // Expect three breaks: one for each direction, and one for the refused reconnect.
-  EXPECT_TRUE(run_until([&] { return machines[1].heard.breaks[NodeId(2)] >= 3; }));
+  EXPECT_TRUE(run_until([&] { return machines[1].recorder.breaks[NodeId(2)] >= 3; }));
   EXPECT_LT(clock.now() - before, seconds(1));
   run_for(milliseconds(300));
-  EXPECT_EQ(machines[1].heard.breaks[NodeId(2)], 3) << "attempts that fail later are no news";
+  EXPECT_EQ(machines[1].recorder.breaks[NodeId(2)], 3) << "attempts that fail later are no news";
   EXPECT_EQ(state(1, 2).breaks, 1U) << "of the links it made, one stood";
   machines[1].links->send(NodeId(2), Lane::kConsensus, "into the void");
   EXPECT_GE(state(1, 2).frames_dropped, 1U);
@@ -207,9 +208,9 @@ TEST_F(PeerLinksTest, ABrokenLinkIsReportedAndReconnected) {
   start(2, 2, port);
   configure_peers(2, {1});
   EXPECT_TRUE(run_until([&] { return is_established(1, 2) && is_established(2, 1); }));
-  EXPECT_EQ(machines[1].heard.ups[NodeId(2)], 2);
+  EXPECT_EQ(machines[1].recorder.link_up_counts[NodeId(2)], 2);
   machines[1].links->send(NodeId(2), Lane::kConsensus, "again");
-  EXPECT_TRUE(run_until([&] { return machines[2].heard.frames.size() == 1; }));
+  EXPECT_TRUE(run_until([&] { return machines[2].recorder.frames.size() == 1; }));
 }
 
 TEST_F(PeerLinksTest, AnIncomingLinkSkipsTheBackoff) {
@@ -236,8 +237,8 @@ TEST_F(PeerLinksTest, AnotherClusterIsRefusedAndCounted) {
   EXPECT_EQ(state(1, 2).refusal, PeerVerdict::kWrongCluster);
   run_for(milliseconds(300));
   EXPECT_EQ(state(1, 2).refusals, 1U) << "and not tried in a hurry";
-  EXPECT_TRUE(machines[1].heard.ups.empty());
-  EXPECT_TRUE(machines[1].heard.breaks.empty());
+  EXPECT_TRUE(machines[1].recorder.link_up_counts.empty());
+  EXPECT_TRUE(machines[1].recorder.breaks.empty());
 }
 
 TEST_F(PeerLinksTest, BuildsThatKnowNoFeatureLevelInCommonKeepApart) {
@@ -290,7 +291,7 @@ TEST_F(PeerLinksTest, APeerIsFoundElsewhere) {
   EXPECT_TRUE(is_established(1, 2));
   machines[1].links->set_peers({{.id = NodeId(2), .host = there.host, .port = there.port}});
   EXPECT_TRUE(is_established(1, 2));
-  EXPECT_EQ(machines[1].heard.ups[NodeId(2)], 1);
+  EXPECT_EQ(machines[1].recorder.link_up_counts[NodeId(2)], 1);
 }
 
 TEST_F(PeerLinksTest, ConnectErrorsAreRecorded) {
@@ -298,8 +299,8 @@ TEST_F(PeerLinksTest, ConnectErrorsAreRecorded) {
   machines[1].links->set_peers(
       {{.id = NodeId(2), .host = "127.0.0.1", .port = 1}, {.id = NodeId(3), .host = "no..name", .port = 1}});
   EXPECT_TRUE(run_until([&] { return state(1, 2).connect_error && state(1, 3).connect_error; }));
-  EXPECT_EQ(state(1, 2).connect_error, TcpEnd::kRefused);
-  EXPECT_EQ(state(1, 3).connect_error, TcpEnd::kNameNotFound);
+  EXPECT_EQ(state(1, 2).connect_error, CloseReason::kRefused);
+  EXPECT_EQ(state(1, 3).connect_error, CloseReason::kNameNotFound);
   EXPECT_FALSE(state(1, 2).has_incoming_link);
 }
 
@@ -309,12 +310,12 @@ TEST_F(PeerLinksTest, ALinkCutWithinAFrameDeliversNothingOfIt) {
   const std::string whole = frame(Lane::kConsensus, "whole");
   const std::string cut = frame(Lane::kConsensus, "this one is cut").substr(0, 15);
   peer.send(hello(2, 1) + whole + cut);
-  EXPECT_TRUE(run_until([&] { return one.heard.frames.size() == 1; }));
+  EXPECT_TRUE(run_until([&] { return one.recorder.frames.size() == 1; }));
   EXPECT_EQ(peer.received().size(), kPeerHelloBytes);
-  EXPECT_TRUE(one.heard.breaks.empty());
+  EXPECT_TRUE(one.recorder.breaks.empty());
   peer.close();
-  EXPECT_TRUE(run_until([&] { return one.heard.breaks[NodeId(2)] == 1; }));
-  EXPECT_EQ(one.heard.frames.size(), 1U);
+  EXPECT_TRUE(run_until([&] { return one.recorder.breaks[NodeId(2)] == 1; }));
+  EXPECT_EQ(one.recorder.frames.size(), 1U);
 }
 
 TEST_F(PeerLinksTest, AFrameMayComeInAnyPieces) {
@@ -325,8 +326,8 @@ TEST_F(PeerLinksTest, AFrameMayComeInAnyPieces) {
     peer.send(std::string(1, byte));
     run_for(milliseconds(1));
   }
-  EXPECT_TRUE(run_until([&] { return one.heard.frames.size() == 2; }));
-  EXPECT_EQ(one.heard.frames[0].second, "piece by piece");
+  EXPECT_TRUE(run_until([&] { return one.recorder.frames.size() == 2; }));
+  EXPECT_EQ(one.recorder.frames[0].second, "piece by piece");
 }
 
 TEST_F(PeerLinksTest, ADamagedFrameEndsTheLink) {
@@ -344,12 +345,12 @@ TEST_F(PeerLinksTest, ADamagedFrameEndsTheLink) {
     peer.send(good);
     ++broken;
     EXPECT_TRUE(run_until([&] { return peer.is_closed(); })) << at;
-    EXPECT_EQ(one.heard.breaks[NodeId(2)], broken);
+    EXPECT_EQ(one.recorder.breaks[NodeId(2)], broken);
   }
   RawPeer peer(loop, one.links->port());
   peer.send(hello(2, 1) + std::string("\x01\x00\x00\x04", 4) + std::string(5, '\0'));
   EXPECT_TRUE(run_until([&] { return peer.is_closed(); }));
-  EXPECT_TRUE(one.heard.frames.empty());
+  EXPECT_TRUE(one.recorder.frames.empty());
   EXPECT_EQ(state(1, 2).corruptions, static_cast<uint64_t>(broken) + 1);
 }
 
@@ -358,7 +359,7 @@ TEST_F(PeerLinksTest, AnInvalidLaneClosesTheLink) {
   RawPeer peer(loop, one.links->port());
   peer.send(hello(2, 1) + frame(static_cast<Lane>(3), "x"));
   EXPECT_TRUE(run_until([&] { return peer.is_closed(); }));
-  EXPECT_TRUE(one.heard.frames.empty());
+  EXPECT_TRUE(one.recorder.frames.empty());
 }
 
 TEST_F(PeerLinksTest, ANewerBootReplacesALinkAndAnOlderIsRefused) {
@@ -368,12 +369,12 @@ TEST_F(PeerLinksTest, ANewerBootReplacesALinkAndAnOlderIsRefused) {
   EXPECT_TRUE(run_until([&] { return old.received().size() == kPeerHelloBytes; }));
   RawPeer again(loop, one.links->port());
   again.send(hello(2, 1, 5) + frame(Lane::kConsensus, "same life"));
-  EXPECT_TRUE(run_until([&] { return old.is_closed() && one.heard.frames.size() == 1; }));
-  EXPECT_EQ(one.heard.breaks[NodeId(2)], 0);
+  EXPECT_TRUE(run_until([&] { return old.is_closed() && one.recorder.frames.size() == 1; }));
+  EXPECT_EQ(one.recorder.breaks[NodeId(2)], 0);
   RawPeer newer(loop, one.links->port());
   newer.send(hello(2, 1, 6));
   EXPECT_TRUE(run_until([&] { return again.is_closed(); }));
-  EXPECT_EQ(one.heard.breaks[NodeId(2)], 1);
+  EXPECT_EQ(one.recorder.breaks[NodeId(2)], 1);
   RawPeer older(loop, one.links->port());
   older.send(hello(2, 1, 5));
   EXPECT_TRUE(run_until([&] { return older.is_closed(); }));
@@ -381,7 +382,7 @@ TEST_F(PeerLinksTest, ANewerBootReplacesALinkAndAnOlderIsRefused) {
   ASSERT_TRUE(answer.has_value());
   EXPECT_EQ(answer->verdict, PeerVerdict::kStaleBoot);
   newer.send(frame(Lane::kConsensus, "newer"));
-  EXPECT_TRUE(run_until([&] { return one.heard.frames.size() == 2; }));
+  EXPECT_TRUE(run_until([&] { return one.recorder.frames.size() == 2; }));
 }
 
 TEST_F(PeerLinksTest, AnInvalidHelloClosesTheLink) {
@@ -399,8 +400,8 @@ TEST_F(PeerLinksTest, AnInvalidHelloClosesTheLink) {
   }
   RawPeer silent(loop, one.links->port());
   EXPECT_TRUE(run_until([&] { return silent.is_closed(); }, seconds(5))) << "says nothing";
-  EXPECT_TRUE(one.heard.frames.empty());
-  EXPECT_TRUE(one.heard.breaks.empty());
+  EXPECT_TRUE(one.recorder.frames.empty());
+  EXPECT_TRUE(one.recorder.breaks.empty());
 }
 
 TEST_F(PeerLinksTest, AcceptedLinksAreBounded) {
@@ -423,12 +424,12 @@ TEST_F(PeerLinksTest, SetPeersKeepsWhatIsTheSameAndStopsTheRest) {
   EXPECT_TRUE(is_established(1, 2));
   EXPECT_EQ(machines[1].links->states().size(), 1U);
   machines[1].links->send(NodeId(3), Lane::kConsensus, "you are out");
-  EXPECT_TRUE(run_until([&] { return machines[3].heard.breaks[NodeId(1)] == 1; }));
-  ASSERT_EQ(machines[3].heard.frames.size(), 1U) << "what is said to it as it goes";
+  EXPECT_TRUE(run_until([&] { return machines[3].recorder.breaks[NodeId(1)] == 1; }));
+  ASSERT_EQ(machines[3].recorder.frames.size(), 1U) << "what is said to it as it goes";
   machines[1].links->send(NodeId(3), Lane::kConsensus, "nobody");
   machines[1].links->send(NodeId(2), Lane::kConsensus, "kept");
-  EXPECT_TRUE(run_until([&] { return machines[2].heard.frames.size() == 1; }));
-  EXPECT_EQ(machines[1].heard.ups[NodeId(2)], 1);
+  EXPECT_TRUE(run_until([&] { return machines[2].recorder.frames.size() == 1; }));
+  EXPECT_EQ(machines[1].recorder.link_up_counts[NodeId(2)], 1);
 }
 
 TEST_F(PeerLinksTest, APeerAddedBackInTimeKeepsItsLink) {
@@ -440,17 +441,17 @@ TEST_F(PeerLinksTest, APeerAddedBackInTimeKeepsItsLink) {
   configure_peers(1, {2});
   run_for(kRemovedPeerGracePeriod + milliseconds(100));
   EXPECT_TRUE(is_established(1, 2));
-  EXPECT_EQ(machines[1].heard.ups[NodeId(2)], 1);
-  EXPECT_TRUE(machines[2].heard.breaks.empty());
+  EXPECT_EQ(machines[1].recorder.link_up_counts[NodeId(2)], 1);
+  EXPECT_TRUE(machines[2].recorder.breaks.empty());
 }
 
 TEST_F(PeerLinksTest, AStrangerIsRefusedUntilItIsKnown) {
   bool known = false;
   Machine& one = machines[1];
   one.links = std::move(*PeerLinks::listen(
-      loop, one.heard, {.cluster = kCluster, .self = NodeId(1), .boot = Boot(1), .is_known = [&](NodeId id) {
-                          return known && id == NodeId(2);
-                        }}));
+      loop, one.recorder, {.cluster = kCluster, .self = NodeId(1), .boot = Boot(1), .is_known = [&](NodeId id) {
+                             return known && id == NodeId(2);
+                           }}));
   start(2);
   configure_peers(2, {1});
   EXPECT_TRUE(run_until([&] { return state(2, 1).refusals >= 2; })) << "tried again soon";
@@ -467,13 +468,13 @@ TEST_F(PeerLinksTest, APeerMayBeRemovedFromACallback) {
       (*links)->set_peers({});
     }
     void on_link_up(NodeId) override {
-      ++ups;
+      ++link_up_counts;
       (*links)->set_peers({});
     }
     void on_link_broken(NodeId) override { (*links)->set_peers({}); }
     std::unique_ptr<PeerLinks>* links = nullptr;
     int frames = 0;
-    int ups = 0;
+    int link_up_counts = 0;
   } remover;
   start(2);
   std::unique_ptr<PeerLinks> links;
@@ -487,8 +488,8 @@ TEST_F(PeerLinksTest, APeerMayBeRemovedFromACallback) {
   loop.add_turn_end([&](Instant) {
     if (links) links->flush();
   });
-  EXPECT_TRUE(run_until([&] { return remover.ups == 1; }));
-  EXPECT_TRUE(run_until([&] { return machines[2].heard.breaks[NodeId(1)] == 1; }));
+  EXPECT_TRUE(run_until([&] { return remover.link_up_counts == 1; }));
+  EXPECT_TRUE(run_until([&] { return machines[2].recorder.breaks[NodeId(1)] == 1; }));
   machines[2].links->set_peers({{.id = NodeId(1), .host = "127.0.0.1", .port = links->port()}});
   machines[2].links->send(NodeId(1), Lane::kConsensus, "x");
   EXPECT_TRUE(run_until([&] { return remover.frames == 1; }));

@@ -115,7 +115,7 @@ void PeerSender::on_connect_timeout() {
   const bool is_resolving = phase_ == Phase::kConnecting && socket_->is_resolving();
   if (is_resolving && ++timeout_extensions_ < kTimeoutExtensionsMax)
     return set_timer(kConnectTimeout, &PeerSender::on_connect_timeout);
-  counts_.connect_error = is_resolving ? TcpEnd::kNameNotFound : TcpEnd::kUnreachable;
+  counts_.connect_error = is_resolving ? CloseReason::kNameNotFound : CloseReason::kUnreachable;
   reconnect_after(next_backoff());
 }
 
@@ -183,15 +183,15 @@ void PeerSender::refuse(PeerVerdict verdict) {
   reconnect_after(for_long && !address_.alternate_address ? kRefusedBackoff : next_backoff());
 }
 
-void PeerSender::on_closed(TcpEnd end) {
+void PeerSender::on_closed(CloseReason end) {
   const bool was_established = phase_ == Phase::kEstablished;
-  if (end == TcpEnd::kTls && !was_established) {
+  if (end == CloseReason::kTls && !was_established) {
     counts_.tls_error = socket_->tls()->failure();
     return refuse(PeerVerdict::kUntrusted);
   }
   if (!was_established) counts_.connect_error = end;
   // A refused reconnect right after a break proves that the peer's process has exited.
-  const bool gone = just_broke_ && end == TcpEnd::kRefused;
+  const bool gone = just_broke_ && end == CloseReason::kRefused;
   reconnect_after(next_backoff());
   just_broke_ = was_established;
   if (was_established || gone) receiver_.on_link_broken(address_.id);

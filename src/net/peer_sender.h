@@ -52,7 +52,7 @@ class PeerSender final : public TcpEvents {
   void on_connected() override;
   void on_bytes(ByteView bytes) override;
   void on_writable() override { writable_ = true; }
-  void on_closed(TcpEnd end) override;
+  void on_closed(CloseReason end) override;
 
  private:
   enum class Phase : uint8_t { kBackoff, kConnecting, kAwaitingHello, kEstablished, kStopped };

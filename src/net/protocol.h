@@ -7,8 +7,8 @@
 #include <string>
 
 #include "base/bytes.h"
-#include "net/frame_memory.h"
-#include "net/page_guard.h"
+#include "net/frame_allocator.h"
+#include "net/origin_guard.h"
 #include "net/server.h"
 
 namespace conclave::net {
@@ -17,8 +17,8 @@ namespace conclave::net {
 class ProtocolHost {
  public:
   virtual ~ProtocolHost() = default;
-  // Requests a call of pump() at the end of this turn.
-  virtual void touch() = 0;
+  // Requests a call of produce_output() at the end of this turn.
+  virtual void request_flush() = 0;
   // Returns the client's address; see TcpSocket::remote().
   [[nodiscard]] virtual std::string client() const { return {}; }
   [[nodiscard]] virtual ClientIdentity identity() const { return {}; }
@@ -26,7 +26,7 @@ class ProtocolHost {
 
 // The bytes of incomplete requests and unsent responses, summed over all connections of a server. The limits below
 // apply to these totals.
-struct HeldBytes {
+struct BufferedBytes {
   size_t requests = 0;
   size_t responses = 0;
 };
@@ -46,10 +46,10 @@ class Protocol {
   virtual ~Protocol() = default;  // end() must have been called.
   virtual void on_bytes(ByteView bytes) = 0;
   // Appends pending output to `out`, stopping once it holds at least `bytes_max` bytes.
-  virtual void pump(std::string& out, size_t bytes_max) = 0;
-  // Returns whether the connection should close once the output of pump() is sent.
-  [[nodiscard]] virtual bool is_over() const = 0;
-  // Returns the size of the output that pump() has not produced yet.
+  virtual void produce_output(std::string& out, size_t bytes_max) = 0;
+  // Returns whether the connection should close once the output of produce_output() is sent.
+  [[nodiscard]] virtual bool is_finished() const = 0;
+  // Returns the size of the output that produce_output() has not produced yet.
   [[nodiscard]] virtual size_t queued_bytes() const = 0;
   // Returns when the connection times out unless it makes progress, or kNever.
   [[nodiscard]] virtual Instant timeout_at() const = 0;
@@ -67,11 +67,11 @@ class Protocol {
 struct ProtocolContext {
   Loop& loop;
   Service& service;
-  const PageGuard& guard;
-  HeldBytes& held;
+  const OriginGuard& guard;
+  BufferedBytes& held;
 };
 [[nodiscard]] std::unique_ptr<Protocol> make_http2_protocol(ProtocolHost& host, const ProtocolContext& context,
-                                                            const ServerOptions& options, FrameMemory& memory);
+                                                            const ServerOptions& options, FrameAllocator& memory);
 [[nodiscard]] std::unique_ptr<Protocol> make_http1_protocol(ProtocolHost& host, const ProtocolContext& context);
 
 }  // namespace conclave::net

@@ -6,14 +6,14 @@
 namespace conclave::net {
 namespace {
 
-constexpr std::array<std::string_view, 4> kPseudo = {":method", ":scheme", ":path", ":authority"};
-constexpr uint8_t kRequired = 0b0111;
+constexpr std::array<std::string_view, 4> kPseudoHeaders = {":method", ":scheme", ":path", ":authority"};
+constexpr uint8_t kRequiredPseudoHeaders = 0b0111;
 // HTTP/2 forbids these connection-specific headers.
-constexpr std::array<std::string_view, 5> kForbidden = {"connection", "keep-alive", "proxy-connection",
-                                                        "transfer-encoding", "upgrade"};
+constexpr std::array<std::string_view, 5> kForbiddenHeaders = {"connection", "keep-alive", "proxy-connection",
+                                                               "transfer-encoding", "upgrade"};
 
 // Returns whether `name` is an HTTP token in lower case.
-bool is_name(std::string_view name) {
+bool is_valid_field_name(std::string_view name) {
   constexpr std::string_view kMarks = "!#$%&'*+-.^_`|~";
   return !name.empty() && std::all_of(name.begin(), name.end(), [&](char c) {
     return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || kMarks.find(c) != std::string_view::npos;
@@ -31,7 +31,7 @@ uint8_t is_control(char c) {
 
 // With access control every call carries a token of over 100 bytes. Compilers turn a loop into vector instructions at
 // -O2 only if it has a fixed length and no early exit.
-bool is_value(std::string_view value) {
+bool is_valid_field_value(std::string_view value) {
   if (value.size() < kBlockBytes) return std::ranges::none_of(value, [](char c) { return is_control(c) != 0; });
   std::array<uint8_t, kBlockBytes> found{};
   for (size_t at = 0; at < value.size(); at += kBlockBytes) {
@@ -52,25 +52,27 @@ bool is_trailers(std::string_view value) {
 }  // namespace
 
 bool RequestFields::take(std::string_view name, std::string_view value) {
-  if (!is_value(value)) return false;
+  if (!is_valid_field_value(value)) return false;
   if (name.starts_with(':')) return take_pseudo(name, value);
   seen_regular_header_ = true;
-  if (!is_name(name) || std::find(kForbidden.begin(), kForbidden.end(), name) != kForbidden.end()) return false;
+  if (!is_valid_field_name(name) ||
+      std::find(kForbiddenHeaders.begin(), kForbiddenHeaders.end(), name) != kForbiddenHeaders.end())
+    return false;
   return name != "te" || is_trailers(value);
 }
 
 bool RequestFields::take_pseudo(std::string_view name, std::string_view value) {
-  const auto found = std::find(kPseudo.begin(), kPseudo.end(), name);
-  if (seen_regular_header_ || found == kPseudo.end()) return false;
-  const auto bit = static_cast<uint8_t>(1U << static_cast<unsigned>(found - kPseudo.begin()));
-  if ((seen_pseudo_headers_ & bit) != 0 || ((kRequired & bit) != 0 && value.empty())) return false;
+  const auto found = std::find(kPseudoHeaders.begin(), kPseudoHeaders.end(), name);
+  if (seen_regular_header_ || found == kPseudoHeaders.end()) return false;
+  const auto bit = static_cast<uint8_t>(1U << static_cast<unsigned>(found - kPseudoHeaders.begin()));
+  if ((seen_pseudo_headers_ & bit) != 0 || ((kRequiredPseudoHeaders & bit) != 0 && value.empty())) return false;
   seen_pseudo_headers_ |= bit;
   return true;
 }
 
 bool RequestFields::end_of_headers() {
   seen_regular_header_ = true;
-  return (seen_pseudo_headers_ & kRequired) == kRequired;
+  return (seen_pseudo_headers_ & kRequiredPseudoHeaders) == kRequiredPseudoHeaders;
 }
 
 }  // namespace conclave::net

@@ -2,7 +2,7 @@
 
 #include <cstring>
 
-#include "net/page_guard.h"
+#include "net/origin_guard.h"
 
 namespace conclave::net {
 namespace {
@@ -40,7 +40,7 @@ bool RequestHead::take(std::string_view name, std::string_view value) {
   bytes_ += name.size() + value.size() + 32;
   if (name == "content-type") is_grpc_ = is_grpc_type(value);
   if (name == ":method") is_post_ = value == "POST";
-  is_from_browser_ = is_from_browser_ || PageGuard::is_from_browser(name);
+  is_from_browser_ = is_from_browser_ || OriginGuard::is_from_browser(name);
   if (is_too_large()) return true;
   if (fields_.empty()) fields_.reserve(kInitialCapacity);
   const Sizes sizes{.name = static_cast<uint16_t>(name.size()), .value = static_cast<uint16_t>(value.size())};

@@ -25,7 +25,7 @@ class RequestHead {
   [[nodiscard]] size_t bytes() const { return bytes_; }
   [[nodiscard]] bool is_too_large() const { return bytes_ > kHeaderListBytesMax; }
   [[nodiscard]] bool is_grpc() const { return is_grpc_ && is_post_; }
-  // Returns whether a browser sent the request (page_guard.h).
+  // Returns whether a browser sent the request (origin_guard.h).
   [[nodiscard]] bool is_from_browser() const { return is_from_browser_; }
   [[nodiscard]] HttpRequest plain() const;
 

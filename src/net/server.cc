@@ -59,9 +59,9 @@ class Connection final : public TcpEvents, public ProtocolHost {
 
   void on_connected() override;  // the handshake is done
   void on_bytes(ByteView bytes) override;
-  void on_writable() override { touch(); }
-  void on_closed(TcpEnd) override;
-  void touch() override;
+  void on_writable() override { request_flush(); }
+  void on_closed(CloseReason) override;
+  void request_flush() override;
   [[nodiscard]] std::string client() const override { return socket_->remote(); }
   [[nodiscard]] ClientIdentity identity() const override { return identity_; }
 
@@ -134,7 +134,7 @@ class TcpServer final : public Server {
 
   [[nodiscard]] uint16_t port() const override { return port_; }
   [[nodiscard]] size_t connections() const override { return connections_.size(); }
-  [[nodiscard]] size_t queued_bytes() const override { return held_.responses; }
+  [[nodiscard]] size_t queued_bytes() const override { return buffered_bytes_.responses; }
   [[nodiscard]] PortCounts port_counts() const override {
     PortCounts counts = counts_;
     counts.failures = closed_listener_failures_ + (listener_ ? listener_->failures() : 0);
@@ -147,17 +147,17 @@ class TcpServer final : public Server {
   [[nodiscard]] TlsCounts tls_counts() const override { return tls_counts_; }
 
   void flush() override {
-    if (to_flush_.empty() && ended_.empty()) return;
+    if (to_flush_.empty() && closed_connections_.empty()) return;
     std::swap(to_flush_, flushing_);
     for (Connection* connection : flushing_) {
       connection->needs_flush = false;
-      if (connection->flush()) connection->touch();
+      if (connection->flush()) connection->request_flush();
     }
     flushing_.clear();
-    for (const auto& connection : ended_) {
+    for (const auto& connection : closed_connections_) {
       if (connection->needs_flush) std::erase(to_flush_, connection.get());
     }
-    ended_.clear();
+    closed_connections_.clear();
     // Some connections still have output, so request another turn.
     if (!to_flush_.empty()) loop_.post([] {});
   }
@@ -176,9 +176,9 @@ class TcpServer final : public Server {
   Loop& loop() { return loop_; }
   const ServerOptions& options() { return options_; }
   [[nodiscard]] ProtocolContext protocol_context() {
-    return {.loop = loop_, .service = service_, .guard = guard_, .held = held_};
+    return {.loop = loop_, .service = service_, .guard = guard_, .held = buffered_bytes_};
   }
-  FrameMemory& frame_memory() { return frame_memory_; }
+  FrameAllocator& frame_memory() { return frame_memory_; }
   void report_tls_refusal(std::string_view why, const std::string& from) {
     if (!why.empty() && options_.on_tls_refused) options_.on_tls_refused(why, from);
   }
@@ -202,7 +202,7 @@ class TcpServer final : public Server {
   void remove_connection(Connection& connection) {
     by_activity_[static_cast<size_t>(connection.listed_activity)].erase(connection.activity_position);
     const size_t index = connection.index;
-    ended_.push_back(std::move(connections_[index]));
+    closed_connections_.push_back(std::move(connections_[index]));
     if (index + 1 < connections_.size()) {
       connections_[index] = std::move(connections_.back());
       connections_[index]->index = index;
@@ -252,13 +252,13 @@ class TcpServer final : public Server {
   Loop& loop_;
   Service& service_;
   ServerOptions options_;  // Only `tls` ever changes.
-  const PageGuard guard_;
+  const OriginGuard guard_;
   std::unique_ptr<TcpListener> listener_;
   uint16_t port_ = 0;
-  HeldBytes held_;
-  FrameMemory frame_memory_;
+  BufferedBytes buffered_bytes_;
+  FrameAllocator frame_memory_;
   std::vector<std::unique_ptr<Connection>> connections_;
-  std::vector<std::unique_ptr<Connection>> ended_;
+  std::vector<std::unique_ptr<Connection>> closed_connections_;
   std::vector<Connection*> to_flush_;
   std::vector<Connection*> flushing_;
   std::string scratch_;
@@ -284,7 +284,7 @@ Connection::~Connection() {
   if (protocol_) protocol_->end();
 }
 
-void Connection::touch() {
+void Connection::request_flush() {
   if (needs_flush) return;
   needs_flush = true;
   server_.schedule_flush(*this);
@@ -301,7 +301,7 @@ void Connection::on_connected() {
 }
 
 void Connection::on_bytes(ByteView bytes) {
-  touch();  // The flush requests the next read.
+  request_flush();  // The flush requests the next read.
   server_.count_received(bytes.size());
   if (lingering_) return;
   received_bytes_ = true;
@@ -335,7 +335,7 @@ void Connection::detect_protocol() {
   protocol_->on_bytes(bytes);
 }
 
-void Connection::on_closed(TcpEnd) {
+void Connection::on_closed(CloseReason) {
   close();
 }
 
@@ -369,7 +369,7 @@ void Connection::drain() {
 
 void Connection::hang_up() {
   if (protocol_) protocol_->send_goaway();
-  touch();  // The flush sends the remaining output and then closes.
+  request_flush();  // The flush sends the remaining output and then closes.
 }
 
 // The timer is not moved when the deadline is extended. It is set again when it fires, which is cheaper.
@@ -407,7 +407,7 @@ bool Connection::send_output() {
   std::string& scratch = server_.scratch();
   while (protocol_ && flushed < kFlushBytesMax) {
     scratch.clear();
-    protocol_->pump(scratch, kPumpBytes);
+    protocol_->produce_output(scratch, kPumpBytes);
     if (scratch.empty() || closed_) return false;
     const ByteView piece = scratch;
     const size_t taken = socket_->write({&piece, 1});
@@ -427,7 +427,7 @@ bool Connection::flush() {
   if (closed_) return false;
   const bool more = !lingering_ && send_output();
   if (closed_) return false;
-  if (protocol_ && protocol_->is_over() && unsent_.empty() && !more && !lingering_) {
+  if (protocol_ && protocol_->is_finished() && unsent_.empty() && !more && !lingering_) {
     lingering_ = true;
     idle_deadline_ = server_.loop().now() + kLingerTimeout;
     socket_->shutdown_write();

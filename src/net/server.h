@@ -94,9 +94,9 @@ struct HttpResponse {
 
 // Writes a delayed or streamed response to a plain request. It is valid until answer() or finish() is called, or
 // on_cancel() returns.
-class HttpAnswer {
+class HttpResponder {
  public:
-  virtual ~HttpAnswer() = default;
+  virtual ~HttpResponder() = default;
   // Sends the complete response.
   virtual void answer(const HttpResponse& response) = 0;
   // Sends the headers of a streamed response. Follow with any number of send() calls, and then finish().
@@ -114,7 +114,7 @@ class HttpAnswer {
 class HttpHandler {
  public:
   virtual ~HttpHandler() = default;
-  // The connection is gone. HttpAnswer must not be used afterwards.
+  // The connection is gone. HttpResponder must not be used afterwards.
   virtual void on_cancel() = 0;
   // Called when queued_bytes() drops back below 64 KiB.
   virtual void on_drained() {}
@@ -126,7 +126,8 @@ class Service {
   // Returns null for an unknown method, and the server then responds with UNIMPLEMENTED.
   [[nodiscard]] virtual std::unique_ptr<CallHandler> open(ServerCall& call) = 0;
   // Called first for each plain request. If it returns null, the request goes to on_http().
-  [[nodiscard]] virtual std::unique_ptr<HttpHandler> open_http(const HttpRequest& /*request*/, HttpAnswer& /*answer*/) {
+  [[nodiscard]] virtual std::unique_ptr<HttpHandler> open_http(const HttpRequest& /*request*/,
+                                                               HttpResponder& /*answer*/) {
     return nullptr;
   }
   // Handles a plain request by calling `answer` once, now or later, on the loop's thread. The call is ignored if the
@@ -158,7 +159,7 @@ struct ServerOptions {
   size_t connections_max = 10'000;
   KeepAlive keep_alive;
   uint32_t streams_per_connection_max = 10'000;
-  // The host names that browsers may use, in addition to IP addresses and "localhost" (page_guard.h).
+  // The host names that browsers may use, in addition to IP addresses and "localhost" (origin_guard.h).
   std::vector<std::string> browser_hosts;
   // If set, TLS is required, and plaintext clients get an error message. The context must have TlsRole::kServer.
   std::shared_ptr<const TlsContext> tls;

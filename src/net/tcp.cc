@@ -50,7 +50,7 @@ class Socket : public std::enable_shared_from_this<Socket> {
   void connect(const std::string& host, uint16_t port) {
     if (host.starts_with(kUnixPrefix)) return connect_unix_socket(host.substr(kUnixPrefix.size()));
     dialer_ =
-        std::make_shared<Dialer>(loop_, [self = shared_from_this()](std::expected<tcp::socket, TcpEnd> connected) {
+        std::make_shared<Dialer>(loop_, [self = shared_from_this()](std::expected<tcp::socket, CloseReason> connected) {
           self->dialer_ = nullptr;
           if (!connected) return self->end(connected.error());
           self->socket_ = std::move(*connected);
@@ -116,7 +116,7 @@ class Socket : public std::enable_shared_from_this<Socket> {
         if (errno == EAGAIN || errno == EWOULDBLOCK) {
           wait_writable();
         } else {
-          end_later(TcpEnd::kReset);
+          end_later(CloseReason::kReset);
         }
         return total;
       }
@@ -161,7 +161,7 @@ class Socket : public std::enable_shared_from_this<Socket> {
       self->socket_.assign(tcp::v4(), *connected, error);
       if (error) {
         ::close(*connected);
-        return self->end(TcpEnd::kUnreachable);
+        return self->end(CloseReason::kUnreachable);
       }
       self->prepare_unix_socket();
       self->events_->on_connected();
@@ -183,8 +183,8 @@ class Socket : public std::enable_shared_from_this<Socket> {
         if (total == 0) read_next();  // a spurious wake-up
         return;
       }
-      if (got < 0) return end(TcpEnd::kReset);
-      if (got == 0) return end(TcpEnd::kClosed);
+      if (got < 0) return end(CloseReason::kReset);
+      if (got == 0) return end(CloseReason::kClosed);
       total += static_cast<size_t>(got);
       events_->on_bytes(ByteView(buffer, static_cast<size_t>(got)));
       if (static_cast<size_t>(got) < kReadBytes) return;  // A short read has drained the socket.
@@ -201,14 +201,14 @@ class Socket : public std::enable_shared_from_this<Socket> {
     });
   }
 
-  void end(TcpEnd how) {
+  void end(CloseReason how) {
     TcpEvents* const events = std::exchange(events_, nullptr);
     asio::error_code ignored;
     socket_.close(ignored);
     if (events != nullptr) events->on_closed(how);
   }
 
-  void end_later(TcpEnd how) {
+  void end_later(CloseReason how) {
     asio::post(loop_.context(), [self = shared_from_this(), how] {
       self->loop_.enter();
       self->end(how);
@@ -253,21 +253,21 @@ class SocketHandle final : public TcpSocket {
 
 }  // namespace
 
-std::string_view to_string(TcpEnd end) {
+std::string_view to_string(CloseReason end) {
   switch (end) {
-    case TcpEnd::kClosed:
+    case CloseReason::kClosed:
       return "connection closed";
-    case TcpEnd::kReset:
+    case CloseReason::kReset:
       return "connection reset";
-    case TcpEnd::kRefused:
+    case CloseReason::kRefused:
       return "connection refused";
-    case TcpEnd::kNameNotFound:
+    case CloseReason::kNameNotFound:
       return "host's name not known";
-    case TcpEnd::kUnreachable:
+    case CloseReason::kUnreachable:
       return "host not reached";
-    case TcpEnd::kForbidden:
+    case CloseReason::kForbidden:
       return "no permission to use the socket";
-    case TcpEnd::kTls:
+    case CloseReason::kTls:
       return "TLS failed";
   }
   return "?";

@@ -16,7 +16,7 @@
 
 namespace conclave::net {
 
-enum class TcpEnd : uint8_t {
+enum class CloseReason : uint8_t {
   kClosed,        // the peer closed the connection cleanly
   kReset,         // the connection was reset or timed out
   kRefused,       // nobody listens there
@@ -25,7 +25,7 @@ enum class TcpEnd : uint8_t {
   kForbidden,     // the permissions of a Unix socket, or of its directory, keep this user out
   kTls            // TLS failed; TcpSocket::tls() says why
 };
-[[nodiscard]] std::string_view to_string(TcpEnd end);
+[[nodiscard]] std::string_view to_string(CloseReason end);
 
 class TlsSession;
 
@@ -39,7 +39,7 @@ class TcpEvents {
   // Called when the socket can accept more after a partial write().
   virtual void on_writable() = 0;
   // Called once, as the last event, unless close() was called first.
-  virtual void on_closed(TcpEnd end) = 0;
+  virtual void on_closed(CloseReason end) = 0;
 };
 
 // A socket may be destroyed from within its own callbacks. Its functions never invoke a callback directly.

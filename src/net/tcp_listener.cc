@@ -97,7 +97,7 @@ class Acceptor : public std::enable_shared_from_this<Acceptor> {
     if (!path_.empty()) (void)::unlink(path_.c_str());
     asio::error_code ignored;
     acceptor_.close(ignored);
-    loop_.cancel(pause_);
+    loop_.cancel(pause_timer_);
   }
   [[nodiscard]] uint16_t port() const { return port_; }
   [[nodiscard]] uint64_t failures() const { return failures_; }
@@ -120,8 +120,8 @@ class Acceptor : public std::enable_shared_from_this<Acceptor> {
     if (error && error != asio::error::connection_aborted) {
       // Descriptors or memory have run out. Pause instead of spinning, and leave the connections in the backlog.
       ++failures_;
-      pause_ = loop_.call_at(loop_.now() + kAcceptPause, [this] {
-        pause_ = 0;
+      pause_timer_ = loop_.call_at(loop_.now() + kAcceptPause, [this] {
+        pause_timer_ = 0;
         accept_next();
       });
       return;
@@ -138,7 +138,7 @@ class Acceptor : public std::enable_shared_from_this<Acceptor> {
   tcp::acceptor acceptor_;
   TcpListener::OnAccept on_accept_;
   std::string path_;  // empty unless it is a Unix socket
-  TimerId pause_ = 0;
+  TimerId pause_timer_ = 0;
   uint64_t failures_ = 0;
   uint16_t port_ = 0;
 };
@@ -162,9 +162,9 @@ class Listener final : public TcpListener {
   std::vector<std::shared_ptr<Acceptor>> acceptors_;  // one for each address of the host; never empty
 };
 
-class Held final : public PortReservation {
+class BoundPortReservation final : public PortReservation {
  public:
-  Held(std::vector<tcp::acceptor> sockets, bool is_loopback)
+  BoundPortReservation(std::vector<tcp::acceptor> sockets, bool is_loopback)
       : sockets_(std::move(sockets)), is_loopback_(is_loopback) {}
   [[nodiscard]] bool is_loopback() const override { return is_loopback_; }
 
@@ -208,7 +208,7 @@ Result<std::unique_ptr<PortReservation>> PortReservation::take(Loop& loop, const
     }
     return error;
   }));
-  return std::make_unique<Held>(std::move(sockets), is_loopback);
+  return std::make_unique<BoundPortReservation>(std::move(sockets), is_loopback);
 }
 
 }  // namespace conclave::net

@@ -27,7 +27,7 @@ namespace {
 constexpr int kChainMax = 4;
 constexpr size_t kRecordBytes = size_t{16} << 10;
 // The TLS 1.2 suites with forward secrecy and authenticated encryption. All TLS 1.3 suites have both.
-constexpr const char* kCiphers12 =
+constexpr const char* kTls12Ciphers =
     "ECDHE-ECDSA-AES128-GCM-SHA256:ECDHE-RSA-AES128-GCM-SHA256:ECDHE-ECDSA-AES256-GCM-SHA384:"
     "ECDHE-RSA-AES256-GCM-SHA384:ECDHE-ECDSA-CHACHA20-POLY1305:ECDHE-RSA-CHACHA20-POLY1305";
 
@@ -202,7 +202,7 @@ Result<std::shared_ptr<const TlsContext>> TlsContext::load(TlsRole role, const T
   SSL_CTX_set_verify_depth(native, kChainMax);
   // A key with a passphrase is refused; asking the terminal would hang a server.
   SSL_CTX_set_default_passwd_cb(native, [](char*, int, int, void*) { return 0; });
-  if (SSL_CTX_set_cipher_list(native, kCiphers12) != 1) {
+  if (SSL_CTX_set_cipher_list(native, kTls12Ciphers) != 1) {
     return fail(ErrorCode::kInvalidArgument, "this OpenSSL has none of our ciphers");
   }
   if (!files.certificate.empty()) RETURN_IF_ERROR(use_certificate(native, files));
@@ -214,7 +214,7 @@ Result<std::shared_ptr<const TlsContext>> TlsContext::load(TlsRole role, const T
   for (const std::string* file : {&files.certificate, &files.ca}) {
     if (file->empty()) continue;
     const CertificateExpiry end = earliest_expiry_in(*file);
-    if (end.ends != std::numeric_limits<int64_t>::max()) context->ends_.push_back(end);
+    if (end.ends != std::numeric_limits<int64_t>::max()) context->expiries_.push_back(end);
   }
   const bool verifies = role != TlsRole::kServer || !files.ca.empty();
   SSL_CTX_set_verify(native, verifies ? SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT : SSL_VERIFY_NONE, nullptr);

@@ -59,7 +59,7 @@ class TlsContext {
   TlsContext& operator=(const TlsContext&) = delete;
   ~TlsContext();
   // Returns the expiry of the certificate file and of the CA file, if they were given.
-  [[nodiscard]] const std::vector<CertificateExpiry>& ends() const { return ends_; }
+  [[nodiscard]] const std::vector<CertificateExpiry>& ends() const { return expiries_; }
   // Returns whether this context's own certificate names the member; see TlsSession::identifies_member().
   [[nodiscard]] bool identifies_member(std::string_view name) const;
 
@@ -69,7 +69,7 @@ class TlsContext {
 
   ssl_ctx_st* native_ = nullptr;
   std::string protocols_;  // in ALPN wire format, each name prefixed by its length
-  std::vector<CertificateExpiry> ends_;
+  std::vector<CertificateExpiry> expiries_;
 };
 
 // The names in the peer's verified certificate. All are empty if it presented none.

@@ -112,17 +112,17 @@ TEST_F(TlsServerTest, Http1IsSpokenOverTlsToo) {
       socket->read_next();
     }
     void on_writable() override {}
-    void on_closed(TcpEnd how) override { end = how; }
+    void on_closed(CloseReason how) override { end = how; }
     std::unique_ptr<TcpSocket> socket;
     std::string received;
-    std::optional<TcpEnd> end;
+    std::optional<CloseReason> end;
   };
   for (const std::vector<std::string>& protocols : {std::vector<std::string>{"http/1.1"}, std::vector<std::string>{}}) {
     Browser browser;
     browser.socket = connect_tls(loop, browser, "127.0.0.1", server->port(),
                                  load_tls(TlsRole::kClient, {.ca = authority.ca()}, protocols), "127.0.0.1");
     EXPECT_TRUE(run_until([&] { return browser.end.has_value(); }));
-    EXPECT_EQ(browser.end, TcpEnd::kClosed);
+    EXPECT_EQ(browser.end, CloseReason::kClosed);
     EXPECT_TRUE(browser.received.starts_with("HTTP/1.1 200")) << browser.received;
     EXPECT_NE(browser.received.find("GET /health"), std::string::npos) << browser.received;
   }
@@ -254,11 +254,11 @@ struct RecordingReceiver final : env::NetworkReceiver {
     ++frames;
     bytes += frame.size();
   }
-  void on_link_up(NodeId) override { ++ups; }
+  void on_link_up(NodeId) override { ++link_up_count; }
   void on_link_broken(NodeId) override { ++breaks; }
   size_t frames = 0;
   size_t bytes = 0;
-  int ups = 0;
+  int link_up_count = 0;
   int breaks = 0;
 };
 
@@ -336,7 +336,7 @@ TEST_F(TlsPeersTest, AnotherMembersCertificateIsRefused) {
   EXPECT_EQ(state(1).refusal, PeerVerdict::kUntrusted);
   EXPECT_EQ(state(2).refusal, PeerVerdict::kUntrusted);
   EXPECT_EQ(state(2).impostors, 0U);
-  EXPECT_EQ(machines[1].heard.ups + machines[2].heard.ups, 0);
+  EXPECT_EQ(machines[1].heard.link_up_count + machines[2].heard.link_up_count, 0);
 }
 
 TEST_F(TlsPeersTest, AMemberThatIsNotKnownIsRefused) {
@@ -346,7 +346,7 @@ TEST_F(TlsPeersTest, AMemberThatIsNotKnownIsRefused) {
   machines[1].links->set_peers({});
   EXPECT_TRUE(run_until([&] { return state(2).refusals > 0; }));
   EXPECT_EQ(state(2).refusal, PeerVerdict::kUnknownMember);
-  EXPECT_EQ(machines[2].heard.ups, 0);
+  EXPECT_EQ(machines[2].heard.link_up_count, 0);
 }
 
 TEST_F(TlsPeersTest, AnotherAuthoritysMembersAreRefused) {
@@ -357,7 +357,7 @@ TEST_F(TlsPeersTest, AnotherAuthoritysMembersAreRefused) {
   EXPECT_TRUE(run_until(
       [&] { return state(1).refusals > 0 && state(2).refusals > 0 && machines[1].links->tls_failures() > 0; }));
   EXPECT_EQ(state(1).refusal, PeerVerdict::kUntrusted);
-  EXPECT_EQ(machines[1].heard.ups + machines[2].heard.ups, 0);
+  EXPECT_EQ(machines[1].heard.link_up_count + machines[2].heard.link_up_count, 0);
 }
 
 TEST_F(TlsPeersTest, PlainPeersAreRefused) {
@@ -367,7 +367,7 @@ TEST_F(TlsPeersTest, PlainPeersAreRefused) {
   // A second failure shows that the first attempt did not establish a link.
   EXPECT_TRUE(run_until([&] { return machines[1].links->tls_failures() > 1; }));
   EXPECT_FALSE(state(1).connected || state(2).connected);
-  EXPECT_EQ(machines[1].heard.ups + machines[2].heard.ups, 0);
+  EXPECT_EQ(machines[1].heard.link_up_count + machines[2].heard.link_up_count, 0);
 }
 
 TEST_F(TlsPeersTest, AReloadIsForNewLinks) {

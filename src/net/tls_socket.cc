@@ -46,7 +46,7 @@ ByteView take_record(std::span<const ByteView>& pieces, size_t& skip, std::strin
 class TlsSocket final : public TcpSocket, private TcpEvents {
  public:
   TlsSocket(std::unique_ptr<TlsSession> session, PlaintextResponder answer)
-      : session_(std::move(session)), answer_(answer) {}
+      : session_(std::move(session)), plaintext_responder_(answer) {}
   TlsSocket(const TlsSocket&) = delete;
   TlsSocket& operator=(const TlsSocket&) = delete;
   ~TlsSocket() override {
@@ -85,19 +85,19 @@ class TlsSocket final : public TcpSocket, private TcpEvents {
   void on_connected() override;
   void on_bytes(ByteView wire) override;
   void on_writable() override;
-  void on_closed(TcpEnd end) override;
+  void on_closed(CloseReason end) override;
 
   void step(ByteView wire);
   [[nodiscard]] bool refuses_plaintext(ByteView wire);
   void write_wire(ByteView wire);
-  void end(TcpEnd how);
+  void end(CloseReason how);
 
   const std::unique_ptr<TlsSession> session_;
   std::unique_ptr<TcpSocket> socket_;
-  TcpEvents* events_ = nullptr;  // null before set_events() and after close()
-  PlaintextResponder answer_;    // null once the first bytes were seen
-  bool* destroyed_ = nullptr;    // set during a callback that may destroy this object
-  bool read_requested_ = false;  // read_next() was called, and no bytes were delivered since.
+  TcpEvents* events_ = nullptr;             // null before set_events() and after close()
+  PlaintextResponder plaintext_responder_;  // null once the first bytes were seen
+  bool* destroyed_ = nullptr;               // set during a callback that may destroy this object
+  bool read_requested_ = false;             // read_next() was called, and no bytes were delivered since.
   bool writable_wanted_ = false;
   bool shutdown_pending_ = false;  // Shut down the sending side once all output is written.
   bool refused_ = false;           // A plaintext error was sent, and further input is ignored.
@@ -169,7 +169,7 @@ void TlsSocket::close() {
   unsent_ = std::string();
 }
 
-void TlsSocket::end(TcpEnd how) {
+void TlsSocket::end(CloseReason how) {
   TcpEvents* const events = std::exchange(events_, nullptr);
   socket_->close();
   if (events != nullptr) events->on_closed(how);
@@ -177,17 +177,17 @@ void TlsSocket::end(TcpEnd how) {
 
 void TlsSocket::on_connected() {
   // The session fails before the handshake if the host name is invalid.
-  if (session_->phase() == TlsSession::Phase::kFailed) return end(TcpEnd::kTls);
+  if (session_->phase() == TlsSession::Phase::kFailed) return end(CloseReason::kTls);
   socket_->read_next();
   step({});
 }
 
-void TlsSocket::on_closed(TcpEnd how) {
+void TlsSocket::on_closed(CloseReason how) {
   end(how);
 }
 
 bool TlsSocket::refuses_plaintext(ByteView wire) {
-  const PlaintextResponder answer = std::exchange(answer_, nullptr);
+  const PlaintextResponder answer = std::exchange(plaintext_responder_, nullptr);
   if (answer == nullptr || wire.empty() || wire.front() == kTlsHandshakeRecord) return false;
   const std::string words = answer(wire);
   if (words.empty()) return false;
@@ -225,7 +225,7 @@ void TlsSocket::step(ByteView wire) {
   write_wire(out);
   if (unsent_.size() > kUnsentBytesMax) {
     REACHED(net_tls_answers_unread);
-    return end(TcpEnd::kReset);
+    return end(CloseReason::kReset);
   }
   bool destroyed = false;
   destroyed_ = &destroyed;
@@ -241,11 +241,11 @@ void TlsSocket::step(ByteView wire) {
   }
   destroyed_ = nullptr;
   if (events_ == nullptr) return;
-  if (session_->phase() == Phase::kEnded) return end(TcpEnd::kClosed);
+  if (session_->phase() == Phase::kEnded) return end(CloseReason::kClosed);
   if (session_->phase() == Phase::kFailed) {
     REACHED(net_tls_failed);
     remote_ = socket_->remote();
-    return end(TcpEnd::kTls);
+    return end(CloseReason::kTls);
   }
   // Keep reading during the handshake, or if the owner still waits because the record is incomplete.
   if (read_requested_ || session_->phase() == Phase::kHandshake) socket_->read_next();

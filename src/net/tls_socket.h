@@ -1,6 +1,6 @@
 // Wraps a socket in TLS behind the same interface. on_connected() fires after the handshake, and a TLS error closes the
-// socket with TcpEnd::kTls. The owner must enforce a handshake timeout. A connection buffers at most 512 KiB of unsent
-// ciphertext.
+// socket with CloseReason::kTls. The owner must enforce a handshake timeout. A connection buffers at most 512 KiB of
+// unsent ciphertext.
 #pragma once
 
 #include <memory>

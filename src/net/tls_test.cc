@@ -48,7 +48,7 @@ class TlsTest : public testing::Test {
   [[nodiscard]] bool both_open() const {
     return server.session->phase() == Phase::kOpen && client.session->phase() == Phase::kOpen;
   }
-  [[nodiscard]] static TlsFiles trust(const TestAuthority& believed) { return {.ca = believed.ca()}; }
+  [[nodiscard]] static TlsFiles trust(const TestAuthority& trusted_authority) { return {.ca = trusted_authority.ca()}; }
   // Removes the CA, so that the server does not require client certificates.
   [[nodiscard]] static TlsFiles without_ca(TlsFiles files) {
     files.ca.clear();

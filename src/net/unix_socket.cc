@@ -51,7 +51,7 @@ bool is_stale_socket(const std::string& path) {
   if (::lstat(path.c_str(), &found) != 0 || !S_ISSOCK(found.st_mode)) return false;
   const auto connected = connect_unix(path);
   if (connected) ::close(*connected);
-  return !connected && connected.error() == TcpEnd::kRefused;
+  return !connected && connected.error() == CloseReason::kRefused;
 }
 
 int bind_and_listen(int socket, const std::string& path) {
@@ -72,15 +72,15 @@ Result<int> listen_unix(const std::string& path) {
   return fail(ErrorCode::kIo, "cannot listen on {}: {}", path, std::generic_category().message(error));
 }
 
-std::expected<int, TcpEnd> connect_unix(const std::string& path) {
+std::expected<int, CloseReason> connect_unix(const std::string& path) {
   const int socket = open_socket();
-  if (socket < 0) return std::unexpected(TcpEnd::kUnreachable);
+  if (socket < 0) return std::unexpected(CloseReason::kUnreachable);
   // Unlike TCP, this succeeds or fails at once.
   const int error = call_with_path(::connect, socket, path);
   if (error == 0) return socket;
   ::close(socket);
-  if (error == EACCES) return std::unexpected(TcpEnd::kForbidden);
-  return std::unexpected(error == ECONNREFUSED || error == ENOENT ? TcpEnd::kRefused : TcpEnd::kUnreachable);
+  if (error == EACCES) return std::unexpected(CloseReason::kForbidden);
+  return std::unexpected(error == ECONNREFUSED || error == ENOENT ? CloseReason::kRefused : CloseReason::kUnreachable);
 }
 
 bool is_from_owner_or_root(int socket) {

@@ -12,7 +12,7 @@ namespace conclave::net {
 
 // Creates a socket of mode 0600 and listens on it. It replaces a stale socket, but no other file. Fails with kIo.
 [[nodiscard]] Result<int> listen_unix(const std::string& path);
-[[nodiscard]] std::expected<int, TcpEnd> connect_unix(const std::string& path);
+[[nodiscard]] std::expected<int, CloseReason> connect_unix(const std::string& path);
 // Whether the process that connected ran as root or as this process's user.
 [[nodiscard]] bool is_from_owner_or_root(int socket);
 

@@ -16,12 +16,12 @@ AppliedState::AppliedState(const ReplicaContext& context, const RaftDriver& driv
       applied_term_(raft_.snapshot().last.term),
       was_member_(raft_.membership_at(applied_).contains(options_.raft.self)) {
   ASSERT_CMP(applied_, ==, raft_.snapshot().last.index);
-  keyspace_->set_answers({.origin = options_.raft.self, .boot = options_.raft.boot});
+  keyspace_->set_response_options({.origin = options_.raft.self, .boot = options_.raft.boot});
 }
 
 void AppliedState::replace(std::unique_ptr<keyspace::Keyspace> keyspace, LogIndex applied) {
   keyspace_ = std::move(keyspace);
-  keyspace_->set_answers({.origin = options_.raft.self, .boot = options_.raft.boot});
+  keyspace_->set_response_options({.origin = options_.raft.self, .boot = options_.raft.boot});
   applied_ = applied;
 }
 

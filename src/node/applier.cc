@@ -27,7 +27,7 @@ void Applier::apply_committed(Instant now) {
   if (snapshotter_.is_installing()) return;
   const LogIndex commit = raft_.commit();
   for (uint32_t count = 0; state_.applied() < commit && count < options_.entries_per_turn; ++count) {
-    if (count % keyspace::Keyspace::kExpectedMax == 0 && !is_mid_command_) prefetch_committed(commit);
+    if (count % keyspace::Keyspace::kPrefetchCommandsMax == 0 && !is_mid_command_) prefetch_committed(commit);
     const Entry& entry = raft_.entry(state_.applied().next());
     if (entry.type == EntryType::kCommand) {
       const bool done = is_mid_command_ ? state_.keyspace().run_slice()
@@ -44,7 +44,7 @@ void Applier::apply_committed(Instant now) {
 
 void Applier::on(Instant now, StateLoaded& result) {
   if (!snapshotter_.finish_install(result.mark)) return;
-  const std::vector<Ticket> unknown = write_queue_.abandon_in_flight();
+  const std::vector<RequestId> unknown = write_queue_.abandon_in_flight();
   context_.clients->on_state_replaced();
   state_.replace(std::move(result.keyspace), result.mark.last.index);
   // If this server was removed and added again, the snapshot may be the only evidence of that.
@@ -52,7 +52,7 @@ void Applier::on(Instant now, StateLoaded& result) {
   is_mid_command_ = false;
   context_.clients->on_state_loaded();
   settings_.reload(now);
-  for (const Ticket ticket : unknown) context_.clients->on_write_unknown(ticket);
+  for (const RequestId request_id : unknown) context_.clients->on_write_unknown(request_id);
   member_changes_.abandon_in_flight();
   advance_term(result.mark.last.term);
   // This server may have become the leader while the snapshot was loading.
@@ -60,13 +60,13 @@ void Applier::on(Instant now, StateLoaded& result) {
 }
 
 void Applier::prefetch_committed(LogIndex commit) const {
-  std::array<ByteView, keyspace::Keyspace::kExpectedMax> commands;
+  std::array<ByteView, keyspace::Keyspace::kPrefetchCommandsMax> commands;
   size_t count = 0;
   for (LogIndex at = state_.applied().next(); at <= commit && count < commands.size(); at = at.next()) {
     const Entry& entry = raft_.entry(at);
     if (entry.type == EntryType::kCommand) commands[count++] = entry.payload.view();
   }
-  if (count > 1) state_.keyspace().expect(std::span(commands).first(count));
+  if (count > 1) state_.keyspace().prefetch(std::span(commands).first(count));
 }
 
 void Applier::finish_entry(Instant now, const Entry& entry) {

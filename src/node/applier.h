@@ -26,8 +26,7 @@ class Applier {
   // Applies up to one turn's worth of committed entries.
   void apply_committed(Instant now);
   // Replaces the state with a loaded snapshot. The snapshot may or may not include the in-flight writes, so their
-  // outcome
-  // is unknown.
+  // outcome is unknown.
   void on(Instant now, StateLoaded& result);
 
  private:

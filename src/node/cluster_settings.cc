@@ -11,7 +11,7 @@
 namespace conclave::node {
 
 ClusterSettings::ClusterSettings(const ReplicaContext& context, RaftDriver& driver, const AppliedState& state)
-    : driver_(driver), state_(state), options_(context.options), world_(context.world), raft_(driver.raft()) {}
+    : driver_(driver), state_(state), options_(context.options), host_(context.host), raft_(driver.raft()) {}
 
 Instant ClusterSettings::next_deadline() const {
   if (!driver_.is_leader() || state_.applied_term() != raft_.term() || feature_level_ >= options_.feature_level_max) {
@@ -25,7 +25,7 @@ Instant ClusterSettings::next_deadline() const {
 void ClusterSettings::reload(Instant now) {
   const std::optional<uint64_t> level = node::feature_level(state_.keyspace());
   feature_level_ = std::max(feature_level_, level.value_or(0));
-  if (!level || *level > options_.feature_level_max) world_.on_outdated(level.value_or(0));
+  if (!level || *level > options_.feature_level_max) host_.on_outdated(level.value_or(0));
   const bool clock_lease = node::clock_lease_reads(state_.keyspace());
   if (clock_lease == clock_lease_reads_) return;
   clock_lease_reads_ = clock_lease;
@@ -54,7 +54,7 @@ void ClusterSettings::raise_feature_level(Instant now) {
       continue;
     }
     all_replied = false;
-    world_.send(member.id, env::Lane::kForward, encode(FeatureQuery{.group = options_.raft.group, .term = term}));
+    host_.send(member.id, env::Lane::kForward, encode(FeatureQuery{.group = options_.raft.group, .term = term}));
   }
   if (!all_replied) return;
   // Query again next time, because a member can be upgraded or downgraded at any moment.
@@ -77,8 +77,8 @@ void ClusterSettings::raise_feature_level(Instant now) {
 
 void ClusterSettings::on(Instant, NodeId from, const FeatureQuery& frame) {
   if (frame.term != raft_.term() || from != raft_.leader()) return;
-  world_.send(from, env::Lane::kForward,
-              encode(Features{.group = options_.raft.group, .term = frame.term, .level = options_.feature_level_max}));
+  host_.send(from, env::Lane::kForward,
+             encode(Features{.group = options_.raft.group, .term = frame.term, .level = options_.feature_level_max}));
 }
 
 void ClusterSettings::on(Instant, NodeId from, const Features& frame) {

@@ -31,7 +31,7 @@ class ClusterSettings {
   RaftDriver& driver_;
   const AppliedState& state_;
   const ReplicaOptions& options_;
-  ReplicaWorld& world_;
+  ReplicaHost& host_;
   const raft::Raft& raft_;
 
   uint64_t feature_level_ = 1;

@@ -89,7 +89,7 @@ TEST(ReplicaTest, ALearnerCountsForTheFeatureLevelToo) {
   const uint64_t leader = group.elect();
   EXPECT_EQ(group.replica(leader).feature_level(), 2U);
   // A server with an older build can be added, but reports that it is outdated when it applies the level.
-  const Ticket added = group.administer(leader, MemberChangeKind::kAddLearner, 4);
+  const RequestId added = group.change_members(leader, MemberChangeKind::kAddLearner, 4);
   group.advance(seconds(3));
   EXPECT_EQ(group.kind(added), "done");
   EXPECT_EQ(group.member(4).unsupported_level, 2U);

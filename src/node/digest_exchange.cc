@@ -7,7 +7,7 @@ DigestExchange::DigestExchange(ReplicaContext& context, RaftDriver& driver, cons
       driver_(driver),
       state_(state),
       options_(context.options),
-      world_(context.world),
+      host_(context.host),
       raft_(driver.raft()) {}
 
 void DigestExchange::broadcast_digest() {
@@ -25,7 +25,7 @@ void DigestExchange::on(Instant, NodeId from, const StateDigest& frame) {
 void DigestExchange::handle_verdict(DigestComparison::Verdict verdict, LogIndex index) {
   if (verdict == DigestComparison::Verdict::kNone) return;
   ++context_.counters.digest_mismatches;
-  if (verdict == DigestComparison::Verdict::kSelfDiverged) world_.on_diverged(index);
+  if (verdict == DigestComparison::Verdict::kSelfDiverged) host_.on_diverged(index);
 }
 
 }  // namespace conclave::node

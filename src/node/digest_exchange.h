@@ -22,7 +22,7 @@ class DigestExchange {
   RaftDriver& driver_;
   const AppliedState& state_;
   const ReplicaOptions& options_;
-  ReplicaWorld& world_;
+  ReplicaHost& host_;
   const raft::Raft& raft_;
 
   DigestComparison comparison_;

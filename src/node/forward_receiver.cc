@@ -9,7 +9,7 @@
 namespace conclave::node {
 
 ForwardReceiver::ForwardReceiver(ReplicaContext& context, RaftDriver& driver)
-    : context_(context), driver_(driver), options_(context.options), world_(context.world), raft_(driver.raft()) {}
+    : context_(context), driver_(driver), options_(context.options), host_(context.host), raft_(driver.raft()) {}
 
 void ForwardReceiver::on(Instant now, NodeId from, const Forward& frame) {
   const raft::Status status = raft_.status();
@@ -29,13 +29,13 @@ void ForwardReceiver::on(Instant now, NodeId from, const Forward& frame) {
   ForwardReply reply{.group = options_.raft.group, .term = status.term, .boot = frame.boot, .next = source.next};
   if (frame.first > source.next) {
     REACHED(forward_gap);
-    world_.send(from, env::Lane::kForward, encode(reply));
+    host_.send(from, env::Lane::kForward, encode(reply));
     return;
   }
   const uint64_t skip = source.next - frame.first;
   if (skip >= frame.commands.size()) {
     // The whole frame is a duplicate. The reply stops the sender from resending it.
-    world_.send(from, env::Lane::kForward, encode(reply));
+    host_.send(from, env::Lane::kForward, encode(reply));
     return;
   }
   std::vector<SharedBytes> commands;
@@ -75,7 +75,7 @@ void ForwardReceiver::on(Instant now, NodeId from, const Forward& frame) {
       reply.no_space = refused == RequestRefusal::kNoSpace;
       source.next += reply.refused_count;
       reply.next = source.next;
-      world_.send(from, env::Lane::kForward, encode(reply));
+      host_.send(from, env::Lane::kForward, encode(reply));
     }
     // Any other refusal means that leadership is being transferred. The sender will retry with the next leader.
     return;

@@ -26,7 +26,7 @@ class ForwardReceiver {
   ReplicaContext& context_;
   RaftDriver& driver_;
   const ReplicaOptions& options_;
-  ReplicaWorld& world_;
+  ReplicaHost& host_;
   const raft::Raft& raft_;
 
   std::map<NodeId, ForwardSource> sources_;  // valid in term_

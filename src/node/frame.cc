@@ -5,12 +5,12 @@ namespace {
 
 struct FrameEncoder {
   ByteWriter& writer;
-  void head(FrameKind kind, GroupId group) const {
+  void write_frame_header(FrameKind kind, GroupId group) const {
     writer.fixed<uint8_t>(static_cast<uint8_t>(kind));
     writer.varint(group.value());
   }
   void operator()(const Forward& frame) const {
-    head(FrameKind::kForward, frame.group);
+    write_frame_header(FrameKind::kForward, frame.group);
     writer.varint(frame.term.value());
     writer.varint(frame.boot.value());
     writer.varint(frame.first);
@@ -18,7 +18,7 @@ struct FrameEncoder {
     for (const ByteView command : frame.commands) writer.sized(command);
   }
   void operator()(const ForwardReply& frame) const {
-    head(FrameKind::kForwardReply, frame.group);
+    write_frame_header(FrameKind::kForwardReply, frame.group);
     writer.varint(frame.term.value());
     writer.varint(frame.boot.value());
     writer.varint(frame.next);
@@ -27,7 +27,7 @@ struct FrameEncoder {
     writer.fixed<uint8_t>(frame.no_space ? 1 : 0);
   }
   void operator()(const KeepAlive& frame) const {
-    head(FrameKind::kKeepAlive, frame.group);
+    write_frame_header(FrameKind::kKeepAlive, frame.group);
     writer.varint(frame.term.value());
     writer.varint(frame.boot.value());
     writer.varint(frame.id);
@@ -36,7 +36,7 @@ struct FrameEncoder {
     for (const LeaseId lease : frame.leases) writer.fixed<uint64_t>(static_cast<uint64_t>(lease.value()));
   }
   void operator()(const KeepAliveReply& frame) const {
-    head(FrameKind::kKeepAliveReply, frame.group);
+    write_frame_header(FrameKind::kKeepAliveReply, frame.group);
     writer.varint(frame.boot.value());
     writer.varint(frame.id);
     writer.fixed<uint8_t>(frame.ok ? 1 : 0);
@@ -44,12 +44,12 @@ struct FrameEncoder {
     for (const int64_t ttl : frame.ttl_ms) writer.varint(static_cast<uint64_t>(ttl));
   }
   void operator()(const StateDigest& frame) const {
-    head(FrameKind::kStateDigest, frame.group);
+    write_frame_header(FrameKind::kStateDigest, frame.group);
     writer.varint(frame.index.value());
     writer.fixed<uint64_t>(frame.digest);
   }
   void operator()(const ChangeRequest& frame) const {
-    head(FrameKind::kChange, frame.group);
+    write_frame_header(FrameKind::kChange, frame.group);
     writer.varint(frame.term.value());
     writer.varint(frame.boot.value());
     writer.varint(frame.id);
@@ -58,29 +58,29 @@ struct FrameEncoder {
     writer.fixed<uint64_t>(frame.change.replaced.value());
   }
   void operator()(const ChangeReply& frame) const {
-    head(FrameKind::kChangeReply, frame.group);
+    write_frame_header(FrameKind::kChangeReply, frame.group);
     writer.varint(frame.boot.value());
     writer.varint(frame.id);
     writer.fixed<uint8_t>(static_cast<uint8_t>(frame.refusal));
   }
   void operator()(const FeatureQuery& frame) const {
-    head(FrameKind::kFeatureQuery, frame.group);
+    write_frame_header(FrameKind::kFeatureQuery, frame.group);
     writer.varint(frame.term.value());
   }
   void operator()(const Features& frame) const {
-    head(FrameKind::kFeatures, frame.group);
+    write_frame_header(FrameKind::kFeatures, frame.group);
     writer.varint(frame.term.value());
     writer.varint(frame.level);
   }
   void operator()(const AppliedUpTo& frame) const {
-    head(FrameKind::kAppliedUpTo, frame.group);
+    write_frame_header(FrameKind::kAppliedUpTo, frame.group);
     writer.varint(frame.term.value());
     writer.varint(frame.index.value());
   }
-  void operator()(const Standing& frame) const {
-    head(FrameKind::kLeaderEligibility, frame.group);
+  void operator()(const LeaderEligibility& frame) const {
+    write_frame_header(FrameKind::kLeaderEligibility, frame.group);
     writer.fixed<uint8_t>(frame.disk_full ? 1 : 0);
-    writer.fixed<uint8_t>(frame.ending ? 1 : 0);
+    writer.fixed<uint8_t>(frame.shutting_down ? 1 : 0);
   }
 };
 
@@ -250,9 +250,9 @@ Result<Frame> decode_frame(ByteView bytes) {
       break;
     }
     case FrameKind::kLeaderEligibility: {
-      Standing eligibility{.group = group};
+      LeaderEligibility eligibility{.group = group};
       eligibility.disk_full = read_flag(reader);
-      eligibility.ending = read_flag(reader);
+      eligibility.shutting_down = read_flag(reader);
       frame = eligibility;
       break;
     }

@@ -145,15 +145,15 @@ struct AppliedUpTo {
 };
 
 // Announces whether the sender is fit to lead. It is sent to all members on a change, on a new link and periodically.
-struct Standing {
+struct LeaderEligibility {
   GroupId group;
   bool disk_full = false;
-  bool ending = false;
-  [[nodiscard]] bool is_willing_to_lead() const { return !disk_full && !ending; }
+  bool shutting_down = false;
+  [[nodiscard]] bool is_willing_to_lead() const { return !disk_full && !shutting_down; }
 };
 
 using Frame = std::variant<Forward, ForwardReply, KeepAlive, KeepAliveReply, StateDigest, ChangeRequest, ChangeReply,
-                           FeatureQuery, Features, AppliedUpTo, Standing>;
+                           FeatureQuery, Features, AppliedUpTo, LeaderEligibility>;
 
 // Limits per frame.
 inline constexpr size_t kForwardCommandsMax = 1024;

@@ -9,7 +9,7 @@
 namespace conclave::node {
 namespace {
 
-wal::SnapshotName name_of(GroupId group, const SnapshotMark& mark) {
+wal::SnapshotName name_of(GroupId group, const SnapshotMetadata& mark) {
   return {.group = group, .last = mark.last};
 }
 
@@ -40,7 +40,7 @@ Status Housekeeping::work(std::vector<StorageResult>& results) {
 // Deletes the older snapshot, which is only a fallback in case the newest is corrupt. That risk is smaller than the
 // risk that a server can never catch up, or never trim its log, for lack of space.
 Status Housekeeping::make_room(GroupId group) {
-  gauge_.set_snapshot_out_of_space(true);
+  space_gauge_.set_snapshot_out_of_space(true);
   const auto marked = logged_snapshot_index_.find(group);
   if (marked == logged_snapshot_index_.end()) return {};
   const auto pruned = wal::prune_snapshots(disk_, group, marked->second, 1);
@@ -50,10 +50,10 @@ Status Housekeeping::make_room(GroupId group) {
 Status Housekeeping::no_space_for_snapshot(GroupId group, std::vector<StorageResult>& results) {
   REACHED(storage_snapshot_without_space);
   RETURN_IF_ERROR(make_room(group));
-  const auto found = writing_.find(group);
-  if (found != writing_.end()) {
+  const auto found = snapshots_in_progress_.find(group);
+  if (found != snapshots_in_progress_.end()) {
     if (found->second.writer != nullptr) RETURN_IF_ERROR(found->second.writer->abandon());
-    writing_.erase(found);
+    snapshots_in_progress_.erase(found);
   }
   results.emplace_back(SnapshotNotStored{.group = group});
   return {};
@@ -67,13 +67,13 @@ Status Housekeeping::run(const SnapshotBeginJob& job, std::vector<StorageResult>
     if (writer.error().code == ErrorCode::kNoSpace) return no_space_for_snapshot(job.group, results);
     return std::unexpected(writer.error());
   }
-  writing_[job.group] = {.mark = job.mark, .writer = std::move(*writer)};
+  snapshots_in_progress_[job.group] = {.mark = job.mark, .writer = std::move(*writer)};
   return {};
 }
 
 Status Housekeeping::run(const SnapshotContentJob& job, std::vector<StorageResult>& results) {
-  const auto found = writing_.find(job.group);
-  if (found == writing_.end()) return {};  // the snapshot was abandoned because the disk is full
+  const auto found = snapshots_in_progress_.find(job.group);
+  if (found == snapshots_in_progress_.end()) return {};  // the snapshot was abandoned because the disk is full
   wal::SnapshotWriter& writer = *found->second.writer;
   if (const Status appended = writer.append(job.content); !appended) {
     if (appended.error().code == ErrorCode::kNoSpace) return no_space_for_snapshot(job.group, results);
@@ -85,25 +85,25 @@ Status Housekeeping::run(const SnapshotContentJob& job, std::vector<StorageResul
     if (name.error().code == ErrorCode::kNoSpace) return no_space_for_snapshot(job.group, results);
     return std::unexpected(name.error());
   }
-  gauge_.set_snapshot_out_of_space(false);
-  const SnapshotMark mark = found->second.mark;
-  writing_.erase(found);
+  space_gauge_.set_snapshot_out_of_space(false);
+  const SnapshotMetadata mark = found->second.mark;
+  snapshots_in_progress_.erase(found);
   ASSIGN_OR_RETURN(const wal::SnapshotName oldest, wal::prune_snapshots(disk_, job.group, mark.last.index));
   results.emplace_back(SnapshotStored{.group = job.group, .mark = mark, .keep_from = oldest.last.index.next()});
   return {};
 }
 
 Status Housekeeping::run(const SnapshotAbandonJob& job, std::vector<StorageResult>&) {
-  const auto found = writing_.find(job.group);
-  if (found == writing_.end()) return {};
+  const auto found = snapshots_in_progress_.find(job.group);
+  if (found == snapshots_in_progress_.end()) return {};
   const Status abandoned = found->second.writer->abandon();
-  writing_.erase(found);
+  snapshots_in_progress_.erase(found);
   return abandoned;
 }
 
 // ---- Transfers ----
 
-Result<Housekeeping::OutgoingSnapshot*> Housekeeping::open_for_sending(GroupId group, const SnapshotMark& mark) {
+Result<Housekeeping::OutgoingSnapshot*> Housekeeping::open_for_sending(GroupId group, const SnapshotMetadata& mark) {
   const auto found = std::ranges::find_if(
       sending_, [&](const OutgoingSnapshot& each) { return each.group == group && each.mark.last == mark.last; });
   if (found != sending_.end()) return &*found;
@@ -147,7 +147,7 @@ Result<bool> Housekeeping::step(ReadChunkTask& task, std::vector<StorageResult>&
 }
 
 // Returns true if a task is still processing an earlier chunk of this snapshot. That task will reply to the sender.
-bool Housekeeping::is_in_flight(GroupId group, const SnapshotMark& mark) const {
+bool Housekeeping::is_in_flight(GroupId group, const SnapshotMetadata& mark) const {
   return std::ranges::any_of(tasks_, [&](const Task& task) {
     if (const auto* resume = std::get_if<ResumeTransferTask>(&task)) {
       return resume->job.group == group && resume->job.mark.last == mark.last;
@@ -159,7 +159,7 @@ bool Housekeeping::is_in_flight(GroupId group, const SnapshotMark& mark) const {
 
 Status Housekeeping::run(const ChunkStoreJob& job, std::vector<StorageResult>& results) {
   if (is_in_flight(job.group, job.mark)) return {};
-  IncomingSnapshot& receiving = receiving_[job.group];
+  IncomingSnapshot& receiving = incoming_snapshots_[job.group];
   if (receiving.receiver == nullptr || receiving.mark.last != job.mark.last) {
     if (receiving.receiver != nullptr) RETURN_IF_ERROR(receiving.receiver->abandon());
     receiving.receiver.reset();
@@ -175,7 +175,7 @@ Status Housekeeping::run(const ChunkStoreJob& job, std::vector<StorageResult>& r
 }
 
 Result<bool> Housekeeping::step(ResumeTransferTask& task, std::vector<StorageResult>& results) {
-  const IncomingSnapshot& receiving = receiving_[task.job.group];
+  const IncomingSnapshot& receiving = incoming_snapshots_[task.job.group];
   // A transfer of another snapshot has replaced this one.
   if (receiving.receiver == nullptr || receiving.mark.last != task.job.mark.last) return true;
   const Result<bool> ready = receiving.receiver->resume();
@@ -189,7 +189,7 @@ Result<bool> Housekeeping::step(ResumeTransferTask& task, std::vector<StorageRes
 }
 
 Status Housekeeping::store_chunk(const ChunkStoreJob& job, std::vector<StorageResult>& results) {
-  IncomingSnapshot& receiving = receiving_[job.group];
+  IncomingSnapshot& receiving = incoming_snapshots_[job.group];
   wal::SnapshotReceiver& receiver = *receiving.receiver;
   if (job.offset == receiver.offset()) {
     if (const Status appended = receiver.append(job.offset, job.bytes); !appended) {
@@ -224,7 +224,7 @@ Result<bool> Housekeeping::step(VerifySnapshotTask& task, std::vector<StorageRes
   };
   const Result<bool> over = go_on();
   if (over && !*over) return false;
-  if (over) gauge_.set_snapshot_out_of_space(false);
+  if (over) space_gauge_.set_snapshot_out_of_space(false);
   if (!over) {
     const ErrorCode code = over.error().code;
     if (code == ErrorCode::kNoSpace) {  // the sender retries
@@ -259,7 +259,7 @@ Status Housekeeping::run(const LoadJob& job, std::vector<StorageResult>&) {
 Result<bool> Housekeeping::step(LoadTask& task, std::vector<StorageResult>& results) {
   ASSIGN_OR_RETURN(const bool loaded, task.state.step());
   if (!loaded) return false;
-  const SnapshotMark mark = task.state.mark();
+  const SnapshotMetadata mark = task.state.mark();
   // Delete all but the two newest snapshots.
   if (const auto pruned = wal::prune_snapshots(disk_, task.group, mark.last.index); !pruned) {
     return std::unexpected(pruned.error());
@@ -276,7 +276,7 @@ Status Housekeeping::run(const CreateSegmentJob& job, std::vector<StorageResult>
 }
 
 Result<bool> Housekeeping::step(CreateSegmentTask& task, std::vector<StorageResult>&) {
-  const Result<bool> made = maker_.step(task.slot);
+  const Result<bool> made = segment_maker_.step(task.slot);
   if (!made && made.error().code != ErrorCode::kNoSpace) return made;
   if (made && !*made) return false;
   outgoing_jobs_.emplace_back(SegmentCreatedJob{.slot = task.slot, .is_created = made.has_value()});

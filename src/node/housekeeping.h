@@ -26,27 +26,27 @@ namespace conclave::node {
 class Housekeeping {
  public:
   Housekeeping(env::Disk& disk, const StorageOptions& options, uint64_t segment_bytes, wal::SpaceGauge& gauge)
-      : disk_(disk), options_(options), gauge_(gauge), maker_(disk, segment_bytes) {}
+      : disk_(disk), options_(options), space_gauge_(gauge), segment_maker_(disk, segment_bytes) {}
 
   void add(StorageJob job) { jobs_.push_back(std::move(job)); }
   // Runs one job or one step of a task and appends any results. After an error the process must exit.
   [[nodiscard]] Status work(std::vector<StorageResult>& results);
   [[nodiscard]] bool has_work() const { return !jobs_.empty() || !tasks_.empty(); }
   // Removes and returns the jobs that must be passed to the Journal.
-  [[nodiscard]] std::vector<StorageJob> take_orders() { return std::exchange(outgoing_jobs_, {}); }
+  [[nodiscard]] std::vector<StorageJob> take_outgoing_jobs() { return std::exchange(outgoing_jobs_, {}); }
 
  private:
   struct SnapshotInProgress {
-    SnapshotMark mark;
+    SnapshotMetadata mark;
     std::unique_ptr<wal::SnapshotWriter> writer;
   };
   struct OutgoingSnapshot {
     GroupId group;
-    SnapshotMark mark;
+    SnapshotMetadata mark;
     std::unique_ptr<wal::SnapshotSender> sender;
   };
   struct IncomingSnapshot {
-    SnapshotMark mark;
+    SnapshotMetadata mark;
     std::unique_ptr<wal::SnapshotReceiver> receiver;
   };
 
@@ -67,7 +67,7 @@ class Housekeeping {
   struct VerifySnapshotTask {
     GroupId group;
     NodeId from;
-    SnapshotMark mark;
+    SnapshotMetadata mark;
     std::unique_ptr<wal::SnapshotReceiver> receiver;
   };
   // Creates a spare log segment.
@@ -94,8 +94,8 @@ class Housekeeping {
   [[nodiscard]] Result<bool> step(ResumeTransferTask& task, std::vector<StorageResult>& results);
   [[nodiscard]] Result<bool> step(VerifySnapshotTask& task, std::vector<StorageResult>& results);
   [[nodiscard]] Result<bool> step(CreateSegmentTask& task, std::vector<StorageResult>& results);
-  [[nodiscard]] bool is_in_flight(GroupId group, const SnapshotMark& mark) const;
-  [[nodiscard]] Result<OutgoingSnapshot*> open_for_sending(GroupId group, const SnapshotMark& mark);
+  [[nodiscard]] bool is_in_flight(GroupId group, const SnapshotMetadata& mark) const;
+  [[nodiscard]] Result<OutgoingSnapshot*> open_for_sending(GroupId group, const SnapshotMetadata& mark);
   // Returns true once the chunk has been read or the read has failed.
   [[nodiscard]] bool read_chunk(const ChunkReadJob& job, std::vector<StorageResult>& results);
   Status store_chunk(const ChunkStoreJob& job, std::vector<StorageResult>& results);
@@ -105,16 +105,16 @@ class Housekeeping {
 
   env::Disk& disk_;
   StorageOptions options_;
-  wal::SpaceGauge& gauge_;
-  wal::SegmentMaker maker_;
+  wal::SpaceGauge& space_gauge_;
+  wal::SegmentMaker segment_maker_;
   std::vector<StorageJob> outgoing_jobs_;
   std::deque<StorageJob> jobs_;
   std::deque<Task> tasks_;
   bool task_is_next_ = false;
   std::map<GroupId, LogIndex> logged_snapshot_index_;  // the newest snapshot recorded in each group's log
-  std::map<GroupId, SnapshotInProgress> writing_;
+  std::map<GroupId, SnapshotInProgress> snapshots_in_progress_;
   std::deque<OutgoingSnapshot> sending_;  // at most kOpenSendersMax, the newest last
-  std::map<GroupId, IncomingSnapshot> receiving_;
+  std::map<GroupId, IncomingSnapshot> incoming_snapshots_;
 };
 
 }  // namespace conclave::node

@@ -23,7 +23,7 @@ void Journal::add(StorageJob job) {
     queue_.use_reserve(reserve->group);
   } else if (const auto* made = std::get_if<SegmentCreatedJob>(&job)) {
     log_->finish_spare_request(made->slot, made->is_created);
-    if (made->is_created) order_spare();
+    if (made->is_created) request_spare_segment();
   }
 }
 
@@ -31,7 +31,7 @@ Status Journal::work(std::vector<StorageResult>& results) {
   Status written;
   if (!queue_.empty()) {
     completed_batches_.clear();
-    written = queue_.flush(*log_, completed_batches_, clock_, &gauge_);
+    written = queue_.flush(*log_, completed_batches_, clock_, &write_gauge_);
     // Report only the last of a group's consecutive writes, which implies the earlier ones.
     for (size_t i = 0; i < completed_batches_.size(); ++i) {
       if (i + 1 < completed_batches_.size() && completed_batches_[i + 1].group == completed_batches_[i].group) continue;
@@ -44,7 +44,7 @@ Status Journal::work(std::vector<StorageResult>& results) {
   return written;
 }
 
-Status Journal::upkeep(bool quiet, std::vector<StorageResult>& results) {
+Status Journal::do_idle_work(bool quiet, std::vector<StorageResult>& results) {
   if (quiet && log_->wants_idle_mark()) {
     const Status marked = log_->idle_mark();
     if (!marked && marked.error().code != ErrorCode::kNoSpace) return marked;
@@ -53,25 +53,25 @@ Status Journal::upkeep(bool quiet, std::vector<StorageResult>& results) {
     return reclaimed;
   }
   request_spare_if_needed();
-  space_retry_ = log_->full() ? std::clamp(2 * space_retry_, kSpaceRetryMin, kSpaceRetryMax) : Duration();
+  space_retry_delay_ = log_->full() ? std::clamp(2 * space_retry_delay_, kSpaceRetryMin, kSpaceRetryMax) : Duration();
   report_space(results);
   return {};
 }
 
-void Journal::order_spare() {
-  // While the disk is full, only upkeep() retries.
+void Journal::request_spare_segment() {
+  // While the disk is full, only do_idle_work() retries.
   if (!log_->full()) request_spare_if_needed();
 }
 
 void Journal::request_spare_if_needed() {
-  if (const auto slot = log_->order_spare()) outgoing_jobs_.emplace_back(CreateSegmentJob{.slot = *slot});
+  if (const auto slot = log_->request_spare_segment()) outgoing_jobs_.emplace_back(CreateSegmentJob{.slot = *slot});
 }
 
 void Journal::report_snapshot_mark(GroupId group) {
   const wal::GroupState* const state = log_->state(group);
   if (state == nullptr) return;  // the group has written only empty batches
   const LogIndex last = state->mark.index;
-  if (std::exchange(reported_marks_[group], last) != last)
+  if (std::exchange(reported_snapshot_indexes_[group], last) != last)
     outgoing_jobs_.emplace_back(SnapshotLoggedJob{.group = group, .last = last});
 }
 

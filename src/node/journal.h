@@ -26,25 +26,25 @@ class Journal {
   // Writes all queued batches and appends the results. After kNoSpace some batches stay queued; call again later.
   [[nodiscard]] Status work(std::vector<StorageResult>& results);
   [[nodiscard]] bool has_work() const { return !queue_.empty() || log_->full() != reported_full_; }
-  // Requests a spare segment if one is needed. Call it after work(), because upkeep() may never run under load.
-  void order_spare();
+  // Requests a spare segment if one is needed. Call it after work(), because do_idle_work() may never run under load.
+  void request_spare_segment();
   // Does idle-time work: manages spare segments, and writes an idle mark if the log has been `quiet` for 20 ms.
-  [[nodiscard]] Status upkeep(bool quiet, std::vector<StorageResult>& results);
+  [[nodiscard]] Status do_idle_work(bool quiet, std::vector<StorageResult>& results);
   [[nodiscard]] bool wants_idle_mark() const { return log_->wants_idle_mark(); }
-  // While the disk is full, returns the delay after which upkeep() must check for space again, since no write may
+  // While the disk is full, returns the delay after which do_idle_work() must check for space again, since no write may
   // arrive to trigger a check. The delay grows, because under a quota each check may write most of a segment.
-  [[nodiscard]] std::optional<Duration> space_retry() const {
-    return log_->full() ? std::optional(space_retry_) : std::nullopt;
+  [[nodiscard]] std::optional<Duration> space_retry_delay() const {
+    return log_->full() ? std::optional(space_retry_delay_) : std::nullopt;
   }
-  // Appends a SpaceChanged result if the disk became full or has space again. work() and upkeep() call this.
+  // Appends a SpaceChanged result if the disk became full or has space again. work() and do_idle_work() call this.
   void report_space(std::vector<StorageResult>& results);
   // Removes and returns the jobs that must be passed to Housekeeping.
-  [[nodiscard]] std::vector<StorageJob> take_orders() { return std::exchange(outgoing_jobs_, {}); }
+  [[nodiscard]] std::vector<StorageJob> take_outgoing_jobs() { return std::exchange(outgoing_jobs_, {}); }
 
   [[nodiscard]] const wal::GroupState* state(GroupId group) const { return log_->state(group); }
   [[nodiscard]] wal::Space space() const { return log_->space(); }
   // The gauge may be read from any thread.
-  [[nodiscard]] const wal::WriteGauge& gauge() const { return gauge_; }
+  [[nodiscard]] const wal::WriteGauge& gauge() const { return write_gauge_; }
 
  private:
   void request_spare_if_needed();
@@ -53,13 +53,13 @@ class Journal {
   std::unique_ptr<wal::Log> log_;
   env::Clock& clock_;
   wal::SpaceGauge& space_gauge_;
-  wal::WriteGauge gauge_;
+  wal::WriteGauge write_gauge_;
   wal::Queue queue_;
   std::vector<wal::BatchId> completed_batches_;
   std::vector<StorageJob> outgoing_jobs_;
-  std::map<GroupId, LogIndex> reported_marks_;
+  std::map<GroupId, LogIndex> reported_snapshot_indexes_;
   bool reported_full_ = false;
-  Duration space_retry_{};  // set by upkeep()
+  Duration space_retry_delay_{};  // set by do_idle_work()
 };
 
 }  // namespace conclave::node

@@ -25,7 +25,7 @@ LeadershipPolicy::LeadershipPolicy(ReplicaContext& context, RaftDriver& driver)
     : context_(context),
       driver_(driver),
       options_(context.options),
-      world_(context.world),
+      host_(context.host),
       raft_(driver.raft()),
       eligibility_{.group = options_.raft.group} {}
 
@@ -34,36 +34,36 @@ Instant LeadershipPolicy::next_deadline() const {
                   !eligibility_.is_willing_to_lead() && driver_.is_leader() ? transfer_at_ : kNever);
 }
 
-void LeadershipPolicy::retire(Instant now) {
-  if (eligibility_.ending) return;
-  Standing eligibility = eligibility_;
-  eligibility.ending = true;
+void LeadershipPolicy::prepare_shutdown(Instant now) {
+  if (eligibility_.shutting_down) return;
+  LeaderEligibility eligibility = eligibility_;
+  eligibility.shutting_down = true;
   set_eligibility(now, eligibility);
   transfer_at_ = now;
 }
 
 void LeadershipPolicy::on(Instant now, const SpaceChanged& result) {
   driver_.set_disk_full(result.full);
-  Standing eligibility = eligibility_;
+  LeaderEligibility eligibility = eligibility_;
   eligibility.disk_full = result.full;
   set_eligibility(now, eligibility);
   if (!result.full) transfer_attempts_ = 0;
   if (!result.full || !driver_.is_leader()) return;
   REACHED(leader_disk_full);
-  world_.store(UseReserveJob{.group = options_.raft.group});
+  host_.store(UseReserveJob{.group = options_.raft.group});
   schedule_transfer(now);
   last_transfer_target_ = options_.raft.self;
   driver_.step(now, raft::Transfer{});
 }
 
-void LeadershipPolicy::on(Instant now, NodeId from, const Standing& frame) {
+void LeadershipPolicy::on(Instant now, NodeId from, const LeaderEligibility& frame) {
   peer_willing_to_lead_[from] = frame.is_willing_to_lead();
   driver_.step(now, raft::WillingToLead{.server = from, .willing_to_lead = frame.is_willing_to_lead()});
   if (frame.is_willing_to_lead() && !eligibility_.is_willing_to_lead() && transfer_attempts_ == 0) transfer_at_ = now;
 }
 
 void LeadershipPolicy::on_link_up(NodeId peer) {
-  world_.send(peer, env::Lane::kConsensus, encode(eligibility_));
+  host_.send(peer, env::Lane::kConsensus, encode(eligibility_));
 }
 
 void LeadershipPolicy::on_link_broken(Instant now, NodeId peer) {
@@ -73,7 +73,7 @@ void LeadershipPolicy::on_link_broken(Instant now, NodeId peer) {
 
 void LeadershipPolicy::on_role_changed(Instant now) {
   if (!driver_.is_leader() || eligibility_.is_willing_to_lead()) return;
-  if (driver_.disk_full()) world_.store(UseReserveJob{.group = options_.raft.group});
+  if (driver_.disk_full()) host_.store(UseReserveJob{.group = options_.raft.group});
   schedule_transfer(now);
   if (has_willing_peer()) transfer_at_ = now;
   last_transfer_target_ = options_.raft.self;
@@ -105,7 +105,7 @@ void LeadershipPolicy::transfer_if_due(Instant now) {
   }
 }
 
-void LeadershipPolicy::set_eligibility(Instant now, const Standing& eligibility) {
+void LeadershipPolicy::set_eligibility(Instant now, const LeaderEligibility& eligibility) {
   eligibility_ = eligibility;
   announced_at_ = Instant::min();  // announce in this turn
   context_.needs_flush = true;

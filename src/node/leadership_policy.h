@@ -15,23 +15,22 @@ class LeadershipPolicy {
 
   [[nodiscard]] Instant next_deadline() const;
 
-  void retire(Instant now);
+  void prepare_shutdown(Instant now);
   // Handles the disk becoming full or free (docs/internals/faults.md, D9). A leader with a full disk transfers
   // leadership. Until that succeeds, it uses the reserved space for commands that free space.
   void on(Instant now, const SpaceChanged& result);
-  void on(Instant now, NodeId from, const Standing& frame);
+  void on(Instant now, NodeId from, const LeaderEligibility& frame);
   void on_link_up(NodeId peer);
   void on_link_broken(Instant now, NodeId peer);
   void on_role_changed(Instant now);
   void announce_if_due(Instant now);
   // Retries the transfer while this leader is unwilling. The previous target may be down, or may be an older build that
   // does not announce its full disk, so the voters are tried in turn. The backoff persists across terms: if all disks
-  // are
-  // full, each new leader restarts the lease timers and so delays the expiries that free space.
+  // are full, each new leader restarts the lease timers and so delays the expiries that free space.
   void transfer_if_due(Instant now);
 
  private:
-  void set_eligibility(Instant now, const Standing& eligibility);
+  void set_eligibility(Instant now, const LeaderEligibility& eligibility);
   [[nodiscard]] Instant next_announcement() const;
   [[nodiscard]] bool has_willing_peer() const;
   void schedule_transfer(Instant now);
@@ -39,10 +38,10 @@ class LeadershipPolicy {
   ReplicaContext& context_;
   RaftDriver& driver_;
   const ReplicaOptions& options_;
-  ReplicaWorld& world_;
+  ReplicaHost& host_;
   const raft::Raft& raft_;
 
-  Standing eligibility_;
+  LeaderEligibility eligibility_;
   Instant announced_at_{};
   std::map<NodeId, bool> peer_willing_to_lead_;  // as announced by connected peers
   Instant transfer_at_ = kNever;

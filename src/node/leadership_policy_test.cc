@@ -70,7 +70,7 @@ TEST_F(LeadershipPolicyTest, WhereNobodyElseCanAServerWithoutSpaceLeads) {
   group_.replica(follower).on_storage(group_.now, SpaceChanged{.full = false});
   group_.advance(seconds(3));
   EXPECT_EQ(group_.leader(), follower);
-  const Ticket put = group_.put(follower, "a");
+  const RequestId put = group_.put(follower, "a");
   group_.advance(milliseconds(100));
   EXPECT_EQ(group_.kind(put), "applied");
 }
@@ -81,29 +81,29 @@ TEST_F(LeadershipPolicyTest, ALeaderWithoutSpaceTransfersWithinASecond) {
   fill_disk(leader_);
   group_.advance(milliseconds(900));
   EXPECT_EQ(group_.leader(), next(other));
-  const Ticket put = group_.put(leader_, "a");
+  const RequestId put = group_.put(leader_, "a");
   group_.advance(milliseconds(100));
   EXPECT_EQ(group_.kind(put), "applied");
 }
 
 TEST_F(LeadershipPolicyTest, ASimultaneousShutdownTransfersAtMostTwiceAndAnswersRequests) {
   const Term term = group_.replica(leader_).raft().status().term;
-  std::vector<Ticket> puts;
+  std::vector<RequestId> puts;
   for (uint64_t id = 1; id <= 3; ++id) {
     for (int i = 0; i < 10; ++i) puts.push_back(group_.put(id, "key"));
   }
-  for (uint64_t id = 1; id <= 3; ++id) group_.replica(id).retire(group_.now);
+  for (uint64_t id = 1; id <= 3; ++id) group_.replica(id).prepare_shutdown(group_.now);
   group_.advance(seconds(2));
-  for (const Ticket put : puts) EXPECT_EQ(group_.kind(put), "applied");
+  for (const RequestId put : puts) EXPECT_EQ(group_.kind(put), "applied");
   for (uint64_t id = 1; id <= 3; ++id) {
-    EXPECT_FALSE(group_.replica(id).can_hand_over()) << id;
+    EXPECT_FALSE(group_.replica(id).can_transfer_leadership()) << id;
     EXPECT_LE(group_.replica(id).raft().status().term.value(), term.value() + 2);
   }
 }
 
 TEST_F(LeadershipPolicyTest, ALeaderTransfersBeforeShutdown) {
-  ASSERT_TRUE(group_.replica(leader_).can_hand_over());
-  group_.replica(leader_).retire(group_.now);
+  ASSERT_TRUE(group_.replica(leader_).can_transfer_leadership());
+  group_.replica(leader_).prepare_shutdown(group_.now);
   group_.advance(milliseconds(50));
   EXPECT_NE(group_.leader(), 0U);
   EXPECT_NE(group_.leader(), leader_);
@@ -111,23 +111,23 @@ TEST_F(LeadershipPolicyTest, ALeaderTransfersBeforeShutdown) {
 
 TEST_F(LeadershipPolicyTest, ARemovedServerRefusesAtOnceWhatItCannotDo) {
   const uint64_t removed = next(leader_);
-  const Ticket removal = group_.administer(leader_, MemberChangeKind::kRemove, removed);
+  const RequestId removal = group_.change_members(leader_, MemberChangeKind::kRemove, removed);
   // The removed server keeps forwarding writes to a leader that no longer accepts them.
-  std::vector<Ticket> in_flight;
+  std::vector<RequestId> in_flight;
   for (int i = 0; i < 200 && !group_.replica(removed).is_removed(); ++i) {
     if (i % 20 == 0) in_flight.push_back(group_.put(removed, "key"));
     group_.advance(milliseconds(1));
   }
   ASSERT_EQ(group_.kind(removal), "done");
   ASSERT_TRUE(group_.replica(removed).is_removed());
-  const Ticket put = group_.put(removed, "key");
-  const Ticket read = group_.read(removed);
-  const Ticket kept = group_.keep_alive(removed, 7);
+  const RequestId put = group_.put(removed, "key");
+  const RequestId read = group_.read(removed);
+  const RequestId kept = group_.keep_alive(removed, 7);
   EXPECT_EQ(group_.kind(put), "refused");
   EXPECT_EQ(group_.kind(read), "refused");
   EXPECT_EQ(group_.kind(kept), "refused");
   group_.advance(milliseconds(10));
-  for (const Ticket ticket : in_flight) EXPECT_NE(group_.kind(ticket), "none");
+  for (const RequestId request_id : in_flight) EXPECT_NE(group_.kind(request_id), "none");
 }
 
 }  // namespace

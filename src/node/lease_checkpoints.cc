@@ -22,7 +22,7 @@ std::string encode_lease_checkpoint(int64_t remaining_ms) {
   return out;
 }
 
-std::optional<int64_t> decode_remaining(ByteView value) {
+std::optional<int64_t> decode_lease_checkpoint(ByteView value) {
   ByteReader reader(value);
   const uint8_t version = reader.fixed<uint8_t>();
   const uint64_t remaining_ms = reader.varint();
@@ -30,7 +30,7 @@ std::optional<int64_t> decode_remaining(ByteView value) {
   return static_cast<int64_t>(remaining_ms);
 }
 
-std::optional<LeaseId> lease_of_remaining(ByteView key) {
+std::optional<LeaseId> lease_of_checkpoint_key(ByteView key) {
   if (!key.starts_with(kCheckpointKeyPrefix) || key.size() != kCheckpointKeyPrefix.size() + 16) return std::nullopt;
   const std::optional<uint64_t> number = parse_hex(key.substr(kCheckpointKeyPrefix.size()));
   return number ? std::optional(LeaseId(static_cast<int64_t>(*number))) : std::nullopt;

@@ -26,9 +26,9 @@ inline constexpr int64_t kCheckpointsPerTtl = 20;
 [[nodiscard]] std::string checkpoint_key(LeaseId lease);
 [[nodiscard]] std::string encode_lease_checkpoint(int64_t remaining_ms);
 // Returns nullopt if the value is malformed.
-[[nodiscard]] std::optional<int64_t> decode_remaining(ByteView value);
+[[nodiscard]] std::optional<int64_t> decode_lease_checkpoint(ByteView value);
 // Returns the lease that a checkpoint's key refers to, or nullopt for any other key.
-[[nodiscard]] std::optional<LeaseId> lease_of_remaining(ByteView key);
+[[nodiscard]] std::optional<LeaseId> lease_of_checkpoint_key(ByteView key);
 
 class LeaseCheckpoints {
  public:

@@ -106,8 +106,8 @@ Instant LeaseClock::deadline_with_drift_margin(int64_t ttl_ms, Instant from) {
 void LeaseClock::start_leading(Instant now) {
   stop();
   leading_ = true;
-  expiry_tokens_ = {.per_second = options_.ends_per_second, .refilled_at = now};
-  inherited_expiry_tokens_ = {.per_second = options_.inherited_ends_per_second, .refilled_at = now};
+  expiry_tokens_ = {.per_second = options_.expiries_per_second, .refilled_at = now};
+  inherited_expiry_tokens_ = {.per_second = options_.inherited_expiries_per_second, .refilled_at = now};
 }
 
 void LeaseClock::stop() {

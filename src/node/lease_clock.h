@@ -19,10 +19,10 @@ class LeaseClock {
  public:
   struct Options {
     // Limits the expiry rate so that expiries cannot starve other work (docs/internals/faults.md, O4).
-    uint64_t ends_per_second = 100'000;
+    uint64_t expiries_per_second = 100'000;
     // A lower limit for leases inherited from the previous leader, which become due together (docs/internals/faults.md,
     // L3).
-    uint64_t inherited_ends_per_second = 20'000;
+    uint64_t inherited_expiries_per_second = 20'000;
   };
 
   explicit LeaseClock(const Options& options) : options_(options) {}

@@ -77,7 +77,7 @@ TEST_F(LeaseClockTest, NoKeepAliveIsAcknowledgedOnceTheEndIsProposed) {
 
 // Without the refund, leases would expire late after a failed leadership transfer.
 TEST_F(LeaseClockTest, RequeueRefundsTheRateLimit) {
-  clock = LeaseClock({.ends_per_second = 10, .inherited_ends_per_second = 1});
+  clock = LeaseClock({.expiries_per_second = 10, .inherited_expiries_per_second = 1});
   clock.start_leading(now);
   clock.inherit(LeaseId(1), 1'000, now);
   now += seconds(2);

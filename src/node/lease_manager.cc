@@ -53,7 +53,7 @@ void LeaseManager::load_next_batch(Instant now) {
     int64_t remaining_ms = lease.ttl_ms;
     if (lease.ttl_ms > kCheckpointTtlThresholdMs) {
       const keyspace::Record* record = state_.keyspace().record(checkpoint_key(lease.id));
-      const auto kept = record == nullptr ? std::nullopt : decode_remaining(record->value);
+      const auto kept = record == nullptr ? std::nullopt : decode_lease_checkpoint(record->value);
       if (kept) remaining_ms = std::min(remaining_ms, *kept);
     }
     clock_.inherit(lease.id, remaining_ms, now);
@@ -80,7 +80,7 @@ void LeaseManager::on_applied(Instant now, const keyspace::Effects& effects) {
     checkpoints_.end(id);
   }
   for (const keyspace::RecordChange& change : effects.records) {
-    if (const auto lease = lease_of_remaining(change.key)) checkpoints_.record_applied(*lease);
+    if (const auto lease = lease_of_checkpoint_key(change.key)) checkpoints_.record_applied(*lease);
   }
   for (const LeaseId id : effects.leases_started) {
     const auto lease = state_.keyspace().lease(id);
@@ -159,13 +159,13 @@ void LeaseManager::expire_sessions_with_lock_delay(Instant now, std::vector<Leas
   std::vector<LeaseId> later;
   size_t ended = 0;
   std::erase_if(due, [&](LeaseId lease) {
-    if (!layers::may_linger(view, lease)) return false;
+    if (!layers::has_lock_delay(view, lease)) return false;
     // Keys cannot be inspected while a large command is being applied.
     if (state_.keyspace().is_busy() || ended == kLockDelayExpiriesPerTurn) {
       later.push_back(lease);
       return true;
     }
-    const std::optional<std::string> body = layers::encode_lingering_end(view, lease);
+    const std::optional<std::string> body = layers::encode_expiry_with_lock_delay(view, lease);
     if (!body) return false;
     const keyspace::CommandHeader header{
         .kind = keyspace::CommandKind::kInternal, .term = raft_.term(), .lease = lease};

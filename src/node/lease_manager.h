@@ -30,8 +30,7 @@ class LeaseManager {
 
   void start_leading(Instant now);
   // Sets the deadlines of the next batch of existing leases. A lease granted during the load may get its full TTL
-  // twice,
-  // which is safe because it can only expire later.
+  // twice, which is safe because it can only expire later.
   void load_next_batch(Instant now);
   void stop_leading();
   void on_applied(Instant now, const keyspace::Effects& effects);

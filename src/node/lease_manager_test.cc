@@ -21,7 +21,7 @@ TEST(ReplicaTest, AKeepAliveThatOvertakesItsGrantWaitsForIt) {
   Group group(1, options);
   group.elect();
   for (int i = 0; i < 5; ++i) group.put(1, "key" + std::to_string(i));
-  const Ticket grant = group.grant(1, 7, 10'000);
+  const RequestId grant = group.grant(1, 7, 10'000);
   Group::Member& member = group.member(1);
   member.disk_stopped = true;
   for (int i = 0; i < 6; ++i) group.turn(member);
@@ -34,8 +34,8 @@ TEST(ReplicaTest, AKeepAliveThatOvertakesItsGrantWaitsForIt) {
   member.disk_stopped = false;
   group.replica(1).on_storage(group.now, Persisted{.group = kGroup, .sequence = last});
   ASSERT_FALSE(group.member(1).keyspace().lease(LeaseId(7)).has_value());
-  const Ticket alive = group.keep_alive(1, 7);
-  const Ticket unknown = group.keep_alive(1, 8);
+  const RequestId alive = group.keep_alive(1, 7);
+  const RequestId unknown = group.keep_alive(1, 8);
   group.advance(milliseconds(100));
   EXPECT_EQ(group.kind(grant), "applied");
   ASSERT_EQ(group.kind(alive), "alive");
@@ -53,7 +53,7 @@ TEST(ReplicaTest, LeasesLiveByKeepAlivesThroughAnyServer) {
   group.put(follower, "held", 7);
   for (int i = 0; i < 10; ++i) {
     group.advance(milliseconds(700));
-    const Ticket alive = group.keep_alive(i % 2 == 0 ? follower : leader, 7);
+    const RequestId alive = group.keep_alive(i % 2 == 0 ? follower : leader, 7);
     group.advance(milliseconds(60));
     EXPECT_EQ(group.kind(alive), "alive");
     EXPECT_EQ(group.answers[alive].number, 2'000);
@@ -63,7 +63,7 @@ TEST(ReplicaTest, LeasesLiveByKeepAlivesThroughAnyServer) {
   EXPECT_EQ(group.count(leader, "held"), 1) << "never early";
   group.advance(milliseconds(300));
   for (uint64_t id = 1; id <= 3; ++id) EXPECT_EQ(group.count(id, "held"), 0) << id;
-  const Ticket gone = group.keep_alive(follower, 7);
+  const RequestId gone = group.keep_alive(follower, 7);
   group.advance(milliseconds(100));
   EXPECT_EQ(group.answers[gone].number, 0);
 }
@@ -116,7 +116,7 @@ TEST(ReplicaTest, ALongLeaseKeepsWhatIsLeftOfItOverANewLeader) {
   EXPECT_GT(left_at(second, 6), 490'000);
   // A renewal, even through a follower, is acknowledged only after the checkpoint is erased.
   const uint64_t other = second == 1 ? 2 : 1;
-  const Ticket alive = group.keep_alive(other, 5);
+  const RequestId alive = group.keep_alive(other, 5);
   group.advance(seconds(1));
   EXPECT_EQ(group.kind(alive), "alive");
   EXPECT_EQ(group.answers[alive].number, ttl_ms);
@@ -134,7 +134,7 @@ TEST(ReplicaTest, ARenewalIsNotAcknowledgedWhileWhatWasLeftIsBeingWritten) {
   for (uint64_t id = 1; id <= 3; ++id) group.member(id).disk_stopped = true;
   group.advance(seconds(2));  // the checkpoint is proposed but not durable
   ASSERT_EQ(group.member(leader).keyspace().record(checkpoint_key(LeaseId(5))), nullptr);
-  const Ticket alive = group.keep_alive(leader, 5);
+  const RequestId alive = group.keep_alive(leader, 5);
   group.advance(seconds(1));
   EXPECT_EQ(group.kind(alive), "none");
   for (uint64_t id = 1; id <= 3; ++id) group.member(id).disk_stopped = false;
@@ -145,14 +145,14 @@ TEST(ReplicaTest, ARenewalIsNotAcknowledgedWhileWhatWasLeftIsBeingWritten) {
 
 TEST(LeaseCheckpoints, RecordsRoundTripAndOthersAreRejected) {
   const std::string key = checkpoint_key(LeaseId(-2));
-  EXPECT_EQ(lease_of_remaining(key), LeaseId(-2));
-  EXPECT_EQ(decode_remaining(encode_lease_checkpoint(77)), 77);
-  EXPECT_FALSE(decode_remaining(""));
-  EXPECT_FALSE(decode_remaining("\x02\x01"));
-  EXPECT_FALSE(decode_remaining(encode_lease_checkpoint(77) + "x"));
-  EXPECT_FALSE(lease_of_remaining("lease-remaining/12"));
-  EXPECT_FALSE(lease_of_remaining("lease-remaining/000000000000000g"));
-  EXPECT_FALSE(lease_of_remaining("setting/clock-lease-reads"));
+  EXPECT_EQ(lease_of_checkpoint_key(key), LeaseId(-2));
+  EXPECT_EQ(decode_lease_checkpoint(encode_lease_checkpoint(77)), 77);
+  EXPECT_FALSE(decode_lease_checkpoint(""));
+  EXPECT_FALSE(decode_lease_checkpoint("\x02\x01"));
+  EXPECT_FALSE(decode_lease_checkpoint(encode_lease_checkpoint(77) + "x"));
+  EXPECT_FALSE(lease_of_checkpoint_key("lease-remaining/12"));
+  EXPECT_FALSE(lease_of_checkpoint_key("lease-remaining/000000000000000g"));
+  EXPECT_FALSE(lease_of_checkpoint_key("setting/clock-lease-reads"));
 }
 
 TEST(ReplicaTest, ALeaderThatHandsOverTriesToEndLeasesNowAndThen) {
@@ -185,7 +185,7 @@ TEST(ReplicaTest, ADeposedLeaderAcknowledgesNoKeepAlive) {
   group.should_drop = [leader](uint64_t from, uint64_t to, const std::string&) {
     return from == leader || to == leader;
   };
-  const Ticket alive = group.keep_alive(leader, 5);
+  const RequestId alive = group.keep_alive(leader, 5);
   group.advance(milliseconds(800));
   EXPECT_EQ(group.kind(alive), "none") << "no round confirms it";
   group.advance(seconds(8));
@@ -204,7 +204,7 @@ TEST(ReplicaTest, AKeepAliveWhoseAnswersAreLostIsNotAskedForEver) {
     if (is_kind(frame, FrameKind::kKeepAlive) && from == follower) ++request;
     return is_kind(frame, FrameKind::kKeepAliveReply);
   };
-  const Ticket alive = group.keep_alive(follower, 5);
+  const RequestId alive = group.keep_alive(follower, 5);
   group.advance(milliseconds(6'500));
   EXPECT_EQ(group.kind(alive), "none");
   EXPECT_GT(request, 5);

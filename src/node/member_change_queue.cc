@@ -11,7 +11,7 @@
 namespace conclave::node {
 
 MemberChangeQueue::MemberChangeQueue(ReplicaContext& context, RaftDriver& driver)
-    : context_(context), driver_(driver), options_(context.options), world_(context.world), raft_(driver.raft()) {}
+    : context_(context), driver_(driver), options_(context.options), host_(context.host), raft_(driver.raft()) {}
 
 Instant MemberChangeQueue::next_deadline() const {
   Instant next = kNever;
@@ -22,14 +22,14 @@ Instant MemberChangeQueue::next_deadline() const {
   return next;
 }
 
-void MemberChangeQueue::add(Instant now, Ticket ticket, const MemberChange& change) {
-  ASSERT(ticket != 0);
+void MemberChangeQueue::add(Instant now, RequestId request_id, const MemberChange& change) {
+  ASSERT(request_id != 0);
   if (changes_.size() >= options_.changes_pending_max) {
     REACHED(change_queue_full);
-    context_.clients->on_change_refused(ticket, ChangeRefusal::kOverloaded);
+    context_.clients->on_change_refused(request_id, ChangeRefusal::kOverloaded);
     return;
   }
-  changes_.push_back({.change = change, .deadline = now + options_.request_timeout, .ticket = ticket});
+  changes_.push_back({.change = change, .deadline = now + options_.request_timeout, .request_id = request_id});
   context_.needs_flush = true;
 }
 
@@ -55,7 +55,7 @@ void MemberChangeQueue::flush(Instant now) {
       }
     } else if (waits && driver_.is_leader()) {
       refusal = propose_change(now, change);
-    } else if (waits && change.ticket == 0) {
+    } else if (waits && change.request_id == 0) {
       // This server lost leadership before proposing the forwarded change. The sender retries with the next leader.
       refusal = ChangeRefusal::kNoLeader;
     } else if (waits && status.leader.is_set() && !is_forwarding) {
@@ -94,7 +94,7 @@ void MemberChangeQueue::on(Instant now, NodeId from, const ChangeRequest& frame)
     // This is a duplicate. If the change has finished, the reply was lost, so resend it.
     if (frame.id == source.id && !source.reply.empty()) {
       REACHED(change_answered_again);
-      world_.send(from, env::Lane::kForward, source.reply);
+      host_.send(from, env::Lane::kForward, source.reply);
     }
     return;
   }
@@ -169,12 +169,12 @@ void MemberChangeQueue::send_change(Instant now, PendingChange& change) {
   const raft::Status status = raft_.status();
   change.retry_at = now + options_.forward_retry;
   if (!status.leader.is_set() || driver_.is_leader() || status.term != change.term) return;
-  world_.send(status.leader, env::Lane::kForward,
-              encode(ChangeRequest{.group = options_.raft.group,
-                                   .term = change.term,
-                                   .boot = options_.raft.boot,
-                                   .id = change.id,
-                                   .change = change.change}));
+  host_.send(status.leader, env::Lane::kForward,
+             encode(ChangeRequest{.group = options_.raft.group,
+                                  .term = change.term,
+                                  .boot = options_.raft.boot,
+                                  .id = change.id,
+                                  .change = change.change}));
 }
 
 ChangeRefusal MemberChangeQueue::propose_change(Instant now, PendingChange& change) {
@@ -256,11 +256,11 @@ bool MemberChangeQueue::has_active_quorum(Instant now, const Membership& target)
 }
 
 void MemberChangeQueue::respond(const PendingChange& change, ChangeRefusal refusal) {
-  if (change.ticket != 0) {
+  if (change.request_id != 0) {
     if (refusal == ChangeRefusal::kNone) {
-      context_.clients->on_change_done(change.ticket);
+      context_.clients->on_change_done(change.request_id);
     } else {
-      context_.clients->on_change_refused(change.ticket, refusal);
+      context_.clients->on_change_refused(change.request_id, refusal);
     }
     return;
   }
@@ -270,13 +270,13 @@ void MemberChangeQueue::respond(const PendingChange& change, ChangeRefusal refus
   if (source != sources_.end() && source->second.boot == change.boot && source->second.id == change.id) {
     source->second.reply = reply;
   }
-  world_.send(change.from, env::Lane::kForward, std::move(reply));
+  host_.send(change.from, env::Lane::kForward, std::move(reply));
 }
 
 void MemberChangeQueue::report_unknown(const PendingChange& change) {
-  if (change.ticket == 0) return;
+  if (change.request_id == 0) return;
   REACHED(change_outcome_unknown);
-  context_.clients->on_change_unknown(change.ticket);
+  context_.clients->on_change_unknown(change.request_id);
 }
 
 }  // namespace conclave::node

@@ -22,7 +22,7 @@ class MemberChangeQueue {
   [[nodiscard]] bool empty() const { return changes_.empty(); }
   [[nodiscard]] Instant next_deadline() const;
 
-  void add(Instant now, Ticket ticket, const MemberChange& change);
+  void add(Instant now, RequestId request_id, const MemberChange& change);
   void flush(Instant now);
   void on(Instant now, NodeId from, const ChangeRequest& frame);
   void on(Instant now, NodeId from, const ChangeReply& frame);
@@ -42,7 +42,7 @@ class MemberChangeQueue {
     Instant deadline;
     State state = State::kWaiting;
     // A local request has a ticket. A request from a peer has `from`, `boot` and `id` instead.
-    Ticket ticket = 0;
+    RequestId request_id = 0;
     NodeId from;
     Boot boot;
     uint64_t id = 0;
@@ -71,7 +71,7 @@ class MemberChangeQueue {
   ReplicaContext& context_;
   RaftDriver& driver_;
   const ReplicaOptions& options_;
-  ReplicaWorld& world_;
+  ReplicaHost& host_;
   const raft::Raft& raft_;
 
   std::list<PendingChange> changes_;  // in order of arrival

@@ -17,24 +17,24 @@ TEST(ReplicaTest, AnyServerIsAskedToChangeTheMembership) {
   const uint64_t leader = group.elect();
   const uint64_t follower = leader == 1 ? 2 : 1;
   group.add_empty_server(4);
-  const Ticket added = group.administer(follower, MemberChangeKind::kAddPromotable, 4);
+  const RequestId added = group.change_members(follower, MemberChangeKind::kAddPromotable, 4);
   group.advance(seconds(3));
   EXPECT_EQ(group.kind(added), "done");
   EXPECT_EQ(group.membership(leader), "1 2 3 4") << "caught up, it became a voter by itself";
   EXPECT_EQ(group.membership(4), "1 2 3 4");
 
-  const Ticket removed = group.administer(4, MemberChangeKind::kRemove, 4);
+  const RequestId removed = group.change_members(4, MemberChangeKind::kRemove, 4);
   group.advance(seconds(1));
   EXPECT_EQ(group.kind(removed), "done") << "who leaves is told so";
   EXPECT_EQ(group.membership(leader), "1 2 3");
   EXPECT_EQ(group.membership(4), "1 2 3");
 
   group.add_empty_server(5);
-  const Ticket learner = group.administer(leader, MemberChangeKind::kAddLearner, 5);
+  const RequestId learner = group.change_members(leader, MemberChangeKind::kAddLearner, 5);
   group.advance(seconds(2));
   EXPECT_EQ(group.kind(learner), "done");
   EXPECT_EQ(group.membership(leader), "1 2 3 learners 5");
-  const Ticket promoted = group.administer(follower, MemberChangeKind::kPromote, 5);
+  const RequestId promoted = group.change_members(follower, MemberChangeKind::kPromote, 5);
   group.advance(seconds(1));
   EXPECT_EQ(group.kind(promoted), "done");
   EXPECT_EQ(group.membership(leader), "1 2 3 5");
@@ -44,8 +44,8 @@ TEST(ReplicaTest, ALeaderIsRemovedAndAnswersBeforeItGoes) {
   Group group(3);
   const uint64_t leader = group.elect();
   const uint64_t follower = leader == 1 ? 2 : 1;
-  const Ticket removed = group.administer(follower, MemberChangeKind::kRemove, leader);
-  const Ticket write = group.put(follower, "a");
+  const RequestId removed = group.change_members(follower, MemberChangeKind::kRemove, leader);
+  const RequestId write = group.put(follower, "a");
   group.advance(seconds(3));
   EXPECT_EQ(group.kind(removed), "done");
   EXPECT_EQ(group.kind(write), "applied");
@@ -60,7 +60,7 @@ TEST(ReplicaTest, ADeadServerIsReplacedInOneChange) {
   const uint64_t other = 6 - leader - dead;
   group.crash(dead);
   group.add_empty_server(4);
-  const Ticket replaced = group.administer(other, MemberChangeKind::kReplace, 4, dead);
+  const RequestId replaced = group.change_members(other, MemberChangeKind::kReplace, 4, dead);
   group.advance(seconds(4));
   EXPECT_EQ(group.kind(replaced), "done");
   const Membership& membership = group.replica(leader).raft().membership();
@@ -73,21 +73,21 @@ TEST(ReplicaTest, InvalidChangesAreRefused) {
   Group group(3);
   const uint64_t leader = group.elect();
   for (uint64_t at = 1; at <= 3; ++at) {
-    const std::map<Ticket, std::string> expected{
-        {group.administer(at, MemberChangeKind::kAddLearner, 2), "already a member"},
-        {group.administer(at, MemberChangeKind::kAddPromotable, 2), "already a member"},
-        {group.administer(at, MemberChangeKind::kReplace, 2, 1), "already a member"},
-        {group.administer(at, MemberChangeKind::kReplace, 8, 9), "not a member"},
-        {group.administer(at, MemberChangeKind::kRemove, 9), "not a member"},
-        {group.administer(at, MemberChangeKind::kPromote, 9), "not a member"},
-        {group.administer(at, MemberChangeKind::kPromote, 2), "not a learner"}};
+    const std::map<RequestId, std::string> expected{
+        {group.change_members(at, MemberChangeKind::kAddLearner, 2), "already a member"},
+        {group.change_members(at, MemberChangeKind::kAddPromotable, 2), "already a member"},
+        {group.change_members(at, MemberChangeKind::kReplace, 2, 1), "already a member"},
+        {group.change_members(at, MemberChangeKind::kReplace, 8, 9), "not a member"},
+        {group.change_members(at, MemberChangeKind::kRemove, 9), "not a member"},
+        {group.change_members(at, MemberChangeKind::kPromote, 9), "not a member"},
+        {group.change_members(at, MemberChangeKind::kPromote, 2), "not a learner"}};
     group.advance(seconds(1));
-    for (const auto& [ticket, kind] : expected) EXPECT_EQ(group.kind(ticket), kind) << "at " << at;
+    for (const auto& [request_id, kind] : expected) EXPECT_EQ(group.kind(request_id), kind) << "at " << at;
   }
   // Server 7 does not exist, so it can never be promoted, and it takes the only learner slot.
-  const Ticket learner = group.administer(1, MemberChangeKind::kAddLearner, 7);
-  const Ticket promoted = group.administer(1, MemberChangeKind::kPromote, 7);
-  const Ticket second = group.administer(1, MemberChangeKind::kAddLearner, 8);
+  const RequestId learner = group.change_members(1, MemberChangeKind::kAddLearner, 7);
+  const RequestId promoted = group.change_members(1, MemberChangeKind::kPromote, 7);
+  const RequestId second = group.change_members(1, MemberChangeKind::kAddLearner, 8);
   group.advance(seconds(1));
   EXPECT_EQ(group.kind(learner), "done");
   EXPECT_EQ(group.kind(promoted), "not caught up");
@@ -97,16 +97,16 @@ TEST(ReplicaTest, InvalidChangesAreRefused) {
   const uint64_t other = 6 - leader - dead;
   group.crash(dead);
   group.advance(seconds(2));
-  const Ticket needed = group.administer(leader, MemberChangeKind::kRemove, other);
+  const RequestId needed = group.change_members(leader, MemberChangeKind::kRemove, other);
   group.advance(seconds(1));
   EXPECT_EQ(group.kind(needed), "too few active voters would be left");
-  const Ticket away = group.administer(other, MemberChangeKind::kRemove, dead);
+  const RequestId away = group.change_members(other, MemberChangeKind::kRemove, dead);
   group.advance(seconds(1));
   EXPECT_EQ(group.kind(away), "done");
 
   Group alone(1);
   alone.elect();
-  const Ticket last = alone.administer(1, MemberChangeKind::kRemove, 1);
+  const RequestId last = alone.change_members(1, MemberChangeKind::kRemove, 1);
   alone.settle();
   EXPECT_EQ(alone.kind(last), "the last voter");
 }
@@ -116,9 +116,9 @@ TEST(ReplicaTest, ChangesAreMadeOneAfterTheOther) {
   options.changes_pending_max = 2;
   Group group(1, options);
   group.elect();
-  const Ticket first = group.administer(1, MemberChangeKind::kAddPromotable, 2);
-  const Ticket second = group.administer(1, MemberChangeKind::kAddPromotable, 3);
-  const Ticket third = group.administer(1, MemberChangeKind::kAddPromotable, 4);
+  const RequestId first = group.change_members(1, MemberChangeKind::kAddPromotable, 2);
+  const RequestId second = group.change_members(1, MemberChangeKind::kAddPromotable, 3);
+  const RequestId third = group.change_members(1, MemberChangeKind::kAddPromotable, 4);
   EXPECT_EQ(group.kind(third), "overloaded");
   group.settle();
   group.advance(milliseconds(10));
@@ -136,7 +136,7 @@ TEST(ReplicaTest, ALostChangeIsSentAgainAndMadeOnce) {
     return (is_kind(frame, FrameKind::kChange) && ++requests == 1) ||
            (is_kind(frame, FrameKind::kChangeReply) && ++replies == 1);
   };
-  const Ticket added = group.administer(follower, MemberChangeKind::kAddLearner, 7);
+  const RequestId added = group.change_members(follower, MemberChangeKind::kAddLearner, 7);
   group.advance(seconds(3));
   EXPECT_EQ(group.kind(added), "done") << "not that it is a member already";
   EXPECT_EQ(requests, 3);
@@ -150,7 +150,7 @@ TEST(ReplicaTest, WhatBecameOfAChangeMayBeUnknown) {
   group.should_drop = [&](uint64_t, uint64_t, const std::string& frame) {
     return is_kind(frame, FrameKind::kChangeReply);
   };
-  const Ticket added = group.administer(follower, MemberChangeKind::kAddLearner, 7);
+  const RequestId added = group.change_members(follower, MemberChangeKind::kAddLearner, 7);
   group.advance(seconds(6));
   EXPECT_EQ(group.kind(added), "none");
   group.advance(seconds(2));
@@ -161,7 +161,7 @@ TEST(ReplicaTest, WhatBecameOfAChangeMayBeUnknown) {
   group.crash(leader);
   group.crash(6 - leader - follower);
   group.advance(seconds(3));
-  const Ticket alone = group.administer(follower, MemberChangeKind::kAddLearner, 8);
+  const RequestId alone = group.change_members(follower, MemberChangeKind::kAddLearner, 8);
   group.advance(seconds(8));
   EXPECT_EQ(group.kind(alone), "no leader");
 }
@@ -171,7 +171,7 @@ TEST(ReplicaTest, AnOverwrittenChangeIsRetried) {
   Group group(3);
   const uint64_t leader = group.elect();
   group.should_drop = [&](uint64_t from, uint64_t to, const std::string&) { return from == leader || to == leader; };
-  const Ticket added = group.administer(leader, MemberChangeKind::kAddLearner, 7);
+  const RequestId added = group.change_members(leader, MemberChangeKind::kAddLearner, 7);
   group.advance(seconds(3));
   EXPECT_EQ(group.kind(added), "none");
   group.should_drop = nullptr;

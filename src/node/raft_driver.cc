@@ -13,8 +13,7 @@ namespace conclave::node {
 
 namespace {
 
-// The commit index is persisted so that a restarted server knows which entries it may have served. It is added to
-// other
+// The commit index is persisted so that a restarted server knows which entries it may have served. It is added to other
 // writes at the first interval, and written by itself after the second.
 constexpr Duration kCommitPiggybackInterval = std::chrono::milliseconds(50);
 constexpr Duration kCommitWriteDelayMax = std::chrono::milliseconds(100);
@@ -24,7 +23,7 @@ constexpr Duration kCommitWriteDelayMax = std::chrono::milliseconds(100);
 RaftDriver::RaftDriver(ReplicaContext& context, Recovered&& recovered, Listener& listener)
     : context_(context),
       options_(context.options),
-      world_(context.world),
+      host_(context.host),
       listener_(listener),
       raft_(options_.raft, std::move(recovered)),
       commit_written_(raft_.commit()) {}
@@ -53,7 +52,7 @@ void RaftDriver::on_message(Instant now, NodeId from, ByteView frame) {
 void RaftDriver::on(Instant now, const Persisted& result) {
   while (!deferred_messages_.empty() && deferred_messages_.front().after <= result.sequence) {
     DeferredMessage& held = deferred_messages_.front();
-    world_.send(held.to, held.lane, std::move(held.frame));
+    host_.send(held.to, held.lane, std::move(held.frame));
     deferred_messages_.pop_front();
   }
   step(now, raft::WriteDone{.sequence = result.sequence});
@@ -70,13 +69,13 @@ void RaftDriver::persist_commit_index(Instant now) {
   if (commit_unwritten_since_ == kNever) commit_unwritten_since_ = now;
   if (now < commit_unwritten_since_ + kCommitWriteDelayMax) return;
   REACHED(commit_marked_alone);
-  world_.store(
+  host_.store(
       PersistJob{.group = options_.raft.group, .sequence = last_write_, .batch = make_batch({.commit = commit}, now)});
 }
 
 void RaftDriver::broadcast(env::Lane lane, const std::string& frame) {
   for (const Member& member : raft_.membership().members()) {
-    if (member.id != options_.raft.self) world_.send(member.id, lane, frame);
+    if (member.id != options_.raft.self) host_.send(member.id, lane, frame);
   }
 }
 
@@ -108,7 +107,7 @@ raft::Refusal RaftDriver::propose_commands(Instant now, std::span<const SharedBy
 void RaftDriver::process_output(Instant now) {
   if (output_.write) {
     last_write_ = output_.write->sequence;
-    world_.store(PersistJob{
+    host_.store(PersistJob{
         .group = options_.raft.group, .sequence = output_.write->sequence, .batch = make_batch(*output_.write, now)});
   }
   if (output_.install || output_.chunk) listener_.on_snapshot_received(output_);
@@ -119,11 +118,11 @@ void RaftDriver::process_output(Instant now) {
     }
     std::string frame(1, static_cast<char>(FrameKind::kConsensus));
     raft::encode(outgoing.message, frame);
-    const bool bulk = std::holds_alternative<raft::PullReply>(outgoing.message.body);
+    const bool bulk = std::holds_alternative<raft::FetchReply>(outgoing.message.body);
     const env::Lane lane = bulk ? env::Lane::kBulk : env::Lane::kConsensus;
     const NodeId to = outgoing.message.header.to;
     if (outgoing.after.value() == 0) {
-      world_.send(to, lane, std::move(frame));
+      host_.send(to, lane, std::move(frame));
     } else {
       // Keep the queue sorted by write sequence. The insertion point is almost always the end.
       auto at = deferred_messages_.end();
@@ -156,9 +155,9 @@ wal::Batch RaftDriver::make_batch(const raft::Write& write, Instant now) {
   // A configuration is always written with the commit index, so that a restart applies the members' addresses.
   const bool mark_now = write.snapshot || has_configuration;
   if (write.commit > commit_written_ && (now >= commit_written_at_ + kCommitPiggybackInterval || mark_now)) {
-    std::vector<Floor> floors = raft_.floors();
-    if (floors.size() > wal::kFloorsMax) floors.resize(wal::kFloorsMax);
-    batch.commit(group, write.commit, floors);
+    std::vector<DurableWatermark> watermarks = raft_.watermarks();
+    if (watermarks.size() > wal::kWatermarksMax) watermarks.resize(wal::kWatermarksMax);
+    batch.commit(group, write.commit, watermarks);
     commit_written_ = write.commit;
     commit_written_at_ = now;
     commit_unwritten_since_ = kNever;

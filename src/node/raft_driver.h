@@ -71,7 +71,7 @@ class RaftDriver {
 
   ReplicaContext& context_;
   const ReplicaOptions& options_;
-  ReplicaWorld& world_;
+  ReplicaHost& host_;
 
   Listener& listener_;
   raft::Raft raft_;

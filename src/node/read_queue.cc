@@ -25,7 +25,7 @@ ReadQueue::ReadQueue(ReplicaContext& context, RaftDriver& driver, const AppliedS
       settings_(settings),
       leases_(leases),
       options_(context.options),
-      world_(context.world),
+      host_(context.host),
       raft_(driver.raft()),
       recovered_commit_(raft_.commit()) {}
 
@@ -33,35 +33,37 @@ void ReadQueue::start(Instant now) {
   catch_up_deadline_ = now + kCatchUpTimeout;
 }
 
-void ReadQueue::read(Instant now, Ticket ticket) {
-  if (!admit_read(ticket)) return;
-  new_reads_.push_back({.ticket = ticket, .deadline = now + options_.request_timeout});
+void ReadQueue::read(Instant now, RequestId request_id) {
+  if (!admit_read(request_id)) return;
+  new_reads_.push_back({.request_id = request_id, .deadline = now + options_.request_timeout});
 }
 
-void ReadQueue::read_here(Instant now, Ticket ticket) {
-  if (!admit_read(ticket)) return;
+void ReadQueue::read_local(Instant now, RequestId request_id) {
+  if (!admit_read(request_id)) return;
   // A linearizable read is sufficient, because everything served before the restart was committed.
-  new_reads_.push_back({.ticket = ticket, .deadline = std::max(now, catch_up_deadline_), .is_local = true});
+  new_reads_.push_back({.request_id = request_id, .deadline = std::max(now, catch_up_deadline_), .is_local = true});
 }
 
-void ReadQueue::read_at_least(Instant now, Ticket ticket, Revision revision) {
-  if (!admit_read(ticket)) return;
-  revision_reads_.emplace(revision, WaitingRead{.ticket = ticket, .deadline = now + options_.request_timeout});
+void ReadQueue::read_at_least(Instant now, RequestId request_id, Revision revision) {
+  if (!admit_read(request_id)) return;
+  revision_reads_.emplace(revision, WaitingRead{.request_id = request_id, .deadline = now + options_.request_timeout});
 }
 
-void ReadQueue::add_lease_request(Instant now, Ticket ticket, std::vector<LeaseId> leases, bool renews) {
+void ReadQueue::add_lease_request(Instant now, RequestId request_id, std::vector<LeaseId> leases, bool renews) {
   if (state_.is_removed()) {
-    context_.clients->on_keep_alive_refused(ticket, RequestRefusal::kNoLeader);
+    context_.clients->on_keep_alive_refused(request_id, RequestRefusal::kNoLeader);
     return;
   }
   if (leases.size() > kKeepAliveLeasesMax || keep_alives_pending_ + leases.size() > options_.keep_alives_pending_max) {
-    context_.clients->on_keep_alive_refused(ticket, RequestRefusal::kOverloaded);
+    context_.clients->on_keep_alive_refused(request_id, RequestRefusal::kOverloaded);
     return;
   }
   keep_alives_pending_ += leases.size();
   context_.needs_flush = true;
-  new_keep_alives_.push_back(
-      {.ticket = ticket, .deadline = now + options_.request_timeout, .renews = renews, .leases = std::move(leases)});
+  new_keep_alives_.push_back({.request_id = request_id,
+                              .deadline = now + options_.request_timeout,
+                              .renews = renews,
+                              .leases = std::move(leases)});
 }
 
 void ReadQueue::on(Instant now, NodeId from, const KeepAlive& frame) {
@@ -219,18 +221,18 @@ void ReadQueue::expire(Instant now) {
   keep_alives_pending_ -= lease_count(late_keep_alives);
   time_out_reads(now, late_reads);
   for (const LeaseRequest& late : late_keep_alives) {
-    context_.clients->on_keep_alive_refused(late.ticket, RequestRefusal::kTimedOut);
+    context_.clients->on_keep_alive_refused(late.request_id, RequestRefusal::kTimedOut);
   }
 }
 
-bool ReadQueue::admit_read(Ticket ticket) {
+bool ReadQueue::admit_read(RequestId request_id) {
   if (state_.is_removed()) {
-    context_.clients->on_read_refused(ticket, RequestRefusal::kNoLeader);
+    context_.clients->on_read_refused(request_id, RequestRefusal::kNoLeader);
     return false;
   }
   if (reads_pending_ >= options_.reads_pending_max) {
     REACHED(read_queue_full);
-    context_.clients->on_read_refused(ticket, RequestRefusal::kOverloaded);
+    context_.clients->on_read_refused(request_id, RequestRefusal::kOverloaded);
     return false;
   }
   ++reads_pending_;
@@ -245,10 +247,10 @@ void ReadQueue::serve_up_to(std::multimap<Key, WaitingRead>& waiting, Key reache
       context_.needs_flush = true;  // serve the remaining reads in the next turn
       return;
     }
-    const Ticket ticket = waiting.begin()->second.ticket;
+    const RequestId request_id = waiting.begin()->second.request_id;
     waiting.erase(waiting.begin());
     --reads_pending_;
-    context_.clients->on_read_ready(ticket);
+    context_.clients->on_read_ready(request_id);
   }
 }
 
@@ -258,11 +260,11 @@ void ReadQueue::time_out_reads(Instant now, const std::vector<WaitingRead>& late
       // There is no leader, or this server is far behind. Fall back to the commit index found on disk.
       REACHED(read_here_without_leader);
       confirmed_reads_.emplace(recovered_commit_,
-                               WaitingRead{.ticket = read.ticket, .deadline = now + options_.request_timeout});
+                               WaitingRead{.request_id = read.request_id, .deadline = now + options_.request_timeout});
       continue;
     }
     --reads_pending_;
-    context_.clients->on_read_refused(read.ticket, RequestRefusal::kTimedOut);
+    context_.clients->on_read_refused(read.request_id, RequestRefusal::kTimedOut);
   }
 }
 
@@ -294,7 +296,7 @@ void ReadQueue::forward_keep_alives(Instant now) {
       waiting.keep_alives.push_back(std::move(*at));
     }
     if (frame.leases.empty()) continue;
-    world_.send(status.leader, env::Lane::kForward, encode(frame));
+    host_.send(status.leader, env::Lane::kForward, encode(frame));
     forwarded_keep_alives_.emplace(frame.id, std::move(waiting));
   }
 }
@@ -310,22 +312,22 @@ bool ReadQueue::process_leases(Instant now, LeaseRequest& request) {
 
 void ReadQueue::respond(const LeaseRequest& request, std::span<const int64_t> ttl_ms) {
   if (request.from.is_set()) {
-    world_.send(request.from, env::Lane::kForward,
-                encode(KeepAliveReply{.group = options_.raft.group,
-                                      .boot = request.boot,
-                                      .id = request.id,
-                                      .ok = true,
-                                      .ttl_ms = {ttl_ms.begin(), ttl_ms.end()}}));
+    host_.send(request.from, env::Lane::kForward,
+               encode(KeepAliveReply{.group = options_.raft.group,
+                                     .boot = request.boot,
+                                     .id = request.id,
+                                     .ok = true,
+                                     .ttl_ms = {ttl_ms.begin(), ttl_ms.end()}}));
     return;
   }
   keep_alives_pending_ -= request.leases.size();
-  context_.clients->on_kept_alive(request.ticket, ttl_ms);
+  context_.clients->on_kept_alive(request.request_id, ttl_ms);
 }
 
 void ReadQueue::retry_later(Instant now, LeaseRequest request) {
   if (request.from.is_set()) {
-    world_.send(request.from, env::Lane::kForward,
-                encode(KeepAliveReply{.group = options_.raft.group, .boot = request.boot, .id = request.id}));
+    host_.send(request.from, env::Lane::kForward,
+               encode(KeepAliveReply{.group = options_.raft.group, .boot = request.boot, .id = request.id}));
     return;
   }
   failed_keep_alives_.push_back(std::move(request));

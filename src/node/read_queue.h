@@ -28,10 +28,10 @@ class ReadQueue {
 
   // See the corresponding functions of Replica.
   void start(Instant now);
-  void read(Instant now, Ticket ticket);
-  void read_here(Instant now, Ticket ticket);
-  void read_at_least(Instant now, Ticket ticket, Revision revision);
-  void add_lease_request(Instant now, Ticket ticket, std::vector<LeaseId> leases, bool renews);
+  void read(Instant now, RequestId request_id);
+  void read_local(Instant now, RequestId request_id);
+  void read_at_least(Instant now, RequestId request_id, Revision revision);
+  void add_lease_request(Instant now, RequestId request_id, std::vector<LeaseId> leases, bool renews);
 
   void on(Instant now, NodeId from, const KeepAlive& frame);
   void on(Instant now, NodeId from, const KeepAliveReply& frame);
@@ -44,22 +44,21 @@ class ReadQueue {
   // acknowledged only after the round has confirmed this server's leadership.
   void flush(Instant now);
   // Checks again the leases that were not found. Another server may have acknowledged a grant before this server
-  // applied
-  // it. Once the read index is applied, every grant that preceded the keep-alive is visible.
+  // applied it. Once the read index is applied, every grant that preceded the keep-alive is visible.
   void recheck_unknown_leases(Instant now);
   void serve_ready_reads();
   void expire(Instant now);
 
  private:
   struct WaitingRead {
-    Ticket ticket = 0;
+    RequestId request_id = 0;
     Instant deadline;
     bool is_local = false;  // from read_local(): falls back to the local state at the deadline
   };
   // A batch of leases to renew or query, which gets one response.
   struct LeaseRequest {
     // A local request has a ticket and a deadline. A request from a peer has `from`, `boot` and `id`.
-    Ticket ticket = 0;
+    RequestId request_id = 0;
     Instant deadline = kNever;
     NodeId from;
     Boot boot;
@@ -86,7 +85,7 @@ class ReadQueue {
     Instant deadline;
   };
 
-  bool admit_read(Ticket ticket);
+  bool admit_read(RequestId request_id);
   template <class Key>
   void serve_up_to(std::multimap<Key, WaitingRead>& waiting, Key reached, uint32_t& count);
   void time_out_reads(Instant now, const std::vector<WaitingRead>& late);
@@ -106,7 +105,7 @@ class ReadQueue {
   const ClusterSettings& settings_;
   LeaseManager& leases_;
   const ReplicaOptions& options_;
-  ReplicaWorld& world_;
+  ReplicaHost& host_;
   const raft::Raft& raft_;
 
   LogIndex recovered_commit_;

@@ -16,7 +16,7 @@ class ReadsAfterAStart : public ::testing::Test {
     const uint64_t leader = group_.elect();
     follower_ = leader % 3 + 1;
     for (int i = 0; i < 50; ++i) group_.put(leader, "key");
-    const Ticket read = group_.read(follower_);
+    const RequestId read = group_.read(follower_);
     group_.advance(milliseconds(20));
     answered_ = group_.answers.at(read).number;
     EXPECT_EQ(answered_, 51);
@@ -24,11 +24,11 @@ class ReadsAfterAStart : public ::testing::Test {
   void crash_all() {
     for (uint64_t id = 1; id <= 3; ++id) group_.crash(id);
   }
-  Ticket read_here() {
-    group_.replica(follower_).read_here(group_.now, kTicket);
-    return kTicket;
+  RequestId read_local() {
+    group_.replica(follower_).read_local(group_.now, kRequestId);
+    return kRequestId;
   }
-  static constexpr Ticket kTicket = 1'000'000;
+  static constexpr RequestId kRequestId = 1'000'000;
   Group group_{3};
   uint64_t follower_ = 0;
   int64_t answered_ = 0;
@@ -38,7 +38,7 @@ TEST_F(ReadsAfterAStart, WaitForTheLeadersCommitIndex) {
   group_.crash(follower_);
   group_.restart(follower_);
   EXPECT_FALSE(group_.replica(follower_).has_caught_up());
-  const Ticket read = read_here();
+  const RequestId read = read_local();
   EXPECT_EQ(group_.kind(read), "none");
   group_.advance(seconds(1));
   ASSERT_EQ(group_.kind(read), "ready");
@@ -51,7 +51,7 @@ TEST_F(ReadsAfterAStart, FallBackToThePersistedCommitIndexWithoutALeader) {
   group_.advance(milliseconds(100));
   crash_all();
   group_.restart(follower_);
-  const Ticket read = read_here();
+  const RequestId read = read_local();
   group_.advance(milliseconds(1'900));
   EXPECT_EQ(group_.kind(read), "none");
   group_.advance(milliseconds(300));

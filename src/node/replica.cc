@@ -20,13 +20,13 @@ bool is_from_leader(ByteView frame) {
   const Result<raft::OwnedMessage> message = raft::OwnedMessage::decode(frame.substr(1));
   if (!message) return false;
   const raft::Body& body = message->message().body;
-  if (const auto* chunk = std::get_if<raft::SnapshotChunk>(&body)) return chunk->pull == 0;
+  if (const auto* chunk = std::get_if<raft::SnapshotChunk>(&body)) return chunk->fetch_id == 0;
   return std::holds_alternative<raft::AppendRequest>(body);
 }
 
 Replica::Replica(const ReplicaOptions& options, Recovered&& recovered, std::unique_ptr<keyspace::Keyspace> keyspace,
-                 ReplicaWorld& world)
-    : context_{.options = options, .world = world},
+                 ReplicaHost& host)
+    : context_{.options = options, .host = host},
       driver_(context_, std::move(recovered), *this),
       state_(context_, driver_, std::move(keyspace)),
       settings_(context_, driver_, state_),
@@ -70,7 +70,7 @@ void Replica::on_frame(Instant now, NodeId from, ByteView frame) {
                  [&](const Features& body) { settings_.on(now, from, body); },
                  [&](const StateDigest& body) { digest_exchange_.on(now, from, body); },
                  [&](const AppliedUpTo& body) { lag_monitor_.on(now, from, body); },
-                 [&](const Standing& body) { leadership_.on(now, from, body); },
+                 [&](const LeaderEligibility& body) { leadership_.on(now, from, body); },
              },
              *decoded);
 }

@@ -43,7 +43,7 @@ class Replica final : private RaftDriver::Listener {
  public:
   // `keyspace` holds the state of recovered.snapshot (empty if there is none).
   Replica(const ReplicaOptions& options, Recovered&& recovered, std::unique_ptr<keyspace::Keyspace> keyspace,
-          ReplicaWorld& world);
+          ReplicaHost& host);
   // Must be called before any input. `clients` must outlive the replica.
   void set_clients(ReplicaClients& clients) { context_.clients = &clients; }
   Replica(const Replica&) = delete;
@@ -66,33 +66,39 @@ class Replica final : private RaftDriver::Listener {
   // ---- Client requests. Each gets one callback, which for a refusal may run before the call returns. ----
   // The caller sets the kind, session and lease in `header`, and the replica sets the origin. The body must be
   // canonical (keyspace/validate.h).
-  void write(Instant now, Ticket ticket, keyspace::CommandHeader header, ByteView body) {
-    write_queue_.write(now, ticket, header, body);
+  void write(Instant now, RequestId request_id, keyspace::CommandHeader header, ByteView body) {
+    write_queue_.write(now, request_id, header, body);
   }
-  void read(Instant now, Ticket ticket) { reads_.read(now, ticket); }
+  void read(Instant now, RequestId request_id) { reads_.read(now, request_id); }
   // Starts a local read after a restart. The read waits until the state includes everything that this server served
   // before the restart. If no leader confirms that within two seconds, the read uses the commit index on disk, which
   // lags by at most 100 ms. Once has_caught_up() is true, callers read the keyspace directly.
-  void read_here(Instant now, Ticket ticket) { reads_.read_here(now, ticket); }
+  void read_local(Instant now, RequestId request_id) { reads_.read_local(now, request_id); }
   [[nodiscard]] bool has_caught_up() const { return reads_.has_caught_up(); }
   // Waits until the local state includes `revision`. The read is not linearizable.
-  void read_at_least(Instant now, Ticket ticket, Revision revision) { reads_.read_at_least(now, ticket, revision); }
+  void read_at_least(Instant now, RequestId request_id, Revision revision) {
+    reads_.read_at_least(now, request_id, revision);
+  }
   // Renews the leases as one batch with one response.
-  void keep_alive(Instant now, Ticket ticket, std::vector<LeaseId> leases) {
-    reads_.add_lease_request(now, ticket, std::move(leases), true);
+  void keep_alive(Instant now, RequestId request_id, std::vector<LeaseId> leases) {
+    reads_.add_lease_request(now, request_id, std::move(leases), true);
   }
   // Requests the lease's remaining time from the leader. It shares its callbacks and limits with keep_alive().
-  void lease_time(Instant now, Ticket ticket, LeaseId lease) { reads_.add_lease_request(now, ticket, {lease}, false); }
+  void lease_time_to_live(Instant now, RequestId request_id, LeaseId lease) {
+    reads_.add_lease_request(now, request_id, {lease}, false);
+  }
 
   // ---- Operators ----
   // Starts a leadership transfer. Returns kNone on success.
   [[nodiscard]] raft::Refusal transfer(Instant now, NodeId to) { return driver_.transfer(now, to); }
   // Prepares for shutdown: transfers leadership and announces that this server no longer wants to lead.
-  void retire(Instant now) { leadership_.retire(now); }
+  void prepare_shutdown(Instant now) { leadership_.prepare_shutdown(now); }
   // Returns true if this server is the leader and a peer is able to take over.
-  [[nodiscard]] bool can_hand_over() const { return driver_.raft().can_transfer(); }
+  [[nodiscard]] bool can_transfer_leadership() const { return driver_.raft().can_transfer(); }
   // Requests a membership change, on any server. The result arrives through ReplicaClients.
-  void administer(Instant now, Ticket ticket, const MemberChange& change) { member_changes_.add(now, ticket, change); }
+  void change_members(Instant now, RequestId request_id, const MemberChange& change) {
+    member_changes_.add(now, request_id, change);
+  }
 
   [[nodiscard]] const raft::Raft& raft() const { return driver_.raft(); }
   // The reference is valid until ReplicaClients::on_state_replaced().

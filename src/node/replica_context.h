@@ -20,7 +20,7 @@
 namespace conclave::node {
 
 // Identifies a request. The host chooses it, and it must be unique among pending requests.
-using Ticket = uint64_t;
+using RequestId = uint64_t;
 
 enum class RequestRefusal : uint8_t {
   kNoLeader,    // no leader was found before the deadline; not applied
@@ -31,20 +31,19 @@ enum class RequestRefusal : uint8_t {
 };
 [[nodiscard]] std::string_view to_string(RequestRefusal refusal);
 
-// The priority class of a write. Writes that free resources go first and are still accepted when others are refused,
-// so
+// The priority class of a write. Writes that free resources go first and are still accepted when others are refused, so
 // that a full queue or disk does not block its own remedy.
 enum class WriteLane : uint8_t {
   kRelease = 0,  // lease revocations, deletions and compactions
   kWrite = 1,
 };
-inline constexpr size_t kWriteLanes = 2;
+inline constexpr size_t kWriteLaneCount = 2;
 [[nodiscard]] WriteLane lane_of(keyspace::CommandKind kind, ByteView body);
 
 // The services that the host provides to a replica. Implementations must not call back into the replica.
-class ReplicaWorld {
+class ReplicaHost {
  public:
-  virtual ~ReplicaWorld() = default;
+  virtual ~ReplicaHost() = default;
   // Queues a disk job (storage.h). The host passes the results to Replica::on_storage() in order.
   virtual void store(StorageJob job) = 0;
   virtual void send(NodeId to, env::Lane lane, std::string frame) = 0;
@@ -61,20 +60,20 @@ class ReplicaWorld {
 class ReplicaClients {
  public:
   virtual ~ReplicaClients() = default;
-  virtual void on_write_applied(Ticket ticket, const keyspace::Reply& reply) = 0;
-  virtual void on_write_refused(Ticket ticket, RequestRefusal refusal) = 0;  // certainly not applied
-  virtual void on_write_unknown(Ticket ticket) = 0;
+  virtual void on_write_applied(RequestId request_id, const keyspace::Reply& reply) = 0;
+  virtual void on_write_refused(RequestId request_id, RequestRefusal refusal) = 0;  // certainly not applied
+  virtual void on_write_unknown(RequestId request_id) = 0;
   // The keyspace now includes every write acknowledged before the read arrived, or the requested revision.
-  virtual void on_read_ready(Ticket ticket) = 0;
-  virtual void on_read_refused(Ticket ticket, RequestRefusal refusal) = 0;
-  // `ttl_ms` has one value per requested lease: the full TTL for keep_alive(), the remaining time for lease_time(), or
-  // zero if the lease does not exist.
-  virtual void on_kept_alive(Ticket ticket, std::span<const int64_t> ttl_ms) = 0;
-  virtual void on_keep_alive_refused(Ticket ticket, RequestRefusal refusal) = 0;
+  virtual void on_read_ready(RequestId request_id) = 0;
+  virtual void on_read_refused(RequestId request_id, RequestRefusal refusal) = 0;
+  // `ttl_ms` has one value per requested lease: the full TTL for keep_alive(), the remaining time for
+  // lease_time_to_live(), or zero if the lease does not exist.
+  virtual void on_kept_alive(RequestId request_id, std::span<const int64_t> ttl_ms) = 0;
+  virtual void on_keep_alive_refused(RequestId request_id, RequestRefusal refusal) = 0;
   // The leader has applied the final, non-joint configuration of the change.
-  virtual void on_change_done(Ticket ticket) = 0;
-  virtual void on_change_refused(Ticket ticket, ChangeRefusal refusal) = 0;  // certainly not applied
-  virtual void on_change_unknown(Ticket ticket) = 0;
+  virtual void on_change_done(RequestId request_id) = 0;
+  virtual void on_change_refused(RequestId request_id, ChangeRefusal refusal) = 0;  // certainly not applied
+  virtual void on_change_unknown(RequestId request_id) = 0;
   // Called after each command, once the reply and the watch events have been delivered.
   virtual void on_applied(const keyspace::Effects& effects) = 0;
   // Called before the keyspace is destroyed and replaced by a snapshot. Everything that refers to the keyspace, such as
@@ -137,7 +136,7 @@ struct ReplicaCounters {
 // The connection to the host, which all components of a replica share.
 struct ReplicaContext {
   const ReplicaOptions options;
-  ReplicaWorld& world;
+  ReplicaHost& host;
   ReplicaClients* clients = nullptr;
   ReplicaCounters counters{};
   bool needs_flush = false;  // requests arrived since the last flush(), or did not fit into it

@@ -19,8 +19,8 @@ using testing::kGroup;
 TEST(ReplicaTest, OneServerAnswersItself) {
   Group group(1);
   group.elect();
-  const Ticket put = group.put(1, "a");
-  const Ticket read = group.read(1);
+  const RequestId put = group.put(1, "a");
+  const RequestId read = group.read(1);
   group.settle();
   EXPECT_EQ(group.kind(put), "applied");
   EXPECT_EQ(group.kind(read), "ready");
@@ -30,16 +30,16 @@ TEST(ReplicaTest, OneServerAnswersItself) {
 TEST(ReplicaTest, AnyServerTakesAnyRequest) {
   Group group(3);
   group.elect();
-  std::vector<Ticket> tickets;
+  std::vector<RequestId> tickets;
   for (uint64_t id = 1; id <= 3; ++id) tickets.push_back(group.put(id, "key" + std::to_string(id)));
   group.advance(milliseconds(50));
-  for (const Ticket ticket : tickets) EXPECT_EQ(group.kind(ticket), "applied");
-  std::vector<Ticket> reads;
+  for (const RequestId request_id : tickets) EXPECT_EQ(group.kind(request_id), "applied");
+  std::vector<RequestId> reads;
   for (uint64_t id = 1; id <= 3; ++id) reads.push_back(group.read(id));
   group.advance(milliseconds(50));
-  for (const Ticket ticket : reads) {
-    EXPECT_EQ(group.kind(ticket), "ready");
-    EXPECT_GE(group.answers[ticket].number, 4) << "three puts after revision 1";
+  for (const RequestId request_id : reads) {
+    EXPECT_EQ(group.kind(request_id), "ready");
+    EXPECT_GE(group.answers[request_id].number, 4) << "three puts after revision 1";
   }
   for (uint64_t id = 1; id <= 3; ++id) {
     EXPECT_EQ(group.member(id).keyspace().digest(), group.member(1).keyspace().digest());
@@ -54,7 +54,7 @@ TEST(ReplicaTest, ALeaderWhoseDiskIsFullHandsOver) {
   ASSERT_NE(group.leader(), 0U);
   EXPECT_NE(group.leader(), full);
   // A write through the full server succeeds, because only the leader's disk is checked.
-  const Ticket put = group.put(full, "a");
+  const RequestId put = group.put(full, "a");
   group.advance(milliseconds(100));
   EXPECT_EQ(group.kind(put), "applied");
 }
@@ -84,13 +84,13 @@ TEST(ReplicaTest, ALeaderWhoseDiskIsFullHandsOverUntilSomebodyHasSpace) {
   group.replica(full).on_storage(group.now, SpaceChanged{.full = true});
   group.advance(seconds(3));
   ASSERT_EQ(group.leader(), full);
-  const Ticket refused = group.put(full, "a");
+  const RequestId refused = group.put(full, "a");
   group.advance(milliseconds(100));
   EXPECT_EQ(group.kind(refused), "refused");
   drop_eligibility_frames(group);
   for (int i = 0; i < 10 && group.leader() != spacious; ++i) group.advance(seconds(5));
   ASSERT_EQ(group.leader(), spacious);
-  const Ticket put = group.put(full, "a");
+  const RequestId put = group.put(full, "a");
   group.advance(milliseconds(100));
   EXPECT_EQ(group.kind(put), "applied");
   group.advance(seconds(60));
@@ -102,7 +102,7 @@ TEST(ReplicaTest, WhereAllDisksAreFullTheLeaderChangesEverMoreRarely) {
   Group group(3);
   drop_eligibility_frames(group);
   const uint64_t first = group.elect();
-  const Ticket granted = group.grant(first, 7, 60'000);
+  const RequestId granted = group.grant(first, 7, 60'000);
   group.advance(milliseconds(100));
   ASSERT_EQ(group.kind(granted), "applied");
   for (uint64_t id = 1; id <= 3; ++id) group.replica(id).on_storage(group.now, SpaceChanged{.full = true});
@@ -135,7 +135,7 @@ TEST(ReplicaTest, TheLeaderHasOldHistoryCompacted) {
 TEST(ReplicaTest, OnlyTheServerThatWasAskedBuildsTheAnswer) {
   Group group(3);
   group.elect();
-  const Ticket grant = group.grant(2, 7, 60'000);
+  const RequestId grant = group.grant(2, 7, 60'000);
   group.advance(milliseconds(50));
   EXPECT_EQ(group.kind(grant), "applied");
   for (uint64_t id = 1; id <= 3; ++id) {
@@ -224,7 +224,7 @@ TEST(ReplicaChaos, EveryAnswerIsTrue) {
     options.raft.uncommitted_bytes_max = random.coin() ? 200 : 1 << 20;
     const uint64_t size = random.coin() ? 3 : 5;
     Group group(size, options);
-    std::map<Ticket, std::string> puts;
+    std::map<RequestId, std::string> puts;
     for (int i = 0; i < 1'500; ++i) {
       const uint64_t id = random.between(1, size);
       const uint64_t act = random.below(100);
@@ -262,8 +262,8 @@ TEST(ReplicaChaos, EveryAnswerIsTrue) {
     group.advance(seconds(12));
     ASSERT_NE(group.elect(), 0U) << "seed " << seed;
     group.advance(seconds(3));
-    for (const auto& [ticket, key] : puts) {
-      const std::string kind = group.kind(ticket);
+    for (const auto& [request_id, key] : puts) {
+      const std::string kind = group.kind(request_id);
       ++kinds[kind];
       const int64_t there = group.count(1, key);
       if (kind == "applied") {
@@ -275,7 +275,7 @@ TEST(ReplicaChaos, EveryAnswerIsTrue) {
     }
     // Each applied put creates one revision, so the count shows that nothing was applied twice.
     int64_t present = 0;
-    for (const auto& [ticket, key] : puts) present += group.count(1, key);
+    for (const auto& [request_id, key] : puts) present += group.count(1, key);
     EXPECT_EQ(group.member(1).keyspace().revision().value(), 1 + present) << "seed " << seed;
     for (uint64_t id = 2; id <= size; ++id) {
       EXPECT_EQ(group.member(id).keyspace().digest(), group.member(1).keyspace().digest()) << "seed " << seed;
@@ -292,7 +292,7 @@ bool carries_entries(const std::string& frame) {
   if (!message) return false;
   const raft::Body& body = message->message().body;
   if (const auto* append = std::get_if<raft::AppendRequest>(&body)) return append->entries.size() > 0;
-  const auto* fetched = std::get_if<raft::PullReply>(&body);
+  const auto* fetched = std::get_if<raft::FetchReply>(&body);
   return fetched != nullptr && fetched->entries.size() > 0;
 }
 
@@ -354,9 +354,9 @@ TEST(ReplicaTest, AReadThatNamesARevisionWaitsForIt) {
   const uint64_t follower = leader == 1 ? 2 : 1;
   group.put(leader, "a");
   group.advance(seconds(1));
-  const Ticket here = group.read_at_least(follower, 2);
-  const Ticket coming = group.read_at_least(follower, 3);
-  const Ticket never = group.read_at_least(follower, 1000);
+  const RequestId here = group.read_at_least(follower, 2);
+  const RequestId coming = group.read_at_least(follower, 3);
+  const RequestId never = group.read_at_least(follower, 1000);
   group.settle();
   EXPECT_EQ(group.kind(here), "ready");
   EXPECT_EQ(group.kind(coming), "none");

@@ -23,38 +23,39 @@ Snapshotter::Snapshotter(ReplicaContext& context, RaftDriver& driver, AppliedSta
       driver_(driver),
       state_(state),
       options_(context.options),
-      world_(context.world),
+      host_(context.host),
       raft_(driver.raft()) {}
 
 void Snapshotter::start_if_due(Instant now) {
-  if (writing_ || install_ || state_.keyspace().is_busy() || now < snapshot_not_before_) return;
+  if (snapshot_in_progress_ || pending_install_ || state_.keyspace().is_busy() || now < snapshot_not_before_) return;
   if (!retake_snapshot_ && applied_bytes_ < threshold_bytes()) return;
   // A snapshot must record the membership, which a newly joined server does not know yet.
   const Membership& membership = raft_.membership_at(state_.applied());
   if (membership.empty()) return;
-  const SnapshotMark mark{.last = {.term = state_.applied_term(), .index = state_.applied()}, .membership = membership};
+  const SnapshotMetadata mark{.last = {.term = state_.applied_term(), .index = state_.applied()},
+                              .membership = membership};
   applied_bytes_ = 0;
   retake_snapshot_ = false;
-  writing_.emplace(
+  snapshot_in_progress_.emplace(
       LocalSnapshot{.mark = mark, .reader = std::make_unique<keyspace::SnapshotReader>(state_.keyspace())});
-  world_.store(SnapshotBeginJob{.group = options_.raft.group, .mark = mark});
+  host_.store(SnapshotBeginJob{.group = options_.raft.group, .mark = mark});
 }
 
 void Snapshotter::write_next_slice() {
   if (!has_work()) return;
   SnapshotContentJob job{.group = options_.raft.group};
-  job.last = writing_->reader->read(job.content);
-  writing_->pending += job.content.size();
-  if (job.last) writing_->reader.reset();
-  world_.store(std::move(job));
+  job.last = snapshot_in_progress_->reader->read(job.content);
+  snapshot_in_progress_->pending += job.content.size();
+  if (job.last) snapshot_in_progress_->reader.reset();
+  host_.store(std::move(job));
 }
 
 void Snapshotter::on(Instant, const SnapshotContentWritten& result) {
-  if (writing_) writing_->pending -= std::min(writing_->pending, result.bytes);
+  if (snapshot_in_progress_) snapshot_in_progress_->pending -= std::min(snapshot_in_progress_->pending, result.bytes);
 }
 
 void Snapshotter::on(Instant now, const SnapshotStored& result) {
-  writing_.reset();
+  snapshot_in_progress_.reset();
   ++context_.counters.snapshots_taken;
   // A newer snapshot from a peer may have been installed in the meantime.
   if (result.mark.last.index <= raft_.snapshot().last.index) return;
@@ -62,7 +63,7 @@ void Snapshotter::on(Instant now, const SnapshotStored& result) {
 }
 
 void Snapshotter::on(Instant now, const SnapshotNotStored&) {
-  writing_.reset();
+  snapshot_in_progress_.reset();
   snapshot_not_before_ = now + kSnapshotRetryDelay;
   // Make the snapshot due as soon as the retry delay ends.
   applied_bytes_ = threshold_bytes();
@@ -72,7 +73,7 @@ void Snapshotter::send_chunk(const raft::Message& message) {
   if (pending_chunks_.size() >= kChunksPendingMax) return;  // Raft retries later
   const auto& chunk = std::get<raft::SnapshotChunk>(message.body);
   pending_chunks_.emplace(++last_chunk_id_, message);
-  world_.store(ChunkReadJob{
+  host_.store(ChunkReadJob{
       .group = options_.raft.group, .mark = chunk.mark, .offset = chunk.offset, .message = last_chunk_id_});
 }
 
@@ -95,11 +96,11 @@ void Snapshotter::on(Instant now, ChunkRead& result) {
   chunk.total = result.total;
   std::string frame(1, static_cast<char>(FrameKind::kConsensus));
   raft::encode(message, frame);
-  world_.send(message.header.to, env::Lane::kBulk, std::move(frame));
+  host_.send(message.header.to, env::Lane::kBulk, std::move(frame));
 }
 
 void Snapshotter::on_received(const raft::Output& output) {
-  if (output.install) install_ = {.mark = *output.install, .after = output.write->sequence};
+  if (output.install) pending_install_ = {.mark = *output.install, .after = output.write->sequence};
   if (output.chunk) store_chunk(*output.chunk);
 }
 
@@ -110,20 +111,20 @@ void Snapshotter::on(Instant now, const ChunkStored& result) {
 }
 
 void Snapshotter::on_persisted(const Persisted& result) {
-  if (install_ && !install_->loading && install_->after <= result.sequence) {
-    install_->loading = true;
-    world_.store(LoadJob{.group = options_.raft.group, .mark = install_->mark});
+  if (pending_install_ && !pending_install_->loading && pending_install_->after <= result.sequence) {
+    pending_install_->loading = true;
+    host_.store(LoadJob{.group = options_.raft.group, .mark = pending_install_->mark});
   }
 }
 
-bool Snapshotter::finish_install(const SnapshotMark& mark) {
-  if (!install_ || install_->mark.last != mark.last) return false;  // superseded by a newer snapshot
+bool Snapshotter::finish_install(const SnapshotMetadata& mark) {
+  if (!pending_install_ || pending_install_->mark.last != mark.last) return false;  // superseded by a newer snapshot
   REACHED(state_replaced);
-  install_.reset();
+  pending_install_.reset();
   ++context_.counters.snapshots_installed;
-  if (writing_) {
-    world_.store(SnapshotAbandonJob{.group = options_.raft.group});
-    writing_.reset();
+  if (snapshot_in_progress_) {
+    host_.store(SnapshotAbandonJob{.group = options_.raft.group});
+    snapshot_in_progress_.reset();
   }
   applied_bytes_ = 0;
   return true;
@@ -139,12 +140,12 @@ uint64_t Snapshotter::threshold_bytes() const {
 }
 
 void Snapshotter::store_chunk(const raft::ChunkToStore& chunk) {
-  world_.store(ChunkStoreJob{.group = options_.raft.group,
-                             .from = chunk.from,
-                             .mark = chunk.mark,
-                             .offset = chunk.offset,
-                             .total = chunk.total,
-                             .bytes = std::string(chunk.bytes)});
+  host_.store(ChunkStoreJob{.group = options_.raft.group,
+                            .from = chunk.from,
+                            .mark = chunk.mark,
+                            .offset = chunk.offset,
+                            .total = chunk.total,
+                            .bytes = std::string(chunk.bytes)});
 }
 
 }  // namespace conclave::node

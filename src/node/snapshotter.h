@@ -20,9 +20,10 @@ class Snapshotter {
 
   // Returns true if another slice of a snapshot can be written now.
   [[nodiscard]] bool has_work() const {
-    return writing_ && writing_->reader != nullptr && writing_->pending < options_.snapshot_bytes_pending_max;
+    return snapshot_in_progress_ && snapshot_in_progress_->reader != nullptr &&
+           snapshot_in_progress_->pending < options_.snapshot_bytes_pending_max;
   }
-  [[nodiscard]] bool is_installing() const { return install_.has_value(); }
+  [[nodiscard]] bool is_installing() const { return pending_install_.has_value(); }
 
   void record_applied(size_t bytes) { applied_bytes_ += bytes; }
   void start_if_due(Instant now);
@@ -41,25 +42,24 @@ class Snapshotter {
   // Starts loading a received snapshot once the log has durably recorded it.
   void on_persisted(const Persisted& result);
   // Called when a snapshot has been loaded. Returns true if it should replace the keyspace.
-  bool finish_install(const SnapshotMark& mark);
+  bool finish_install(const SnapshotMetadata& mark);
 
  private:
   // A snapshot of the local state that is being written.
   struct LocalSnapshot {
-    SnapshotMark mark;
+    SnapshotMetadata mark;
     std::unique_ptr<keyspace::SnapshotReader> reader;  // null once everything has been read
     size_t pending = 0;                                // bytes queued for the disk
   };
   // A snapshot from a peer, which is loaded once write `after` is durable.
   struct PendingInstall {
-    SnapshotMark mark;
+    SnapshotMetadata mark;
     WriteSequence after;
     bool loading = false;
   };
 
   // Returns the number of applied bytes that triggers a snapshot. The first threshold depends on the server's position
-  // in
-  // the member list, which staggers the members' snapshots from then on.
+  // in the member list, which staggers the members' snapshots from then on.
   [[nodiscard]] uint64_t threshold_bytes() const;
   void store_chunk(const raft::ChunkToStore& chunk);
 
@@ -67,16 +67,16 @@ class Snapshotter {
   RaftDriver& driver_;
   AppliedState& state_;
   const ReplicaOptions& options_;
-  ReplicaWorld& world_;
+  ReplicaHost& host_;
   const raft::Raft& raft_;
 
-  std::optional<LocalSnapshot> writing_;
+  std::optional<LocalSnapshot> snapshot_in_progress_;
   uint64_t applied_bytes_ = 0;  // since the last snapshot was started
   Instant snapshot_not_before_{};
   bool retake_snapshot_ = false;  // the newest snapshot file is unreadable
   Instant last_retake_at_{};
 
-  std::optional<PendingInstall> install_;
+  std::optional<PendingInstall> pending_install_;
   std::map<uint64_t, raft::Message> pending_chunks_;  // messages whose bytes are being read from disk
   uint64_t last_chunk_id_ = 0;
 };

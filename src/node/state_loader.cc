@@ -4,7 +4,7 @@
 
 namespace conclave::node {
 
-Result<StateLoader> StateLoader::begin(env::Disk& disk, GroupId group, const SnapshotMark& mark) {
+Result<StateLoader> StateLoader::begin(env::Disk& disk, GroupId group, const SnapshotMetadata& mark) {
   StateLoader load(mark);
   ASSIGN_OR_RETURN(load.reader_, wal::SnapshotReader::open(disk, {.group = group, .last = mark.last}));
   return load;

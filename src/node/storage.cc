@@ -14,15 +14,15 @@ namespace conclave::node {
 namespace {
 
 // Returns the intact snapshots that belong to this cluster.
-std::vector<wal::GoodSnapshot> intact_snapshots(const wal::SnapshotSurvey& survey, ClusterId cluster) {
-  std::vector<wal::GoodSnapshot> good;
+std::vector<wal::IntactSnapshot> intact_snapshots(const wal::SnapshotSurvey& survey, ClusterId cluster) {
+  std::vector<wal::IntactSnapshot> good;
   for (const wal::SnapshotHeader& header : survey.good) {
     if (header.cluster == cluster) good.push_back({.group = header.group, .last = header.mark.last});
   }
   return good;
 }
 
-Result<std::unique_ptr<keyspace::Keyspace>> load(env::Disk& disk, GroupId group, const SnapshotMark& mark) {
+Result<std::unique_ptr<keyspace::Keyspace>> load(env::Disk& disk, GroupId group, const SnapshotMetadata& mark) {
   ASSIGN_OR_RETURN(StateLoader load, StateLoader::begin(disk, group, mark));
   for (bool loaded = false; !loaded;) {
     ASSIGN_OR_RETURN(loaded, load.step());
@@ -32,15 +32,15 @@ Result<std::unique_ptr<keyspace::Keyspace>> load(env::Disk& disk, GroupId group,
 
 // Loads the newest intact snapshot that the log continues from. If the snapshot recorded in the log is damaged, this is
 // the older snapshot.
-Result<FoundReplica> restore(env::Disk& disk, ClusterId cluster, Recovered&& recovered, const wal::GroupState& log,
-                             const wal::SnapshotSurvey& survey) {
+Result<RecoveredReplica> restore(env::Disk& disk, ClusterId cluster, Recovered&& recovered, const wal::GroupState& log,
+                                 const wal::SnapshotSurvey& survey) {
   const GroupId group = recovered.group;
   const LogIndex first = recovered.entries.empty() ? recovered.last.index.next() : recovered.entries.front().index;
   const auto fits = [&](const wal::SnapshotHeader& header) {
     return header.cluster == cluster && header.group == group && log.includes_position(header.mark.last) &&
            header.mark.last.index.next() >= first;
   };
-  FoundReplica found;
+  RecoveredReplica found;
   std::optional<Error> damage;
   for (const wal::SnapshotHeader& header : std::views::reverse(survey.good)) {
     if (!fits(header)) continue;
@@ -111,23 +111,24 @@ Result<Storage::Opened> Storage::try_open(env::Disk& disk, env::Clock& clock, co
     const GroupId group = recovered.group;
     const wal::GroupState* state = opened.storage->journal_.state(group);
     ASSERT(state != nullptr);
-    ASSIGN_OR_RETURN(FoundReplica found, restore(disk, options.owner.cluster, std::move(recovered), *state, survey));
+    ASSIGN_OR_RETURN(RecoveredReplica found,
+                     restore(disk, options.owner.cluster, std::move(recovered), *state, survey));
     opened.replicas.emplace(group, std::move(found));
     opened.storage->housekeeping_.add(SnapshotLoggedJob{.group = group, .last = state->mark.index});
   }
   return opened;
 }
 
-Result<Storage::Seen> Storage::look(env::Disk& disk, ClusterId cluster) {
+Result<Storage::Inspection> Storage::inspect(env::Disk& disk, ClusterId cluster) {
   ASSIGN_OR_RETURN(const wal::SnapshotSurvey survey, wal::survey_snapshots(disk));
-  Seen seen;
+  Inspection seen;
   ASSIGN_OR_RETURN(seen.log, wal::read_log(disk, intact_snapshots(survey, cluster)));
   for (Recovered& recovered : std::exchange(seen.log.groups, {})) {
     const GroupId group = recovered.group;
     const auto inspected = std::ranges::find(seen.log.inspection.groups, group,
                                              [](const wal::InspectedGroup& each) { return each.state.group; });
     ASSERT(inspected != seen.log.inspection.groups.end());
-    ASSIGN_OR_RETURN(FoundReplica found, restore(disk, cluster, std::move(recovered), inspected->state, survey));
+    ASSIGN_OR_RETURN(RecoveredReplica found, restore(disk, cluster, std::move(recovered), inspected->state, survey));
     seen.replicas.emplace(group, std::move(found));
   }
   return seen;
@@ -169,8 +170,8 @@ void Storage::add(StorageJob job) {
 }
 
 void Storage::exchange_jobs() {
-  for (StorageJob& job : housekeeping_.take_orders()) journal_.add(std::move(job));
-  for (StorageJob& job : journal_.take_orders()) housekeeping_.add(std::move(job));
+  for (StorageJob& job : housekeeping_.take_outgoing_jobs()) journal_.add(std::move(job));
+  for (StorageJob& job : journal_.take_outgoing_jobs()) housekeeping_.add(std::move(job));
 }
 
 Status Storage::work(std::vector<StorageResult>& results) {
@@ -184,7 +185,7 @@ Status Storage::work(std::vector<StorageResult>& results) {
 }
 
 Result<bool> Storage::idle(bool quiet, std::vector<StorageResult>& results) {
-  RETURN_IF_ERROR(journal_.upkeep(quiet, results));
+  RETURN_IF_ERROR(journal_.do_idle_work(quiet, results));
   exchange_jobs();
   RETURN_IF_ERROR(housekeeping_.work(results));
   exchange_jobs();

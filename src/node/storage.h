@@ -25,7 +25,7 @@
 namespace conclave::node {
 
 // The state of a replica as recovered from disk.
-struct FoundReplica {
+struct RecoveredReplica {
   Recovered recovered;
   std::unique_ptr<keyspace::Keyspace> keyspace;  // loaded from recovered.snapshot
 };
@@ -35,7 +35,7 @@ class Storage {
   struct Opened {
     std::unique_ptr<Storage> storage;
     wal::Recovery recovery;  // recovery.groups has been moved into `replicas`
-    std::map<GroupId, FoundReplica> replicas;
+    std::map<GroupId, RecoveredReplica> replicas;
     bool discarded = false;  // the data was damaged beyond repair and was deleted, so the server starts empty
     std::string discard_reason;
   };
@@ -43,11 +43,11 @@ class Storage {
   // kNoSpace.
   [[nodiscard]] static Result<Opened> open(env::Disk& disk, env::Clock& clock, const StorageOptions& options);
   // The result of reading a data directory without modifying it.
-  struct Seen {
+  struct Inspection {
     wal::LogContent log;  // log.groups has been moved into `replicas`
-    std::map<GroupId, FoundReplica> replicas;
+    std::map<GroupId, RecoveredReplica> replicas;
   };
-  [[nodiscard]] static Result<Seen> look(env::Disk& disk, ClusterId cluster);
+  [[nodiscard]] static Result<Inspection> inspect(env::Disk& disk, ClusterId cluster);
   Storage(const Storage&) = delete;
   Storage& operator=(const Storage&) = delete;
 
@@ -67,10 +67,10 @@ class Storage {
   // Does idle-time work (see Journal::upkeep). Returns true if there is more to do immediately.
   [[nodiscard]] Result<bool> idle(bool quiet, std::vector<StorageResult>& results);
   [[nodiscard]] bool wants_idle_mark() const { return journal_.wants_idle_mark(); }
-  [[nodiscard]] std::optional<Duration> space_retry() const { return journal_.space_retry(); }
+  [[nodiscard]] std::optional<Duration> space_retry_delay() const { return journal_.space_retry_delay(); }
   [[nodiscard]] wal::Space space() const { return journal_.space(); }
 
-  // ---- Use with two threads, which pass jobs to each other with take_orders() ----
+  // ---- Use with two threads, which pass jobs to each other with take_outgoing_jobs() ----
 
   [[nodiscard]] Journal& journal() { return journal_; }
   [[nodiscard]] Housekeeping& housekeeping() { return housekeeping_; }

@@ -25,7 +25,7 @@ struct PersistJob {
 // Starts writing a local snapshot, whose content follows in SnapshotContentJobs. A group writes one at a time.
 struct SnapshotBeginJob {
   GroupId group;
-  SnapshotMark mark;
+  SnapshotMetadata mark;
 };
 struct SnapshotContentJob {
   GroupId group;
@@ -39,7 +39,7 @@ struct SnapshotAbandonJob {
 // Reads a chunk of a snapshot file for a peer. The result echoes `message`.
 struct ChunkReadJob {
   GroupId group;
-  SnapshotMark mark;
+  SnapshotMetadata mark;
   uint64_t offset = 0;
   uint64_t message = 0;
 };
@@ -47,7 +47,7 @@ struct ChunkReadJob {
 struct ChunkStoreJob {
   GroupId group;
   NodeId from;
-  SnapshotMark mark;
+  SnapshotMetadata mark;
   uint64_t offset = 0;
   uint64_t total = 0;
   std::string bytes;
@@ -55,7 +55,7 @@ struct ChunkStoreJob {
 // Loads a snapshot into a new keyspace.
 struct LoadJob {
   GroupId group;
-  SnapshotMark mark;
+  SnapshotMetadata mark;
 };
 // Lets the group's writes that are waiting for disk space use the log's reserve.
 struct UseReserveJob {
@@ -95,7 +95,7 @@ struct SnapshotContentWritten {
 };
 struct SnapshotStored {
   GroupId group;
-  SnapshotMark mark;
+  SnapshotMetadata mark;
   LogIndex keep_from;  // earlier entries are covered by the older of the two retained snapshots
 };
 // The disk had no space for the snapshot. The replica tries again later.
@@ -104,7 +104,7 @@ struct SnapshotNotStored {
 };
 struct ChunkRead {
   GroupId group;
-  SnapshotMark mark;
+  SnapshotMetadata mark;
   uint64_t message = 0;
   bool found = false;  // false if the file is missing or damaged
   std::string bytes;
@@ -113,13 +113,13 @@ struct ChunkRead {
 struct ChunkStored {
   GroupId group;
   NodeId from;
-  SnapshotMark mark;
+  SnapshotMetadata mark;
   uint64_t offset = 0;    // bytes of the snapshot stored so far
   bool complete = false;  // the whole file is verified and durable under its final name
 };
 struct StateLoaded {
   GroupId group;
-  SnapshotMark mark;
+  SnapshotMetadata mark;
   std::unique_ptr<keyspace::Keyspace> keyspace;
 };
 // Reports that the disk became too full for another log segment, or has space again (wal::Space::full).

@@ -89,7 +89,7 @@ class Server {
     return Membership::of_voters(ids);
   }
   // Writes a snapshot with `values` keys of about 1 KiB each.
-  SnapshotMark take_snapshot(uint64_t term, uint64_t index, uint64_t values = 0) {
+  SnapshotMetadata take_snapshot(uint64_t term, uint64_t index, uint64_t values = 0) {
     keyspace::Keyspace keyspace;
     Random random(3);
     for (uint64_t i = 1; i <= values; ++i) {
@@ -106,7 +106,7 @@ class Server {
       EXPECT_EQ(keyspace.reply().error, keyspace::ErrorId::kNone);
     }
     keyspace.skip(LogIndex(index));
-    const SnapshotMark mark{.last = {.term = Term(term), .index = LogIndex(index)}, .membership = membership()};
+    const SnapshotMetadata mark{.last = {.term = Term(term), .index = LogIndex(index)}, .membership = membership()};
     finish(SnapshotBeginJob{.group = kGroup, .mark = mark});
     keyspace::SnapshotReader reader(keyspace);
     bool stored = false;
@@ -122,9 +122,9 @@ class Server {
   }
   std::string file(const std::string& name) const { return path_ + "/" + name; }
 
-  std::optional<testing::WatchedDisk> disk;
+  std::optional<testing::InstrumentedDisk> disk;
   std::unique_ptr<Storage> storage;
-  std::optional<FoundReplica> found;
+  std::optional<RecoveredReplica> found;
   wal::Recovery recovery;
   bool discarded = false;
   WriteSequence sequence;
@@ -137,14 +137,14 @@ class Server {
   std::unique_ptr<env::PosixDisk> posix_;
 };
 
-ChunkRead read_chunk(Server& from, const SnapshotMark& mark, uint64_t offset) {
+ChunkRead read_chunk(Server& from, const SnapshotMetadata& mark, uint64_t offset) {
   auto results = from.finish(ChunkReadJob{.group = kGroup, .mark = mark, .offset = offset, .message = 1});
   EXPECT_EQ(results.size(), 1U);
   return std::get<ChunkRead>(std::move(results.at(0)));
 }
 
 // Copies a snapshot chunk by chunk, as Raft does, but does not record its installation in the log.
-void transfer(Server& from, Server& to, const SnapshotMark& mark) {
+void transfer(Server& from, Server& to, const SnapshotMetadata& mark) {
   uint64_t offset = 0;
   for (int chunks = 0; chunks < 1000; ++chunks) {
     const ChunkRead chunk = read_chunk(from, mark, offset);
@@ -168,7 +168,7 @@ void transfer(Server& from, Server& to, const SnapshotMark& mark) {
 TEST(Storage, ASnapshotReceivedAndNotInstalledIsNoPastOfAnotherLog) {
   Server leader(1);
   leader.bootstrap();
-  const SnapshotMark mark = leader.take_snapshot(5, 9);
+  const SnapshotMetadata mark = leader.take_snapshot(5, 9);
   Server follower(2);
   follower.bootstrap();
   follower.append(2, 10, 2);
@@ -195,7 +195,7 @@ TEST(Storage, ASnapshotReceivedAndNotInstalledIsNoPastOfAnotherLog) {
 TEST(Storage, ASnapshotOfTheSameLogServesBeforeItIsInstalled) {
   Server leader(1);
   leader.bootstrap();
-  const SnapshotMark mark = leader.take_snapshot(2, 9);
+  const SnapshotMetadata mark = leader.take_snapshot(2, 9);
   Server follower(2);
   follower.bootstrap();
   follower.append(2, 10, 2);
@@ -211,8 +211,8 @@ TEST(Storage, AnOlderSnapshotServesWhereTheNewerCannotBeLoaded) {
   Server server(1);
   server.bootstrap();
   server.append(2, 20, 2);
-  const SnapshotMark older = server.take_snapshot(2, 9);
-  const SnapshotMark newer{.last = {.term = Term(2), .index = LogIndex(15)}, .membership = Server::membership()};
+  const SnapshotMetadata older = server.take_snapshot(2, 9);
+  const SnapshotMetadata newer{.last = {.term = Term(2), .index = LogIndex(15)}, .membership = Server::membership()};
   server.finish(SnapshotBeginJob{.group = kGroup, .mark = newer});
   server.finish(SnapshotContentJob{.group = kGroup, .content = "no state", .last = true});
   server.start();
@@ -237,7 +237,7 @@ TEST(Storage, AHoleBelowASnapshotThatTheLogDoesNotReachStaysAHole) {
   for (const uint64_t index : {9, 30}) {
     Server leader(1);
     leader.bootstrap();
-    const SnapshotMark mark = leader.take_snapshot(5, index);
+    const SnapshotMetadata mark = leader.take_snapshot(5, index);
     Server follower(2);
     follower.bootstrap();
     follower.append(2, 10, 2);
@@ -283,7 +283,7 @@ class IncrementalSnapshotTest : public ::testing::Test {
 TEST_F(IncrementalSnapshotTest, LoadingAStateDelaysNoWrite) {
   Server server(1);
   server.bootstrap();
-  const SnapshotMark mark = server.take_snapshot(1, kValues + 1, kValues);
+  const SnapshotMetadata mark = server.take_snapshot(1, kValues + 1, kValues);
   uint64_t index = 1;
   server.storage->add(LoadJob{.group = kGroup, .mark = mark});
   const int calls = work_until(server, index, [&](StorageResult& result) {
@@ -300,8 +300,8 @@ TEST_F(IncrementalSnapshotTest, LoadingAStateDelaysNoWrite) {
 TEST_F(IncrementalSnapshotTest, ALaterStateTakesThePlaceOfOneBeingLoaded) {
   Server server(1);
   server.bootstrap();
-  const SnapshotMark earlier = server.take_snapshot(1, kValues + 1, kValues);
-  const SnapshotMark later = server.take_snapshot(1, kValues + 2, kValues);
+  const SnapshotMetadata earlier = server.take_snapshot(1, kValues + 1, kValues);
+  const SnapshotMetadata later = server.take_snapshot(1, kValues + 2, kValues);
   server.storage->add(LoadJob{.group = kGroup, .mark = earlier});
   for (int i = 0; i < 3; ++i) EXPECT_TRUE(server.work().empty());
   const auto results = server.finish(LoadJob{.group = kGroup, .mark = later});
@@ -312,7 +312,7 @@ TEST_F(IncrementalSnapshotTest, ALaterStateTakesThePlaceOfOneBeingLoaded) {
 TEST_F(IncrementalSnapshotTest, CheckingAndResumingATransferDelayNoWrite) {
   Server leader(1);
   leader.bootstrap();
-  const SnapshotMark mark = leader.take_snapshot(5, kValues + 1, kValues);
+  const SnapshotMetadata mark = leader.take_snapshot(5, kValues + 1, kValues);
   Server follower(2);
   follower.bootstrap();
   uint64_t offset = 0;
@@ -355,7 +355,7 @@ TEST_F(IncrementalSnapshotTest, CheckingAndResumingATransferDelayNoWrite) {
 TEST_F(IncrementalSnapshotTest, PeersThatPullTheSameFileDoNotPayForEachOther) {
   Server leader(1);
   leader.bootstrap();
-  const SnapshotMark mark = leader.take_snapshot(5, kValues + 1, kValues);
+  const SnapshotMetadata mark = leader.take_snapshot(5, kValues + 1, kValues);
   const ChunkRead first = read_chunk(leader, mark, 0);
   const uint64_t total = first.total;
   // One peer repeatedly reads the start of the file while another reads near the end.
@@ -378,7 +378,7 @@ TEST_F(IncrementalSnapshotTest, PeersThatPullTheSameFileDoNotPayForEachOther) {
 TEST(Storage, ATransferThatFindsNoSpaceTakesThatOfTheOlderSnapshot) {
   Server leader(1);
   leader.bootstrap();
-  const SnapshotMark mark = leader.take_snapshot(2, 30, 5);
+  const SnapshotMetadata mark = leader.take_snapshot(2, 30, 5);
   Server follower(2);
   follower.bootstrap();
   for (const uint64_t index : {6, 9}) {
@@ -393,10 +393,10 @@ TEST(Storage, ATransferThatFindsNoSpaceTakesThatOfTheOlderSnapshot) {
   const ChunkStoreJob job{
       .group = kGroup, .from = NodeId(1), .mark = mark, .offset = 0, .total = chunk.total, .bytes = chunk.bytes};
   EXPECT_TRUE(follower.finish(job).empty()) << "sent again later";
-  EXPECT_TRUE(follower.storage->space_gauge().snapshot_waits());
+  EXPECT_TRUE(follower.storage->space_gauge().snapshot_out_of_space());
   EXPECT_EQ(snapshots(), 1U);
   transfer(leader, follower, mark);
-  EXPECT_FALSE(follower.storage->space_gauge().snapshot_waits());
+  EXPECT_FALSE(follower.storage->space_gauge().snapshot_out_of_space());
   // The snapshot and the log needed for a restart must still exist.
   follower.start();
   ASSERT_TRUE(follower.found);
@@ -442,16 +442,16 @@ TEST(Storage, AFullDiskIsReportedAndUrgentWritesUseTheReserve) {
   ASSERT_EQ(results.size(), 1U);
   EXPECT_EQ(std::get<Persisted>(results[0]).sequence, server.sequence);
   ASSERT_TRUE(server.storage->idle(true, results));
-  EXPECT_EQ(server.storage->space_retry(), std::chrono::milliseconds(100));
+  EXPECT_EQ(server.storage->space_retry_delay(), std::chrono::milliseconds(100));
   ASSERT_TRUE(server.storage->idle(true, results));
-  EXPECT_EQ(server.storage->space_retry(), std::chrono::milliseconds(200)) << "ever more rarely";
+  EXPECT_EQ(server.storage->space_retry_delay(), std::chrono::milliseconds(200)) << "ever more rarely";
   server.disk->full = false;
   results.clear();
   while (server.storage->idle(true, results).value()) {
   }
   EXPECT_EQ(full_in(results), false);
   EXPECT_FALSE(server.storage->space_gauge().full());
-  EXPECT_FALSE(server.storage->space_retry());
+  EXPECT_FALSE(server.storage->space_retry_delay());
 }
 
 }  // namespace

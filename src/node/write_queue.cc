@@ -29,13 +29,13 @@ WriteQueue::WriteQueue(ReplicaContext& context, RaftDriver& driver, const Applie
       driver_(driver),
       state_(state),
       options_(context.options),
-      world_(context.world),
+      host_(context.host),
       raft_(driver.raft()) {}
 
-void WriteQueue::write(Instant now, Ticket ticket, keyspace::CommandHeader header, ByteView body) {
-  ASSERT(ticket != 0);
+void WriteQueue::write(Instant now, RequestId request_id, keyspace::CommandHeader header, ByteView body) {
+  ASSERT(request_id != 0);
   if (state_.is_removed()) {
-    context_.clients->on_write_refused(ticket, RequestRefusal::kNoLeader);
+    context_.clients->on_write_refused(request_id, RequestRefusal::kNoLeader);
     return;
   }
   header.origin = options_.raft.self;
@@ -43,21 +43,22 @@ void WriteQueue::write(Instant now, Ticket ticket, keyspace::CommandHeader heade
   header.request = last_request_ + 1;
   SharedBytes command = keyspace::encode_command(header, body);
   if (command.size() > kEntryBytesMax) {
-    context_.clients->on_write_refused(ticket, RequestRefusal::kTooLarge);
+    context_.clients->on_write_refused(request_id, RequestRefusal::kTooLarge);
     return;
   }
   const WriteLane lane = lane_of(header.kind, body);
   if (writes_.size() >= lane_limit(options_.writes_pending_max, lane) ||
       pending_bytes_ + command.size() > lane_limit(options_.write_bytes_pending_max, lane)) {
     REACHED(write_queue_full);
-    context_.clients->on_write_refused(ticket, RequestRefusal::kOverloaded);
+    context_.clients->on_write_refused(request_id, RequestRefusal::kOverloaded);
     return;
   }
   ++last_request_;
   pending_bytes_ += command.size();
-  writes_.add(
-      last_request_,
-      {.ticket = ticket, .command = std::move(command), .deadline = now + options_.request_timeout, .lane = lane});
+  writes_.add(last_request_, {.request_id = request_id,
+                              .command = std::move(command),
+                              .deadline = now + options_.request_timeout,
+                              .lane = lane});
   unsent_[lane_index(lane)].push_back(last_request_);
   context_.needs_flush = true;
 }
@@ -94,15 +95,16 @@ void WriteQueue::on(Instant now, NodeId, const ForwardReply& frame) {
   for (uint64_t at = forwarded_.next(frame.refused_first);
        at != kNone && at - frame.refused_first < frame.refused_count; at = forwarded_.next(at + 1)) {
     const uint64_t request = forwarded_.at(at);
-    const Ticket ticket = writes_.at(request).ticket;
+    const RequestId request_id = writes_.at(request).request_id;
     erase(request);
-    if (ticket == 0) continue;
-    context_.clients->on_write_refused(ticket, frame.no_space ? RequestRefusal::kNoSpace : RequestRefusal::kOverloaded);
+    if (request_id == 0) continue;
+    context_.clients->on_write_refused(request_id,
+                                       frame.no_space ? RequestRefusal::kNoSpace : RequestRefusal::kOverloaded);
   }
   // Drop the writes that the leader has accepted and whose clients no longer wait.
   for (uint64_t at = forwarded_.next(0); at != kNone && at < frame.next; at = forwarded_.next(at + 1)) {
     const uint64_t request = forwarded_.at(at);
-    if (writes_.at(request).ticket == 0) erase(request);
+    if (writes_.at(request).request_id == 0) erase(request);
   }
   // The write that the leader expects was lost, so resend it unless a recent resend covers it. The leader also replies
   // to every duplicate frame, so resending on each reply would multiply the traffic.
@@ -116,18 +118,18 @@ void WriteQueue::on_applied(const keyspace::Reply& reply) {
   if (reply.header.origin != options_.raft.self || reply.header.boot != options_.raft.boot) return;
   const PendingWrite* const found = writes_.find(reply.header.request);
   if (found == nullptr) return;
-  const Ticket ticket = found->ticket;
+  const RequestId request_id = found->request_id;
   erase(reply.header.request);
-  if (ticket != 0) context_.clients->on_write_applied(ticket, reply);
+  if (request_id != 0) context_.clients->on_write_applied(request_id, reply);
 }
 
 void WriteQueue::requeue_before_term(Term term) {
-  std::array<std::vector<uint64_t>, kWriteLanes> again;
+  std::array<std::vector<uint64_t>, kWriteLaneCount> again;
   for (uint64_t at = writes_.next(0); at != SequenceMap<PendingWrite>::kNone; at = writes_.next(at + 1)) {
     PendingWrite& write = writes_.at(at);
     if (write.term.value() == 0 || write.term >= term) continue;
     if (write.number != 0 && forward_term_ == write.term) forwarded_.erase(write.number);
-    if (write.ticket == 0) {
+    if (write.request_id == 0) {
       // The client has already received the outcome "unknown".
       erase(at);
       continue;
@@ -137,7 +139,7 @@ void WriteQueue::requeue_before_term(Term term) {
     write.number = 0;
     again[lane_index(write.lane)].push_back(at);
   }
-  for (size_t lane = 0; lane < kWriteLanes; ++lane) {
+  for (size_t lane = 0; lane < kWriteLaneCount; ++lane) {
     if (again[lane].empty()) continue;
     again[lane].insert(again[lane].end(), unsent_[lane].begin(), unsent_[lane].end());
     std::ranges::sort(again[lane]);
@@ -150,29 +152,29 @@ void WriteQueue::expire(Instant now) {
   for (uint64_t at = writes_.next(0); at != SequenceMap<PendingWrite>::kNone; at = writes_.next(at + 1)) {
     PendingWrite& write = writes_.at(at);
     if (write.deadline > now) break;
-    if (write.ticket == 0) continue;
-    const Ticket ticket = std::exchange(write.ticket, 0);
+    if (write.request_id == 0) continue;
+    const RequestId request_id = std::exchange(write.request_id, 0);
     if (write.term.value() == 0) {
       std::deque<uint64_t>& waiting = unsent_[lane_index(write.lane)];
       const auto place = std::ranges::lower_bound(waiting, at);
       ASSERT(place != waiting.end() && *place == at);
       waiting.erase(place);
       erase(at);
-      context_.clients->on_write_refused(ticket, RequestRefusal::kNoLeader);
+      context_.clients->on_write_refused(request_id, RequestRefusal::kNoLeader);
     } else {
       // The leader accepts sequence numbers only in order, so keep the write until it is applied or its term ends.
       REACHED(write_outcome_unknown);
-      context_.clients->on_write_unknown(ticket);
+      context_.clients->on_write_unknown(request_id);
     }
   }
 }
 
-std::vector<Ticket> WriteQueue::abandon_in_flight() {
-  std::vector<Ticket> unknown;
+std::vector<RequestId> WriteQueue::abandon_in_flight() {
+  std::vector<RequestId> unknown;
   for (uint64_t at = writes_.next(0); at != SequenceMap<PendingWrite>::kNone; at = writes_.next(at + 1)) {
     PendingWrite& write = writes_.at(at);
-    if (write.term.value() == 0 || write.ticket == 0) continue;
-    unknown.push_back(std::exchange(write.ticket, 0));
+    if (write.term.value() == 0 || write.request_id == 0) continue;
+    unknown.push_back(std::exchange(write.request_id, 0));
   }
   return unknown;
 }
@@ -226,9 +228,9 @@ void WriteQueue::refuse_unsent(WriteLane lane, size_t count, RequestRefusal refu
   const std::vector<uint64_t> refused(waiting.begin(), end);
   waiting.erase(waiting.begin(), end);
   for (const uint64_t request : refused) {
-    const Ticket ticket = writes_.at(request).ticket;
+    const RequestId request_id = writes_.at(request).request_id;
     erase(request);
-    context_.clients->on_write_refused(ticket, refusal);
+    context_.clients->on_write_refused(request_id, refusal);
   }
 }
 
@@ -285,12 +287,12 @@ void WriteQueue::send_forwarded(Instant now, uint64_t from) {
 }
 
 void WriteQueue::send_frame(uint64_t first, const std::vector<ByteView>& commands) {
-  world_.send(raft_.leader(), env::Lane::kForward,
-              encode(Forward{.group = options_.raft.group,
-                             .term = forward_term_,
-                             .boot = options_.raft.boot,
-                             .first = first,
-                             .commands = commands}));
+  host_.send(raft_.leader(), env::Lane::kForward,
+             encode(Forward{.group = options_.raft.group,
+                            .term = forward_term_,
+                            .boot = options_.raft.boot,
+                            .first = first,
+                            .commands = commands}));
 }
 
 void WriteQueue::start_retry_timer(Instant now) {

@@ -23,23 +23,22 @@ class WriteQueue {
   [[nodiscard]] size_t size() const { return writes_.size(); }
   [[nodiscard]] Instant next_deadline() const { return forward_retry_at_; }
 
-  void write(Instant now, Ticket ticket, keyspace::CommandHeader header, ByteView body);
+  void write(Instant now, RequestId request_id, keyspace::CommandHeader header, ByteView body);
   void flush(Instant now);
   void on(Instant now, NodeId from, const ForwardReply& frame);
   // Responds to the client if the applied command is one of this server's pending writes.
   void on_applied(const keyspace::Reply& reply);
   // Called when the first entry of `term` is applied. Pending writes from earlier terms can no longer appear in the
-  // log,
-  // so they are safe to propose again (docs/internals/safety.md, rule 4).
+  // log, so they are safe to propose again (docs/internals/safety.md, rule 4).
   void requeue_before_term(Term term);
   void expire(Instant now);
   // Detaches the proposed and forwarded writes from their clients and returns their request ids. The writes stay
   // queued, because the leader accepts sequence numbers only in order.
-  std::vector<Ticket> abandon_in_flight();
+  std::vector<RequestId> abandon_in_flight();
 
  private:
   struct PendingWrite {
-    Ticket ticket = 0;
+    RequestId request_id = 0;
     SharedBytes command;
     Instant deadline;
     WriteLane lane = WriteLane::kWrite;
@@ -50,8 +49,7 @@ class WriteQueue {
   // Proposes up to one turn's worth of queued writes, in batches that fit into a log write.
   void propose(Instant now, WriteLane lane);
   // Proposes or refuses between one and `count` queued writes and returns their number. Returns nullopt if Raft
-  // currently
-  // accepts no proposals.
+  // currently accepts no proposals.
   std::optional<size_t> propose_batch(Instant now, WriteLane lane, size_t count);
   void refuse_unsent(WriteLane lane, size_t count, RequestRefusal refusal);
   void forward(Instant now, WriteLane lane);
@@ -67,13 +65,13 @@ class WriteQueue {
   RaftDriver& driver_;
   const AppliedState& state_;
   const ReplicaOptions& options_;
-  ReplicaWorld& world_;
+  ReplicaHost& host_;
   const raft::Raft& raft_;
 
   SequenceMap<PendingWrite> writes_;  // by request number, which is the order of arrival
   uint64_t last_request_ = 0;
   size_t pending_bytes_ = 0;
-  std::array<std::deque<uint64_t>, kWriteLanes> unsent_;  // sorted request numbers, per lane
+  std::array<std::deque<uint64_t>, kWriteLaneCount> unsent_;  // sorted request numbers, per lane
 
   // Forwarded writes have sequence numbers, which restart in each term.
   Term forward_term_;

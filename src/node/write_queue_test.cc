@@ -39,7 +39,7 @@ TEST(ReplicaTest, ALeaderThatHasTooMuchUnderWayStillTakesReleases) {
     return from != leader && frame.front() == static_cast<char>(FrameKind::kConsensus);
   };
   size_t taken = 0;
-  Ticket put = 0;
+  RequestId put = 0;
   do {
     put = group.put(leader, "key");
     group.turn(group.member(leader));
@@ -48,9 +48,9 @@ TEST(ReplicaTest, ALeaderThatHasTooMuchUnderWayStillTakesReleases) {
   } while (group.kind(put) != "refused");
   EXPECT_GT(taken, 5U);
   // A forwarded put is refused too, but deletions are accepted from both servers.
-  const Ticket forwarded = group.put(follower, "key");
-  const Ticket release = group.erase(leader, "key");
-  const Ticket forwarded_release = group.erase(follower, "key");
+  const RequestId forwarded = group.put(follower, "key");
+  const RequestId release = group.erase(leader, "key");
+  const RequestId forwarded_release = group.erase(follower, "key");
   group.settle();
   EXPECT_EQ(group.kind(forwarded), "refused");
   EXPECT_EQ(group.kind(release), "none");
@@ -68,9 +68,9 @@ TEST(ReplicaTest, ALeaderWhoseOldestWaitsForLongTakesNoMore) {
   Group group(3, options);
   const uint64_t leader = group.elect();
   const uint64_t follower = leader == 1 ? 2 : 1;
-  const auto kind_of = [&](Ticket ticket) {
+  const auto kind_of = [&](RequestId request_id) {
     group.settle();
-    return group.kind(ticket);
+    return group.kind(request_id);
   };
   group.should_drop = [leader](uint64_t from, uint64_t, const std::string& frame) {
     return from != leader && frame.front() == static_cast<char>(FrameKind::kConsensus);
@@ -81,7 +81,7 @@ TEST(ReplicaTest, ALeaderWhoseOldestWaitsForLongTakesNoMore) {
   group.advance(milliseconds(1));
   EXPECT_EQ(kind_of(group.put(leader, "key")), "refused");
   EXPECT_EQ(kind_of(group.put(follower, "key")), "refused");
-  const Ticket release = group.erase(leader, "key");
+  const RequestId release = group.erase(leader, "key");
   EXPECT_EQ(kind_of(release), "none");
   group.advance(milliseconds(198));
   EXPECT_EQ(kind_of(group.erase(leader, "key")), "none");
@@ -91,7 +91,7 @@ TEST(ReplicaTest, ALeaderWhoseOldestWaitsForLongTakesNoMore) {
   group.should_drop = nullptr;
   group.advance(milliseconds(150));
   EXPECT_EQ(group.kind(release), "applied");
-  const Ticket last = group.put(leader, "key");
+  const RequestId last = group.put(leader, "key");
   group.advance(milliseconds(50));
   EXPECT_EQ(group.kind(last), "applied");
 }
@@ -99,20 +99,20 @@ TEST(ReplicaTest, ALeaderWhoseOldestWaitsForLongTakesNoMore) {
 TEST(ReplicaTest, ALeaderWithAFullDiskTakesReleasesOnly) {
   Group group(1);
   group.elect();
-  const Ticket before = group.put(1, "a");
+  const RequestId before = group.put(1, "a");
   group.settle();
   EXPECT_EQ(group.kind(before), "applied");
   group.replica(1).on_storage(group.now, SpaceChanged{.full = true});
   EXPECT_EQ(group.member(1).reserves_used, 1);
-  const Ticket put = group.put(1, "b");
-  const Ticket release = group.erase(1, "a");
-  const Ticket read = group.read(1);
+  const RequestId put = group.put(1, "b");
+  const RequestId release = group.erase(1, "a");
+  const RequestId read = group.read(1);
   group.settle();
   EXPECT_EQ(group.kind(put), "refused");
   EXPECT_EQ(group.kind(release), "applied");
   EXPECT_EQ(group.kind(read), "ready");
   group.replica(1).on_storage(group.now, SpaceChanged{.full = false});
-  const Ticket after = group.put(1, "b");
+  const RequestId after = group.put(1, "b");
   group.settle();
   EXPECT_EQ(group.kind(after), "applied");
 }
@@ -124,8 +124,8 @@ TEST(ReplicaTest, WithoutALeaderAWriteIsRefusedAsNotApplied) {
   group.crash(3);
   group.advance(seconds(3));
   ASSERT_EQ(group.leader(), 0U);
-  const Ticket put = group.put(1, "a");
-  const Ticket read = group.read(1);
+  const RequestId put = group.put(1, "a");
+  const RequestId read = group.read(1);
   group.advance(seconds(8));
   EXPECT_EQ(group.kind(put), "refused");
   EXPECT_EQ(group.kind(read), "refused");
@@ -141,7 +141,7 @@ TEST(ReplicaTest, AWriteOutlivesItsLeader) {
   const uint64_t follower = old == 1 ? 2 : 1;
   // Drop the forwarded write, so that the old leader never sees it.
   group.should_drop = [](uint64_t, uint64_t, const std::string& frame) { return is_forward(frame); };
-  const Ticket put = group.put(follower, "a");
+  const RequestId put = group.put(follower, "a");
   group.settle();
   group.should_drop = nullptr;
   group.crash(old);
@@ -162,9 +162,9 @@ TEST(ReplicaTest, ALostForwardIsSentAgainUnderItsNumber) {
     if (lost || !is_forward(frame)) return false;
     return lost = true;
   };
-  const Ticket first = group.put(follower, "a");
+  const RequestId first = group.put(follower, "a");
   group.settle();
-  const Ticket second = group.put(follower, "b");  // reveals the gap to the leader
+  const RequestId second = group.put(follower, "b");  // reveals the gap to the leader
   group.advance(milliseconds(100));
   EXPECT_TRUE(lost);
   EXPECT_EQ(group.kind(first), "applied");
@@ -185,7 +185,7 @@ TEST(ReplicaTest, ALostForwardIsSentAgainAfterTheLeaderWasLostSightOf) {
   group.should_drop = [&](uint64_t from, uint64_t to, const std::string& frame) {
     return to == follower || (from == follower && is_forward(frame));
   };
-  const Ticket put = group.put(follower, "a");
+  const RequestId put = group.put(follower, "a");
   for (int i = 0; i < 60 && group.replica(follower).raft().status().leader.is_set(); ++i)
     group.advance(milliseconds(50));
   ASSERT_FALSE(group.replica(follower).raft().status().leader.is_set());
@@ -207,7 +207,7 @@ TEST(ReplicaTest, WhatIsOnItsWayToTheLeaderIsSentOnce) {
     return false;
   };
   // Each message takes one round to arrive, so a write is always in flight.
-  std::vector<Ticket> puts;
+  std::vector<RequestId> puts;
   for (int round = 0; round < 300; ++round) {
     const size_t arriving = group.queued_messages();
     puts.push_back(group.put(follower, "key" + std::to_string(round)));
@@ -220,7 +220,7 @@ TEST(ReplicaTest, WhatIsOnItsWayToTheLeaderIsSentOnce) {
   }
   group.should_drop = nullptr;
   group.advance(milliseconds(100));
-  for (const Ticket put : puts) EXPECT_EQ(group.kind(put), "applied");
+  for (const RequestId put : puts) EXPECT_EQ(group.kind(put), "applied");
   EXPECT_EQ(sent, puts.size());
 }
 
@@ -230,9 +230,9 @@ TEST(ReplicaTest, OverloadIsRefusedAtOnce) {
   Group group(3, options);
   const uint64_t leader = group.elect();
   for (uint64_t id = 1; id <= 3; ++id) group.member(id).disk_stopped = true;
-  const Ticket a = group.put(leader, "a");
-  const Ticket b = group.put(leader, "b");
-  const Ticket c = group.put(leader, "c");
+  const RequestId a = group.put(leader, "a");
+  const RequestId b = group.put(leader, "b");
+  const RequestId c = group.put(leader, "c");
   EXPECT_EQ(group.kind(c), "refused");
   EXPECT_EQ(group.kind(a), "none");
   for (uint64_t id = 1; id <= 3; ++id) group.member(id).disk_stopped = false;
@@ -248,15 +248,15 @@ TEST(ReplicaTest, AnOverloadedLeaderRefusesWhatIsForwarded) {
   const uint64_t leader = group.elect();
   const uint64_t follower = leader == 1 ? 2 : 1;
   for (uint64_t id = 1; id <= 3; ++id) group.member(id).disk_stopped = true;
-  const Ticket first = group.put(leader, "first");
+  const RequestId first = group.put(leader, "first");
   group.settle();
-  const Ticket put = group.put(follower, "a");
+  const RequestId put = group.put(follower, "a");
   group.settle();
   EXPECT_EQ(group.kind(put), "refused");
   for (uint64_t id = 1; id <= 3; ++id) group.member(id).disk_stopped = false;
   group.advance(milliseconds(100));
   EXPECT_EQ(group.kind(first), "applied");
-  const Ticket again = group.put(follower, "b");
+  const RequestId again = group.put(follower, "b");
   group.advance(seconds(1));
   EXPECT_EQ(group.kind(again), "applied") << "the order of numbers goes on behind what was refused";
   EXPECT_EQ(group.count(leader, "a"), 0);
@@ -282,7 +282,7 @@ TEST(ReplicaTest, WhatIsProposedInOneTurnIsWrittenInBatches) {
     }
     EXPECT_EQ(found, commands);
   };
-  std::vector<Ticket> puts;
+  std::vector<RequestId> puts;
   puts.reserve(80);
   group.member(leader).disk_stopped = true;
   for (int i = 0; i < 40; ++i) puts.push_back(group.put(leader, "here" + std::to_string(i)));
@@ -297,7 +297,7 @@ TEST(ReplicaTest, WhatIsProposedInOneTurnIsWrittenInBatches) {
   check_writes(40);
   group.member(leader).disk_stopped = false;
   group.advance(seconds(1));
-  for (const Ticket put : puts) EXPECT_EQ(group.kind(put), "applied");
+  for (const RequestId put : puts) EXPECT_EQ(group.kind(put), "applied");
   group.put(leader, std::string(2 * kBatchBytes, 'k'));
   group.advance(milliseconds(100));
   EXPECT_EQ(group.count(leader, std::string(2 * kBatchBytes, 'k')), 1) << "one alone may be larger";

@@ -1,10 +1,10 @@
 conclave_library(conclave_raft
-  SOURCES check.cc codec.cc describe.cc election.cc follower.cc identity_verifier.cc invariants.cc leadership_transfer.cc log.cc
+  SOURCES check.cc codec.cc describe.cc election.cc follower.cc identity_verifier.cc leadership_transfer.cc log.cc
           log_fetcher.cc membership_changer.cc peer_set.cc persistent_state.cc raft.cc read_index.cc replicator.cc
           snapshot_transfer.cc step.cc
   DEPENDS conclave_base)
 conclave_library(conclave_raft_testing
-  SOURCES testing/cluster.cc testing/durable.cc
+  SOURCES testing/cluster.cc testing/durable.cc testing/invariants.cc
   DEPENDS conclave_raft)
 conclave_test(raft_test
   SOURCES chaos_test.cc dissertation_test.cc hostile_test.cc log_test.cc raft_test.cc recovery_test.cc script_test.cc

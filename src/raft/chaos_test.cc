@@ -14,7 +14,7 @@ class Chaos {
   explicit Chaos(uint64_t seed) : random_(seed), size_(random_.between(1, 5)), cluster_(size_, options(random_)) {
     if (random_.chance(1, 3)) clock_lease_ = true;
     faulty_disks_ = random_.coin();
-    membership_ = !faulty_disks_;
+    changes_membership_ = !faulty_disks_;
     for (uint64_t id = 1; id <= size_; ++id) {
       if (clock_lease_) cluster_.step(id, ClockLease{.enabled = true});
     }
@@ -80,7 +80,7 @@ class Chaos {
       if (cluster_.up(id)) cluster_.step(id, Transfer{.to = NodeId(random_.coin() ? random_server() : 0)});
     } else if (kind < 97) {
       if (cluster_.up(id) && cluster_.server(id).applied.value() > 0) cluster_.snapshot(id, random_.below(4));
-    } else if (membership_ && cluster_.up(id)) {
+    } else if (changes_membership_ && cluster_.up(id)) {
       change_membership(id);
     }
   }
@@ -151,7 +151,7 @@ class Chaos {
   Cluster cluster_;
   bool clock_lease_ = false;
   bool faulty_disks_ = false;
-  bool membership_ = false;
+  bool changes_membership_ = false;
   uint64_t commands_ = 0;
   uint64_t reads_ = 0;
 

@@ -13,9 +13,9 @@ bool in_bounds(Numbers... numbers) {
   return ((numbers.value() <= kProtocolNumberMax) && ...);
 }
 
-bool in_bounds(const Floor& floor) {
-  return in_bounds(floor.term, floor.boot, floor.incarnation, floor.last.term, floor.last.index) &&
-         floor.last.term <= floor.term;
+bool in_bounds(const DurableWatermark& watermark) {
+  return in_bounds(watermark.term, watermark.boot, watermark.incarnation, watermark.last.term, watermark.last.index) &&
+         watermark.last.term <= watermark.term;
 }
 
 Refusal require_valid_numbers(bool good) {
@@ -28,17 +28,17 @@ Refusal require_expected(bool good) {
 // Replies and TimeoutNow are valid for only one boot of the receiver. Requests are valid for any boot.
 struct RequiresMatchingBoot {
   bool operator()(const Hello& hello) const { return hello.answer; }
-  bool operator()(const SnapshotChunk& chunk) const { return chunk.pull != 0; }
+  bool operator()(const SnapshotChunk& chunk) const { return chunk.fetch_id != 0; }
   bool operator()(const VoteReply&) const { return true; }
   bool operator()(const AppendReply&) const { return true; }
   bool operator()(const SnapshotReply&) const { return true; }
   bool operator()(const ReadReply&) const { return true; }
-  bool operator()(const PullReply&) const { return true; }
+  bool operator()(const FetchReply&) const { return true; }
   bool operator()(const TimeoutNow&) const { return true; }
   bool operator()(const VoteRequest&) const { return false; }
   bool operator()(const AppendRequest&) const { return false; }
   bool operator()(const ReadRequest&) const { return false; }
-  bool operator()(const PullRequest&) const { return false; }
+  bool operator()(const FetchRequest&) const { return false; }
 };
 
 }  // namespace
@@ -67,14 +67,14 @@ class MessageChecker {
   }
 
   Refusal operator()(const Hello& hello) const {
-    if (!is_valid_position(hello.last) || !in_bounds(hello.floor)) return Refusal::kBadNumber;
+    if (!is_valid_position(hello.last) || !in_bounds(hello.watermark)) return Refusal::kBadNumber;
     return require_expected(!hello.answer || sender() != nullptr);
   }
   Refusal operator()(const VoteRequest& request) const {
     // A candidate has already entered the campaign's term. A pre-candidate is still in the previous term.
-    const Term campaign = request.pre ? header_.term.next() : header_.term;
+    const Term campaign = request.pre_vote ? header_.term.next() : header_.term;
     return require_valid_numbers(is_valid_position(request.last) && request.campaign_term == campaign &&
-                                 (request.pre || request.last.term < request.campaign_term));
+                                 (request.pre_vote || request.last.term < request.campaign_term));
   }
   Refusal operator()(const VoteReply& reply) const {
     return require_valid_numbers(is_valid_position(reply.last) && in_bounds(reply.campaign_term));
@@ -82,11 +82,11 @@ class MessageChecker {
   Refusal operator()(const AppendRequest& request) const {
     if (const Refusal refusal = check_leader(); refusal != Refusal::kNone) return refusal;
     if (!is_valid_position(request.prev) || !in_bounds(request.commit, request.round) ||
-        request.promise < Duration::zero() || request.floors.size > kMembersMax) {
+        request.promise < Duration::zero() || request.watermarks.size > kMembersMax) {
       return Refusal::kBadNumber;
     }
-    for (const Floor& floor : request.floors.view()) {
-      if (!in_bounds(floor)) return Refusal::kBadNumber;
+    for (const DurableWatermark& watermark : request.watermarks.view()) {
+      if (!in_bounds(watermark)) return Refusal::kBadNumber;
     }
     if (const Refusal refusal = check_entries(request.prev, request.entries); refusal != Refusal::kNone) return refusal;
     return check_consistency(request);
@@ -103,9 +103,9 @@ class MessageChecker {
     return beyond ? Refusal::kBeyondLog : Refusal::kNone;
   }
   Refusal operator()(const SnapshotChunk& chunk) const {
-    if (chunk.pull == 0) {
+    if (chunk.fetch_id == 0) {
       if (const Refusal refusal = check_leader(); refusal != Refusal::kNone) return refusal;
-    } else if (!matches_fetch(chunk.pull) || chunk.mark.last.index <= raft_.commit()) {
+    } else if (!matches_fetch(chunk.fetch_id) || chunk.mark.last.index <= raft_.commit()) {
       return Refusal::kUnexpected;
     }
     if (!chunk.mark.membership.invalid_reason().empty()) return Refusal::kBadMembershipEntry;
@@ -118,7 +118,7 @@ class MessageChecker {
   }
   Refusal operator()(const SnapshotReply& reply) const {
     if (!is_valid_position(reply.last)) return Refusal::kBadNumber;
-    if (reply.pull != 0 || header_.term > raft_.vote().term) return Refusal::kNone;
+    if (reply.fetch_id != 0 || header_.term > raft_.vote().term) return Refusal::kNone;
     const Peer* peer = sender();
     return require_expected(raft_.role() == Role::kLeader && header_.term == raft_.vote().term && peer != nullptr &&
                             peer->mode == Peer::ReplicationMode::kSnapshot && reply.last == peer->snapshot.last);
@@ -132,10 +132,10 @@ class MessageChecker {
   Refusal operator()(const TimeoutNow&) const {
     return header_.term < raft_.vote().term ? Refusal::kUnexpected : check_leader();
   }
-  Refusal operator()(const PullRequest& request) const {
+  Refusal operator()(const FetchRequest& request) const {
     return require_valid_numbers(is_valid_position(request.prev) && is_valid_position(request.proof));
   }
-  Refusal operator()(const PullReply& reply) const {
+  Refusal operator()(const FetchReply& reply) const {
     if (!is_valid_position(reply.prev) || !is_valid_position(reply.last)) return Refusal::kBadNumber;
     if (const Refusal refusal = check_entries(reply.prev, reply.entries); refusal != Refusal::kNone) return refusal;
     const LogFetch& fetch = raft_.fetcher_.fetch();
@@ -220,7 +220,7 @@ class MessageChecker {
     const Log& log = raft_.log();
     const LogIndex known = std::max(raft_.commit(), log.start().index);
     const Position prev = request.prev;
-    const bool comparable = prev.index >= log.start().index && prev.index <= log.contiguous_last();
+    const bool comparable = prev.index >= log.start().index && prev.index <= log.last_contiguous_index();
     if (comparable && prev.index <= known && !log.matches(prev)) return Refusal::kConflictsWithCommitted;
     if (prev.index >= log.start().index && !log.matches(prev)) return Refusal::kNone;
     // A leader must not overwrite entries that it sent in this term either (Leader Append-Only, dissertation 3.5).

@@ -38,12 +38,12 @@ class Encoder {
     put(position.term);
     put(position.index);
   }
-  void put(const Floor& floor) {
-    put(floor.node);
-    put(floor.boot);
-    put(floor.incarnation);
-    put(floor.term);
-    put(floor.last);
+  void put(const DurableWatermark& watermark) {
+    put(watermark.node);
+    put(watermark.boot);
+    put(watermark.incarnation);
+    put(watermark.term);
+    put(watermark.last);
   }
   // Indexes are not encoded, because they follow from the message's `prev`.
   void put(const EntrySlices& entries) {
@@ -57,16 +57,16 @@ class Encoder {
   void operator()(const Hello& body) {
     put(body.last);
     put(body.answer);
-    put(body.floor);
+    put(body.watermark);
   }
   void operator()(const VoteRequest& body) {
-    put(body.pre);
+    put(body.pre_vote);
     put(body.transfer);
     put(body.campaign_term);
     put(body.last);
   }
   void operator()(const VoteReply& body) {
-    put(body.pre);
+    put(body.pre_vote);
     put(body.campaign_term);
     put(body.granted);
     writer_.fixed<uint8_t>(static_cast<uint8_t>(body.refusal));
@@ -77,8 +77,8 @@ class Encoder {
     put(body.commit);
     put(body.round);
     put(static_cast<uint64_t>(body.promise.count()));
-    put(uint64_t{body.floors.size});
-    for (const Floor& floor : body.floors.view()) put(floor);
+    put(uint64_t{body.watermarks.size});
+    for (const DurableWatermark& watermark : body.watermarks.view()) put(watermark);
     put(body.entries);
   }
   void operator()(const AppendReply& body) {
@@ -90,7 +90,7 @@ class Encoder {
     put(body.hint);
   }
   void operator()(const SnapshotChunk& body) {
-    put(body.pull);
+    put(body.fetch_id);
     put(body.mark.last);
     std::string membership;
     body.mark.membership.encode(membership);
@@ -101,7 +101,7 @@ class Encoder {
     writer_.sized(body.bytes);
   }
   void operator()(const SnapshotReply& body) {
-    put(body.pull);
+    put(body.fetch_id);
     put(body.last);
     put(body.offset);
     put(body.installed);
@@ -113,12 +113,12 @@ class Encoder {
     put(body.index);
   }
   void operator()(const TimeoutNow&) {}
-  void operator()(const PullRequest& body) {
+  void operator()(const FetchRequest& body) {
     put(body.id);
     put(body.prev);
     put(body.proof);
   }
-  void operator()(const PullReply& body) {
+  void operator()(const FetchReply& body) {
     put(body.id);
     put(body.ok);
     put(body.prev);
@@ -151,12 +151,12 @@ class Decoder {
     get(position.term);
     get(position.index);
   }
-  void get(Floor& floor) {
-    get(floor.node);
-    get(floor.boot);
-    get(floor.incarnation);
-    get(floor.term);
-    get(floor.last);
+  void get(DurableWatermark& watermark) {
+    get(watermark.node);
+    get(watermark.boot);
+    get(watermark.incarnation);
+    get(watermark.term);
+    get(watermark.last);
   }
   // Decodes the entries into the decoder's vector. The message is pointed at them after decoding.
   void get_entries(LogIndex prev) {
@@ -181,16 +181,16 @@ class Decoder {
   void operator()(Hello& body) {
     get(body.last);
     get(body.answer);
-    get(body.floor);
+    get(body.watermark);
   }
   void operator()(VoteRequest& body) {
-    get(body.pre);
+    get(body.pre_vote);
     get(body.transfer);
     get(body.campaign_term);
     get(body.last);
   }
   void operator()(VoteReply& body) {
-    get(body.pre);
+    get(body.pre_vote);
     get(body.campaign_term);
     get(body.granted);
     const auto refusal = reader_.fixed<uint8_t>();
@@ -209,14 +209,14 @@ class Decoder {
       return;
     }
     body.promise = Duration(static_cast<int64_t>(promise));
-    uint64_t floors = 0;
-    get(floors);
-    if (floors > kMembersMax) {
+    uint64_t watermarks = 0;
+    get(watermarks);
+    if (watermarks > kMembersMax) {
       reader_.reject();
       return;
     }
-    body.floors.size = static_cast<uint32_t>(floors);
-    for (uint64_t i = 0; i < floors; ++i) get(body.floors.items[i]);
+    body.watermarks.size = static_cast<uint32_t>(watermarks);
+    for (uint64_t i = 0; i < watermarks; ++i) get(body.watermarks.items[i]);
     get_entries(body.prev.index);
   }
   void operator()(AppendReply& body) {
@@ -228,7 +228,7 @@ class Decoder {
     get(body.hint);
   }
   void operator()(SnapshotChunk& body) {
-    get(body.pull);
+    get(body.fetch_id);
     get(body.mark.last);
     Result<Membership> membership = Membership::decode(reader_.sized());
     if (!membership) {
@@ -242,7 +242,7 @@ class Decoder {
     bytes = std::string(reader_.sized());
   }
   void operator()(SnapshotReply& body) {
-    get(body.pull);
+    get(body.fetch_id);
     get(body.last);
     get(body.offset);
     get(body.installed);
@@ -254,12 +254,12 @@ class Decoder {
     get(body.index);
   }
   void operator()(TimeoutNow&) {}
-  void operator()(PullRequest& body) {
+  void operator()(FetchRequest& body) {
     get(body.id);
     get(body.prev);
     get(body.proof);
   }
-  void operator()(PullReply& body) {
+  void operator()(FetchReply& body) {
     get(body.id);
     get(body.ok);
     get(body.prev);
@@ -295,7 +295,7 @@ void encode(const Message& message, std::string& out) {
   encoder.put(message.header.boot);
   encoder.put(message.header.to_boot);
   encoder.put(message.header.incarnation);
-  encoder.put(message.header.proven);
+  encoder.put(message.header.identity_proven);
   std::visit(encoder, message.body);
 }
 
@@ -314,14 +314,14 @@ Result<OwnedMessage> OwnedMessage::decode(ByteView bytes) {
   decoder.get(header.boot);
   decoder.get(header.to_boot);
   decoder.get(header.incarnation);
-  decoder.get(header.proven);
+  decoder.get(header.identity_proven);
   if (!decoder.reader().ok()) return fail(ErrorCode::kMalformed, "peer message: bad header");
   if (!decoder.get_body(kind, owned.message_.body)) return fail(ErrorCode::kMalformed, "peer message of kind {}", kind);
   if (!decoder.reader().finished()) return fail(ErrorCode::kMalformed, "peer message of kind {}: bad body", kind);
   owned.entries_ = std::move(decoder.entries);
   owned.bytes_ = std::move(decoder.bytes);
   if (auto* append = std::get_if<AppendRequest>(&owned.message_.body)) append->entries = EntrySlices(owned.entries_);
-  if (auto* fetched = std::get_if<PullReply>(&owned.message_.body)) fetched->entries = EntrySlices(owned.entries_);
+  if (auto* fetched = std::get_if<FetchReply>(&owned.message_.body)) fetched->entries = EntrySlices(owned.entries_);
   if (auto* chunk = std::get_if<SnapshotChunk>(&owned.message_.body)) {
     // Force a heap allocation. With the small-string optimization, moving the message would invalidate the view.
     owned.bytes_.reserve(64);
@@ -337,7 +337,7 @@ OwnedMessage OwnedMessage::copy_of(const Message& message) {
     owned.adopt_entries(append->entries);
     append->entries = EntrySlices(owned.entries_);
   }
-  if (auto* fetched = std::get_if<PullReply>(&owned.message_.body)) {
+  if (auto* fetched = std::get_if<FetchReply>(&owned.message_.body)) {
     owned.adopt_entries(fetched->entries);
     fetched->entries = EntrySlices(owned.entries_);
   }

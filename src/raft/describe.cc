@@ -29,18 +29,18 @@ namespace {
 struct BodyDescriber {
   std::string operator()(const Hello& body) const {
     std::string text = fmt::format("{} last {}", body.answer ? "hello-answer" : "hello", describe(body.last));
-    if (body.floor.term.value() > 0) {
-      text += fmt::format(" floor t{} {} incarnation {}", body.floor.term, describe(body.floor.last),
-                          body.floor.incarnation);
+    if (body.watermark.term.value() > 0) {
+      text += fmt::format(" floor t{} {} incarnation {}", body.watermark.term, describe(body.watermark.last),
+                          body.watermark.incarnation);
     }
     return text;
   }
   std::string operator()(const VoteRequest& body) const {
-    return fmt::format("{}{} for t{} last {}", body.pre ? "pre-vote" : "vote", body.transfer ? " by transfer" : "",
+    return fmt::format("{}{} for t{} last {}", body.pre_vote ? "pre-vote" : "vote", body.transfer ? " by transfer" : "",
                        body.campaign_term, describe(body.last));
   }
   std::string operator()(const VoteReply& body) const {
-    std::string text = fmt::format("{} for t{} ", body.pre ? "pre-vote-reply" : "vote-reply", body.campaign_term);
+    std::string text = fmt::format("{} for t{} ", body.pre_vote ? "pre-vote-reply" : "vote-reply", body.campaign_term);
     if (body.granted) return text + "granted";
     return text + fmt::format("refused ({}) last {}", to_string(body.refusal), describe(body.last));
   }
@@ -59,7 +59,8 @@ struct BodyDescriber {
   }
   std::string operator()(const SnapshotChunk& body) const {
     return fmt::format("snapshot {} offset {} bytes {} of {}{}", describe(body.mark.last), body.offset,
-                       body.bytes.size(), body.total, body.pull > 0 ? fmt::format(" for pull {}", body.pull) : "");
+                       body.bytes.size(), body.total,
+                       body.fetch_id > 0 ? fmt::format(" for pull {}", body.fetch_id) : "");
   }
   std::string operator()(const SnapshotReply& body) const {
     return fmt::format("snapshot-reply {} offset {}{}", describe(body.last), body.offset,
@@ -71,11 +72,11 @@ struct BodyDescriber {
                    : fmt::format("read-reply {} failed", body.id);
   }
   std::string operator()(const TimeoutNow&) const { return "timeout-now"; }
-  std::string operator()(const PullRequest& body) const {
+  std::string operator()(const FetchRequest& body) const {
     return fmt::format("pull {} after {}", body.id, describe(body.prev)) +
            (body.proof.index.value() > 0 ? fmt::format(" proof {}", describe(body.proof)) : "");
   }
-  std::string operator()(const PullReply& body) const {
+  std::string operator()(const FetchReply& body) const {
     return fmt::format("pull-reply {} {} {} last {} {}", body.id, body.ok ? "after" : "disagrees, at or before",
                        describe(body.prev), describe(body.last), describe(body.entries));
   }
@@ -106,7 +107,7 @@ std::string describe(const Status& status) {
                                  status.leader, describe(status.last), status.commit, status.durable);
   if (!status.voter)
     text += fmt::format(" no voter (incarnation {}, {})", status.incarnation, to_string(status.certainty));
-  if (!status.proven) text += " unproven";
+  if (!status.identity_proven) text += " unproven";
   if (status.has_gap) text += " gap";
   if (status.transferring) text += " transferring";
   if (status.quorum_lost) text += " quorum lost";

@@ -18,7 +18,7 @@ bool is_append_reply(const Message& message) {
 }
 bool is_vote(const Message& message) {
   const auto* request = std::get_if<VoteRequest>(&message.body);
-  return request != nullptr && !request->pre;
+  return request != nullptr && !request->pre_vote;
 }
 
 class DissertationTest : public testing::Test {
@@ -42,7 +42,7 @@ class DissertationTest : public testing::Test {
                                              .boot = cluster.server(from).boot,
                                              .to_boot = cluster.server(to).boot,
                                              .incarnation = Incarnation(1),
-                                             .proven = true},
+                                             .identity_proven = true},
                                   .body = body});
   }
   // Delivers a message to server `to` and returns its first reply.
@@ -348,7 +348,8 @@ TEST_F(DissertationTest, S51_ASnapshotOfAPrefixLeavesTheSuffixStanding) {
   cluster.stop_disk(3);
   for (const char* command : {"a", "b"}) cluster.propose(1, command);
   cluster.deliver_all();
-  const SnapshotMark mark{.last = {.term = Term(1), .index = LogIndex(2)}, .membership = cluster.raft(1).membership()};
+  const SnapshotMetadata mark{.last = {.term = Term(1), .index = LogIndex(2)},
+                              .membership = cluster.raft(1).membership()};
   cluster.start_disk(3);
   cluster.isolate(3);
   // Deliver a late chunk of a snapshot that the server no longer needs.
@@ -420,7 +421,7 @@ TEST_F(DissertationTest, S641_ARestartedServerKeepsThePromisesItForgot) {
   cluster.isolate(2);
   cluster.crash(2);
   cluster.restart(2);
-  const Message reply = answer(3, 2, 1, VoteRequest{.pre = true, .campaign_term = Term(2), .last = last(2)});
+  const Message reply = answer(3, 2, 1, VoteRequest{.pre_vote = true, .campaign_term = Term(2), .last = last(2)});
   EXPECT_FALSE(std::get<VoteReply>(reply.body).granted);
   EXPECT_EQ(std::get<VoteReply>(reply.body).refusal, VoteRefusal::kPromised);
 }
@@ -431,7 +432,7 @@ TEST_F(DissertationTest, S96_APreVoteChangesNothingAtTheReceiver) {
   cluster.crash(1);
   cluster.step(2, LinkBroken{.peer = NodeId(1)});
   const Vote before = cluster.raft(2).vote();
-  const Message reply = answer(3, 2, 1, VoteRequest{.pre = true, .campaign_term = Term(2), .last = last(2)});
+  const Message reply = answer(3, 2, 1, VoteRequest{.pre_vote = true, .campaign_term = Term(2), .last = last(2)});
   EXPECT_TRUE(std::get<VoteReply>(reply.body).granted);
   EXPECT_EQ(cluster.raft(2).vote(), before);
 }

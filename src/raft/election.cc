@@ -35,7 +35,7 @@ bool Election::has_live_leader() const {
 }
 
 bool Election::can_campaign() const {
-  return role_ != Role::kLeader && identity_.proven() && state_.is_voter() && !log_.has_gap() &&
+  return role_ != Role::kLeader && identity_.identity_proven() && state_.is_voter() && !log_.has_gap() &&
          context_.now >= no_vote_until_ && context_.now >= promised_until_ && !fetcher_.is_catching_up();
 }
 
@@ -81,7 +81,7 @@ void Election::on_peer_restarted(const Header& header) {
   if (header.from == leader_ && role_ == Role::kFollower && header.term == vote_.term) {
     // The leader restarted, so it cannot lead this term again.
     leader_ = NodeId();
-    retry_soon();
+    retry_election_soon();
   }
 }
 
@@ -105,13 +105,13 @@ void Election::on_leader_message(const Header& header) {
 
 void Election::handle(const Header& header, const VoteRequest& request) {
   auto refuse_with = [&](VoteRefusal refusal) {
-    peers_.send(header.from, VoteReply{.pre = request.pre,
+    peers_.send(header.from, VoteReply{.pre_vote = request.pre_vote,
                                        .campaign_term = request.campaign_term,
                                        .granted = false,
                                        .refusal = refusal,
                                        .last = log_.last()});
   };
-  if (request.campaign_term < vote_.term || (request.pre && request.campaign_term == vote_.term)) {
+  if (request.campaign_term < vote_.term || (request.pre_vote && request.campaign_term == vote_.term)) {
     refuse_with(VoteRefusal::kStaleTerm);
     return;
   }
@@ -129,12 +129,12 @@ void Election::handle(const Header& header, const VoteRequest& request) {
     refuse_with(VoteRefusal::kPromised);
     return;
   }
-  if (!request.pre && request.campaign_term > vote_.term) become_follower(request.campaign_term, NodeId());
-  if (!identity_.proven()) {
+  if (!request.pre_vote && request.campaign_term > vote_.term) become_follower(request.campaign_term, NodeId());
+  if (!identity_.identity_proven()) {
     refuse_with(VoteRefusal::kMayNotVote);
     return;
   }
-  if (!request.pre && vote_.candidate.is_set() && vote_.candidate != header.from) {
+  if (!request.pre_vote && vote_.candidate.is_set() && vote_.candidate != header.from) {
     refuse_with(VoteRefusal::kAlreadyVoted);
     return;
   }
@@ -142,7 +142,7 @@ void Election::handle(const Header& header, const VoteRequest& request) {
     refuse_with(VoteRefusal::kLogBehind);
     return;
   }
-  if (!request.pre) {
+  if (!request.pre_vote) {
     if (leader_.is_set()) {
       // This term already has a leader.
       refuse_with(VoteRefusal::kLeaderAlive);
@@ -154,17 +154,18 @@ void Election::handle(const Header& header, const VoteRequest& request) {
   }
   peers_.send(
       header.from,
-      VoteReply{.pre = request.pre, .campaign_term = request.campaign_term, .granted = true, .last = log_.last()});
+      VoteReply{
+          .pre_vote = request.pre_vote, .campaign_term = request.campaign_term, .granted = true, .last = log_.last()});
 }
 
 void Election::handle(const Header& header, const VoteReply& reply) {
   if (header.term > vote_.term) {
     // This server's term was stale. Retry in the newer term.
     become_follower(header.term, NodeId());
-    retry_soon();
+    retry_election_soon();
     return;
   }
-  const bool mine = (role_ == Role::kPreCandidate && reply.pre) || (role_ == Role::kCandidate && !reply.pre);
+  const bool mine = (role_ == Role::kPreCandidate && reply.pre_vote) || (role_ == Role::kCandidate && !reply.pre_vote);
   if (!mine || reply.campaign_term != campaign_term_) return;  // a reply to an earlier campaign
   Peer* peer = peers_.find_peer(header.from);
   if (peer == nullptr) return;
@@ -181,7 +182,7 @@ void Election::handle(const Header& header, const VoteReply& reply) {
 
 void Election::handle(const Header& header, const TimeoutNow&) {
   become_follower(header.term, header.from);
-  if (!identity_.proven() || !state_.is_voter() || log_.has_gap()) {
+  if (!identity_.identity_proven() || !state_.is_voter() || log_.has_gap()) {
     REACHED(handover_not_taken);
     return;
   }
@@ -218,16 +219,16 @@ void Election::start_pre_vote() {
   reset_deadline();
   fetcher_.clear_catch_up_source();
   for (const Peer& peer : peers_) {
-    peers_.send(peer.id, VoteRequest{.pre = true, .campaign_term = campaign_term_, .last = log_.last()});
+    peers_.send(peer.id, VoteRequest{.pre_vote = true, .campaign_term = campaign_term_, .last = log_.last()});
   }
   count_votes();
 }
 
 void Election::count_votes() {
-  const bool pre = role_ == Role::kPreCandidate;
-  if (!pre && role_ != Role::kCandidate) return;
+  const bool pre_vote = role_ == Role::kPreCandidate;
+  if (!pre_vote && role_ != Role::kCandidate) return;
   if (has_campaign_quorum([](const Peer& peer) { return peer.vote_response == Peer::VoteResponse::kGranted; })) {
-    if (pre) {
+    if (pre_vote) {
       campaign(false);
     } else if (state_.is_vote_durable()) {
       // The candidate's own vote counts only once it is durable (dissertation 3.4, 11.7.3).
@@ -239,7 +240,7 @@ void Election::count_votes() {
     return peer.vote_response == Peer::VoteResponse::kGranted ||
            (peer.vote_response == Peer::VoteResponse::kNoResponse && !peer.link_broken);
   });
-  if (pre) {
+  if (pre_vote) {
     if (!is_blocked_by_stale_log()) return;
     // Fetch the missing entries from a peer, but first wait for votes that may still arrive. The longer log may have
     // holes that cannot be fetched, and its server's vote may not be needed.
@@ -254,7 +255,7 @@ void Election::count_votes() {
     // The outstanding votes are too few to win.
     REACHED(election_split);
     role_ = Role::kFollower;
-    retry_soon();
+    retry_election_soon();
   }
 }
 
@@ -276,7 +277,7 @@ void Election::reset_deadline() {
               extra_campaign_delay(options_.election_timeout);
 }
 
-void Election::retry_soon() {
+void Election::retry_election_soon() {
   deadline_ = context_.now + context_.random.between(Duration::zero(), options_.election_timeout / 4) +
               extra_campaign_delay(options_.election_timeout / 4);
 }
@@ -291,8 +292,9 @@ void Election::campaign(bool transfer) {
   for (Peer& peer : peers_) peer.vote_response = Peer::VoteResponse::kNoResponse;
   reset_deadline();
   for (const Peer& peer : peers_) {
-    peers_.send(peer.id,
-                VoteRequest{.pre = false, .transfer = transfer, .campaign_term = campaign_term_, .last = log_.last()});
+    peers_.send(
+        peer.id,
+        VoteRequest{.pre_vote = false, .transfer = transfer, .campaign_term = campaign_term_, .last = log_.last()});
   }
   count_votes();
 }

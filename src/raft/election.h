@@ -49,7 +49,7 @@ class Election {
   void reset_deadline();
   // Schedules the next attempt after a failed election. A quarter of the timeout is enough to separate two candidates
   // that just collided.
-  void retry_soon();
+  void retry_election_soon();
 
  private:
   void campaign(bool transfer);

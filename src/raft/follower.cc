@@ -15,7 +15,7 @@ Follower::Follower(const StepContext& context, PersistentState& state, PeerSet& 
       state_(state),
       peers_(peers),
       election_(election),
-      changer_(changer),
+      membership_changer_(changer),
       fetcher_(fetcher),
       options_(context.options),
       log_(state.log()),
@@ -28,7 +28,7 @@ void Follower::reset() {
 
 void Follower::on_hole_found() {
   // Entries after the hole must not be acknowledged until the hole is repaired.
-  verified_index_ = std::min(verified_index_, std::max(log_.contiguous_last(), state_.snapshot().last.index));
+  verified_index_ = std::min(verified_index_, std::max(log_.last_contiguous_index(), state_.snapshot().last.index));
 }
 
 void Follower::handle(const Header& header, const AppendRequest& request) {
@@ -39,7 +39,7 @@ void Follower::handle(const Header& header, const AppendRequest& request) {
     return;
   }
   election_.on_leader_message(header);
-  peers_.merge_watermarks(request.floors);
+  peers_.merge_watermarks(request.watermarks);
 
   AppendReply reply{.round = request.round};
   if (request.promise > Duration::zero() && request.promise <= options_.election_timeout) {
@@ -50,19 +50,19 @@ void Follower::handle(const Header& header, const AppendRequest& request) {
   // Compacted entries need no comparison: they are committed, so the leader has them (Leader Completeness).
   if (!log_.matches(request.prev) && request.prev.index >= log_.start().index) {
     reply.rejected = request.prev.index;
-    reply.hint = request.prev.index > log_.contiguous_last()
-                     ? log_.position_at(std::max(log_.contiguous_last(), log_.start().index))
+    reply.hint = request.prev.index > log_.last_contiguous_index()
+                     ? log_.position_at(std::max(log_.last_contiguous_index(), log_.start().index))
                      : log_.last_at_or_before(request.prev.index, request.prev.term);
     peers_.send(header.from, reply);
     return;
   }
   merge(request.entries);
   const LogIndex end = request.prev.index + request.entries.size();
-  verified_index_ = std::max(verified_index_, std::min(end, log_.contiguous_last()));
+  verified_index_ = std::max(verified_index_, std::min(end, log_.last_contiguous_index()));
   const LogIndex commit = std::min(request.commit, verified_index_);
   if (commit > state_.commit()) {
     state_.set_commit(commit);
-    changer_.on_configuration_committed();
+    membership_changer_.on_configuration_committed();
   }
   reply.ok = true;
   if (request.entries.empty()) {
@@ -104,7 +104,7 @@ void Follower::merge(const EntrySlices& entries) {
           const bool last_of_gap = gap->from == gap->to;
           state_.fill_hole(entry);
           if (same && last_of_gap && entry.index < log_.last_index()) state_.close_first_gap();
-          if (entry.type == EntryType::kConfiguration) changer_.adopt_configuration(log_.entry(entry.index));
+          if (entry.type == EntryType::kConfiguration) membership_changer_.adopt_configuration(log_.entry(entry.index));
         } else if (gap != nullptr && gap->from == entry.index) {
           // The sender has the same entry after the gap, so the suffix belongs to this log (see log.h).
           REACHED(suffix_behind_hole_proven);
@@ -115,21 +115,21 @@ void Follower::merge(const EntrySlices& entries) {
       // The conflicting suffix was never committed. Remove it and its configurations (dissertation 3.5, 4.1).
       REACHED(suffix_truncated);
       state_.truncate_from(entry.index);
-      changer_.sync_peers();
+      membership_changer_.sync_peers();
     }
     state_.append(entry);
-    if (entry.type == EntryType::kConfiguration) changer_.adopt_configuration(entry);
+    if (entry.type == EntryType::kConfiguration) membership_changer_.adopt_configuration(entry);
   }
   if (!log_.has_gap() && fetcher_.fetch().kind == LogFetch::Kind::kRepair) fetcher_.stop();
 }
 
-void Follower::install_snapshot(const SnapshotMark& mark) {
+void Follower::install_snapshot(const SnapshotMetadata& mark) {
   const LogIndex index = mark.last.index;
   if (index <= state_.commit() || election_.role() == Role::kLeader) return;
   REACHED(snapshot_installed);
   const bool kept_suffix = state_.install_snapshot(mark);
   verified_index_ = kept_suffix ? std::max(verified_index_, index) : index;
-  changer_.sync_peers();
+  membership_changer_.sync_peers();
   context_.output->install = mark;
 }
 

@@ -25,14 +25,14 @@ class Follower {
   void handle(const Header& header, const AppendRequest& request);
   // Merges entries that follow a matching position. MessageChecker has ruled out conflicts with committed entries.
   void merge(const EntrySlices& entries);
-  void install_snapshot(const SnapshotMark& mark);
+  void install_snapshot(const SnapshotMetadata& mark);
 
  private:
   const StepContext& context_;
   PersistentState& state_;
   PeerSet& peers_;
   Election& election_;
-  MembershipChanger& changer_;
+  MembershipChanger& membership_changer_;
   LogFetcher& fetcher_;
   const Options& options_;
   const Log& log_;

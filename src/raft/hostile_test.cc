@@ -3,8 +3,8 @@
 
 #include "base/random.h"
 #include "raft/describe.h"
-#include "raft/invariants.h"
 #include "raft/testing/cluster.h"
+#include "raft/testing/invariants.h"
 
 namespace conclave::raft {
 namespace {
@@ -35,7 +35,7 @@ class HostileTest : public testing::Test {
                        .boot = Boot(1),
                        .to_boot = Boot(1),
                        .incarnation = Incarnation(1),
-                       .proven = true},
+                       .identity_proven = true},
             .body = body};
   }
   void expect_refused(const Message& message, Refusal reason) {
@@ -131,7 +131,7 @@ TEST_F(HostileTest, AcknowledgementsOfWhatWasNeverSent) {
   Message stranger = to_leader(AppendReply{.ok = true});
   stranger.header.from = NodeId(9);
   expect_refused(stranger, Refusal::kUnknownSender);
-  expect_refused(to_leader(PullReply{.id = 5}), Refusal::kUnexpected);
+  expect_refused(to_leader(FetchReply{.id = 5}), Refusal::kUnexpected);
   expect_refused(to_leader(SnapshotReply{.last = {.term = Term(1), .index = LogIndex(2)}}), Refusal::kUnexpected);
   expect_refused(to_leader(ReadReply{.id = ReadId(3), .ok = true}), Refusal::kUnexpected);
 }
@@ -153,7 +153,7 @@ TEST_F(HostileTest, RejectsInvalidSnapshots) {
   bad.mark.membership = Membership();
   expect_refused(from_leader(bad), Refusal::kBadMembershipEntry);
   bad = chunk;
-  bad.pull = 77;
+  bad.fetch_id = 77;
   expect_refused(from_leader(bad), Refusal::kUnexpected);
 }
 
@@ -211,18 +211,18 @@ TEST_F(HostileTest, ADelayedMessageDoesNotRestoreAnOldIncarnation) {
                               .boot = Boot(5),
                               .to_boot = Boot(1),
                               .incarnation = Incarnation(incarnation),
-                              .proven = incarnation == 5},
+                              .identity_proven = incarnation == 5},
                    .body = Hello{}};
   };
   auto peer = [&] { return *std::ranges::find(cluster.raft(1).peers(), NodeId(3), &Peer::id); };
   cluster.step(1, Receive{.message = hello(1)});
   EXPECT_EQ(peer().incarnation, Incarnation(1));
-  EXPECT_FALSE(peer().proven);
+  EXPECT_FALSE(peer().identity_proven);
   cluster.step(1, Receive{.message = hello(5)});
   EXPECT_EQ(peer().incarnation, Incarnation(5));
   cluster.step(1, Receive{.message = hello(1)});
   EXPECT_EQ(peer().incarnation, Incarnation(5));
-  EXPECT_TRUE(peer().proven);
+  EXPECT_TRUE(peer().identity_proven);
 }
 
 // Sends well-formed messages with random, nearly correct numbers. No server may crash or violate an invariant, and a
@@ -249,7 +249,7 @@ TEST(HostileFuzz, RandomBelievableMessages) {
     } else if (round % 3 == 2) {
       // Start with a hole that is being repaired.
       cluster.set_filter([](const Message& message) {
-        return std::holds_alternative<PullReply>(message.body) || std::holds_alternative<AppendRequest>(message.body);
+        return std::holds_alternative<FetchReply>(message.body) || std::holds_alternative<AppendRequest>(message.body);
       });
       cluster.crash(2);
       cluster.restart(2, {LogIndex(2), LogIndex(3)}, random.coin());
@@ -280,16 +280,18 @@ TEST(HostileFuzz, RandomBelievableMessages) {
       }
       switch (random.below(12)) {
         case 0:
-          body =
-              Hello{.last = position(), .answer = random.coin(), .floor = {.node = NodeId(to), .term = Term(number())}};
+          body = Hello{
+              .last = position(), .answer = random.coin(), .watermark = {.node = NodeId(to), .term = Term(number())}};
           break;
         case 1:
-          body = VoteRequest{
-              .pre = random.coin(), .transfer = random.coin(), .campaign_term = Term(number()), .last = position()};
+          body = VoteRequest{.pre_vote = random.coin(),
+                             .transfer = random.coin(),
+                             .campaign_term = Term(number()),
+                             .last = position()};
           break;
         case 2:
           body = VoteReply{
-              .pre = random.coin(), .campaign_term = Term(number()), .granted = random.coin(), .last = position()};
+              .pre_vote = random.coin(), .campaign_term = Term(number()), .granted = random.coin(), .last = position()};
           break;
         case 3:
         case 4:
@@ -305,7 +307,7 @@ TEST(HostileFuzz, RandomBelievableMessages) {
                              .hint = position()};
           break;
         case 6:
-          body = SnapshotChunk{.pull = random.below(2),
+          body = SnapshotChunk{.fetch_id = random.below(2),
                                .mark = {.last = position(), .membership = cluster.raft(1).membership()},
                                .commit = LogIndex(number()),
                                .offset = 0,
@@ -314,7 +316,7 @@ TEST(HostileFuzz, RandomBelievableMessages) {
           break;
         case 7:
           body = SnapshotReply{
-              .pull = random.below(3), .last = position(), .offset = number(), .installed = random.coin()};
+              .fetch_id = random.below(3), .last = position(), .offset = number(), .installed = random.coin()};
           break;
         case 8:
           body = ReadRequest{.id = ReadId(number())};
@@ -323,10 +325,10 @@ TEST(HostileFuzz, RandomBelievableMessages) {
           body = TimeoutNow{};
           break;
         case 10:
-          body = PullRequest{.id = number(), .prev = position(), .proof = position()};
+          body = FetchRequest{.id = number(), .prev = position(), .proof = position()};
           break;
         default:
-          body = PullReply{
+          body = FetchReply{
               .id = number(), .ok = random.coin(), .prev = prev, .last = position(), .entries = EntrySlices(entries)};
       }
       const uint64_t claimed = random.chance(1, 10) ? random.below(12) : (to % 3) + 1;
@@ -337,7 +339,7 @@ TEST(HostileFuzz, RandomBelievableMessages) {
                                        .boot = Boot(random.chance(1, 10) ? number() : random.between(uint64_t{1}, 2)),
                                        .to_boot = Boot(random.below(3)),
                                        .incarnation = Incarnation(random.below(3)),
-                                       .proven = random.coin()},
+                                       .identity_proven = random.coin()},
                             .body = body};
       const std::string before = fingerprint(cluster, to);
       const Output& output = cluster.step(to, Receive{.message = message});

@@ -42,19 +42,20 @@ void IdentityVerifier::handle(const Header& header, const Hello& hello) {
   if (!hello.answer) {
     Hello answer{.last = log_.last(), .answer = true};
     // Report the watermark from the sender's earlier boots.
-    if (peer != nullptr) answer.floor = peer->floor.boot < header.boot ? peer->floor : peer->earlier_watermark;
+    if (peer != nullptr)
+      answer.watermark = peer->watermark.boot < header.boot ? peer->watermark : peer->earlier_watermark;
     peers_.send(header.from, answer);
     if (election_.role() == Role::kLeader && peer != nullptr) replicator_.send_appends(*peer);
     return;
   }
   // A peer that lost all its data does not know this server's boot, and its reply proves nothing.
   if (header.to_boot != options_.boot) return;
-  const Floor& floor = hello.floor;
-  if (floor.node == options_.self && vote_.incarnation == recovered_incarnation_) {
+  const DurableWatermark& watermark = hello.watermark;
+  if (watermark.node == options_.self && vote_.incarnation == recovered_incarnation_) {
     const bool behind =
-        floor.incarnation > recovered_incarnation_ ||
-        (floor.incarnation == recovered_incarnation_ &&
-         (floor.term > recovered_term_ || (floor.term == recovered_term_ && recovered_last_ < floor.last)));
+        watermark.incarnation > recovered_incarnation_ ||
+        (watermark.incarnation == recovered_incarnation_ &&
+         (watermark.term > recovered_term_ || (watermark.term == recovered_term_ && recovered_last_ < watermark.last)));
     if (behind) {
       // The data directory is older than data that this server has acknowledged (docs/internals/faults.md, D13).
       REACHED(rolled_back_detected);
@@ -63,10 +64,10 @@ void IdentityVerifier::handle(const Header& header, const Hello& hello) {
     }
   }
   peer->hello_answered = true;
-  check_proven();
+  check_identity_proven();
 }
 
-void IdentityVerifier::check_proven() {
+void IdentityVerifier::check_identity_proven() {
   if (proven_) return;
   // An identity created in this boot cannot have lost anything.
   proven_ = vote_.incarnation.value() == options_.boot.value() ||
@@ -81,7 +82,7 @@ void IdentityVerifier::check_proven() {
 void IdentityVerifier::on_peers_changed() {
   // The replies so far may form a quorum of the new configuration, or there may be new peers to greet.
   if (proven_) return;
-  check_proven();
+  check_identity_proven();
   if (!proven_ && hello_deadline_ == kNever && !peers_.empty()) hello_deadline_ = context_.now;
 }
 
@@ -90,7 +91,7 @@ void IdentityVerifier::take_new_identity(Certainty certainty) {
   certainty_ = certainty;
   state_.set_incarnation(Incarnation(options_.boot.value()));
   if (election_.role() != Role::kFollower) election_.become_follower(vote_.term, NodeId());
-  check_proven();
+  check_identity_proven();
 }
 
 }  // namespace conclave::raft

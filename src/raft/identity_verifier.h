@@ -17,7 +17,7 @@ class IdentityVerifier {
   IdentityVerifier(const StepContext& context, PersistentState& state, PeerSet& peers, Election& election,
                    Replicator& replicator, const Recovered& recovered);
 
-  [[nodiscard]] bool proven() const { return proven_; }
+  [[nodiscard]] bool identity_proven() const { return proven_; }
   [[nodiscard]] Certainty certainty() const { return certainty_; }
   [[nodiscard]] Instant hello_deadline() const { return hello_deadline_; }
 
@@ -26,7 +26,7 @@ class IdentityVerifier {
   void send_hellos();
   void handle(const Header& header, const Hello& hello);
   // Marks the identity as proven if it is new or if a quorum has replied to Hello.
-  void check_proven();
+  void check_identity_proven();
   void on_peers_changed();
 
  private:

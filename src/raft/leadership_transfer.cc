@@ -21,7 +21,7 @@ LeadershipTransfer::LeadershipTransfer(const StepContext& context, const Persist
 const Peer* LeadershipTransfer::best_transferee() const {
   const Peer* best = nullptr;
   for (const Peer& peer : peers_) {
-    if (!peer.willing_to_lead || !peer.proven || !state_.membership().is_voter(peer.id, peer.incarnation) ||
+    if (!peer.willing_to_lead || !peer.identity_proven || !state_.membership().is_voter(peer.id, peer.incarnation) ||
         !peer.has_responded)
       continue;
     if (peer.last_response_at + options_.election_timeout <= context_.now) continue;
@@ -32,7 +32,8 @@ const Peer* LeadershipTransfer::best_transferee() const {
 
 void LeadershipTransfer::start_term(bool elected_by_transfer) {
   cancel();
-  stall_transfer_not_before_ = elected_by_transfer ? context_.now + options_.disk_handover_interval : context_.now;
+  stall_transfer_not_before_ =
+      elected_by_transfer ? context_.now + options_.disk_stall_transfer_interval : context_.now;
 }
 
 void LeadershipTransfer::tick() {
@@ -50,7 +51,7 @@ void LeadershipTransfer::on(const Transfer& input) {
   }
   const Peer* target = input.to.is_set() ? peers_.find_peer(input.to) : best_transferee();
   if (target == nullptr || !target->willing_to_lead ||
-      !(target->proven && state_.membership().is_voter(target->id, target->incarnation)) ||
+      !(target->identity_proven && state_.membership().is_voter(target->id, target->incarnation)) ||
       target->last_response_at + options_.election_timeout <= context_.now || !target->has_responded) {
     context_.output->refused = Refusal::kBadTransferee;
     return;
@@ -73,7 +74,7 @@ void LeadershipTransfer::start_if_disk_stalled() {
   const Peer* target = best_transferee();
   if (target == nullptr) return;
   REACHED(handover_from_stalled_disk);
-  stall_transfer_not_before_ = context_.now + options_.disk_handover_interval;
+  stall_transfer_not_before_ = context_.now + options_.disk_stall_transfer_interval;
   start(target->id);
 }
 

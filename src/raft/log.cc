@@ -76,14 +76,14 @@ const Entry& Log::entry(LogIndex index) const {
 }
 
 bool Log::matches(Position position) const {
-  return position.index >= start_.index && position.index <= contiguous_last() &&
+  return position.index >= start_.index && position.index <= last_contiguous_index() &&
          term_at(position.index) == position.term;
 }
 
 Position Log::last_at_or_before(LogIndex at, Term term) const {
   // Terms never decrease, so the part before the first gap can be binary searched.
   uint64_t low = start_.index.value();
-  uint64_t high = std::max(std::min(at, contiguous_last()), start_.index).value();
+  uint64_t high = std::max(std::min(at, last_contiguous_index()), start_.index).value();
   while (low < high) {
     const uint64_t middle = low + (high - low + 1) / 2;
     if (term_at(LogIndex(middle)) <= term) {
@@ -105,7 +105,7 @@ EntrySlices Log::slices(LogIndex from, size_t count) const {
 size_t Log::count_within(LogIndex from, size_t entries_max, size_t bytes_max) const {
   size_t count = 0;
   size_t bytes = 0;
-  const LogIndex end = contiguous_last();
+  const LogIndex end = last_contiguous_index();
   for (LogIndex at = from; at <= end && count < entries_max; ++at) {
     bytes += entry(at).payload.size();
     if (count > 0 && bytes > bytes_max) break;
@@ -183,7 +183,7 @@ void Log::mark_hole(LogIndex from, LogIndex to) {
 
 void Log::start_after(Position position) {
   if (position.index <= start_.index) return;
-  dropped_ += std::min<size_t>(size(), position.index - start_.index);
+  dropped_entry_count_ += std::min<size_t>(size(), position.index - start_.index);
   start_ = position;
   while (!gaps_.empty() && gaps_.front().to <= position.index && gaps_.front().from <= position.index) {
     gaps_.erase(gaps_.begin());
@@ -191,10 +191,10 @@ void Log::start_after(Position position) {
   if (!gaps_.empty() && gaps_.front().from <= position.index) gaps_.front().from = position.index.next();
 }
 
-void Log::free_dropped() {
-  for (size_t count = std::min(dropped_, kEntriesFreedPerStep); count > 0; --count) {
+void Log::free_dropped_entries() {
+  for (size_t count = std::min(dropped_entry_count_, kEntriesFreedPerStep); count > 0; --count) {
     entries_.pop_front();
-    --dropped_;
+    --dropped_entry_count_;
   }
 }
 

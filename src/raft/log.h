@@ -42,7 +42,9 @@ class Log {
   [[nodiscard]] Position last() const;
   [[nodiscard]] LogIndex last_index() const { return start_.index + size(); }
   // The last index before the first gap.
-  [[nodiscard]] LogIndex contiguous_last() const { return gaps_.empty() ? last_index() : gaps_.front().from.prev(); }
+  [[nodiscard]] LogIndex last_contiguous_index() const {
+    return gaps_.empty() ? last_index() : gaps_.front().from.prev();
+  }
   [[nodiscard]] bool has_gap() const { return !gaps_.empty(); }
   [[nodiscard]] const std::vector<Gap>& gaps() const { return gaps_; }
 
@@ -77,19 +79,21 @@ class Log {
   void mark_hole(LogIndex from, LogIndex to);
 
   // Drops the entries up to and including `position`. If `position` is past the end, the log becomes empty and starts
-  // there. Freeing that many entries can take tens of milliseconds, so free_dropped() does it incrementally.
+  // there. Freeing that many entries can take tens of milliseconds, so free_dropped_entries() does it incrementally.
   void start_after(Position position);
   // Frees some of the dropped entries. Called once per step.
-  void free_dropped();
+  void free_dropped_entries();
 
  private:
-  [[nodiscard]] size_t size() const { return entries_.size() - dropped_; }
-  [[nodiscard]] size_t slot(LogIndex index) const { return dropped_ + static_cast<size_t>(index - first_index()); }
+  [[nodiscard]] size_t size() const { return entries_.size() - dropped_entry_count_; }
+  [[nodiscard]] size_t slot(LogIndex index) const {
+    return dropped_entry_count_ + static_cast<size_t>(index - first_index());
+  }
 
   Position start_;
-  std::deque<Entry> entries_;  // a deque, so that growing never moves entries
-  size_t dropped_ = 0;         // entries at the front that are dropped but not yet freed
-  std::vector<Gap> gaps_;      // sorted and never adjacent
+  std::deque<Entry> entries_;       // a deque, so that growing never moves entries
+  size_t dropped_entry_count_ = 0;  // entries at the front that are dropped but not yet freed
+  std::vector<Gap> gaps_;           // sorted and never adjacent
 };
 
 }  // namespace conclave::raft

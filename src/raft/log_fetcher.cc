@@ -30,7 +30,7 @@ void LogFetcher::tick() {
       // The peer did not respond in time.
       REACHED(catch_up_abandoned);
       stop();
-      election_.retry_soon();
+      election_.retry_election_soon();
     }
   }
 }
@@ -44,8 +44,9 @@ void LogFetcher::on_write_done() {
   }
 }
 
-void LogFetcher::handle(const Header& header, const PullRequest& request) {
-  PullReply reply{.id = request.id, .last = log_.position_at(std::max(log_.contiguous_last(), log_.start().index))};
+void LogFetcher::handle(const Header& header, const FetchRequest& request) {
+  FetchReply reply{.id = request.id,
+                   .last = log_.position_at(std::max(log_.last_contiguous_index(), log_.start().index))};
   const bool repair = request.proof.index.value() != 0;
   if (request.prev.index < log_.start().index) {
     // The entries are compacted, so send the snapshot. It holds only committed entries and needs no proof.
@@ -74,7 +75,7 @@ void LogFetcher::handle(const Header& header, const PullRequest& request) {
   peers_.send(header.from, reply);
 }
 
-void LogFetcher::handle(const Header& header, const PullReply& reply) {
+void LogFetcher::handle(const Header& header, const FetchReply& reply) {
   if (fetch_.kind == LogFetch::Kind::kRepair) {
     if (!reply.ok || reply.entries.empty()) {
       // Try the next peer. After all peers have failed, wait for the retry timer.
@@ -117,7 +118,7 @@ void LogFetcher::handle(const Header& header, const PullReply& reply) {
   if (!log_.matches(reply.prev) || !(log_.last() < reply.last) || reply.entries.empty()) {
     // The peer is no longer ahead, or its newer entries are in a hole.
     stop();
-    election_.retry_soon();
+    election_.retry_election_soon();
     return;
   }
   follower_.merge(reply.entries);
@@ -128,7 +129,7 @@ void LogFetcher::start_repair() {
   stop();
   if (!log_.has_gap() || peers_.empty()) return;
   fetch_.kind = LogFetch::Kind::kRepair;
-  fetch_.prev = log_.position_at(log_.contiguous_last());
+  fetch_.prev = log_.position_at(log_.last_contiguous_index());
   fetch_.proof = log_.known_position_after_gap();
   fetch_.peer = peers_.all()[next_repair_peer_++ % peers_.size()].id;
   send_request();
@@ -196,7 +197,7 @@ void LogFetcher::stop() {
 void LogFetcher::send_request() {
   fetch_.id = ++last_request_id_;
   fetch_.retry_at = context_.now + 2 * options_.heartbeat_interval;
-  peers_.send(fetch_.peer, PullRequest{.id = fetch_.id, .prev = fetch_.prev, .proof = fetch_.proof});
+  peers_.send(fetch_.peer, FetchRequest{.id = fetch_.id, .prev = fetch_.prev, .proof = fetch_.proof});
 }
 
 }  // namespace conclave::raft

@@ -40,8 +40,8 @@ class LogFetcher {
 
   void tick();
   void on_write_done();
-  void handle(const Header& header, const PullRequest& request);
-  void handle(const Header& header, const PullReply& reply);
+  void handle(const Header& header, const FetchRequest& request);
+  void handle(const Header& header, const FetchReply& reply);
 
   // Requests the entries of the first gap from the next peer in turn. Any peer that has the position after the gap can
   // serve them, because its log has the same prefix (Log Matching).
@@ -54,9 +54,8 @@ class LogFetcher {
   // Fetches the log of a peer that is ahead, after a pre-vote failed only because this log is behind.
   //
   // Overwriting local entries with the peer's is safe. The term of the peer's last entry is not above this server's
-  // term,
-  // and a quorum has moved to that term. A conflicting local entry therefore was not committed, and its leader can no
-  // longer find a quorum to commit it.
+  // term, and a quorum has moved to that term. A conflicting local entry therefore was not committed, and its leader
+  // can no longer find a quorum to commit it.
   void start_catch_up();
   // Requests more entries, or campaigns if the target has been reached.
   void continue_catch_up();

@@ -36,7 +36,7 @@ TEST(Log, AgreesWithADequeWhileItIsFreedInPieces) {
         }
         break;
       case 2:
-        log.free_dropped();
+        log.free_dropped_entries();
         break;
       default:
         for (uint64_t count = random.below(700); count > 0; --count) {

@@ -67,7 +67,7 @@ void MembershipChanger::propose_change(const Membership& wanted) {
     result.refusal = Refusal::kBadMembership;
     return;
   }
-  const Membership joint = current.joint_to(target);
+  const Membership joint = current.joint_with_target(target);
   std::string payload;
   joint.encode(payload);
   result.term = vote_.term;
@@ -93,7 +93,7 @@ void MembershipChanger::admit_caught_up() {
     voter.incarnation = peer->incarnation;
     target.set(voter);
     std::string payload;
-    current.joint_to(target).encode(payload);
+    current.joint_with_target(target).encode(payload);
     replicator_.append_as_leader(EntryType::kConfiguration, SharedBytes::copy_of(payload));
     replicator_.broadcast_appends();
     return;

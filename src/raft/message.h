@@ -28,7 +28,7 @@ struct Header {
   Incarnation incarnation;
   // True once a quorum has confirmed, in this boot, that the sender lost no acknowledged data. Until then the sender
   // replicates the log but does not count toward any quorum.
-  bool proven = false;
+  bool identity_proven = false;
   friend bool operator==(const Header&, const Header&) = default;
 };
 
@@ -62,9 +62,9 @@ class EntrySlices {
 
 // A fixed-capacity list with at most one durable watermark per member.
 struct WatermarkList {
-  std::array<Floor, kMembersMax> items;
+  std::array<DurableWatermark, kMembersMax> items;
   uint32_t size = 0;
-  [[nodiscard]] std::span<const Floor> view() const { return {items.data(), size}; }
+  [[nodiscard]] std::span<const DurableWatermark> view() const { return {items.data(), size}; }
   friend bool operator==(const WatermarkList& a, const WatermarkList& b) {
     if (a.size != b.size) return false;
     for (uint32_t i = 0; i < a.size; ++i) {
@@ -77,15 +77,15 @@ struct WatermarkList {
 // The startup handshake, which detects a disk that was rolled back. A server sends Hello to every member at startup, on
 // each new link, and periodically until a quorum has replied. It does not vote before then.
 struct Hello {
-  Position last;        // the sender's last log position, including holes
-  bool answer = false;  // true if this is the reply to a Hello
-  Floor floor;          // in a reply: how much the receiver is known to have stored durably
+  Position last;               // the sender's last log position, including holes
+  bool answer = false;         // true if this is the reply to a Hello
+  DurableWatermark watermark;  // in a reply: how much the receiver is known to have stored durably
   friend bool operator==(const Hello&, const Hello&) = default;
 };
 
 // Requests a vote (dissertation 3.4). A pre-vote (9.6) only checks whether the vote would be granted.
 struct VoteRequest {
-  bool pre = false;
+  bool pre_vote = false;
   // True if the old leader requested this election, so followers vote even though it is alive (dissertation 4.2.3).
   bool transfer = false;
   Term campaign_term;
@@ -105,7 +105,7 @@ enum class VoteRefusal : uint8_t {
 [[nodiscard]] std::string_view to_string(VoteRefusal refusal);
 
 struct VoteReply {
-  bool pre = false;
+  bool pre_vote = false;
   Term campaign_term;
   bool granted = false;
   VoteRefusal refusal = VoteRefusal::kNone;
@@ -121,7 +121,7 @@ struct AppendRequest {
   // If nonzero, the follower should promise not to vote for this long, which gives the leader a clock lease.
   Duration promise{};
   EntrySlices entries;
-  WatermarkList floors;
+  WatermarkList watermarks;
   friend bool operator==(const AppendRequest&, const AppendRequest&) = default;
 };
 
@@ -138,8 +138,8 @@ struct AppendReply {
 // A piece of a snapshot, sent by the leader or in response to a FetchRequest. Raft chooses the snapshot and the offset,
 // and the driver supplies the bytes.
 struct SnapshotChunk {
-  uint64_t pull = 0;  // the id of the FetchRequest, or zero if the leader initiated the transfer
-  SnapshotMark mark;
+  uint64_t fetch_id = 0;  // the id of the FetchRequest, or zero if the leader initiated the transfer
+  SnapshotMetadata mark;
   LogIndex commit;
   uint64_t offset = 0;
   uint64_t total = 0;  // the size of the snapshot, filled in by the driver
@@ -148,9 +148,9 @@ struct SnapshotChunk {
 };
 
 struct SnapshotReply {
-  uint64_t pull = 0;    // copied from the chunk
-  Position last;        // identifies the snapshot
-  uint64_t offset = 0;  // bytes stored so far; the transfer resumes here, even after a restart
+  uint64_t fetch_id = 0;  // copied from the chunk
+  Position last;          // identifies the snapshot
+  uint64_t offset = 0;    // bytes stored so far; the transfer resumes here, even after a restart
   bool installed = false;
   friend bool operator==(const SnapshotReply&, const SnapshotReply&) = default;
 };
@@ -176,24 +176,24 @@ struct TimeoutNow {
 // Requests entries from any member, which sends a snapshot if it has compacted them. A server fetches entries either to
 // repair a hole or to catch up before an election. For a repair, `proof` is the first known position after the hole:
 // any log that contains this position has the same prefix.
-struct PullRequest {
+struct FetchRequest {
   uint64_t id = 0;  // unique within the sender's boot
   Position prev;    // the position before the first requested entry
   Position proof;   // zero when catching up
-  friend bool operator==(const PullRequest&, const PullRequest&) = default;
+  friend bool operator==(const FetchRequest&, const FetchRequest&) = default;
 };
 
-struct PullReply {
+struct FetchReply {
   uint64_t id = 0;
   bool ok = false;
   Position prev;  // copied from the request; on failure, the last position at which the logs may match
   Position last;  // the sender's last position before any hole
   EntrySlices entries;
-  friend bool operator==(const PullReply&, const PullReply&) = default;
+  friend bool operator==(const FetchReply&, const FetchReply&) = default;
 };
 
 using Body = std::variant<Hello, VoteRequest, VoteReply, AppendRequest, AppendReply, SnapshotChunk, SnapshotReply,
-                          ReadRequest, ReadReply, TimeoutNow, PullRequest, PullReply>;
+                          ReadRequest, ReadReply, TimeoutNow, FetchRequest, FetchReply>;
 
 struct Message {
   Header header;

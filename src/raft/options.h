@@ -44,7 +44,7 @@ struct Options {
   Duration disk_stall_min = std::chrono::milliseconds(500);
   // The minimum time between transfers caused by a stalled disk. The new leader observes it too, so leadership does not
   // rotate among replicas that share one slow disk.
-  Duration disk_handover_interval = std::chrono::seconds(10);
+  Duration disk_stall_transfer_interval = std::chrono::seconds(10);
 };
 
 }  // namespace conclave::raft

@@ -9,19 +9,19 @@
 
 namespace conclave::raft {
 
-void merge_watermark(Peer& peer, const Floor& floor) {
-  auto raise = [](Floor& known, const Floor& reported) {
-    const auto rank = [](const Floor& f) { return std::tuple(f.incarnation, f.term, f.last); };
+void merge_watermark(Peer& peer, const DurableWatermark& watermark) {
+  auto raise = [](DurableWatermark& known, const DurableWatermark& reported) {
+    const auto rank = [](const DurableWatermark& f) { return std::tuple(f.incarnation, f.term, f.last); };
     if (known.term.value() == 0 || rank(known) < rank(reported)) known = reported;
   };
-  if (floor.term.value() == 0) return;
-  if (floor.boot > peer.floor.boot) {
-    if (peer.floor.term.value() > 0) raise(peer.earlier_watermark, peer.floor);
-    peer.floor = floor;
-  } else if (floor.boot == peer.floor.boot) {
-    raise(peer.floor, floor);
+  if (watermark.term.value() == 0) return;
+  if (watermark.boot > peer.watermark.boot) {
+    if (peer.watermark.term.value() > 0) raise(peer.earlier_watermark, peer.watermark);
+    peer.watermark = watermark;
+  } else if (watermark.boot == peer.watermark.boot) {
+    raise(peer.watermark, watermark);
   } else {
-    raise(peer.earlier_watermark, floor);
+    raise(peer.earlier_watermark, watermark);
   }
 }
 
@@ -46,7 +46,7 @@ void PeerSet::sync_with_membership() {
     if (member.id == options_.self || find_peer(member.id) != nullptr) continue;
     Peer peer;
     peer.id = member.id;
-    peer.floor.node = member.id;
+    peer.watermark.node = member.id;
     peer.next = log_.last_index().next();
     peer.last_response_at = context_.now;
     peers_.push_back(std::move(peer));
@@ -64,7 +64,7 @@ bool PeerSet::record_sender(const Header& header) {
     // The peer restarted, so discard everything learned from its previous boot.
     peer->boot = header.boot;
     peer->incarnation = Incarnation();
-    peer->proven = false;
+    peer->identity_proven = false;
     peer->hello_answered = false;
     peer->match = LogIndex();
     peer->mode = Peer::ReplicationMode::kProbe;
@@ -78,11 +78,11 @@ bool PeerSet::record_sender(const Header& header) {
   // Within one boot an incarnation only increases and stays proven. A delayed message must not undo either.
   if (header.incarnation > peer->incarnation) {
     peer->incarnation = header.incarnation;
-    peer->proven = false;
+    peer->identity_proven = false;
   }
-  if (header.incarnation == peer->incarnation) peer->proven = peer->proven || header.proven;
+  if (header.incarnation == peer->incarnation) peer->identity_proven = peer->identity_proven || header.identity_proven;
   // The sender has persisted the term in the header, even if it has changed its identity since.
-  const Incarnation identity = std::max(header.incarnation, peer->floor.incarnation);
+  const Incarnation identity = std::max(header.incarnation, peer->watermark.incarnation);
   merge_watermark(*peer,
                   {.node = header.from, .boot = header.boot, .incarnation = identity, .term = header.term, .last = {}});
   return is_new_boot;
@@ -99,39 +99,40 @@ void PeerSet::send(NodeId to, const Body& body, WriteSequence after) {
                                                               .boot = options_.boot,
                                                               .to_boot = peer == nullptr ? Boot() : peer->boot,
                                                               .incarnation = vote_.incarnation,
-                                                              .proven = identity_.proven()},
+                                                              .identity_proven = identity_.identity_proven()},
                                                    .body = body},
                                        .after = after});
 }
 
-std::vector<Floor> PeerSet::floors() const {
-  std::vector<Floor> floors;
+std::vector<DurableWatermark> PeerSet::watermarks() const {
+  std::vector<DurableWatermark> watermarks;
   for (const Peer& peer : peers_) {
-    if (peer.floor.term.value() > 0) floors.push_back(peer.floor);
-    if (peer.earlier_watermark.term.value() > 0) floors.push_back(peer.earlier_watermark);
+    if (peer.watermark.term.value() > 0) watermarks.push_back(peer.watermark);
+    if (peer.earlier_watermark.term.value() > 0) watermarks.push_back(peer.earlier_watermark);
   }
-  return floors;
+  return watermarks;
 }
 
 WatermarkList PeerSet::watermarks_to_send() const {
-  WatermarkList floors;
+  WatermarkList watermarks;
   for (const Peer& peer : peers_) {
-    if (peer.floor.term.value() > 0 && floors.size < kMembersMax) floors.items[floors.size++] = peer.floor;
+    if (peer.watermark.term.value() > 0 && watermarks.size < kMembersMax)
+      watermarks.items[watermarks.size++] = peer.watermark;
   }
-  if (floors.size < kMembersMax) {
-    floors.items[floors.size++] = {
+  if (watermarks.size < kMembersMax) {
+    watermarks.items[watermarks.size++] = {
         .node = options_.self,
         .boot = options_.boot,
         .incarnation = vote_.incarnation,
         .term = vote_.term,
         .last = state_.durable_index() >= log_.start().index ? log_.position_at(state_.durable_index()) : Position()};
   }
-  return floors;
+  return watermarks;
 }
 
-void PeerSet::merge_watermarks(const WatermarkList& floors) {
-  for (const Floor& floor : floors.view()) {
-    if (Peer* peer = find_peer(floor.node)) merge_watermark(*peer, floor);
+void PeerSet::merge_watermarks(const WatermarkList& watermarks) {
+  for (const DurableWatermark& watermark : watermarks.view()) {
+    if (Peer* peer = find_peer(watermark.node)) merge_watermark(*peer, watermark);
   }
 }
 

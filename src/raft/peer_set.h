@@ -19,14 +19,14 @@ struct Peer {
   // The peer's newest known boot, and the identity in its latest message header.
   Boot boot;
   Incarnation incarnation;
-  bool proven = false;
+  bool identity_proven = false;
   // True if the link to the peer broke and no message has arrived since. Elections do not wait for such a peer.
   bool link_broken = false;
   bool hello_answered = false;
   // The peer's durable watermarks from its newest boot and from earlier boots. They are separate because a restarted
   // server must be compared with the state that it had before the restart.
-  Floor floor;
-  Floor earlier_watermark;
+  DurableWatermark watermark;
+  DurableWatermark earlier_watermark;
   enum class VoteResponse : uint8_t { kNoResponse, kGranted, kRefused, kRefusedLogBehind };
   VoteResponse vote_response = VoteResponse::kNoResponse;
   bool willing_to_lead = true;
@@ -52,17 +52,17 @@ struct Peer {
   bool promised = false;
   LogIndex commit_sent;
   uint64_t snapshot_offset = 0;  // bytes of `snapshot` that the peer has stored
-  SnapshotMark snapshot;
+  SnapshotMetadata snapshot;
   Instant snapshot_sent_at{};
   bool chunk_in_flight = false;
 };
 
 // Merges a watermark into the peer's, keeping the highest of its newest boot and the highest of earlier boots.
-void merge_watermark(Peer& peer, const Floor& floor);
+void merge_watermark(Peer& peer, const DurableWatermark& watermark);
 
 // Returns true if the peer counts toward a quorum as the voter with the given incarnation.
 [[nodiscard]] inline bool counts_as_voter(const Peer& peer, Incarnation incarnation) {
-  return peer.proven && peer.incarnation == incarnation;
+  return peer.identity_proven && peer.incarnation == incarnation;
 }
 
 // Returns true if the voters accepted by counts(id, incarnation) form a majority. A joint configuration needs a
@@ -112,10 +112,10 @@ class PeerSet {
   void send(NodeId to, const Body& body, WriteSequence after = WriteSequence());
 
   // Returns the watermarks of all peers, for persisting.
-  [[nodiscard]] std::vector<Floor> floors() const;
+  [[nodiscard]] std::vector<DurableWatermark> watermarks() const;
   // Returns the newest watermark of every member, including this server, for sending to followers.
   [[nodiscard]] WatermarkList watermarks_to_send() const;
-  void merge_watermarks(const WatermarkList& floors);
+  void merge_watermarks(const WatermarkList& watermarks);
 
  private:
   const StepContext& context_;

@@ -16,12 +16,12 @@ void PersistentState::restore(Recovered&& recovered) {
   commit_ = std::max(recovered.commit, recovered.snapshot.last.index);
   log_ = Log(std::move(recovered));
   durable_index_ = log_.last_index();
-  commit_ = std::min(commit_, std::max(log_.contiguous_last(), snapshot_.last.index));
+  commit_ = std::min(commit_, std::max(log_.last_contiguous_index(), snapshot_.last.index));
   configurations_.push_back({.index = snapshot_.last.index, .membership = snapshot_.membership});
 }
 
 void PersistentState::begin_step() {
-  log_.free_dropped();
+  log_.free_dropped_entries();
   first_appended_ = first_filled_ = last_filled_ = LogIndex();
 }
 
@@ -83,7 +83,7 @@ void PersistentState::record_promise() {
 
 void PersistentState::set_commit(LogIndex index) {
   ASSERT_CMP(index, >, commit_);
-  ASSERT_CMP(index, <=, log_.contiguous_last());
+  ASSERT_CMP(index, <=, log_.last_contiguous_index());
   commit_ = index;
 }
 
@@ -126,7 +126,7 @@ void PersistentState::on(const Compact& input) {
   if (input.mark.last.index <= snapshot_.last.index) return;
   previous_snapshot_ = std::exchange(snapshot_, input.mark);
   LogIndex keep_from = std::max(input.keep_from, log_.first_index());
-  if (log_.has_gap() && log_.contiguous_last() < input.mark.last.index) keep_from = input.mark.last.index.next();
+  if (log_.has_gap() && log_.last_contiguous_index() < input.mark.last.index) keep_from = input.mark.last.index.next();
   if (keep_from == input.mark.last.index.next()) {
     log_.start_after(input.mark.last);
   } else {
@@ -144,7 +144,7 @@ void PersistentState::on(const Compact& input) {
   out.keep_from = log_.first_index();
 }
 
-bool PersistentState::install_snapshot(const SnapshotMark& mark) {
+bool PersistentState::install_snapshot(const SnapshotMetadata& mark) {
   const LogIndex index = mark.last.index;
   // Keep the entries after the snapshot unless they conflict. If that is unknown, mark them as unproven (log.h).
   const bool inside = index > log_.start().index && index < log_.last_index();
@@ -172,7 +172,7 @@ bool PersistentState::install_snapshot(const SnapshotMark& mark) {
     configurations_.push_back({.index = index, .membership = mark.membership});
     out.discard_log = true;
   }
-  previous_snapshot_ = SnapshotMark();
+  previous_snapshot_ = SnapshotMetadata();
   snapshot_ = mark;
   out.snapshot = mark;
   out.keep_from = log_.first_index();

@@ -34,8 +34,8 @@ class PersistentState {
 
   [[nodiscard]] const Log& log() const { return log_; }
   [[nodiscard]] const Vote& vote() const { return vote_; }
-  [[nodiscard]] const SnapshotMark& snapshot() const { return snapshot_; }
-  [[nodiscard]] const SnapshotMark& previous_snapshot() const { return previous_snapshot_; }
+  [[nodiscard]] const SnapshotMetadata& snapshot() const { return snapshot_; }
+  [[nodiscard]] const SnapshotMetadata& previous_snapshot() const { return previous_snapshot_; }
   [[nodiscard]] LogIndex commit() const { return commit_; }
   [[nodiscard]] const std::vector<Configuration>& configurations() const { return configurations_; }
   [[nodiscard]] const Membership& membership() const { return configurations_.back().membership; }
@@ -64,8 +64,8 @@ class PersistentState {
 
   void on(const Compact& input);
   // Restarts the log at a snapshot from a peer. Returns true if the entries after the snapshot were kept.
-  bool install_snapshot(const SnapshotMark& mark);
-  void drop_previous_snapshot() { previous_snapshot_ = SnapshotMark(); }
+  bool install_snapshot(const SnapshotMetadata& mark);
+  void drop_previous_snapshot() { previous_snapshot_ = SnapshotMetadata(); }
 
  private:
   // Returns the write of the current step, creating it if necessary.
@@ -79,8 +79,8 @@ class PersistentState {
 
   Log log_;
   Vote vote_;
-  SnapshotMark snapshot_;
-  SnapshotMark previous_snapshot_;             // retained so that running transfers can finish
+  SnapshotMetadata snapshot_;
+  SnapshotMetadata previous_snapshot_;         // retained so that running transfers can finish
   std::vector<Configuration> configurations_;  // sorted by index; the last is in effect (dissertation 4.1)
   LogIndex commit_;
 

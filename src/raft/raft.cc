@@ -17,7 +17,7 @@ void attach_entries(const Log& log, Output& output) {
     if (auto* append = std::get_if<AppendRequest>(&outgoing.message.body)) {
       // Replicator::send_append() chose the number of entries.
       append->entries = log.slices(append->prev.index.next(), append->entries.size());
-    } else if (auto* fetched = std::get_if<PullReply>(&outgoing.message.body)) {
+    } else if (auto* fetched = std::get_if<FetchReply>(&outgoing.message.body)) {
       fetched->entries = log.slices(fetched->prev.index.next(), fetched->entries.size());
     }
   }
@@ -31,17 +31,17 @@ Raft::Raft(const Options& options, Recovered&& recovered)
       peers_(context_, state_, identity_),
       identity_(context_, state_, peers_, election_, replicator_, recovered),
       election_(context_, state_, peers_, identity_, replicator_, follower_, read_index_, transfer_, fetcher_),
-      replicator_(context_, state_, peers_, election_, read_index_, transfer_, changer_, snapshots_),
-      follower_(context_, state_, peers_, election_, changer_, fetcher_),
+      replicator_(context_, state_, peers_, election_, read_index_, transfer_, membership_changer_, snapshots_),
+      follower_(context_, state_, peers_, election_, membership_changer_, fetcher_),
       read_index_(context_, state_, peers_, election_, replicator_),
       transfer_(context_, state_, peers_, election_, replicator_, read_index_),
-      changer_(context_, state_, peers_, identity_, election_, replicator_, read_index_, transfer_),
+      membership_changer_(context_, state_, peers_, identity_, election_, replicator_, read_index_, transfer_),
       fetcher_(context_, state_, peers_, election_, follower_, snapshots_),
       snapshots_(context_, state_, peers_, election_, replicator_, follower_, fetcher_) {
   ASSERT(context_.options.self.is_set());
   ASSERT(context_.options.group.is_set());
   ASSERT(context_.options.boot.value() > 0);
-  std::vector<Floor> floors = std::move(recovered.floors);
+  std::vector<DurableWatermark> watermarks = std::move(recovered.watermarks);
   state_.restore(std::move(recovered));
   for (LogIndex at = state_.log().first_index(); at <= state_.log().last_index(); ++at) {
     const Entry& entry = state_.log().entry(at);
@@ -51,8 +51,8 @@ Raft::Raft(const Options& options, Recovered&& recovered)
     }
   }
   peers_.sync_with_membership();
-  for (const Floor& floor : floors) {
-    if (Peer* peer = peers_.find_peer(floor.node)) merge_watermark(*peer, floor);
+  for (const DurableWatermark& watermark : watermarks) {
+    if (Peer* peer = peers_.find_peer(watermark.node)) merge_watermark(*peer, watermark);
   }
 }
 
@@ -99,7 +99,7 @@ Status Raft::status() const {
           .incarnation = state_.vote().incarnation,
           .voter = state_.is_voter(),
           .certainty = identity_.certainty(),
-          .proven = identity_.proven(),
+          .identity_proven = identity_.identity_proven(),
           .has_gap = state_.log().has_gap(),
           .transferring = transfer_.in_progress(),
           .quorum_lost = !state_.membership().empty() && lost};
@@ -115,7 +115,7 @@ void Raft::dispatch(const Input& input) {
                  [this](const Compact& in) { state_.on(in); },
                  [this](const SnapshotUnreadable& in) { snapshots_.on(in); },
                  [this](const ChunkStored& in) { snapshots_.on(in); },
-                 [this](const ProposeMembership& in) { changer_.propose_change(in.target); },
+                 [this](const ProposeMembership& in) { membership_changer_.propose_change(in.target); },
                  [this](const auto& in) { on(in); },
              },
              input);
@@ -125,7 +125,7 @@ void Raft::on(const Start&) {
   started_ = true;
   identity_.replace_if_uncertain();
   election_.start();
-  identity_.check_proven();
+  identity_.check_identity_proven();
   identity_.send_hellos();
   if (state_.log().has_gap()) fetcher_.start_repair();
 }
@@ -161,8 +161,8 @@ void Raft::on(const Receive& input) {
                  [&](const SnapshotReply& body) { snapshots_.handle(header, body); },
                  [&](const ReadRequest& body) { read_index_.handle(header, body); },
                  [&](const ReadReply& body) { read_index_.handle(header, body); },
-                 [&](const PullRequest& body) { fetcher_.handle(header, body); },
-                 [&](const PullReply& body) { fetcher_.handle(header, body); },
+                 [&](const FetchRequest& body) { fetcher_.handle(header, body); },
+                 [&](const FetchReply& body) { fetcher_.handle(header, body); },
              },
              message.body);
 }
@@ -187,7 +187,7 @@ void Raft::on(const LinkUp& input) {
     peer->probe_sent = false;
     peer->chunk_in_flight = false;
     replicator_.send_appends(*peer);
-  } else if (!identity_.proven() && !peer->hello_answered) {
+  } else if (!identity_.identity_proven() && !peer->hello_answered) {
     peers_.send(input.peer, Hello{.last = state_.log().last()});
   }
 }

@@ -33,7 +33,7 @@ struct Status {
   bool voter = false;  // whether the newest configuration lists this incarnation as a voter
   // The reason why this server took a new identity at startup, or kCertain if it kept the old identity.
   Certainty certainty = Certainty::kCertain;
-  bool proven = false;  // a quorum confirmed that this server has lost no acknowledged data
+  bool identity_proven = false;  // a quorum confirmed that this server has lost no acknowledged data
   bool has_gap = false;
   bool transferring = false;
   // True if so many voters have lost their data that the rest cannot form a quorum. Only `conclave recover` helps.
@@ -64,11 +64,11 @@ class Raft {
   [[nodiscard]] const Log& log() const { return state_.log(); }
   [[nodiscard]] const Entry& entry(LogIndex index) const { return state_.log().entry(index); }
   [[nodiscard]] const Vote& vote() const { return state_.vote(); }
-  [[nodiscard]] const SnapshotMark& snapshot() const { return state_.snapshot(); }
+  [[nodiscard]] const SnapshotMetadata& snapshot() const { return state_.snapshot(); }
   [[nodiscard]] const std::vector<Peer>& peers() const { return peers_.all(); }
   [[nodiscard]] const Options& options() const { return context_.options; }
   // Returns the durable watermarks of all other members. The driver persists them along with the commit index.
-  [[nodiscard]] std::vector<Floor> floors() const { return peers_.floors(); }
+  [[nodiscard]] std::vector<DurableWatermark> watermarks() const { return peers_.watermarks(); }
   // Returns true if this server is the leader and a peer is able to take over.
   [[nodiscard]] bool can_transfer() const {
     return election_.role() == Role::kLeader && transfer_.best_transferee() != nullptr;
@@ -102,7 +102,7 @@ class Raft {
   Follower follower_;
   ReadIndex read_index_;
   LeadershipTransfer transfer_;
-  MembershipChanger changer_;
+  MembershipChanger membership_changer_;
   LogFetcher fetcher_;
   SnapshotTransfer snapshots_;
 };

@@ -41,7 +41,7 @@ class RecoveryTest : public testing::Test {
                                                                    .boot = cluster.server(from).boot,
                                                                    .to_boot = cluster.server(2).boot,
                                                                    .incarnation = Incarnation(1),
-                                                                   .proven = true},
+                                                                   .identity_proven = true},
                                                         .body = body});
     return cluster.step(2, Receive{.message = message.message()});
   }
@@ -65,7 +65,7 @@ TEST_F(RecoveryTest, TermsOfHolesBetweenEqualTermsAreKnown) {
   EXPECT_EQ(log().term_at(LogIndex(2)), Term(1));
   EXPECT_EQ(log().term_at(LogIndex(3)), Term(1));
   EXPECT_EQ(log().term_at(LogIndex(5)), Term(0)) << "1, 2 or 3";
-  EXPECT_EQ(log().contiguous_last(), LogIndex(1));
+  EXPECT_EQ(log().last_contiguous_index(), LogIndex(1));
   EXPECT_EQ(log().last(), position(3, 6));
 }
 
@@ -76,7 +76,7 @@ TEST_F(RecoveryTest, TheSuffixBehindAFilledHoleIsNotTrustedUntilProven) {
   deliver(1, 3, AppendRequest{.prev = position(1, 1), .round = ReadId(1), .entries = EntrySlices(fill)});
   EXPECT_EQ(log().entry(LogIndex(2)).payload.view(), "of another log");
   EXPECT_EQ(log().last(), position(2, 3)) << "acknowledged once: it still votes by it";
-  EXPECT_EQ(log().contiguous_last(), LogIndex(2));
+  EXPECT_EQ(log().last_contiguous_index(), LogIndex(2));
   const AppendReply* probe =
       sent<AppendReply>(deliver(3, 4, AppendRequest{.prev = position(2, 3), .round = ReadId(1)}));
   ASSERT_NE(probe, nullptr);
@@ -122,13 +122,13 @@ TEST_F(RecoveryTest, NothingAtOrBehindAHoleIsAcknowledged) {
 
 TEST_F(RecoveryTest, OnlyALogThatHasTheProofServesARepair) {
   start({entry(1, 1), entry(2, 1), entry(3, 2)}, 2);
-  const PullReply* proven =
-      sent<PullReply>(deliver(1, 2, PullRequest{.id = 5, .prev = position(1, 1), .proof = position(2, 3)}));
-  ASSERT_NE(proven, nullptr);
-  EXPECT_TRUE(proven->ok);
-  EXPECT_EQ(proven->entries.size(), 2U);
-  const PullReply* unproven =
-      sent<PullReply>(deliver(1, 2, PullRequest{.id = 6, .prev = position(1, 1), .proof = position(1, 3)}));
+  const FetchReply* identity_proven =
+      sent<FetchReply>(deliver(1, 2, FetchRequest{.id = 5, .prev = position(1, 1), .proof = position(2, 3)}));
+  ASSERT_NE(identity_proven, nullptr);
+  EXPECT_TRUE(identity_proven->ok);
+  EXPECT_EQ(identity_proven->entries.size(), 2U);
+  const FetchReply* unproven =
+      sent<FetchReply>(deliver(1, 2, FetchRequest{.id = 6, .prev = position(1, 1), .proof = position(1, 3)}));
   ASSERT_NE(unproven, nullptr);
   EXPECT_FALSE(unproven->ok);
   EXPECT_TRUE(unproven->entries.empty());
@@ -143,17 +143,18 @@ TEST_F(RecoveryTest, CatchesUpOnlyFromALogThatEndsLater) {
   for (const VoteRefusal refusal : {VoteRefusal::kLogBehind, VoteRefusal::kLeaderAlive, VoteRefusal::kMayNotVote}) {
     for (uint64_t from : {1, 3}) {
       const Output& output = deliver(
-          from, 3, VoteReply{.pre = true, .campaign_term = campaign, .refusal = refusal, .last = position(2, 9)});
-      EXPECT_EQ(sent<PullRequest>(output), nullptr) << to_string(refusal);
+          from, 3, VoteReply{.pre_vote = true, .campaign_term = campaign, .refusal = refusal, .last = position(2, 9)});
+      EXPECT_EQ(sent<FetchRequest>(output), nullptr) << to_string(refusal);
     }
   }
   // A log with a higher last term is fetched.
   for (uint64_t from : {1, 3}) {
     deliver(
         from, 3,
-        VoteReply{.pre = true, .campaign_term = campaign, .refusal = VoteRefusal::kLogBehind, .last = position(3, 5)});
+        VoteReply{
+            .pre_vote = true, .campaign_term = campaign, .refusal = VoteRefusal::kLogBehind, .last = position(3, 5)});
   }
-  cluster.drop([](const Message& m) { return !std::holds_alternative<PullRequest>(m.body); });
+  cluster.drop([](const Message& m) { return !std::holds_alternative<FetchRequest>(m.body); });
   EXPECT_EQ(cluster.raft(2).status().role, Role::kFollower) << "catching up";
 }
 

@@ -23,7 +23,7 @@ Replicator::Replicator(const StepContext& context, PersistentState& state, PeerS
       election_(election),
       read_index_(read_index),
       transfer_(transfer),
-      changer_(changer),
+      membership_changer_(changer),
       snapshots_(snapshots),
       options_(context.options),
       log_(state.log()),
@@ -67,7 +67,7 @@ void Replicator::tick() {
   }
   heartbeat_deadline_ = context_.now + options_.heartbeat_interval;
   transfer_.start_if_disk_stalled();
-  changer_.admit_caught_up();
+  membership_changer_.admit_caught_up();
   broadcast_heartbeat();
 }
 
@@ -157,7 +157,7 @@ void Replicator::handle(const Header& header, const AppendReply& reply) {
     send_appends(*peer);
     if (peer->mode == Peer::ReplicationMode::kReplicate && peer->commit_sent < state_.commit()) send_append(*peer, 0);
     transfer_.finish_if_caught_up();
-    changer_.admit_caught_up();
+    membership_changer_.admit_caught_up();
     return;
   }
   read_index_.finish_reads();
@@ -189,7 +189,7 @@ LogIndex Replicator::append_as_leader(EntryType type, SharedBytes payload) {
   const LogIndex index = log_.last_index().next();
   uncommitted_bytes_ += payload.size();
   state_.append({.index = index, .term = vote_.term, .type = type, .payload = std::move(payload)});
-  if (type == EntryType::kConfiguration) changer_.adopt_configuration(log_.entry(index));
+  if (type == EntryType::kConfiguration) membership_changer_.adopt_configuration(log_.entry(index));
   return index;
 }
 
@@ -203,7 +203,7 @@ void Replicator::send_append(Peer& peer, size_t count) {
       .entries = log_.slices(peer.next, count),
   };
   // Watermarks are piggybacked on heartbeats and on commit index updates.
-  if (peer.commit_sent < state_.commit() || count == 0) request.floors = peers_.watermarks_to_send();
+  if (peer.commit_sent < state_.commit() || count == 0) request.watermarks = peers_.watermarks_to_send();
   peer.commit_sent = state_.commit();
   peers_.send(peer.id, request);
 }
@@ -212,7 +212,7 @@ void Replicator::send_appends(Peer& peer) {
   if (peer.mode != Peer::ReplicationMode::kSnapshot && peer.next <= log_.start().index) {
     REACHED(peer_needs_snapshot);
     peer.mode = Peer::ReplicationMode::kSnapshot;
-    peer.snapshot = SnapshotMark();
+    peer.snapshot = SnapshotMetadata();
     peer.chunk_in_flight = false;
   }
   switch (peer.mode) {
@@ -298,7 +298,7 @@ void Replicator::advance_commit() {
     uncommitted_bytes_ -= log_.entry(at).payload.size();
   }
   state_.set_commit(index);
-  changer_.on_configuration_committed();
+  membership_changer_.on_configuration_committed();
   if (election_.role() != Role::kLeader) return;
   for (Peer& peer : peers_) {
     send_appends(peer);

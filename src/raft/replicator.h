@@ -57,7 +57,7 @@ class Replicator {
   Election& election_;
   ReadIndex& read_index_;
   LeadershipTransfer& transfer_;
-  MembershipChanger& changer_;
+  MembershipChanger& membership_changer_;
   SnapshotTransfer& snapshots_;
   const Options& options_;
   const Log& log_;

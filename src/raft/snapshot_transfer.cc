@@ -35,17 +35,18 @@ void SnapshotTransfer::send_chunk(Peer& peer) {
   peers_.send(peer.id, SnapshotChunk{.mark = peer.snapshot, .commit = state_.commit(), .offset = peer.snapshot_offset});
 }
 
-void SnapshotTransfer::send_requested_chunk(const Header& header, uint64_t pull, const SnapshotMark& mark,
+void SnapshotTransfer::send_requested_chunk(const Header& header, uint64_t fetch_id, const SnapshotMetadata& mark,
                                             uint64_t offset) {
   if (mark.last.index.value() == 0) return;
-  peers_.send(header.from, SnapshotChunk{.pull = pull, .mark = mark, .commit = state_.commit(), .offset = offset});
+  peers_.send(header.from,
+              SnapshotChunk{.fetch_id = fetch_id, .mark = mark, .commit = state_.commit(), .offset = offset});
 }
 
 void SnapshotTransfer::handle(const Header& header, const SnapshotReply& reply) {
-  if (reply.pull != 0) {
+  if (reply.fetch_id != 0) {
     const bool older = reply.last == state_.previous_snapshot().last;
     const bool known = older || reply.last == state_.snapshot().last;
-    send_requested_chunk(header, reply.pull, older ? state_.previous_snapshot() : state_.snapshot(),
+    send_requested_chunk(header, reply.fetch_id, older ? state_.previous_snapshot() : state_.snapshot(),
                          known ? reply.offset : 0);
     return;
   }
@@ -62,7 +63,7 @@ void SnapshotTransfer::handle(const Header& header, const SnapshotReply& reply) 
     peer->next = peer->match.next();
     peer->mode = Peer::ReplicationMode::kProbe;
     peer->probe_sent = false;
-    peer->snapshot = SnapshotMark();
+    peer->snapshot = SnapshotMetadata();
     replicator_.advance_commit();
     if (election_.role() != Role::kLeader) return;
     if (peer = peers_.find_peer(header.from); peer != nullptr) replicator_.send_appends(*peer);
@@ -85,7 +86,7 @@ void SnapshotTransfer::on(const SnapshotUnreadable& input) {
 }
 
 void SnapshotTransfer::handle(const Header& header, const SnapshotChunk& chunk) {
-  if (chunk.pull != 0) {
+  if (chunk.fetch_id != 0) {
     // A server's term must be at least as high as every term in its log.
     if (header.term > vote_.term) election_.become_follower(header.term, NodeId());
     fetcher_.extend_deadline();
@@ -122,7 +123,7 @@ void SnapshotTransfer::on(const ChunkStored& input) {
   if (!installed) {
     fetcher_.extend_deadline();
     peers_.send(input.from,
-                SnapshotReply{.pull = fetcher_.fetch().id, .last = input.mark.last, .offset = input.offset});
+                SnapshotReply{.fetch_id = fetcher_.fetch().id, .last = input.mark.last, .offset = input.offset});
   } else if (fetcher_.fetch().kind == LogFetch::Kind::kRepair) {
     REACHED(repaired_by_snapshot);
     fetcher_.start_repair();

@@ -77,20 +77,20 @@ struct LinkUp {
 // Reports that the driver has a durable snapshot at `mark`, so entries before `keep_from` can be discarded. The driver
 // keeps two snapshots, and the log reaches back to the older one.
 struct Compact {
-  SnapshotMark mark;
+  SnapshotMetadata mark;
   LogIndex keep_from;
 };
 
 // Reports that the snapshot file for `mark` is damaged or missing.
 struct SnapshotUnreadable {
-  SnapshotMark mark;
+  SnapshotMetadata mark;
 };
 
 // Reports that Output::chunk is durable and that `offset` bytes of the snapshot are now stored. `complete` means that
 // the whole file is verified and durable under its final name.
 struct ChunkStored {
   NodeId from;
-  SnapshotMark mark;
+  SnapshotMetadata mark;
   uint64_t offset = 0;
   bool complete = false;
 };
@@ -156,7 +156,7 @@ struct Write {
   // Entries that repair holes or equal the stored entries. Later entries are kept.
   EntrySlices fills;
   // The log now starts after this snapshot. Entries after the snapshot are kept unless `discard_log` is set.
-  std::optional<SnapshotMark> snapshot;
+  std::optional<SnapshotMetadata> snapshot;
   bool discard_log = false;
   LogIndex keep_from;  // if `snapshot` is set, entries before this index can be discarded
   // The driver may persist the commit index lazily, because safety does not depend on it.
@@ -183,7 +183,7 @@ struct ReadResult {
 // A snapshot chunk that the driver must store and then confirm with ChunkStored.
 struct ChunkToStore {
   NodeId from;
-  SnapshotMark mark;
+  SnapshotMetadata mark;
   uint64_t offset = 0;
   uint64_t total = 0;
   ByteView bytes;  // points into the input message
@@ -200,7 +200,7 @@ struct Output {
   std::vector<ReadResult> reads;
   std::optional<ChunkToStore> chunk;
   // A fully received snapshot. Once `write` is durable, the driver must replace its state with this snapshot.
-  std::optional<SnapshotMark> install;
+  std::optional<SnapshotMetadata> install;
   bool role_changed = false;  // the role, term or known leader changed
   bool commit_changed = false;
   Refusal refused = Refusal::kNone;  // why the input was rejected, if it was

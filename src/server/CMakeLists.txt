@@ -1,8 +1,11 @@
 find_package(spdlog REQUIRED)
 conclave_library(conclave_server
-  SOURCES admin_socket.cc audit.cc background_thread.cc
-          rebuild_cluster.cc bootstrap.cc build.cc certificates.cc state_change_logger.cc client_ports.cc client_urls.cc cluster_formation.cc local_storage.cc peer_network.cc preflight.cc startup_calls.cc cluster_view.cc conditions.cc
-          connection_limit_monitor.cc data_directory.cc descriptors.cc findings.cc generation.cc identity.cc introduction.cc log.cc open_ports.cc peer_directory.cc plan.cc process.cc recover.cc restore.cc round_trips.cc server.cc slow_write_monitor.cc small_file.cc storage_threads.cc unreachable_peers.cc
+  SOURCES address_frames.cc admin_socket.cc audit.cc background_thread.cc bootstrap.cc build.cc certificates.cc
+          client_ports.cc client_urls.cc cluster_formation.cc cluster_view.cc connection_limit_monitor.cc
+          data_directory.cc descriptors.cc findings.cc generation.cc identity.cc local_storage.cc log.cc open_ports.cc
+          peer_directory.cc peer_network.cc plan.cc preflight.cc process.cc rebuild_cluster.cc recover.cc restore.cc
+          round_trips.cc server.cc slow_write_monitor.cc small_file.cc startup_calls.cc state_change_logger.cc
+          status_exchange.cc storage_threads.cc unreachable_peers.cc
   DEPENDS conclave_api conclave_net conclave_node conclave_env conclave_proto
   PRECOMPILES node/replica.h)
 target_link_libraries(conclave_server PRIVATE spdlog::spdlog)
@@ -13,5 +16,11 @@ add_dependencies(conclave_server conclave_commit)
 set_source_files_properties(build.cc PROPERTIES
   INCLUDE_DIRECTORIES ${CMAKE_CURRENT_BINARY_DIR}/gen COMPILE_DEFINITIONS CONCLAVE_VERSION="${PROJECT_VERSION}")
 
-conclave_test(server_test SOURCES audit_test.cc background_thread_test.cc bootstrap_test.cc client_urls_test.cc conditions_test.cc connection_limit_monitor_test.cc data_directory_test.cc descriptors_test.cc findings_test.cc generation_test.cc identity_test.cc introduction_test.cc log_test.cc plan_test.cc process_test.cc recover_test.cc restore_test.cc round_trips_test.cc slow_write_monitor_test.cc storage_threads_test.cc unreachable_peers_test.cc DEPENDS conclave_server
+conclave_test(server_test
+  SOURCES address_frames_test.cc audit_test.cc background_thread_test.cc bootstrap_test.cc client_urls_test.cc
+          connection_limit_monitor_test.cc data_directory_test.cc descriptors_test.cc findings_test.cc
+          generation_test.cc identity_test.cc log_test.cc plan_test.cc process_test.cc recover_test.cc restore_test.cc
+          round_trips_test.cc slow_write_monitor_test.cc status_exchange_test.cc storage_threads_test.cc
+          unreachable_peers_test.cc
+  DEPENDS conclave_server
   PRECOMPILES gtest/gtest.h node/replica.h)

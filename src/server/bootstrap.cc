@@ -22,7 +22,7 @@ void Bootstrap::send(NodeId to, Kind kind, uint64_t nonce, BootstrapState state)
 }
 
 void Bootstrap::init(Instant now, Instant deadline, std::function<void(const Outcome&)> done) {
-  if (callbacks_.state() == BootstrapState::kLed) {
+  if (callbacks_.state() == BootstrapState::kElectionSeen) {
     done({.already = true});
     return;
   }
@@ -55,7 +55,7 @@ void Bootstrap::advance() {
   bool all_begun = callbacks_.state() != BootstrapState::kEmpty;
   for (const auto& [peer, name] : peers_) {
     const BootstrapState state = peer_states_[peer];
-    if (state == BootstrapState::kLed && !initializing_) {
+    if (state == BootstrapState::kElectionSeen && !initializing_) {
       finish({.already = true, .reported_by = name});
       return;
     }
@@ -71,7 +71,7 @@ void Bootstrap::advance() {
   send_requests();
 }
 
-void Bootstrap::begun() {
+void Bootstrap::on_initialized() {
   if (coordinator_) send(coordinator_->first, Kind::kState, coordinator_->second, callbacks_.state());
   coordinator_.reset();
   advance();
@@ -83,7 +83,7 @@ void Bootstrap::on_frame(NodeId from, ByteView frame) {
   const auto kind = static_cast<Kind>(reader.fixed<uint8_t>());
   const auto nonce = reader.fixed<uint64_t>();
   const auto state = reader.fixed<uint8_t>();
-  if (!reader.finished() || state > static_cast<uint8_t>(BootstrapState::kLed)) return;
+  if (!reader.finished() || state > static_cast<uint8_t>(BootstrapState::kElectionSeen)) return;
   switch (kind) {
     case Kind::kQuery: {
       const BootstrapState own = callbacks_.state();

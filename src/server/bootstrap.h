@@ -24,9 +24,9 @@ namespace conclave::server {
 inline constexpr char kBootstrapFrame = 0x40;
 
 enum class BootstrapState : uint8_t {
-  kEmpty = 0,  // The server has no data.
-  kBegun = 1,  // The server has the first entry and has seen no election.
-  kLed = 2,    // The server has seen an election, or cannot rule that out.
+  kEmpty = 0,         // The server has no data.
+  kInitialized = 1,   // The server has the first entry and has seen no election.
+  kElectionSeen = 2,  // The server has seen an election, or cannot rule that out.
 };
 
 class Bootstrap {
@@ -45,8 +45,8 @@ class Bootstrap {
   struct Callbacks {
     std::function<void(NodeId to, std::string frame)> send;
     std::function<BootstrapState()> state;
-    // Persists the first entry, starts the replica and then calls begun(). `coordinator` is unset if this server
-    // coordinates the bootstrap itself.
+    // Persists the first entry, starts the replica and then calls on_initialized(). `coordinator` is unset if this
+    // server coordinates the bootstrap itself.
     std::function<void(NodeId coordinator)> begin;
     // This callback is optional.
     std::function<LinkProblem(NodeId)> link_problem;
@@ -59,7 +59,7 @@ class Bootstrap {
   void init(Instant now, Instant deadline, std::function<void(const Outcome&)> done);
   void on_frame(NodeId from, ByteView frame);
   // Called once the first entry is durable on this server.
-  void begun();
+  void on_initialized();
   void tick(Instant now);
   [[nodiscard]] Instant next_deadline() const { return waiters_.empty() ? kNever : next_retry_; }
 

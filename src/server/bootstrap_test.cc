@@ -42,7 +42,7 @@ struct Cluster {
             .begin =
                 [&member](NodeId) {
                   ++member.begins;
-                  member.state = BootstrapState::kBegun;
+                  member.state = BootstrapState::kInitialized;
                 },
             .link_problem = [&member](NodeId peer) { return member.link_problems[peer]; }});
   }
@@ -52,7 +52,7 @@ struct Cluster {
       for (auto& [id, member] : members) {
         if (member.up && member.begins > told_[id]) {
           told_[id] = member.begins;
-          member.bootstrap->begun();
+          member.bootstrap->on_initialized();
         }
       }
       if (in_flight.empty()) return;
@@ -120,7 +120,7 @@ TEST(BootstrapTest, APermanentRefusalFailsAtOnce) {
 // The coordinator crashed after only some servers had initialized. A second init completes the rest.
 TEST(BootstrapTest, ABeginningCutShortIsFinishedByTheNextInit) {
   Cluster cluster(3);
-  cluster.members[1].state = BootstrapState::kBegun;
+  cluster.members[1].state = BootstrapState::kInitialized;
   const Bootstrap::Outcome outcome = cluster.init(2);
   EXPECT_EQ(outcome.error, "");
   EXPECT_EQ(cluster.members[1].begins, 0);
@@ -131,7 +131,7 @@ TEST(BootstrapTest, ABeginningCutShortIsFinishedByTheNextInit) {
 // A server that lost its disk looks new, but must not initialize, because its peers have seen an election.
 TEST(BootstrapTest, NoServerInitializesAfterAnElection) {
   Cluster cluster(3);
-  cluster.members[1].state = BootstrapState::kLed;
+  cluster.members[1].state = BootstrapState::kElectionSeen;
   for (const uint64_t at : {1, 2, 3}) {
     const Bootstrap::Outcome outcome = cluster.init(at);
     EXPECT_TRUE(outcome.already) << at;

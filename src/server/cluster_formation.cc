@@ -66,7 +66,7 @@ Generation ClusterFormation::make_generation(const GenerationRecord& on_disk) {
                     {.send = std::bind_front(&PeerNetwork::send_control_frame, &peers_),
                      .peers = peer_ids,
                      .state = [this] { return replica_ == nullptr ? BootstrapState::kEmpty : bootstrap_state(); },
-                     .keep = std::bind_front(&LocalStorage::save_generation, &storage_)});
+                     .persist = std::bind_front(&LocalStorage::save_generation, &storage_)});
 }
 
 void ClusterFormation::start() {
@@ -91,7 +91,7 @@ void ClusterFormation::start() {
   }
 }
 
-void ClusterFormation::start_replica(node::FoundReplica state) {
+void ClusterFormation::start_replica(node::RecoveredReplica state) {
   is_empty_ = false;
   replica_ = &start_replica_(std::move(state));
 }
@@ -113,8 +113,8 @@ void ClusterFormation::on_storage_result(const node::StorageResult& result) {
   generation_.mark_has_data();
   start_replica({.recovered = node::Storage::bootstrap_state(kRaftGroup, identity_.node, initial_membership(plan_)),
                  .keyspace = std::make_unique<keyspace::Keyspace>()});
-  generation_.look();
-  bootstrap_.begun();
+  generation_.poll();
+  bootstrap_.on_initialized();
 }
 
 // A leader treats this empty server as a member. Either the server was just added, or it has lost its disk.
@@ -132,7 +132,8 @@ void ClusterFormation::on_leader_contact(NodeId leader) {
     }
     peers_.directory().expect_added_members();
     generation_.join(leader);
-    node::FoundReplica found{.recovered = {.group = kRaftGroup}, .keyspace = std::make_unique<keyspace::Keyspace>()};
+    node::RecoveredReplica found{.recovered = {.group = kRaftGroup},
+                                 .keyspace = std::make_unique<keyspace::Keyspace>()};
     start_replica(std::move(found));
   });
 }
@@ -144,9 +145,9 @@ WaitsFor ClusterFormation::waits_for() const {
 }
 
 BootstrapState ClusterFormation::bootstrap_state() const {
-  if (data_lost_ || is_added_) return BootstrapState::kLed;
+  if (data_lost_ || is_added_) return BootstrapState::kElectionSeen;
   if (replica_ == nullptr) return BootstrapState::kEmpty;
-  return replica_->raft().status().term > Term(1) ? BootstrapState::kLed : BootstrapState::kBegun;
+  return replica_->raft().status().term > Term(1) ? BootstrapState::kElectionSeen : BootstrapState::kInitialized;
 }
 
 bool ClusterFormation::is_complete() const {

@@ -27,7 +27,7 @@ class ClusterFormation {
     LocalStorage& storage;
     PeerNetwork& peers;
     // Called at most once. Returns the replica that it started.
-    std::function<const node::Replica&(node::FoundReplica)> start_replica;
+    std::function<const node::Replica&(node::RecoveredReplica)> start_replica;
   };
   // `generation` and `data_lost` describe the data directory as it was opened.
   ClusterFormation(Dependencies dependencies, const GenerationRecord& generation, bool data_lost);
@@ -63,7 +63,7 @@ class ClusterFormation {
   // Returns whether the server created its cluster without --join, and now has a --join that names other servers.
   [[nodiscard]] bool is_standalone_despite_join() const;
   void create_cluster(NodeId coordinator);
-  void start_replica(node::FoundReplica state);
+  void start_replica(node::RecoveredReplica state);
 
   const ServerOptions& options_;
   const StartupPlan& plan_;
@@ -71,10 +71,10 @@ class ClusterFormation {
   env::Random& random_;
   LocalStorage& storage_;
   PeerNetwork& peers_;
-  const std::function<const node::Replica&(node::FoundReplica)> start_replica_;
+  const std::function<const node::Replica&(node::RecoveredReplica)> start_replica_;
   const Identity& identity_ = storage_.identity();
 
-  std::optional<node::FoundReplica> recovered_;  // consumed by start()
+  std::optional<node::RecoveredReplica> recovered_;  // consumed by start()
   const bool recovered_with_peers_;
   const bool is_added_;  // The server was added to a running cluster, so it never creates one.
   bool data_lost_;       // A server that lost its data never takes part in creating a cluster.

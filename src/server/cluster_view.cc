@@ -92,7 +92,7 @@ class ViewBuilder {
     const raft::Raft& raft = inputs_.replica->raft();
     const auto peer = std::ranges::find(raft.peers(), member.id, &raft::Peer::id);
     // The lag is unknown if the follower has not responded during this term.
-    if (peer == raft.peers().end() || !peer->heard) return;
+    if (peer == raft.peers().end() || !peer->has_responded) return;
     server.set_entries_behind(raft.status().last.index.value() -
                               std::min(peer->match, raft.status().last.index).value());
   }

@@ -9,11 +9,11 @@
 #include "conclave/v1/cluster.pb.h"
 #include "net/peer_links.h"
 #include "node/replica.h"
-#include "server/conditions.h"
 #include "server/findings.h"
 #include "server/generation.h"
 #include "server/identity.h"
 #include "server/peer_directory.h"
+#include "server/status_exchange.h"
 
 namespace conclave::server {
 
@@ -28,7 +28,7 @@ struct ViewInputs {
   WaitsFor waits_for = WaitsFor::kNothing;
   const PeerDirectory& peers;
   std::span<const net::PeerLinkState> links;
-  const Conditions& conditions;
+  const StatusExchange& conditions;
   const Generation& generation;
   v1::ServerCondition own;
   std::span<const api::Alarm> alarms;

@@ -19,7 +19,7 @@ void add(std::string_view port, const net::PortCounts& before, const net::PortCo
 
 }  // namespace
 
-std::optional<std::string> ConnectionLimitMonitor::look(Instant now, const net::PortCounts& client,
+std::optional<std::string> ConnectionLimitMonitor::poll(Instant now, const net::PortCounts& client,
                                                         const net::PortCounts& peer) {
   if (last_logged_at_ && now < *last_logged_at_ + kLogInterval) return std::nullopt;
   std::string line;

@@ -15,7 +15,7 @@ class ConnectionLimitMonitor {
   static constexpr Duration kLogInterval = std::chrono::seconds(5);
 
   // Returns a log line if there is something to report.
-  [[nodiscard]] std::optional<std::string> look(Instant now, const net::PortCounts& client,
+  [[nodiscard]] std::optional<std::string> poll(Instant now, const net::PortCounts& client,
                                                 const net::PortCounts& peer);
 
  private:

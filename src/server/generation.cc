@@ -62,7 +62,7 @@ void Generation::announce_to(NodeId peer) {
 // Zero is persisted too, because the file may still hold the generation of data that is gone.
 void Generation::set_number(uint64_t number) {
   record_.number = number;
-  callbacks_.keep(record_);
+  callbacks_.persist(record_);
   for (const NodeId peer : callbacks_.peers()) announce_to(peer);
 }
 
@@ -85,10 +85,10 @@ void Generation::begin(NodeId coordinator, uint64_t random) {
 void Generation::mark_has_data() {
   if (record_.has_data) return;
   record_.has_data = true;
-  callbacks_.keep(record_);
+  callbacks_.persist(record_);
 }
 
-void Generation::look() {
+void Generation::poll() {
   const BootstrapState state = callbacks_.state();
   if (state == std::exchange(announced_state_, state)) return;
   resolve_conflict();
@@ -104,8 +104,9 @@ void Generation::resolve_conflict() {
     if (announcement.state == BootstrapState::kEmpty || announcement.number == 0 ||
         announcement.number == record_.number)
       continue;
-    const bool is_stronger = own == BootstrapState::kBegun &&
-                             (announcement.state == BootstrapState::kLed || announcement.number > record_.number);
+    const bool is_stronger =
+        own == BootstrapState::kInitialized &&
+        (announcement.state == BootstrapState::kElectionSeen || announcement.number > record_.number);
     if (record_.number == 0 || is_stronger) set_number(announcement.number);
   }
 }
@@ -115,7 +116,7 @@ bool Generation::on_frame(NodeId from, ByteView frame) {
   (void)reader.fixed<uint8_t>();
   const auto number = reader.fixed<uint64_t>();
   const auto state = reader.fixed<uint8_t>();
-  if (!reader.finished() || state > static_cast<uint8_t>(BootstrapState::kLed)) return false;
+  if (!reader.finished() || state > static_cast<uint8_t>(BootstrapState::kElectionSeen)) return false;
   const bool was_other = is_other_generation(from);
   announcements_[from] = {.number = number, .state = static_cast<BootstrapState>(state)};
   resolve_conflict();

@@ -38,8 +38,8 @@ class Generation {
   struct Callbacks {
     std::function<void(NodeId to, std::string frame)> send;
     std::function<std::vector<NodeId>()> peers;
-    std::function<BootstrapState()> state;              // also returns kEmpty if the data was lost
-    std::function<void(const GenerationRecord&)> keep;  // must make the record durable before it returns
+    std::function<BootstrapState()> state;                 // also returns kEmpty if the data was lost
+    std::function<void(const GenerationRecord&)> persist;  // must make the record durable before it returns
   };
   // `record.number` must be zero if the server currently has no data.
   Generation(const GenerationRecord& record, Callbacks callbacks) : record_(record), callbacks_(std::move(callbacks)) {}
@@ -54,7 +54,7 @@ class Generation {
   // Must be called before any other frame is sent to the peer.
   void on_link_up(NodeId peer) { announce_to(peer); }
   // Called periodically. Notifies the peers when this server first has data, and when it first sees an election.
-  void look();
+  void poll();
   // Returns true if the frame reveals that the peer's data belongs to another generation.
   bool on_frame(NodeId from, ByteView frame);
   [[nodiscard]] bool is_other_generation(NodeId peer) const;

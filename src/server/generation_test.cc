@@ -22,7 +22,7 @@ struct Servers {
     std::unique_ptr<Generation> generation;
   };
   std::map<uint64_t, Member> members;
-  std::deque<std::tuple<uint64_t, uint64_t, std::string>> mail;
+  std::deque<std::tuple<uint64_t, uint64_t, std::string>> in_flight_frames;
 
   explicit Servers(uint64_t count) {
     for (uint64_t id = 1; id <= count; ++id) start(id, {}, BootstrapState::kEmpty);
@@ -32,12 +32,13 @@ struct Servers {
     member.state = state;
     member.kept = record;
     member.generation = std::make_unique<Generation>(
-        record,
-        Generation::Callbacks{
-            .send = [this, id](NodeId to, std::string frame) { mail.emplace_back(id, to.value(), std::move(frame)); },
-            .peers = [this, id] { return others(id); },
-            .state = [&member] { return member.state; },
-            .keep = [&member](const GenerationRecord& kept) { member.kept = kept; }});
+        record, Generation::Callbacks{.send =
+                                          [this, id](NodeId to, std::string frame) {
+                                            in_flight_frames.emplace_back(id, to.value(), std::move(frame));
+                                          },
+                                      .peers = [this, id] { return others(id); },
+                                      .state = [&member] { return member.state; },
+                                      .persist = [&member](const GenerationRecord& kept) { member.kept = kept; }});
   }
   std::vector<NodeId> others(uint64_t id) const {
     std::vector<NodeId> found;
@@ -57,13 +58,13 @@ struct Servers {
   }
   void set_state(uint64_t id, BootstrapState state) {
     members.at(id).state = state;
-    at(id).look();
+    at(id).poll();
     deliver_all();
   }
   void deliver_all() {
-    while (!mail.empty()) {
-      const auto [from, to, frame] = std::move(mail.front());
-      mail.pop_front();
+    while (!in_flight_frames.empty()) {
+      const auto [from, to, frame] = std::move(in_flight_frames.front());
+      in_flight_frames.pop_front();
       (void)at(to).on_frame(NodeId(from), frame);
     }
   }
@@ -72,8 +73,8 @@ struct Servers {
     at(asked).begin(NodeId(), random);
     deliver_all();
     for (const uint64_t id : told) at(id).begin(NodeId(asked), 0);
-    set_state(asked, BootstrapState::kBegun);
-    for (const uint64_t id : told) set_state(id, BootstrapState::kBegun);
+    set_state(asked, BootstrapState::kInitialized);
+    for (const uint64_t id : told) set_state(id, BootstrapState::kInitialized);
   }
 };
 
@@ -90,8 +91,8 @@ TEST(GenerationTest, AllBeginWithOneNumberAndKeepIt) {
 TEST(GenerationTest, AnOldDiskIsOfAnotherGeneration) {
   Servers servers(3);
   servers.begin(1, 71, {2, 3});
-  for (const uint64_t id : {1, 2, 3}) servers.set_state(id, BootstrapState::kLed);
-  servers.start(3, {.number = 41, .has_data = true}, BootstrapState::kLed);
+  for (const uint64_t id : {1, 2, 3}) servers.set_state(id, BootstrapState::kElectionSeen);
+  servers.start(3, {.number = 41, .has_data = true}, BootstrapState::kElectionSeen);
   servers.connect_to_all(3);
   for (const uint64_t id : {1, 2}) {
     EXPECT_TRUE(servers.at(id).is_other_generation(NodeId(3)));
@@ -115,9 +116,9 @@ TEST(GenerationTest, ConcurrentInitsAgree) {
     servers.deliver_all();
     servers.at(3).begin(NodeId(1), 0);
     // A majority may have a leader before the third hears of it.
-    servers.set_state(1, is_elected_first ? BootstrapState::kLed : BootstrapState::kBegun);
-    servers.set_state(3, is_elected_first ? BootstrapState::kLed : BootstrapState::kBegun);
-    servers.set_state(2, BootstrapState::kBegun);
+    servers.set_state(1, is_elected_first ? BootstrapState::kElectionSeen : BootstrapState::kInitialized);
+    servers.set_state(3, is_elected_first ? BootstrapState::kElectionSeen : BootstrapState::kInitialized);
+    servers.set_state(2, BootstrapState::kInitialized);
     for (const uint64_t id : {1, 2, 3}) EXPECT_EQ(servers.number(id), is_elected_first ? 71U : 81U) << id;
   }
 }
@@ -132,8 +133,8 @@ TEST(GenerationTest, ABeginningCutShortIsFinishedWithItsNumber) {
 // A cluster created by an older build has no generation number, and may run mixed builds.
 TEST(GenerationTest, APeerWithoutAGenerationIsAccepted) {
   Servers servers(2);
-  servers.start(1, {.number = 71, .has_data = true}, BootstrapState::kLed);
-  servers.start(2, {.number = 0, .has_data = true}, BootstrapState::kLed);
+  servers.start(1, {.number = 71, .has_data = true}, BootstrapState::kElectionSeen);
+  servers.start(2, {.number = 0, .has_data = true}, BootstrapState::kElectionSeen);
   EXPECT_FALSE(servers.at(1).is_other_generation(NodeId(2)));
   EXPECT_FALSE(servers.at(2).is_other_generation(NodeId(1)));
   servers.connect_to_all(2);
@@ -142,7 +143,7 @@ TEST(GenerationTest, APeerWithoutAGenerationIsAccepted) {
 
 TEST(GenerationTest, TheNumberOfDataThatIsGoneIsForgotten) {
   Servers servers(2);
-  servers.start(1, {.number = 0, .has_data = true}, BootstrapState::kLed);
+  servers.start(1, {.number = 0, .has_data = true}, BootstrapState::kElectionSeen);
   for (const bool joins : {false, true}) {
     servers.start(2, {.number = 0, .has_data = joins}, BootstrapState::kEmpty);
     servers.members[2].kept.number = 41;  // the stale number that is still in the file
@@ -157,8 +158,8 @@ TEST(GenerationTest, FramesKeepTheirForm) {
   Generation generation({.number = 0x0123456789abcdef, .has_data = true},
                         {.send = [&](NodeId, std::string frame) { sent = std::move(frame); },
                          .peers = [] { return std::vector<NodeId>(); },
-                         .state = [] { return BootstrapState::kLed; },
-                         .keep = [](const GenerationRecord&) {}});
+                         .state = [] { return BootstrapState::kElectionSeen; },
+                         .persist = [](const GenerationRecord&) {}});
   generation.on_link_up(NodeId(1));
   EXPECT_EQ(sent, "\x45\xef\xcd\xab\x89\x67\x45\x23\x01\x02");
   for (const std::string& odd : {std::string("\x45"), std::string("\x45") + std::string(8, 'x') + "\x03", sent + "x"}) {

@@ -39,7 +39,7 @@ LocalStorage::LocalStorage(DataDirectory data, net::Loop& loop, OnResult on_resu
   if (found != data.opened.replicas.end()) recovered_ = std::move(found->second);
 }
 
-std::optional<node::FoundReplica> LocalStorage::take_recovered() {
+std::optional<node::RecoveredReplica> LocalStorage::take_recovered() {
   return std::exchange(recovered_, std::nullopt);
 }
 
@@ -81,18 +81,18 @@ void LocalStorage::save_generation(const GenerationRecord& record) {
 }
 
 void LocalStorage::log_slow_writes(Instant now) {
-  if (const auto line = slow_writes_.look(now, threads_.gauge())) log_warning("slow_write", *line);
+  if (const auto line = slow_writes_.poll(now, threads_.gauge())) log_warning("slow_write", *line);
 }
 
 void LocalStorage::describe(Instant now, v1::ServerCondition& condition) const {
   const wal::WriteGauge& writes = threads_.gauge();
   const Duration write = std::max(writes.last(), writes.running_for(now));
   condition.set_disk_us(static_cast<uint32_t>(std::chrono::duration_cast<std::chrono::microseconds>(write).count()));
-  condition.set_disk_full(disk_full_ || threads_.space().snapshot_waits());
+  condition.set_disk_full(disk_full_ || threads_.space().snapshot_out_of_space());
 }
 
 api::DiskMetrics LocalStorage::metrics(Instant now) const {
-  static_assert(api::DiskMetrics::kBounds == wal::WriteGauge::kBounds);
+  static_assert(api::DiskMetrics::kBounds == wal::WriteGauge::kBucketCount);
   const auto seconds = [](Duration duration) { return std::chrono::duration<double>(duration).count(); };
   const wal::WriteGauge& writes = threads_.gauge();
   const wal::SpaceGauge& space = threads_.space();

@@ -25,7 +25,7 @@ class LocalStorage {
   LocalStorage(DataDirectory data, net::Loop& loop, OnResult on_result);
 
   // Returns the replica that was recovered from disk, if there was one. Later calls return nothing.
-  [[nodiscard]] std::optional<node::FoundReplica> take_recovered();
+  [[nodiscard]] std::optional<node::RecoveredReplica> take_recovered();
 
   // Jobs are collected during a turn of the loop, and submitted together at its end.
   void add(node::StorageJob job) { threads_.add(std::move(job)); }
@@ -49,7 +49,7 @@ class LocalStorage {
   const OnResult on_result_;
   Identity identity_;
   const std::unique_ptr<env::Disk> disk_;
-  std::optional<node::FoundReplica> recovered_;
+  std::optional<node::RecoveredReplica> recovered_;
   bool disk_full_ = false;
   SlowWriteMonitor slow_writes_;
   StorageThreads threads_;  // declared last, so that the threads stop before the disk is closed

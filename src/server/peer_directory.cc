@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "api/members.h"
-#include "server/introduction.h"
+#include "server/address_frames.h"
 
 namespace conclave::server {
 
@@ -61,9 +61,10 @@ std::vector<net::PeerAddress> PeerDirectory::peers_to_link() const {
   std::vector<net::PeerAddress> peers;
   const auto add = [&](net::PeerAddress peer) {
     if (peer.id == self_ || std::ranges::find(peers, peer.id, &net::PeerAddress::id) != peers.end()) return;
-    const auto says = self_reported_addresses_.find(peer.id);
-    if (says != self_reported_addresses_.end() && says->second != net::Address{.host = peer.host, .port = peer.port}) {
-      peer.alternate_address = says->second;
+    const auto reported_address = self_reported_addresses_.find(peer.id);
+    if (reported_address != self_reported_addresses_.end() &&
+        reported_address->second != net::Address{.host = peer.host, .port = peer.port}) {
+      peer.alternate_address = reported_address->second;
     }
     peers.push_back(std::move(peer));
   };
@@ -110,19 +111,19 @@ bool PeerDirectory::is_known(NodeId id) const {
 
 bool PeerDirectory::on_member_addresses(ByteView frame) {
   if (is_member_with_leader()) return false;
-  auto members = decode_introduction(frame);
+  auto members = decode_member_addresses(frame);
   if (!members) return false;
   announced_members_ = std::move(*members);
   return true;
 }
 
 bool PeerDirectory::on_peer_address(NodeId from, ByteView frame) {
-  auto address = decode_whereabouts(frame);
+  auto address = decode_own_address(frame);
   if (!address || !is_known(from)) return false;
   std::erase_if(self_reported_addresses_, [this](const auto& each) { return !is_known(each.first); });
-  net::Address& says = self_reported_addresses_[from];
-  if (says == *address) return false;
-  says = std::move(*address);
+  net::Address& reported_address = self_reported_addresses_[from];
+  if (reported_address == *address) return false;
+  reported_address = std::move(*address);
   return true;
 }
 

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <functional>
 
-#include "server/introduction.h"
+#include "server/address_frames.h"
 #include "server/log.h"
 
 namespace conclave::server {
@@ -38,9 +38,9 @@ void PeerNetwork::on_link_up(Instant now, NodeId peer) {
 }
 
 bool PeerNetwork::on_frame(Instant now, NodeId from, ByteView frame) {
-  if (frame.starts_with(kIntroductionFrame)) {
+  if (frame.starts_with(kMemberAddressesFrame)) {
     if (directory_.on_member_addresses(frame)) links_->set_peers(directory_.peers_to_link());
-  } else if (frame.starts_with(kWhereaboutsFrame)) {
+  } else if (frame.starts_with(kOwnAddressFrame)) {
     if (directory_.on_peer_address(from, frame)) links_->set_peers(directory_.peers_to_link());
   } else if (frame.starts_with(kPingFrame)) {
     round_trips_.on_frame(now, from, frame);
@@ -69,7 +69,7 @@ bool PeerNetwork::sync_with_membership(const Membership& newest, uint64_t record
 void PeerNetwork::poll(Instant now) {
   log_unreachable_peers(now);
   log_lost_peers(now);
-  round_trips_.look(now, links_->states());
+  round_trips_.poll(now, links_->states());
 }
 
 net::Address PeerNetwork::own_address() const {
@@ -79,7 +79,7 @@ net::Address PeerNetwork::own_address() const {
 void PeerNetwork::announce_addresses(NodeId to) {
   const bool settled = directory_.is_member_with_leader();
   links_->send(to, env::Lane::kConsensus,
-               settled ? encode_introduction(directory_.peers_to_link()) : encode_whereabouts(own_address()));
+               settled ? encode_member_addresses(directory_.peers_to_link()) : encode_own_address(own_address()));
 }
 
 net::PeerAddress PeerNetwork::address_of(NodeId peer) const {
@@ -98,7 +98,7 @@ Bootstrap::LinkProblem PeerNetwork::link_problem(NodeId peer) const {
 
 void PeerNetwork::log_unreachable_peers(Instant now) {
   const std::vector<net::PeerLinkState> links = links_->states();
-  for (const net::PeerLinkState& link : unreachable_peers_.look(now, links)) {
+  for (const net::PeerLinkState& link : unreachable_peers_.poll(now, links)) {
     const net::PeerAddress address = address_of(link.id);
     // Until a leader is known, a peer is dialled under both its name-based and its address-based id. One working link
     // is enough.
@@ -124,7 +124,7 @@ void PeerNetwork::log_lost_peers(Instant now) {
     const std::string known = address_of(id).name;
     return known.empty() ? fmt::format("{:x}", id.value()) : known;
   };
-  const LostPeerTracker::Changes changes = lost_peers_.look(now, links_->states());
+  const LostPeerTracker::Changes changes = lost_peers_.poll(now, links_->states());
   for (const NodeId id : changes.lost) {
     log_warning("member_lost", "lost the connection to a peer", {{"name", name(id)}, {"why", link_problem(id).why}});
   }

@@ -27,7 +27,7 @@ Status make_empty_directory(const std::string& path) {
 
 // Writes the state as a snapshot, and an empty log that starts after it.
 Status write_directory(env::Disk& disk, const Identity& identity, keyspace::Keyspace& keyspace,
-                       const SnapshotMark& mark) {
+                       const SnapshotMetadata& mark) {
   env::PosixClock clock;
   ASSIGN_OR_RETURN(auto opened, node::Storage::open(disk, clock,
                                                     {.owner = {.cluster = identity.cluster, .node = identity.node},
@@ -61,7 +61,7 @@ Status write_directory(env::Disk& disk, const Identity& identity, keyspace::Keys
 Result<RebuiltCluster> rebuild_cluster(keyspace::Keyspace& keyspace, const NewServer& server, const OldState& old,
                                        Term term) {
   RebuiltCluster begun{.index = old.last.index, .revision_before = keyspace.revision().value()};
-  keyspace.continue_above(kRevisionGap);
+  keyspace.bump_revision(kRevisionGap);
   begun.revision = keyspace.revision().value();
   while (keyspace.run_background()) {
   }
@@ -69,7 +69,8 @@ Result<RebuiltCluster> rebuild_cluster(keyspace::Keyspace& keyspace, const NewSe
   voters.reserve(server.servers.size());
   for (const JoinEntry& each : server.servers) voters.push_back(node_id_of(each.name));
   std::ranges::sort(voters);
-  const SnapshotMark mark{.last = {.term = term, .index = old.last.index}, .membership = Membership::of_voters(voters)};
+  const SnapshotMetadata mark{.last = {.term = term, .index = old.last.index},
+                              .membership = Membership::of_voters(voters)};
   begun.cluster = cluster_id_of(server.servers, old.cluster, old.last);
   const Identity identity{.cluster = begun.cluster, .node = node_id_of(server.name), .name = server.name};
   RETURN_IF_ERROR(make_empty_directory(server.data));

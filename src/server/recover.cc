@@ -18,7 +18,7 @@ struct OpenSurvivor {
   std::unique_ptr<env::PosixDisk> disk;
   std::unique_ptr<env::DirectoryLock> lock;
   Identity identity;
-  node::FoundReplica found;
+  node::RecoveredReplica found;
 };
 
 Result<OpenSurvivor> open_survivor(const std::string& directory) {
@@ -32,7 +32,7 @@ Result<OpenSurvivor> open_survivor(const std::string& directory) {
                 opened.identity.name);
   }
   opened.lock = std::move(*lock);
-  ASSIGN_OR_RETURN(node::Storage::Seen seen, node::Storage::look(*opened.disk, opened.identity.cluster));
+  ASSIGN_OR_RETURN(node::Storage::Inspection seen, node::Storage::inspect(*opened.disk, opened.identity.cluster));
   const auto replica = seen.replicas.find(kGroup);
   if (replica == seen.replicas.end()) {
     return fail(ErrorCode::kNotFound, "{}: server '{}' holds nothing", directory, opened.identity.name);
@@ -54,7 +54,7 @@ LogIndex last_readable_index(const Recovered& recovered) {
 
 // Applies all readable entries. Entries not known to be committed are included, because the lost servers may have
 // acknowledged them to clients.
-Result<LogIndex> apply_all(node::FoundReplica& found) {
+Result<LogIndex> apply_all(node::RecoveredReplica& found) {
   keyspace::Keyspace& keyspace = *found.keyspace;
   const LogIndex last_readable = last_readable_index(found.recovered);
   for (const Entry& entry : found.recovered.entries) {

@@ -125,7 +125,7 @@ TEST_F(RecoverTest, ANewClusterHasTheStateFarAboveTheOldRevisions) {
     EXPECT_EQ(identity.cluster, a.cluster);
     env::PosixClock clock;
     auto opened = node::Storage::open(*disk, clock, {.owner = {.cluster = a.cluster, .node = identity.node}}).value();
-    node::FoundReplica& found = opened.replicas.at(kGroup);
+    node::RecoveredReplica& found = opened.replicas.at(kGroup);
     EXPECT_EQ(found.recovered.certainty, Certainty::kCertain);
     EXPECT_EQ(found.recovered.last, (Position{.term = Term(4), .index = LogIndex(6)}));
     EXPECT_EQ(found.recovered.commit, LogIndex(6));

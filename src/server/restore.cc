@@ -91,10 +91,11 @@ Status check_snapshot_hash(const std::string& path) {
 Result<SnapshotSummary> verify_snapshot_file(const std::string& path) {
   ASSIGN_OR_RETURN(const LoadedSnapshot saved, load_snapshot_file(path));
   const keyspace::Tables& tables = saved.keyspace->tables();
-  return SnapshotSummary{.revision = saved.keyspace->revision().value(),
-                         .keys = saved.keyspace->store().tree().totals({.kind = keyspace::KeyRange::Kind::kFrom}).lives,
-                         .leases = tables.leases().size(),
-                         .sessions = tables.sessions().size()};
+  return SnapshotSummary{
+      .revision = saved.keyspace->revision().value(),
+      .keys = saved.keyspace->store().tree().totals({.kind = keyspace::KeyRange::Kind::kFrom}).live_keys,
+      .leases = tables.leases().size(),
+      .sessions = tables.sessions().size()};
 }
 
 Result<RebuiltCluster> restore(const RestoreOptions& options) {

@@ -78,7 +78,7 @@ TEST_F(RestoreTest, ServersOfOneFileAreOneCluster) {
   const auto disk = env::PosixDisk::open_directory(root_ + "/a").value();
   env::PosixClock clock;
   auto opened = node::Storage::open(*disk, clock, {.owner = {.cluster = a->cluster, .node = node_id_of("a")}}).value();
-  node::FoundReplica& found = opened.replicas.at(GroupId(1));
+  node::RecoveredReplica& found = opened.replicas.at(GroupId(1));
   EXPECT_EQ(found.recovered.last, (Position{.term = Term(2), .index = LogIndex(40)}));
   EXPECT_EQ(keyspace::KeyspaceView(*found.keyspace).get("key7")->value, "vvvvvvv");
   // A different snapshot yields a different cluster id, even with the same servers.

@@ -39,7 +39,7 @@ void RoundTrips::on_frame(Instant now, NodeId from, ByteView frame) {
   peer.times.count(now - *peer.pinged_at);
 }
 
-void RoundTrips::look(Instant now, std::span<const net::PeerLinkState> links) {
+void RoundTrips::poll(Instant now, std::span<const net::PeerLinkState> links) {
   std::erase_if(peers_, [&](const auto& entry) {
     return std::ranges::find(links, entry.first, &net::PeerLinkState::id) == links.end();
   });

@@ -36,7 +36,7 @@ class RoundTrips {
   void on_link_up(Instant now, NodeId peer);
   void on_frame(Instant now, NodeId from, ByteView frame);
   // Called periodically to send the pings that are due and to forget removed peers.
-  void look(Instant now, std::span<const net::PeerLinkState> links);
+  void poll(Instant now, std::span<const net::PeerLinkState> links);
   [[nodiscard]] std::vector<api::RoundTripMetrics> metrics() const;
 
  private:

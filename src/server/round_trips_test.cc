@@ -34,9 +34,9 @@ struct TwoServers {
     sent_frames.pop_front();
     (from == kA ? b : a).on_frame(now, from, frame);
   }
-  void look() {
+  void poll() {
     const std::array links = {net::PeerLinkState{.id = kB, .connected = true}};
-    a.look(now, links);
+    a.poll(now, links);
   }
   [[nodiscard]] uint64_t sample_count() const {
     uint64_t all = 0;
@@ -63,27 +63,27 @@ TEST(RoundTripsTest, AnAnswerIsCountedByHowLongItTook) {
 
 TEST(RoundTripsTest, PingsPeriodicallyAndOnANewLink) {
   TwoServers pair;
-  pair.look();
+  pair.poll();
   EXPECT_EQ(pair.sent_frames.size(), 1U);
   pair.now += kPingInterval - milliseconds(1);
-  pair.look();
+  pair.poll();
   EXPECT_EQ(pair.sent_frames.size(), 1U);
   pair.now += milliseconds(1);
-  pair.look();
+  pair.poll();
   EXPECT_EQ(pair.sent_frames.size(), 2U);
   pair.a.on_link_up(pair.now, kB);
   EXPECT_EQ(pair.sent_frames.size(), 3U);
   const std::array broken = {net::PeerLinkState{.id = kB}};
   pair.now += kPingInterval;
-  pair.a.look(pair.now, broken);
+  pair.a.poll(pair.now, broken);
   EXPECT_EQ(pair.sent_frames.size(), 3U) << "nothing would arrive";
 }
 
 TEST(RoundTripsTest, OnlyTheNewestPingIsAnsweredAndOnce) {
   TwoServers pair;
-  pair.look();
+  pair.poll();
   pair.now += kPingInterval;
-  pair.look();
+  pair.poll();
   pair.deliver(milliseconds(1));  // the first ping, which is late
   pair.deliver(milliseconds(1));  // the second ping
   pair.deliver(milliseconds(1));
@@ -99,15 +99,15 @@ TEST(RoundTripsTest, OnlyTheNewestPingIsAnsweredAndOnce) {
 
 TEST(RoundTripsTest, RemovedPeersAreForgotten) {
   TwoServers pair;
-  pair.look();
+  pair.poll();
   EXPECT_EQ(pair.a.metrics().size(), 1U);
-  pair.a.look(pair.now, {});
+  pair.a.poll(pair.now, {});
   EXPECT_TRUE(pair.a.metrics().empty());
 }
 
 TEST(RoundTripsTest, OddFramesAreNothing) {
   TwoServers pair;
-  pair.look();
+  pair.poll();
   const std::string ping = pair.sent_frames.front().second;
   pair.sent_frames.clear();
   for (size_t cut = 1; cut < ping.size(); ++cut) pair.b.on_frame(pair.now, kA, ping.substr(0, cut));

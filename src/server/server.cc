@@ -20,7 +20,6 @@
 #include "server/client_ports.h"
 #include "server/cluster_formation.h"
 #include "server/cluster_view.h"
-#include "server/conditions.h"
 #include "server/connection_limit_monitor.h"
 #include "server/descriptors.h"
 #include "server/local_storage.h"
@@ -32,6 +31,7 @@
 #include "server/process.h"
 #include "server/startup_calls.h"
 #include "server/state_change_logger.h"
+#include "server/status_exchange.h"
 
 namespace conclave::server {
 namespace {
@@ -68,7 +68,7 @@ RequestedIdentity requested_identity(const ServerOptions& options, const Startup
 // ServerProcess connects the parts of a server, routes frames and calls to them, and drives them from one event loop.
 class ServerProcess final : public Server,
                             private env::NetworkReceiver,
-                            private node::ReplicaWorld,
+                            private node::ReplicaHost,
                             private net::Service {
  public:
   ServerProcess(ServerOptions options, StartupPlan plan)
@@ -85,21 +85,21 @@ class ServerProcess final : public Server,
   void on_frame(NodeId from, ByteView frame) override;
   void on_link_up(NodeId peer) override;
   void on_link_broken(NodeId peer) override;
-  // node::ReplicaWorld
+  // node::ReplicaHost
   void store(node::StorageJob job) override { storage_->add(std::move(job)); }
   void send(NodeId to, env::Lane lane, std::string frame) override { peers_->links().send(to, lane, std::move(frame)); }
   void on_diverged(LogIndex index) override;
   void on_outdated(uint64_t level) override;
   // net::Service
   std::unique_ptr<net::CallHandler> open(net::ServerCall& call) override;
-  std::unique_ptr<net::HttpHandler> open_http(const net::HttpRequest& request, net::HttpAnswer& answer) override {
+  std::unique_ptr<net::HttpHandler> open_http(const net::HttpRequest& request, net::HttpResponder& answer) override {
     return service_ != nullptr ? service_->open_http(request, answer) : nullptr;
   }
   void on_http(const net::HttpRequest& request, std::function<void(net::HttpResponse)> answer) override;
 
   [[nodiscard]] Status open_data();
   [[nodiscard]] Status listen(const TlsContexts& tls);
-  const node::Replica& start_replica(node::FoundReplica found);
+  const node::Replica& start_replica(node::RecoveredReplica found);
   [[nodiscard]] api::ServiceOptions service_options();
   [[nodiscard]] const Identity& identity() const { return storage_->identity(); }
 
@@ -143,8 +143,8 @@ class ServerProcess final : public Server,
   std::unique_ptr<LocalStorage> storage_;
   std::unique_ptr<PeerNetwork> peers_;
   std::unique_ptr<ClusterFormation> formation_;
-  std::unique_ptr<Conditions> conditions_;
-  const api::AskStatus fetch_status_ = [this](auto answer) { fetch_status(std::move(answer)); };
+  std::unique_ptr<StatusExchange> conditions_;
+  const api::StatusProvider fetch_status_ = [this](auto answer) { fetch_status(std::move(answer)); };
   std::unique_ptr<node::Replica> replica_;
   std::unique_ptr<api::Service> service_;
   BackgroundThread background_{loop_};
@@ -210,10 +210,10 @@ Status ServerProcess::listen(const TlsContexts& tls) {
   };
   RETURN_IF_ERROR(peers_->listen(loop_, *this, tls.peer, log_tls_refusal("peer")));
   RETURN_IF_ERROR(ports_.listen(loop_, *this, tls.client, is_member_name, log_tls_refusal("client")));
-  conditions_ = std::make_unique<Conditions>(
-      Conditions::Callbacks{.send = std::bind_front(&PeerNetwork::send_control_frame, peers_.get()),
-                            .own = [this] { return condition(); },
-                            .view = [this] { return view(); }});
+  conditions_ = std::make_unique<StatusExchange>(
+      StatusExchange::Callbacks{.send = std::bind_front(&PeerNetwork::send_control_frame, peers_.get()),
+                                .own = [this] { return condition(); },
+                                .view = [this] { return view(); }});
   return {};
 }
 
@@ -226,7 +226,7 @@ ReadyInfo ServerProcess::info() const {
           .waiting = formation_->is_waiting()};
 }
 
-const node::Replica& ServerProcess::start_replica(node::FoundReplica found) {
+const node::Replica& ServerProcess::start_replica(node::RecoveredReplica found) {
   node::ReplicaOptions options;
   options.raft.group = kRaftGroup;
   options.raft.self = identity().node;
@@ -239,7 +239,7 @@ const node::Replica& ServerProcess::start_replica(node::FoundReplica found) {
             {"term", fmt::format("{}", found.recovered.vote.term)},
             {"log_up_to", fmt::format("{}", found.recovered.last.index)},
             {"state_of", fmt::format("{}", found.recovered.snapshot.last.index)}});
-  node::ReplicaWorld& world = *this;
+  node::ReplicaHost& world = *this;
   replica_ = std::make_unique<node::Replica>(options, std::move(found.recovered), std::move(found.keyspace), world);
   peers_->directory().set_replica(*replica_);
   service_ = std::make_unique<api::Service>(service_options(), *replica_, clock_);
@@ -271,7 +271,7 @@ api::ServiceOptions ServerProcess::service_options() {
   api.build_version = build_version();
   api.build_commit = build_commit();
   api.status = fetch_status_;
-  api.decided = log_decision;
+  api.on_forced_action = log_decision;
   api.access.audit = log_audit;
   api.access.run_in_background = std::bind_front(&BackgroundThread::run, &background_);
   api.disk = [this] { return storage_->metrics(clock_.now()); };
@@ -325,12 +325,12 @@ void ServerProcess::check_peer_refusals() {
 void ServerProcess::poll_monitors() {
   storage_->log_slow_writes(clock_.now());
   if (const auto line =
-          connection_limits_.look(loop_.now(), ports_.client_port().port_counts(), peers_->links().port_counts())) {
+          connection_limits_.poll(loop_.now(), ports_.client_port().port_counts(), peers_->links().port_counts())) {
     log_warning("connections_refused", *line);
   }
   peers_->poll(loop_.now());
-  formation_->generation().look();
-  conditions_->look(loop_.now(), peers_->links().states());
+  formation_->generation().poll();
+  conditions_->poll(loop_.now(), peers_->links().states());
   loop_.call_at(loop_.now() + kMonitorInterval, [this] { poll_monitors(); });
 }
 
@@ -363,15 +363,16 @@ v1::StatusResponse ServerProcess::view() {
                              .conditions = *conditions_,
                              .generation = formation_->generation(),
                              .own = condition(),
-                             .alarms = service_ ? service_->alarms().standing() : std::span<const api::Alarm>()});
+                             .alarms = service_ ? service_->alarms().active() : std::span<const api::Alarm>()});
 }
 
 void ServerProcess::fetch_status(std::function<void(const v1::StatusResponse&)> answer) {
   const NodeId leader = replica_ ? replica_->raft().status().leader : NodeId();
   if (!leader.is_set() || leader == identity().node) return answer(view());
-  conditions_->ask(loop_.now(), leader, [this, answer = std::move(answer)](std::optional<v1::StatusResponse> leaders) {
-    answer(leaders ? *leaders : view());
-  });
+  conditions_->request_leader_view(loop_.now(), leader,
+                                   [this, answer = std::move(answer)](std::optional<v1::StatusResponse> leaders) {
+                                     answer(leaders ? *leaders : view());
+                                   });
 }
 
 api::NetworkMetrics ServerProcess::network_metrics() const {
@@ -408,7 +409,7 @@ void ServerProcess::end_turn(Instant now) {
   storage_->submit();
   if (service_ != nullptr) {
     service_->turn_end(now);
-    changes_.look(now, *replica_, service_->role(), service_->alarms().standing());
+    changes_.poll(now, *replica_, service_->role(), service_->alarms().active());
     post_low_priority_work();
   }
   ports_.flush();
@@ -416,11 +417,11 @@ void ServerProcess::end_turn(Instant now) {
 
 // Runs the service's large reads in small steps, so that they do not delay other requests.
 void ServerProcess::post_low_priority_work() {
-  if (low_priority_work_posted_ || !service_->has_leisure_work()) return;
+  if (low_priority_work_posted_ || !service_->has_low_priority_work()) return;
   low_priority_work_posted_ = true;
   loop_.post_low_priority([this] {
     low_priority_work_posted_ = false;
-    service_->work_at_leisure();
+    service_->run_low_priority_work();
     post_low_priority_work();
   });
 }
@@ -536,7 +537,7 @@ void ServerProcess::stop() {
   loop_.post([this] {
     log_info("ending", "shutting down: transferring leadership and finishing requests in flight");
     ports_.drain();
-    if (replica_ != nullptr) replica_->retire(loop_.now());
+    if (replica_ != nullptr) replica_->prepare_shutdown(loop_.now());
     wait_until_drained(loop_.now() + kDrainTimeout);
   });
 }
@@ -575,7 +576,7 @@ void ServerProcess::reload(const Reload& reload) {
 }
 
 void ServerProcess::wait_until_drained(Instant deadline) {
-  const bool leads = replica_ != nullptr && replica_->can_hand_over();
+  const bool leads = replica_ != nullptr && replica_->can_transfer_leadership();
   const Instant now = loop_.now();
   const bool has_requests =
       ports_.client_port().queued_bytes() > 0 || (service_ != nullptr && service_->unary_calls_open() > 0);

@@ -41,7 +41,7 @@ struct ServerOptions {
   // (client_urls.h).
   std::string client_advertise;
   // Host names that browsers may use, in addition to those of `client_listen` and `client_advertise`
-  // (net/page_guard.h).
+  // (net/origin_guard.h).
   std::vector<std::string> allowed_hosts;
   // An extra port that serves only health checks and metrics over plain HTTP, for probes without a certificate.
   std::optional<Address> ops_listen;

@@ -11,7 +11,7 @@ double seconds(Duration duration) {
 
 }  // namespace
 
-std::optional<std::string> SlowWriteMonitor::look(Instant now, const wal::WriteGauge& gauge) {
+std::optional<std::string> SlowWriteMonitor::poll(Instant now, const wal::WriteGauge& gauge) {
   const Duration running = gauge.running_for(now);
   if (reported_write_start_) {
     // The gauge and the clock are not read atomically, so the computed start time needs some tolerance.

@@ -16,7 +16,7 @@ class SlowWriteMonitor {
   static constexpr Duration kSlowThreshold = std::chrono::seconds(1);
 
   // Returns a log line if there is something to report.
-  [[nodiscard]] std::optional<std::string> look(Instant now, const wal::WriteGauge& gauge);
+  [[nodiscard]] std::optional<std::string> poll(Instant now, const wal::WriteGauge& gauge);
 
  private:
   // The start time of the slow write that was last reported.

@@ -14,30 +14,30 @@ Instant at(int64_t ms) {
 TEST(SlowWriteMonitor, ReportsTheStartAndTheEndOnce) {
   wal::WriteGauge gauge;
   SlowWriteMonitor slow;
-  EXPECT_FALSE(slow.look(at(0), gauge));
+  EXPECT_FALSE(slow.poll(at(0), gauge));
   gauge.begin(at(100));
-  EXPECT_FALSE(slow.look(at(1000), gauge));
-  const auto told = slow.look(at(1300), gauge);
+  EXPECT_FALSE(slow.poll(at(1000), gauge));
+  const auto told = slow.poll(at(1300), gauge);
   ASSERT_TRUE(told);
   EXPECT_NE(told->find("1.200 s"), std::string::npos) << *told;
-  EXPECT_FALSE(slow.look(at(5000), gauge)) << "once";
+  EXPECT_FALSE(slow.poll(at(5000), gauge)) << "once";
   gauge.end(at(6100));
-  const auto ended = slow.look(at(6200), gauge);
+  const auto ended = slow.poll(at(6200), gauge);
   ASSERT_TRUE(ended);
   EXPECT_NE(ended->find("6.000 s"), std::string::npos) << *ended;
-  EXPECT_FALSE(slow.look(at(6300), gauge));
+  EXPECT_FALSE(slow.poll(at(6300), gauge));
 }
 
 TEST(SlowWriteMonitor, TheNextOneIsAnother) {
   wal::WriteGauge gauge;
   SlowWriteMonitor slow;
   gauge.begin(at(0));
-  EXPECT_TRUE(slow.look(at(1500), gauge));
+  EXPECT_TRUE(slow.poll(at(1500), gauge));
   gauge.end(at(1600));
   gauge.begin(at(1700));
-  EXPECT_TRUE(slow.look(at(1800), gauge)) << "the end of the first";
-  EXPECT_FALSE(slow.look(at(2000), gauge));
-  EXPECT_TRUE(slow.look(at(2800), gauge)) << "the second";
+  EXPECT_TRUE(slow.poll(at(1800), gauge)) << "the end of the first";
+  EXPECT_FALSE(slow.poll(at(2000), gauge));
+  EXPECT_TRUE(slow.poll(at(2800), gauge)) << "the second";
 }
 
 TEST(WriteGauge, CountsByHowLongWritesTook) {

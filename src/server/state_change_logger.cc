@@ -41,7 +41,7 @@ void StateChangeLogger::log_alarm_changes(const std::vector<api::Alarm>& alarms)
   alarms_ = alarms;
 }
 
-void StateChangeLogger::look(Instant now, const node::Replica& replica, const raft::Status& role,
+void StateChangeLogger::poll(Instant now, const node::Replica& replica, const raft::Status& role,
                              const std::vector<api::Alarm>& alarms) {
   log_leader_change(role, replica.raft().options().self);
   log_alarm_changes(alarms);

@@ -18,7 +18,7 @@ class StateChangeLogger {
   explicit StateChangeLogger(std::function<std::string(NodeId)> name_of) : name_of_(std::move(name_of)) {}
 
   // Logs everything that has changed since the previous call.
-  void look(Instant now, const node::Replica& replica, const raft::Status& role, const std::vector<api::Alarm>& alarms);
+  void poll(Instant now, const node::Replica& replica, const raft::Status& role, const std::vector<api::Alarm>& alarms);
 
  private:
   void log_leader_change(const raft::Status& role, NodeId self);

@@ -67,15 +67,15 @@ void StorageThreads::Inbox::close() {
 StorageThreads::StorageThreads(std::unique_ptr<node::Storage> storage, net::Loop& loop,
                                std::function<void(std::vector<node::StorageResult>)> deliver)
     : storage_(std::move(storage)), loop_(loop), deliver_(std::move(deliver)) {
-  journal_ = std::thread([this] { run_journal(); });
-  housekeeping_ = std::thread([this] { run_housekeeping(); });
+  journal_thread_ = std::thread([this] { run_journal(); });
+  housekeeping_thread_ = std::thread([this] { run_housekeeping(); });
 }
 
 StorageThreads::~StorageThreads() {
   journal_inbox_.close();
   housekeeping_inbox_.close();
-  journal_.join();
-  housekeeping_.join();
+  journal_thread_.join();
+  housekeeping_thread_.join();
 }
 
 void StorageThreads::add(node::StorageJob job) {
@@ -102,14 +102,14 @@ void StorageThreads::run_journal() noexcept {
     Status done;
     if (journal.has_work()) {
       done = journal.work(results);
-      journal.order_spare();
+      journal.request_spare_segment();
       pause = done ? kIdleMarkDelay : kDiskFullRetryInterval;
     } else {
-      done = journal.upkeep(was_quiet, results);
-      pause = was_quiet ? journal.space_retry() : kIdleMarkDelay;
+      done = journal.do_idle_work(was_quiet, results);
+      pause = was_quiet ? journal.space_retry_delay() : kIdleMarkDelay;
     }
     if (!done && done.error().code != ErrorCode::kNoSpace) exit_on_disk_failure(done.error());
-    orders = journal.take_orders();
+    orders = journal.take_outgoing_jobs();
     housekeeping_inbox_.put(orders);
     post_results(results);
   }
@@ -133,7 +133,7 @@ void StorageThreads::run_housekeeping() noexcept {
     }
     jobs.clear();
     if (const Status worked = housekeeping.work(results); !worked) exit_on_disk_failure(worked.error());
-    orders = housekeeping.take_orders();
+    orders = housekeeping.take_outgoing_jobs();
     journal_inbox_.put(orders);
     post_results(results);
   }

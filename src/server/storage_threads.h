@@ -67,8 +67,8 @@ class StorageThreads {
   std::mutex mutex_;
   std::vector<node::StorageResult> outbox_;  // guarded by the mutex
   bool delivery_posted_ = false;             // guarded by the mutex
-  std::thread journal_;
-  std::thread housekeeping_;
+  std::thread journal_thread_;
+  std::thread housekeeping_thread_;
 };
 
 }  // namespace conclave::server

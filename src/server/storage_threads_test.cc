@@ -101,7 +101,7 @@ TEST(StorageThreads, SeesThatThereIsSpaceAgainWithNothingToWrite) {
     env::PosixClock clock;
     net::Loop loop(clock);
     const std::unique_ptr<env::Disk> posix = env::PosixDisk::open_directory(path).value();
-    node::testing::WatchedDisk disk(*posix);
+    node::testing::InstrumentedDisk disk(*posix);
     auto opened = node::Storage::open(
         disk, clock, {.owner = {.cluster = ClusterId(7), .node = NodeId(1)}, .segment_bytes = uint64_t{1} << 20});
     ASSERT_TRUE(opened) << opened.error().message;

@@ -19,9 +19,9 @@ std::string describe_link_failure(const net::PeerLinkState& link, const net::Pee
   if (link.connected) return link.has_incoming_link ? "" : "it is reached, and does not reach this server";
   const std::string address = net::Address{.host = peer.host, .port = peer.port}.text();
   if (link.connect_error) {
-    if (*link.connect_error == net::TcpEnd::kNameNotFound)
+    if (*link.connect_error == net::CloseReason::kNameNotFound)
       return fmt::format("the name {} is not known here", peer.host);
-    if (*link.connect_error == net::TcpEnd::kRefused) return fmt::format("nobody listens at {}", address);
+    if (*link.connect_error == net::CloseReason::kRefused) return fmt::format("nobody listens at {}", address);
     return fmt::format("{} does not answer", address);
   }
   switch (link.refusal) {
@@ -43,7 +43,7 @@ std::string describe_link_failure(const net::PeerLinkState& link, const net::Pee
   }
 }
 
-std::vector<net::PeerLinkState> UnreachablePeerTracker::look(Instant now,
+std::vector<net::PeerLinkState> UnreachablePeerTracker::poll(Instant now,
                                                              const std::vector<net::PeerLinkState>& links) {
   std::vector<net::PeerLinkState> due;
   std::map<NodeId, Outage> connect_error;
@@ -59,7 +59,7 @@ std::vector<net::PeerLinkState> UnreachablePeerTracker::look(Instant now,
   return due;
 }
 
-LostPeerTracker::Changes LostPeerTracker::look(Instant now, const std::vector<net::PeerLinkState>& links) {
+LostPeerTracker::Changes LostPeerTracker::poll(Instant now, const std::vector<net::PeerLinkState>& links) {
   Changes changes;
   std::erase_if(outages_, [&](const auto& peer) {
     return std::ranges::find(links, peer.first, &net::PeerLinkState::id) == links.end();

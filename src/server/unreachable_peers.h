@@ -22,7 +22,7 @@ inline constexpr Duration kUnreachableLogDelay = std::chrono::seconds(10);
 class UnreachablePeerTracker {
  public:
   // Returns the peers that have been unreachable for kUnreachableLogDelay. Each outage is reported once.
-  [[nodiscard]] std::vector<net::PeerLinkState> look(Instant now, const std::vector<net::PeerLinkState>& links);
+  [[nodiscard]] std::vector<net::PeerLinkState> poll(Instant now, const std::vector<net::PeerLinkState>& links);
 
  private:
   struct Outage {
@@ -41,7 +41,7 @@ class LostPeerTracker {
     std::vector<NodeId> lost;
     std::vector<std::pair<NodeId, Duration>> reconnected;  // reconnected peers, with the length of the outage
   };
-  [[nodiscard]] Changes look(Instant now, const std::vector<net::PeerLinkState>& links);
+  [[nodiscard]] Changes poll(Instant now, const std::vector<net::PeerLinkState>& links);
 
  private:
   struct Outage {

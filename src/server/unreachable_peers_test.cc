@@ -13,7 +13,7 @@ TEST(UnreachablePeersTest, EachOutageIsReportedOnce) {
   std::vector<net::PeerLinkState> links{{.id = NodeId(1), .connected = true}, {.id = NodeId(2)}};
   const auto told = [&](int second) {
     std::string ids;
-    for (const auto& link : peers.look(begin + seconds(second), links)) ids += std::to_string(link.id.value());
+    for (const auto& link : peers.poll(begin + seconds(second), links)) ids += std::to_string(link.id.value());
     return ids;
   };
   EXPECT_EQ(told(0), "");
@@ -32,7 +32,7 @@ TEST(LostPeersTest, ReportsALossAndAReconnectOnce) {
   LostPeerTracker peers;
   const Instant begin{seconds(100)};
   std::vector<net::PeerLinkState> links{{.id = NodeId(1)}, {.id = NodeId(2), .connected = true}};
-  const auto changes = [&](int tenths) { return peers.look(begin + std::chrono::milliseconds(100 * tenths), links); };
+  const auto changes = [&](int tenths) { return peers.poll(begin + std::chrono::milliseconds(100 * tenths), links); };
   EXPECT_TRUE(changes(0).lost.empty());
   links[1].connected = false;
   EXPECT_TRUE(changes(1).lost.empty());
@@ -52,16 +52,16 @@ TEST(LostPeersTest, ReportsALossAndAReconnectOnce) {
 TEST(LostPeersTest, NoticesALinkThatBrokeBetweenPolls) {
   LostPeerTracker peers;
   const std::vector<net::PeerLinkState> links{{.id = NodeId(2), .breaks = 1}};
-  EXPECT_TRUE(peers.look(Instant{seconds(1)}, links).lost.empty());
-  EXPECT_EQ(peers.look(Instant{seconds(2)}, links).lost, (std::vector{NodeId(2)}));
+  EXPECT_TRUE(peers.poll(Instant{seconds(1)}, links).lost.empty());
+  EXPECT_EQ(peers.poll(Instant{seconds(2)}, links).lost, (std::vector{NodeId(2)}));
 }
 
 TEST(UnreachablePeersTest, TheCauseIsNamed) {
   const net::PeerAddress peer{.id = NodeId(2), .host = "::1", .port = 2380};
   const auto why = [&](const net::PeerLinkState& link) { return describe_link_failure(link, peer); };
-  EXPECT_EQ(why({.connect_error = net::TcpEnd::kRefused}), "nobody listens at [::1]:2380");
-  EXPECT_EQ(why({.connect_error = net::TcpEnd::kUnreachable}), "[::1]:2380 does not answer");
-  EXPECT_EQ(why({.connect_error = net::TcpEnd::kNameNotFound}), "the name ::1 is not known here");
+  EXPECT_EQ(why({.connect_error = net::CloseReason::kRefused}), "nobody listens at [::1]:2380");
+  EXPECT_EQ(why({.connect_error = net::CloseReason::kUnreachable}), "[::1]:2380 does not answer");
+  EXPECT_EQ(why({.connect_error = net::CloseReason::kNameNotFound}), "the name ::1 is not known here");
   EXPECT_NE(why({.refusals = 1, .refusal = net::PeerVerdict::kWrongCluster}).find("another --join"), std::string::npos);
   EXPECT_EQ(why({.refusals = 1, .refusal = net::PeerVerdict::kUntrusted, .tls_error = "certificate has expired"}),
             "TLS with [::1]:2380 failed: certificate has expired");
@@ -75,7 +75,7 @@ TEST(UnreachablePeersTest, SomeRefusalsPass) {
   EXPECT_FALSE(is_permanently_refused({.refusals = 1, .refusal = net::PeerVerdict::kStaleBoot}));
   // The peer no longer responds, so it may be restarting with a fixed configuration.
   EXPECT_FALSE(is_permanently_refused(
-      {.refusals = 1, .refusal = net::PeerVerdict::kWrongCluster, .connect_error = net::TcpEnd::kRefused}));
+      {.refusals = 1, .refusal = net::PeerVerdict::kWrongCluster, .connect_error = net::CloseReason::kRefused}));
 }
 
 }  // namespace

@@ -7,36 +7,36 @@
 
 namespace conclave::wal {
 
-void encode_floors(std::span<const Floor> floors, std::string& out) {
+void encode_watermarks(std::span<const DurableWatermark> watermarks, std::string& out) {
   ByteWriter writer(out);
-  writer.varint(floors.size());
-  for (const Floor& floor : floors) {
-    writer.varint(floor.node.value());
-    writer.varint(floor.boot.value());
-    writer.varint(floor.incarnation.value());
-    writer.varint(floor.term.value());
-    writer.varint(floor.last.term.value());
-    writer.varint(floor.last.index.value());
+  writer.varint(watermarks.size());
+  for (const DurableWatermark& watermark : watermarks) {
+    writer.varint(watermark.node.value());
+    writer.varint(watermark.boot.value());
+    writer.varint(watermark.incarnation.value());
+    writer.varint(watermark.term.value());
+    writer.varint(watermark.last.term.value());
+    writer.varint(watermark.last.index.value());
   }
 }
 
-Result<std::vector<Floor>> decode_floors(ByteView bytes) {
+Result<std::vector<DurableWatermark>> decode_watermarks(ByteView bytes) {
   ByteReader reader(bytes);
   const uint64_t count = reader.varint();
-  if (!reader.ok() || count > kFloorsMax) return fail(ErrorCode::kMalformed, "too many watermarks: {}", count);
-  std::vector<Floor> floors;
+  if (!reader.ok() || count > kWatermarksMax) return fail(ErrorCode::kMalformed, "too many watermarks: {}", count);
+  std::vector<DurableWatermark> watermarks;
   for (uint64_t i = 0; i < count && reader.ok(); ++i) {
-    Floor floor;
-    floor.node = NodeId(reader.varint());
-    floor.boot = Boot(reader.varint());
-    floor.incarnation = Incarnation(reader.varint());
-    floor.term = Term(reader.varint());
-    floor.last.term = Term(reader.varint());
-    floor.last.index = LogIndex(reader.varint());
-    floors.push_back(floor);
+    DurableWatermark watermark;
+    watermark.node = NodeId(reader.varint());
+    watermark.boot = Boot(reader.varint());
+    watermark.incarnation = Incarnation(reader.varint());
+    watermark.term = Term(reader.varint());
+    watermark.last.term = Term(reader.varint());
+    watermark.last.index = LogIndex(reader.varint());
+    watermarks.push_back(watermark);
   }
   if (!reader.finished()) return fail(ErrorCode::kMalformed, "watermarks: truncated or followed by extra bytes");
-  return floors;
+  return watermarks;
 }
 
 Operation& Batch::add(ChangeKind kind, GroupId group) {
@@ -78,7 +78,7 @@ void Batch::vote(GroupId group, const Vote& vote) {
   operation.promises = vote.promises;
 }
 
-void Batch::snapshot(GroupId group, const SnapshotMark& mark) {
+void Batch::snapshot(GroupId group, const SnapshotMetadata& mark) {
   std::string membership;
   mark.membership.encode(membership);
   Operation& operation = add(ChangeKind::kSnapshot, group);
@@ -88,7 +88,7 @@ void Batch::snapshot(GroupId group, const SnapshotMark& mark) {
   bytes_ += 2 * membership.size();
 }
 
-void Batch::install(GroupId group, const SnapshotMark& mark) {
+void Batch::install(GroupId group, const SnapshotMetadata& mark) {
   snapshot(group, mark);
   operations_.back().kind = ChangeKind::kInstall;
 }
@@ -97,13 +97,13 @@ void Batch::release(GroupId group, LogIndex through) {
   add(ChangeKind::kRelease, group).index = through;
 }
 
-void Batch::commit(GroupId group, LogIndex index, std::span<const Floor> floors) {
-  ASSERT_CMP(floors.size(), <=, kFloorsMax);
+void Batch::commit(GroupId group, LogIndex index, std::span<const DurableWatermark> watermarks) {
+  ASSERT_CMP(watermarks.size(), <=, kWatermarksMax);
   Operation& operation = add(ChangeKind::kCommit, group);
   operation.index = index;
-  if (floors.empty()) return;
+  if (watermarks.empty()) return;
   std::string encoded;
-  encode_floors(floors, encoded);
+  encode_watermarks(watermarks, encoded);
   operation.payload = SharedBytes::copy_of(encoded);
   bytes_ += 2 * encoded.size();
 }

@@ -27,10 +27,10 @@ enum class ChangeKind : uint8_t {
 };
 
 // The limit on watermarks per group. Each member can have one for its current boot and one for earlier boots.
-inline constexpr size_t kFloorsMax = 2 * kMembersMax;
+inline constexpr size_t kWatermarksMax = 2 * kMembersMax;
 
-void encode_floors(std::span<const Floor> floors, std::string& out);
-[[nodiscard]] Result<std::vector<Floor>> decode_floors(ByteView bytes);
+void encode_watermarks(std::span<const DurableWatermark> watermarks, std::string& out);
+[[nodiscard]] Result<std::vector<DurableWatermark>> decode_watermarks(ByteView bytes);
 
 // An urgent batch may use the reserved disk space. Votes, truncations, releases, commit indexes and entries that free
 // space are urgent.
@@ -60,13 +60,13 @@ class Batch {
   void truncate(GroupId group, LogIndex from);
   void vote(GroupId group, const Vote& vote);
   // Records a local snapshot whose file is already durable. Entries are kept until release().
-  void snapshot(GroupId group, const SnapshotMark& mark);
+  void snapshot(GroupId group, const SnapshotMetadata& mark);
   // Replaces the group's whole log with a snapshot from a peer, whose file is already durable.
-  void install(GroupId group, const SnapshotMark& mark);
+  void install(GroupId group, const SnapshotMetadata& mark);
   // Allows the entries up to `through` to be discarded. The older retained snapshot must cover them.
   void release(GroupId group, LogIndex through);
-  // Records the commit index and up to kFloorsMax watermarks. An empty list keeps the previous watermarks.
-  void commit(GroupId group, LogIndex index, std::span<const Floor> floors);
+  // Records the commit index and up to kWatermarksMax watermarks. An empty list keeps the previous watermarks.
+  void commit(GroupId group, LogIndex index, std::span<const DurableWatermark> watermarks);
 
   void set_urgency(Urgency urgency) { urgency_ = urgency; }
   [[nodiscard]] Urgency urgency() const { return urgency_; }

@@ -79,7 +79,7 @@ Result<size_t> BatchEncoder::measure(Head& head, std::span<const GroupState* con
 
 void BatchEncoder::put(ByteView bytes) {
   size_t within = offset_ % kSectorPayloadBytes;
-  char* to = buffer_.data() + offset_ / kSectorPayloadBytes * kSectorBytes + kPayloadAt + within;
+  char* to = buffer_.data() + offset_ / kSectorPayloadBytes * kSectorBytes + kPayloadOffset + within;
   offset_ += bytes.size();
   while (!bytes.empty()) {
     const size_t part = std::min(bytes.size(), kSectorPayloadBytes - within);
@@ -94,7 +94,7 @@ void BatchEncoder::put_zeros(size_t bytes) {
   while (bytes > 0) {
     const size_t within = offset_ % kSectorPayloadBytes;
     const size_t part = std::min(bytes, kSectorPayloadBytes - within);
-    std::memset(buffer_.data() + offset_ / kSectorPayloadBytes * kSectorBytes + kPayloadAt + within, 0, part);
+    std::memset(buffer_.data() + offset_ / kSectorPayloadBytes * kSectorBytes + kPayloadOffset + within, 0, part);
     offset_ += part;
     bytes -= part;
   }

@@ -15,7 +15,7 @@ namespace {
 constexpr uint32_t kSeed = 0x1234;
 
 TEST(Sector, EachBitCounts) {
-  const SegmentUse use{.seed = kSeed, .slot = 4, .first_number = 100, .end_number = 200};
+  const SegmentIdentity use{.seed = kSeed, .slot = 4, .first_batch_number = 100, .end_batch_number = 200};
   std::array<char, kSectorBytes> sector{};
   EXPECT_EQ(classify_sector(sector.data(), use, 9).state, SectorState::kUnwritten);
   seal_sector(sector.data(), kSeed, make_stamp(kSeed, 123), 4, 9, kNoRecord);
@@ -23,21 +23,26 @@ TEST(Sector, EachBitCounts) {
   EXPECT_EQ(good.state, SectorState::kGood);
   EXPECT_EQ(good.number, 123U);
   EXPECT_EQ(classify_sector(sector.data(), use, 8).state, SectorState::kBad) << "another place";
-  EXPECT_EQ(classify_sector(sector.data(), {.seed = kSeed, .slot = 5, .first_number = 100, .end_number = 200}, 9).state,
-            SectorState::kBad)
-      << "another file";
   EXPECT_EQ(
-      classify_sector(sector.data(), {.seed = kSeed + 1, .slot = 4, .first_number = 100, .end_number = 200}, 9).state,
+      classify_sector(sector.data(), {.seed = kSeed, .slot = 5, .first_batch_number = 100, .end_batch_number = 200}, 9)
+          .state,
       SectorState::kBad)
+      << "another file";
+  EXPECT_EQ(classify_sector(sector.data(),
+                            {.seed = kSeed + 1, .slot = 4, .first_batch_number = 100, .end_batch_number = 200}, 9)
+                .state,
+            SectorState::kBad)
       << "another owner";
-  EXPECT_EQ(classify_sector(sector.data(), {.seed = kSeed, .slot = 4, .first_number = 150, .end_number = 250}, 9).state,
-            SectorState::kUnwritten)
+  EXPECT_EQ(
+      classify_sector(sector.data(), {.seed = kSeed, .slot = 4, .first_batch_number = 150, .end_batch_number = 250}, 9)
+          .state,
+      SectorState::kUnwritten)
       << "an earlier use";
   for (size_t bit = 0; bit < kSectorBytes * 8; ++bit) {
     auto rotten = sector;
     rotten[bit / 8] = static_cast<char>(rotten[bit / 8] ^ static_cast<char>(1U << (bit % 8)));
     const SectorClassification found = classify_sector(rotten.data(), use, 9);
-    const bool in_stamp = bit / 8 < kSlotAt || bit / 8 >= kBackStampOffset;
+    const bool in_stamp = bit / 8 < kSlotOffset || bit / 8 >= kBackStampOffset;
     // A flipped bit in one stamp is tolerated because of the other stamp. Any other flip is detected.
     EXPECT_EQ(found.state, in_stamp ? SectorState::kGood : SectorState::kBad) << bit;
     EXPECT_EQ(found.number, 123U) << bit;
@@ -45,7 +50,7 @@ TEST(Sector, EachBitCounts) {
 }
 
 TEST(Sector, ATearIsToldFromDamage) {
-  const SegmentUse use{.seed = kSeed, .slot = 4, .first_number = 100, .end_number = 200};
+  const SegmentIdentity use{.seed = kSeed, .slot = 4, .first_batch_number = 100, .end_batch_number = 200};
   std::array<char, kSectorBytes> earlier{};
   seal_sector(earlier.data(), kSeed, make_stamp(kSeed, 50), 4, 9, kNoRecord);
   std::array<char, kSectorBytes> written{};
@@ -98,9 +103,9 @@ TEST(Head, RoundTrips) {
   state.commit = LogIndex(88);
   state.terms = {{.first = LogIndex(20), .term = Term(4)}, {.first = LogIndex(60), .term = Term(8)}};
   state.certainty = Certainty::kLastUncertain;
-  state.doubted = Incarnation(1);
+  state.uncertain_incarnation = Incarnation(1);
   state.membership = "m";
-  state.floors = "f";
+  state.watermarks = "f";
   Head head{.base = true, .full = true, .number = 5, .previous_number = 4, .sequence = 2, .slot = 7};
   head.start_sector = 8;
   head.records = 3;
@@ -118,7 +123,7 @@ TEST(Head, RoundTrips) {
   ASSERT_EQ(decoded.directory.size(), 1U);
   EXPECT_EQ(decoded.directory[0].vote, state.vote);
   EXPECT_EQ(decoded.directory[0].terms, state.terms);
-  EXPECT_EQ(decoded.directory[0].floors, "f");
+  EXPECT_EQ(decoded.directory[0].watermarks, "f");
   EXPECT_EQ(decoded.directory[0].certainty, Certainty::kLastUncertain);
   ASSERT_EQ(decoded.changes.size(), 2U);
   EXPECT_EQ(decoded.changes[1].bytes, "floors");
@@ -131,10 +136,10 @@ TEST(Head, RoundTrips) {
 
 TEST(Manifest, RoundTripsAndDetectsEveryBitFlip) {
   Manifest manifest{.owner = {.cluster = ClusterId(7), .node = NodeId(3)}, .generation = 12, .segment_bytes = 1 << 20};
-  manifest.segments.push_back({.sequence = 3, .slot = 1, .first_number = 10, .sealed = true, .end_sector = 64});
-  manifest.segments.push_back({.sequence = 4, .slot = 2, .first_number = 40, .all_uncertain = true});
-  manifest.segments.back().doubts.push_back(
-      {.group = GroupId(1), .certainty = Certainty::kVoteUncertain, .doubted = Incarnation(2)});
+  manifest.segments.push_back({.sequence = 3, .slot = 1, .first_batch_number = 10, .sealed = true, .end_sector = 64});
+  manifest.segments.push_back({.sequence = 4, .slot = 2, .first_batch_number = 40, .all_uncertain = true});
+  manifest.segments.back().uncertain_groups.push_back(
+      {.group = GroupId(1), .certainty = Certainty::kVoteUncertain, .uncertain_incarnation = Incarnation(2)});
   std::string encoded;
   encode_manifest(manifest, encoded);
   EXPECT_EQ(decode_manifest(encoded).value(), manifest);

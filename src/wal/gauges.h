@@ -14,8 +14,8 @@ namespace conclave::wal {
 class WriteGauge {
  public:
   // The histogram has the buckets of etcd's fsync histogram: 1 ms, doubling up to 8.192 s, and one for slower writes.
-  static constexpr size_t kBounds = 14;
-  static constexpr Duration kFirstBound = std::chrono::milliseconds(1);
+  static constexpr size_t kBucketCount = 14;
+  static constexpr Duration kFirstBucketBound = std::chrono::milliseconds(1);
 
   void begin(Instant now) { started_at_.store(to_nanoseconds(now) + 1, std::memory_order_relaxed); }
   void end(Instant now) {
@@ -24,9 +24,9 @@ class WriteGauge {
     const int64_t took = to_nanoseconds(now) + 1 - began;
     last_.store(took, std::memory_order_relaxed);
     size_t bucket = 0;
-    while (bucket < kBounds && Duration(took) > kFirstBound * (int64_t{1} << bucket)) ++bucket;
+    while (bucket < kBucketCount && Duration(took) > kFirstBucketBound * (int64_t{1} << bucket)) ++bucket;
     counts_[bucket].fetch_add(1, std::memory_order_relaxed);
-    sum_.fetch_add(took, std::memory_order_relaxed);
+    total_duration_.fetch_add(took, std::memory_order_relaxed);
   }
   // Returns how long the current write has been running, or zero if there is none.
   [[nodiscard]] Duration running_for(Instant now) const {
@@ -38,13 +38,13 @@ class WriteGauge {
   // Returns the number of writes in one bucket. The counts are not cumulative.
   [[nodiscard]] uint64_t count(size_t bucket) const { return counts_[bucket].load(std::memory_order_relaxed); }
   // Returns the total duration of all completed writes.
-  [[nodiscard]] Duration sum() const { return Duration(sum_.load(std::memory_order_relaxed)); }
+  [[nodiscard]] Duration sum() const { return Duration(total_duration_.load(std::memory_order_relaxed)); }
 
  private:
   std::atomic<int64_t> started_at_{0};
   std::atomic<int64_t> last_{0};
-  std::array<std::atomic<uint64_t>, kBounds + 1> counts_{};
-  std::atomic<int64_t> sum_{0};
+  std::array<std::atomic<uint64_t>, kBucketCount + 1> counts_{};
+  std::atomic<int64_t> total_duration_{0};
 };
 
 // The log's disk usage as of its last operation.
@@ -60,7 +60,7 @@ class SpaceGauge {
   [[nodiscard]] bool full() const { return full_.load(std::memory_order_relaxed); }
   // Records whether the last attempt to store a snapshot failed because the disk was full.
   void set_snapshot_out_of_space(bool waits) { snapshot_out_of_space_.store(waits, std::memory_order_relaxed); }
-  [[nodiscard]] bool snapshot_waits() const { return snapshot_out_of_space_.load(std::memory_order_relaxed); }
+  [[nodiscard]] bool snapshot_out_of_space() const { return snapshot_out_of_space_.load(std::memory_order_relaxed); }
 
  private:
   std::atomic<bool> snapshot_out_of_space_{false};

@@ -34,7 +34,7 @@ bool GroupState::includes_position(const Position& snapshot) const {
 
 void GroupState::mark_uncertain(Certainty why) {
   // Keep the more severe reason. A lost vote is worse than a lost log position.
-  if (certainty == Certainty::kCertain) doubted = vote.incarnation;
+  if (certainty == Certainty::kCertain) uncertain_incarnation = vote.incarnation;
   if (certainty == Certainty::kCertain || why > certainty) certainty = why;
 }
 
@@ -57,9 +57,9 @@ void GroupState::apply(const Change& change) {
               .candidate = change.candidate,
               .incarnation = change.incarnation,
               .promises = change.promises};
-      if (certainty != Certainty::kCertain && vote.incarnation > doubted) {
+      if (certainty != Certainty::kCertain && vote.incarnation > uncertain_incarnation) {
         certainty = Certainty::kCertain;
-        doubted = Incarnation();
+        uncertain_incarnation = Incarnation();
       }
       return;
     case ChangeKind::kSnapshot:
@@ -80,7 +80,7 @@ void GroupState::apply(const Change& change) {
       return;
     case ChangeKind::kCommit:
       commit = std::max(commit, change.index);
-      if (!change.bytes.empty()) floors.assign(change.bytes);
+      if (!change.bytes.empty()) watermarks.assign(change.bytes);
       return;
     case ChangeKind::kFill:
     case ChangeKind::kConfiguration:

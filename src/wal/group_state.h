@@ -45,13 +45,14 @@ struct GroupState {
   LogIndex released;  // entries up to this index are no longer retained
   Position last;      // the last log position, including holes
   LogIndex commit;
-  std::vector<TermRow> terms;  // sorted; the first row may start before `released`
-  bool terms_cut = false;      // true if older rows were omitted
+  std::vector<TermRow> terms;    // sorted; the first row may start before `released`
+  bool terms_truncated = false;  // true if older rows were omitted
   Certainty certainty = Certainty::kCertain;
-  Incarnation doubted;  // the incarnation whose state became uncertain; a vote under a later one clears that
+  Incarnation
+      uncertain_incarnation;  // the incarnation whose state became uncertain; a vote under a later one clears that
   // These two fields are encoded, and are empty if unknown. Only the first batch of a segment repeats them.
   std::string membership;  // as of the newest snapshot
-  std::string floors;
+  std::string watermarks;
 
   // Applies one change. kFill and kConfiguration have no effect.
   void apply(const Change& change);

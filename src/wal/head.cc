@@ -17,7 +17,7 @@ constexpr uint8_t kBaseFlag = 1;
 constexpr uint8_t kFullFlag = 2;
 constexpr uint8_t kIdleFlag = 4;
 
-uint64_t bounded(ByteReader& reader) {
+uint64_t read_bounded_number(ByteReader& reader) {
   const uint64_t value = reader.varint();
   if (value > kProtocolNumberMax) reader.reject();
   return value;
@@ -30,8 +30,8 @@ void encode_position(ByteWriter& writer, const Position& position) {
 
 Position decode_position(ByteReader& reader) {
   Position position;
-  position.term = Term(bounded(reader));
-  position.index = LogIndex(bounded(reader));
+  position.term = Term(read_bounded_number(reader));
+  position.index = LogIndex(read_bounded_number(reader));
   return position;
 }
 
@@ -47,20 +47,20 @@ void encode_group(ByteWriter& writer, const GroupState& state, bool base) {
   writer.varint(state.commit.value());
   const size_t rows_max = base ? kBaseRowsMax : kDirectoryRowsMax;
   const size_t rows = std::min(state.terms.size(), rows_max);
-  writer.fixed<uint8_t>(state.terms_cut || rows < state.terms.size() ? 1 : 0);
+  writer.fixed<uint8_t>(state.terms_truncated || rows < state.terms.size() ? 1 : 0);
   writer.varint(rows);
   for (size_t i = state.terms.size() - rows; i < state.terms.size(); ++i) {
     writer.varint(state.terms[i].first.value());
     writer.varint(state.terms[i].term.value());
   }
   writer.fixed<uint8_t>(static_cast<uint8_t>(state.certainty));
-  writer.varint(state.doubted.value());
+  writer.varint(state.uncertain_incarnation.value());
   if (!base) return;
   writer.sized(state.membership);
-  writer.sized(state.floors);
+  writer.sized(state.watermarks);
 }
 
-bool flag(ByteReader& reader) {
+bool read_flag(ByteReader& reader) {
   const auto value = reader.fixed<uint8_t>();
   if (value > 1) reader.reject();
   return value == 1;
@@ -70,31 +70,31 @@ GroupState decode_group(ByteReader& reader, bool base) {
   GroupState state;
   state.group = GroupId(reader.varint());
   if (!state.group.is_set()) reader.reject();
-  state.vote.term = Term(bounded(reader));
+  state.vote.term = Term(read_bounded_number(reader));
   state.vote.candidate = NodeId(reader.varint());
   state.vote.incarnation = Incarnation(reader.varint());
-  state.vote.promises = flag(reader);
+  state.vote.promises = read_flag(reader);
   state.mark = decode_position(reader);
-  state.released = LogIndex(bounded(reader));
+  state.released = LogIndex(read_bounded_number(reader));
   state.last = decode_position(reader);
-  state.commit = LogIndex(bounded(reader));
-  state.terms_cut = flag(reader);
+  state.commit = LogIndex(read_bounded_number(reader));
+  state.terms_truncated = read_flag(reader);
   const uint64_t rows = reader.varint();
   if (rows > kBaseRowsMax) reader.reject();
   for (uint64_t i = 0; i < rows && reader.ok(); ++i) {
     TermRow row;
-    row.first = LogIndex(bounded(reader));
-    row.term = Term(bounded(reader));
+    row.first = LogIndex(read_bounded_number(reader));
+    row.term = Term(read_bounded_number(reader));
     if (!state.terms.empty() && row.first <= state.terms.back().first) reader.reject();
     state.terms.push_back(row);
   }
   const auto certainty = reader.fixed<uint8_t>();
   if (certainty > static_cast<uint8_t>(Certainty::kRolledBack)) reader.reject();
   state.certainty = static_cast<Certainty>(certainty);
-  state.doubted = Incarnation(reader.varint());
+  state.uncertain_incarnation = Incarnation(reader.varint());
   if (base) {
     state.membership.assign(reader.sized());
-    state.floors.assign(reader.sized());
+    state.watermarks.assign(reader.sized());
   }
   return state;
 }
@@ -143,39 +143,39 @@ Change decode_change(ByteReader& reader) {
   if (!change.group.is_set()) reader.reject();
   switch (change.kind) {
     case ChangeKind::kEntries:
-      change.index = LogIndex(bounded(reader));
-      change.term = Term(bounded(reader));
-      change.count = bounded(reader);
+      change.index = LogIndex(read_bounded_number(reader));
+      change.term = Term(read_bounded_number(reader));
+      change.count = read_bounded_number(reader);
       if (change.index.value() == 0 || change.count == 0) reader.reject();
       return change;
     case ChangeKind::kFill:
-      change.index = LogIndex(bounded(reader));
-      change.term = Term(bounded(reader));
+      change.index = LogIndex(read_bounded_number(reader));
+      change.term = Term(read_bounded_number(reader));
       change.count = 1;
       if (change.index.value() == 0) reader.reject();
       return change;
     case ChangeKind::kTruncate:
-      change.index = LogIndex(bounded(reader));
+      change.index = LogIndex(read_bounded_number(reader));
       if (change.index.value() == 0) reader.reject();
       return change;
     case ChangeKind::kRelease:
-      change.index = LogIndex(bounded(reader));
+      change.index = LogIndex(read_bounded_number(reader));
       return change;
     case ChangeKind::kVote:
-      change.term = Term(bounded(reader));
+      change.term = Term(read_bounded_number(reader));
       change.candidate = NodeId(reader.varint());
       change.incarnation = Incarnation(reader.varint());
-      change.promises = flag(reader);
+      change.promises = read_flag(reader);
       return change;
     case ChangeKind::kSnapshot:
     case ChangeKind::kInstall:
     case ChangeKind::kConfiguration:
-      change.index = LogIndex(bounded(reader));
-      change.term = Term(bounded(reader));
+      change.index = LogIndex(read_bounded_number(reader));
+      change.term = Term(read_bounded_number(reader));
       change.bytes = reader.sized();
       return change;
     case ChangeKind::kCommit:
-      change.index = LogIndex(bounded(reader));
+      change.index = LogIndex(read_bounded_number(reader));
       change.bytes = reader.sized();
       return change;
   }
@@ -222,7 +222,8 @@ Result<uint32_t> head_bytes(ByteView begin) {
     return fail(ErrorCode::kMalformed, "head: none here");
   }
   const auto bytes = load_le<uint32_t>(begin.data() + 4);
-  if (bytes < kHeadBytesMin || bytes > kHeadBytesMax) return fail(ErrorCode::kMalformed, "head: invalid length of {} bytes", bytes);
+  if (bytes < kHeadBytesMin || bytes > kHeadBytesMax)
+    return fail(ErrorCode::kMalformed, "head: invalid length of {} bytes", bytes);
   return bytes;
 }
 

@@ -71,13 +71,14 @@ Result<LogInspection> replay_log(env::Disk& disk, Replay& replay) {
   for (const ManifestSegment& listed : found.manifest.segments) {
     InspectedSegment& segment = inspection.segments.emplace_back();
     segment.listed = listed;
-    const SegmentPlan plan{.use = {.seed = seed,
-                                   .slot = listed.slot,
-                                   .first_number = listed.first_number,
-                                   .end_number = listed.first_number + found.manifest.batches_per_segment()},
-                           .sequence = listed.sequence,
-                           .sealed = listed.sealed,
-                           .end_sector = listed.end_sector};
+    const SegmentScanPlan plan{
+        .use = {.seed = seed,
+                .slot = listed.slot,
+                .first_batch_number = listed.first_batch_number,
+                .end_batch_number = listed.first_batch_number + found.manifest.batches_per_segment()},
+        .sequence = listed.sequence,
+        .sealed = listed.sealed,
+        .end_sector = listed.end_sector};
     const auto file = disk.open(segment_path(listed.slot), {});
     if (file) {
       RETURN_IF_ERROR(image.attach(**file, found.manifest.segment_bytes));
@@ -85,7 +86,7 @@ Result<LogInspection> replay_log(env::Disk& disk, Replay& replay) {
       segment.file_missing = true;
       image.attach_missing();
     }
-    replay.begin_segment(plan, listed.doubts, listed.all_uncertain);
+    replay.begin_segment(plan, listed.uncertain_groups, listed.all_uncertain);
     CountingVisitor counter(replay, segment);
     ASSIGN_OR_RETURN(scanned, scan_segment(image, plan, counter));
     if (segment.file_missing && !listed.sealed) scanned.tail = TailVerdict::kUncertainLost;
@@ -113,7 +114,7 @@ Result<LogInspection> inspect_log(env::Disk& disk) {
   return replay_log(disk, replay);
 }
 
-Result<LogContent> read_log(env::Disk& disk, std::span<const GoodSnapshot> snapshots) {
+Result<LogContent> read_log(env::Disk& disk, std::span<const IntactSnapshot> snapshots) {
   Replay replay;
   LogContent content;
   ASSIGN_OR_RETURN(content.inspection, replay_log(disk, replay));

@@ -52,6 +52,6 @@ struct LogContent {
   std::vector<Recovered> groups;  // sorted by id
 };
 // `snapshots` has the same meaning as LogOptions::snapshots.
-[[nodiscard]] Result<LogContent> read_log(env::Disk& disk, std::span<const GoodSnapshot> snapshots);
+[[nodiscard]] Result<LogContent> read_log(env::Disk& disk, std::span<const IntactSnapshot> snapshots);
 
 }  // namespace conclave::wal

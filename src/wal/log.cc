@@ -90,14 +90,16 @@ Status Log::write_operations(std::span<const Operation> operations, Urgency urge
   const auto fits = [&] { return uint64_t{next_sector_} * kSectorBytes + bytes <= manifest_.segment_bytes; };
   if (!fits() && next_sector_ > 0) {
     if (bytes > manifest_.segment_bytes) {
-      return fail(ErrorCode::kInvalidArgument, "batch of {} bytes exceeds the segment size of {}", bytes, manifest_.segment_bytes);
+      return fail(ErrorCode::kInvalidArgument, "batch of {} bytes exceeds the segment size of {}", bytes,
+                  manifest_.segment_bytes);
     }
     RETURN_IF_ERROR(roll_segment(urgency));
     begin_head(idle);
     ASSIGN_OR_RETURN(bytes, encoder_.measure(head_, directory_, operations, seed_));
   }
   if (!fits()) {
-    return fail(ErrorCode::kInvalidArgument, "batch of {} bytes exceeds the segment size of {}", bytes, manifest_.segment_bytes);
+    return fail(ErrorCode::kInvalidArgument, "batch of {} bytes exceeds the segment size of {}", bytes,
+                manifest_.segment_bytes);
   }
   const ByteView encoded = encoder_.encode(head_, operations, seed_);
   if (Status written = file_->write_durable(uint64_t{next_sector_} * kSectorBytes, encoded); !written) {
@@ -153,7 +155,7 @@ Status Log::commit_manifest(Manifest manifest) {
   return {};
 }
 
-std::vector<uint32_t> Log::drop_released(Manifest& manifest, bool newest_has_base) const {
+std::vector<uint32_t> Log::drop_released_segments(Manifest& manifest, bool newest_has_base) const {
   uint64_t needed = UINT64_MAX;
   for (const auto& [id, group] : groups_) needed = std::min(needed, group.index.oldest_sequence().value_or(UINT64_MAX));
   // The oldest remaining segment must start with a base batch, which repeats the state from the dropped segments.
@@ -184,8 +186,8 @@ Status Log::recycle_segments(std::span<const uint32_t> slots) {
     } else {
       continue;
     }
-    if (size == manifest_.segment_bytes && spares_.size() < options_.reserve_segments + kSparesBeyondReserve) {
-      spares_.push_back(slot);
+    if (size == manifest_.segment_bytes && spare_slots_.size() < options_.reserve_segments + kSparesBeyondReserve) {
+      spare_slots_.push_back(slot);
       full_ = false;
       continue;
     }
@@ -195,14 +197,14 @@ Status Log::recycle_segments(std::span<const uint32_t> slots) {
     // On a copy-on-write file system even a deletion can fail for lack of space. Keep a full-size file as a spare. A
     // truncated file is deleted at the next start.
     REACHED(wal_no_space_to_remove);
-    if (size == manifest_.segment_bytes) spares_.push_back(slot);
+    if (size == manifest_.segment_bytes) spare_slots_.push_back(slot);
   }
   return {};
 }
 
 Status Log::release_now() {
   Manifest manifest = manifest_;
-  const std::vector<uint32_t> slots = drop_released(manifest, next_sector_ > 0);
+  const std::vector<uint32_t> slots = drop_released_segments(manifest, next_sector_ > 0);
   if (slots.empty()) return {};
   REACHED(wal_segments_released);
   RETURN_IF_ERROR(commit_manifest(std::move(manifest)));
@@ -218,38 +220,38 @@ Status Log::begin_segment(uint32_t slot) {
 
 Status Log::roll_segment(Urgency urgency) {
   ASSERT_CMP(next_sector_, >, 0U);
-  if (lacks_spares()) RETURN_IF_ERROR(release_now());
-  while (lacks_spares()) {
-    Status made = make_spare();
+  if (needs_spare_segments()) RETURN_IF_ERROR(release_now());
+  while (needs_spare_segments()) {
+    Status made = create_spare_segment();
     if (!made && made.error().code == ErrorCode::kNoSpace) break;
     RETURN_IF_ERROR(made);
   }
   const size_t untouchable = urgency == Urgency::kUrgent ? 0 : options_.reserve_segments;
-  if (spares_.size() <= untouchable) {
+  if (spare_slots_.size() <= untouchable) {
     REACHED(wal_full);
     return fail(ErrorCode::kNoSpace, "no space for another segment of {} bytes", manifest_.segment_bytes);
   }
-  if (spares_.size() <= options_.reserve_segments) REACHED(wal_reserve_used);
-  const uint32_t slot = spares_.front();
+  if (spare_slots_.size() <= options_.reserve_segments) REACHED(wal_reserve_used);
+  const uint32_t slot = spare_slots_.front();
   Manifest manifest = manifest_;
   manifest.segments.back().sealed = true;
   manifest.segments.back().end_sector = next_sector_;
   manifest.segments.push_back(
-      {.sequence = manifest.segments.back().sequence + 1, .slot = slot, .first_number = next_batch_number_});
-  const std::vector<uint32_t> slots = drop_released(manifest, false);
+      {.sequence = manifest.segments.back().sequence + 1, .slot = slot, .first_batch_number = next_batch_number_});
+  const std::vector<uint32_t> slots = drop_released_segments(manifest, false);
   RETURN_IF_ERROR(commit_manifest(std::move(manifest)));
   // Switch segments before anything else can fail. Recovery ignores data after the end of a sealed segment, so a later
   // batch written to the old segment would be acknowledged and then lost.
-  spares_.erase(spares_.begin());
+  spare_slots_.erase(spare_slots_.begin());
   if (Status begun = begin_segment(slot); !begun) return fail_permanently(std::move(begun).error());
   return recycle_segments(slots);
 }
 
 Result<bool> Log::step_spare_creation() {
-  if (!maker_) maker_.emplace(disk_, manifest_.segment_bytes);
+  if (!segment_maker_) segment_maker_.emplace(disk_, manifest_.segment_bytes);
   if (!slot_being_created_) slot_being_created_ = next_slot_++;
   const uint32_t slot = *slot_being_created_;
-  const Result<bool> made = maker_->step(slot);
+  const Result<bool> made = segment_maker_->step(slot);
   if (!made) {
     slot_being_created_.reset();
     if (made.error().code != ErrorCode::kNoSpace) return std::unexpected(fail_permanently(made.error()).error());
@@ -258,12 +260,12 @@ Result<bool> Log::step_spare_creation() {
   }
   if (!*made) return false;
   slot_being_created_.reset();
-  spares_.push_back(slot);
+  spare_slots_.push_back(slot);
   full_ = false;
   return true;
 }
 
-Status Log::make_spare() {
+Status Log::create_spare_segment() {
   for (bool made = false; !made;) {
     ASSIGN_OR_RETURN(made, step_spare_creation());
   }
@@ -272,23 +274,23 @@ Status Log::make_spare() {
 
 Status Log::reclaim() {
   if (failed_) return fail(ErrorCode::kIo, "the log accepts no writes after an earlier failure: {}", failure_);
-  if (lacks_spares()) RETURN_IF_ERROR(fail_if_fatal(release_now()));
-  if (!lacks_spares()) full_ = false;
+  if (needs_spare_segments()) RETURN_IF_ERROR(fail_if_fatal(release_now()));
+  if (!needs_spare_segments()) full_ = false;
   return {};
 }
 
 Result<bool> Log::maintain() {
   RETURN_IF_ERROR(reclaim());
-  if (!lacks_spares()) return false;
+  if (!needs_spare_segments()) return false;
   if (const Result<bool> stepped = step_spare_creation(); !stepped) {
     if (stepped.error().code == ErrorCode::kNoSpace) return false;
     return stepped;
   }
-  return lacks_spares();
+  return needs_spare_segments();
 }
 
-std::optional<uint32_t> Log::order_spare() {
-  if (failed_ || requested_spare_ || !lacks_spares()) return std::nullopt;
+std::optional<uint32_t> Log::request_spare_segment() {
+  if (failed_ || requested_spare_ || !needs_spare_segments()) return std::nullopt;
   requested_spare_ = next_slot_++;
   return requested_spare_;
 }
@@ -296,8 +298,8 @@ std::optional<uint32_t> Log::order_spare() {
 void Log::finish_spare_request(uint32_t slot, bool is_created) {
   ASSERT(requested_spare_ == slot);
   requested_spare_.reset();
-  full_ = !is_created && lacks_spares();
-  if (is_created) spares_.push_back(slot);
+  full_ = !is_created && needs_spare_segments();
+  if (is_created) spare_slots_.push_back(slot);
 }
 
 Result<std::vector<Entry>> Log::read(GroupId group, LogIndex from, LogIndex to, uint64_t bytes_max) {
@@ -331,13 +333,14 @@ Result<std::vector<Entry>> Log::read(GroupId group, LogIndex from, LogIndex to, 
         read_sequence_ = location->sequence;
       }
       RETURN_IF_ERROR(image.attach_window(*read_file_, location->start_sector, location->sectors));
-      const SegmentPlan plan{.use = {.seed = seed_,
-                                     .slot = segment->slot,
-                                     .first_number = segment->first_number,
-                                     .end_number = segment->first_number + manifest_.batches_per_segment()},
-                             .sequence = segment->sequence,
-                             .sealed = true,
-                             .end_sector = location->start_sector + location->sectors};
+      const SegmentScanPlan plan{
+          .use = {.seed = seed_,
+                  .slot = segment->slot,
+                  .first_batch_number = segment->first_batch_number,
+                  .end_batch_number = segment->first_batch_number + manifest_.batches_per_segment()},
+          .sequence = segment->sequence,
+          .sealed = true,
+          .end_sector = location->start_sector + location->sectors};
       const auto head_size = find_batch(image, plan, location->start_sector, head, text);
       if (!head_size) {
         if (head_size.error().code != ErrorCode::kUnreadable) return std::unexpected(head_size.error());
@@ -349,7 +352,7 @@ Result<std::vector<Entry>> Log::read(GroupId group, LogIndex from, LogIndex to, 
     const Term term = known.state.term_at(index);
     const auto& records = body.records();
     const auto record = std::ranges::find_if(records, [&](const FoundRecord& candidate) {
-      return candidate.payload_good && candidate.header.group == group && candidate.header.index == index &&
+      return candidate.is_payload_intact && candidate.header.group == group && candidate.header.index == index &&
              candidate.header.term == term;
     });
     if (record == records.end()) return stop("its record cannot be read");
@@ -366,8 +369,8 @@ Result<std::vector<Entry>> Log::read(GroupId group, LogIndex from, LogIndex to, 
 Space Log::space() const {
   Space space;
   space.live_segments = static_cast<uint32_t>(manifest_.segments.size());
-  space.spare_segments = static_cast<uint32_t>(spares_.size());
-  space.spare_bytes = spares_.size() * manifest_.segment_bytes;
+  space.spare_segments = static_cast<uint32_t>(spare_slots_.size());
+  space.spare_bytes = spare_slots_.size() * manifest_.segment_bytes;
   for (const ManifestSegment& segment : manifest_.segments) {
     space.live_bytes += segment.sealed ? uint64_t{segment.end_sector} * kSectorBytes : manifest_.segment_bytes;
   }

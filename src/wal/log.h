@@ -44,7 +44,7 @@ struct LogOptions {
   WritePath write_path = WritePath::kBuffered;  // open() replaces this with the chosen path
   env::Clock* clock = nullptr;                  // needed only for WritePath::kProbe
   // The intact snapshots on disk. Recovery ignores holes that one of them covers.
-  std::vector<GoodSnapshot> snapshots;
+  std::vector<IntactSnapshot> snapshots;
   // Set if a new log replaces a lost one. Until the first batch is written, recovery then reports unknown_groups.
   bool replaces_lost_log = false;
 };
@@ -104,7 +104,7 @@ class Log {
   [[nodiscard]] Result<bool> maintain();
   // An alternative to maintain() for creating spares on another thread. Returns the slot to create with a SegmentMaker,
   // if one is needed and none is in progress. Report the result with finish_spare_request().
-  [[nodiscard]] std::optional<uint32_t> order_spare();
+  [[nodiscard]] std::optional<uint32_t> request_spare_segment();
   void finish_spare_request(uint32_t slot, bool is_created);
   // Recycles released segments if there are too few spares. Call it between writes.
   [[nodiscard]] Status reclaim();
@@ -132,7 +132,7 @@ class Log {
 
   // Recovery, defined in open.cc.
   Status recover(Recovery& recovery);
-  Status find_spares(bool& manifest_lost, uint64_t& highest_number);
+  Status find_spare_segments(bool& manifest_lost, uint64_t& highest_number);
   Status start_empty(Recovery& recovery);
   Status begin_after_recovery(Replay& replay, const ScanResult& newest);
 
@@ -145,14 +145,14 @@ class Log {
   void index_batch(const BatchLocation& location);
   Result<std::unique_ptr<env::File>> open_for_writing(uint32_t slot);
   Status roll_segment(Urgency urgency);
-  std::vector<uint32_t> drop_released(Manifest& manifest, bool newest_has_base) const;
+  std::vector<uint32_t> drop_released_segments(Manifest& manifest, bool newest_has_base) const;
   Status release_now();
   Status recycle_segments(std::span<const uint32_t> slots);
   Status commit_manifest(Manifest manifest);
-  [[nodiscard]] bool lacks_spares() const { return spares_.size() <= options_.reserve_segments; }
+  [[nodiscard]] bool needs_spare_segments() const { return spare_slots_.size() <= options_.reserve_segments; }
   // Does one step of creating a spare segment. Returns true when the segment is complete.
   Result<bool> step_spare_creation();
-  Status make_spare();
+  Status create_spare_segment();
   Status begin_segment(uint32_t slot);
 
   env::Disk& disk_;
@@ -160,9 +160,9 @@ class Log {
   uint32_t seed_ = 0;
   std::unique_ptr<env::DirectoryLock> lock_;
   Manifest manifest_;
-  std::vector<uint32_t> spares_;
-  std::optional<SegmentMaker> maker_;           // created on first use, when the segment size is known
-  std::optional<uint32_t> slot_being_created_;  // the slot that maker_ is creating
+  std::vector<uint32_t> spare_slots_;
+  std::optional<SegmentMaker> segment_maker_;   // created on first use, when the segment size is known
+  std::optional<uint32_t> slot_being_created_;  // the slot that segment_maker_ is creating
   std::optional<uint32_t> requested_spare_;     // the slot that another thread is creating
   uint32_t next_slot_ = 1;
   bool full_ = false;

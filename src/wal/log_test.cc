@@ -48,12 +48,12 @@ TEST_F(LogTest, WhatWasWrittenIsThereAgain) {
     batch.append(kGroup, command(1, 2, "one"));
     batch.append(kGroup, command(2, 2, std::string(5000, 'x')));
     batch.append(GroupId(9), command(1, 1, ""));
-    const std::vector<Floor> floors = {{.node = NodeId(2),
-                                        .boot = Boot(9),
-                                        .incarnation = Incarnation(4),
-                                        .term = Term(2),
-                                        .last = {.term = Term(2), .index = LogIndex(1)}}};
-    batch.commit(kGroup, LogIndex(1), floors);
+    const std::vector<DurableWatermark> watermarks = {{.node = NodeId(2),
+                                                       .boot = Boot(9),
+                                                       .incarnation = Incarnation(4),
+                                                       .term = Term(2),
+                                                       .last = {.term = Term(2), .index = LogIndex(1)}}};
+    batch.commit(kGroup, LogIndex(1), watermarks);
     ASSERT_TRUE(opened->log->write(batch));
     ASSERT_TRUE(opened->log->idle_mark());
   }
@@ -73,10 +73,10 @@ TEST_F(LogTest, WhatWasWrittenIsThereAgain) {
   EXPECT_EQ(group.entries[1].payload.view(), std::string(5000, 'x'));
   EXPECT_EQ(group.last, (Position{.term = Term(2), .index = LogIndex(2)}));
   EXPECT_EQ(group.commit, LogIndex(1));
-  ASSERT_EQ(group.floors.size(), 1U);
+  ASSERT_EQ(group.watermarks.size(), 1U);
   // The watermark must keep its boot number, or a healthy server could be mistaken for a rolled-back one.
-  EXPECT_EQ(group.floors[0].boot, Boot(9));
-  EXPECT_EQ(group.floors[0].incarnation, Incarnation(4));
+  EXPECT_EQ(group.watermarks[0].boot, Boot(9));
+  EXPECT_EQ(group.watermarks[0].incarnation, Incarnation(4));
   EXPECT_EQ(recovery.groups[1].entries.size(), 1U);
 }
 
@@ -160,21 +160,21 @@ TEST_F(LogTest, SparesMayBeMadeBesideTheLog) {
   auto opened = open().value();
   Log& log = *opened.log;
   const uint32_t before = log.space().spare_segments;
-  const auto slot = log.order_spare();
+  const auto slot = log.request_spare_segment();
   ASSERT_TRUE(slot);
-  EXPECT_FALSE(log.order_spare()) << "one at a time";
+  EXPECT_FALSE(log.request_spare_segment()) << "one at a time";
   SegmentMaker maker(*disk_, log.segment_bytes());
   while (!maker.step(*slot).value()) {
   }
   log.finish_spare_request(*slot, true);
   EXPECT_EQ(log.space().spare_segments, before + 1);
-  const auto next = log.order_spare();
+  const auto next = log.request_spare_segment();
   ASSERT_TRUE(next);
   EXPECT_NE(next, slot);
   log.finish_spare_request(*next, false);
   EXPECT_TRUE(log.full());
   // If the requested spare segment is not ready in time, the log creates one itself.
-  const auto late = log.order_spare();
+  const auto late = log.request_spare_segment();
   ASSERT_TRUE(late);
   Batch batch;
   for (uint64_t i = 1; i <= 1000; ++i) {

@@ -59,14 +59,14 @@ void encode_manifest(const Manifest& manifest, std::string& out) {
   for (const ManifestSegment& segment : manifest.segments) {
     writer.varint(segment.sequence);
     writer.varint(segment.slot);
-    writer.varint(segment.first_number);
+    writer.varint(segment.first_batch_number);
     writer.fixed(static_cast<uint8_t>((segment.sealed ? 1 : 0) | (segment.all_uncertain ? 2 : 0)));
     writer.varint(segment.end_sector);
-    writer.varint(segment.doubts.size());
-    for (const UncertainGroup& doubt : segment.doubts) {
+    writer.varint(segment.uncertain_groups.size());
+    for (const UncertainGroup& doubt : segment.uncertain_groups) {
       writer.varint(doubt.group.value());
       writer.fixed(static_cast<uint8_t>(doubt.certainty));
-      writer.varint(doubt.doubted.value());
+      writer.varint(doubt.uncertain_incarnation.value());
     }
   }
   store_le(out.data() + begin + 8, static_cast<uint32_t>(out.size() - begin + 4));
@@ -104,29 +104,31 @@ Result<Manifest> decode_manifest(ByteView bytes) {
     ManifestSegment segment;
     segment.sequence = reader.varint();
     const uint64_t slot = reader.varint();
-    segment.first_number = reader.varint();
+    segment.first_batch_number = reader.varint();
     const auto flags = reader.fixed<uint8_t>();
     segment.sealed = (flags & 1) != 0;
     segment.all_uncertain = (flags & 2) != 0;
     const uint64_t end_sector = reader.varint();
-    const uint64_t doubts = reader.varint();
+    const uint64_t uncertain_groups = reader.varint();
     // Sequence and batch numbers must increase, and every segment except the last must be sealed.
-    const bool in_order = manifest.segments.empty() || (manifest.segments.back().sequence < segment.sequence &&
-                                                        manifest.segments.back().first_number < segment.first_number);
+    const bool in_order =
+        manifest.segments.empty() || (manifest.segments.back().sequence < segment.sequence &&
+                                      manifest.segments.back().first_batch_number < segment.first_batch_number);
     if (flags > 3 || slot > UINT32_MAX || end_sector > manifest.segment_bytes / kSectorBytes || !in_order ||
-        segment.first_number == 0 || segment.first_number > kBatchNumberMax || segment.sealed != (i + 1 < count)) {
+        segment.first_batch_number == 0 || segment.first_batch_number > kBatchNumberMax ||
+        segment.sealed != (i + 1 < count)) {
       reader.reject();
     }
     segment.slot = static_cast<uint32_t>(slot);
     segment.end_sector = static_cast<uint32_t>(end_sector);
-    for (uint64_t k = 0; k < doubts && reader.ok(); ++k) {
+    for (uint64_t k = 0; k < uncertain_groups && reader.ok(); ++k) {
       UncertainGroup doubt;
       doubt.group = GroupId(reader.varint());
       const auto certainty = reader.fixed<uint8_t>();
       if (!doubt.group.is_set() || certainty > static_cast<uint8_t>(Certainty::kRolledBack)) reader.reject();
       doubt.certainty = static_cast<Certainty>(certainty);
-      doubt.doubted = Incarnation(reader.varint());
-      segment.doubts.push_back(doubt);
+      doubt.uncertain_incarnation = Incarnation(reader.varint());
+      segment.uncertain_groups.push_back(doubt);
     }
     manifest.segments.push_back(std::move(segment));
   }

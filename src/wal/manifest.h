@@ -29,15 +29,15 @@ inline constexpr uint64_t kManifestBytesMax = uint64_t{256} << 20;
 inline constexpr size_t kManifestReservedBytes = size_t{8} << 10;
 
 struct ManifestSegment {
-  uint64_t sequence = 0;      // the segment's position in the log
-  uint32_t slot = 0;          // the number in the file name; files are recycled
-  uint64_t first_number = 0;  // the lowest batch number that this segment can hold
-  bool sealed = false;        // true for every segment except the last
-  uint32_t end_sector = 0;    // set only if sealed
+  uint64_t sequence = 0;            // the segment's position in the log
+  uint32_t slot = 0;                // the number in the file name; files are recycled
+  uint64_t first_batch_number = 0;  // the lowest batch number that this segment can hold
+  bool sealed = false;              // true for every segment except the last
+  uint32_t end_sector = 0;          // set only if sealed
   // The groups whose state was uncertain when this segment was started. The segment's first batch repeats this, but a
   // crash can happen before that batch is written.
   bool all_uncertain = false;
-  std::vector<UncertainGroup> doubts;
+  std::vector<UncertainGroup> uncertain_groups;
   friend bool operator==(const ManifestSegment&, const ManifestSegment&) = default;
 };
 

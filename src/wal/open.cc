@@ -29,7 +29,8 @@ Result<FirstBlock> examine_first_block(env::File& file, uint32_t seed, uint64_t 
     const char* sector = image.sector(sector_index);
     uint64_t number = 0;
     // Accept any slot number, because files may have been swapped.
-    if (sector == nullptr || !is_intact_sector(sector, seed, load_le<uint32_t>(sector + kSlotAt), sector_index, number))
+    if (sector == nullptr ||
+        !is_intact_sector(sector, seed, load_le<uint32_t>(sector + kSlotOffset), sector_index, number))
       continue;
     found.highest_number = std::max(found.highest_number, number);
     if (number >= newer) ++found.newer_sector_count;
@@ -38,11 +39,11 @@ Result<FirstBlock> examine_first_block(env::File& file, uint32_t seed, uint64_t 
   return found;
 }
 
-SegmentPlan scan_plan_for(const Manifest& manifest, const ManifestSegment& segment, uint32_t seed) {
+SegmentScanPlan scan_plan_for(const Manifest& manifest, const ManifestSegment& segment, uint32_t seed) {
   return {.use = {.seed = seed,
                   .slot = segment.slot,
-                  .first_number = segment.first_number,
-                  .end_number = segment.first_number + manifest.batches_per_segment()},
+                  .first_batch_number = segment.first_batch_number,
+                  .end_batch_number = segment.first_batch_number + manifest.batches_per_segment()},
           .sequence = segment.sequence,
           .sealed = segment.sealed,
           .end_sector = segment.end_sector};
@@ -64,8 +65,8 @@ Status scan_all(env::Disk& disk, const Manifest& manifest, uint32_t seed, Replay
                 Recovery& recovery) {
   SegmentImage image;
   for (const ManifestSegment& segment : manifest.segments) {
-    const SegmentPlan plan = scan_plan_for(manifest, segment, seed);
-    replay.begin_segment(plan, segment.doubts, segment.all_uncertain);
+    const SegmentScanPlan plan = scan_plan_for(manifest, segment, seed);
+    replay.begin_segment(plan, segment.uncertain_groups, segment.all_uncertain);
     ++recovery.segments;
     auto file = disk.open(segment_path(segment.slot), {});
     if (file) {
@@ -145,7 +146,7 @@ Status Log::recover(Recovery& recovery) {
       disk_, manifest_, found.second_damaged ? ManifestOrder::kSecondCopyFirst : ManifestOrder::kFirstCopyFirst));
   bool manifest_lost = false;
   uint64_t highest_number = 0;
-  RETURN_IF_ERROR(find_spares(manifest_lost, highest_number));
+  RETURN_IF_ERROR(find_spare_segments(manifest_lost, highest_number));
 
   Replay replay;
   ScanResult newest;
@@ -159,7 +160,7 @@ Status Log::recover(Recovery& recovery) {
   recovery.records = replay.records();
   for (Finding& finding : replay.findings()) recovery.findings.push_back(std::move(finding));
   next_batch_number_ =
-      std::max(manifest_.segments.back().first_number, highest_number) + manifest_.batches_per_segment();
+      std::max(manifest_.segments.back().first_batch_number, highest_number) + manifest_.batches_per_segment();
   RETURN_IF_ERROR(choose_write_path(disk_, options_.clock, options_.write_path, recovery.write_path));
   RETURN_IF_ERROR(begin_after_recovery(replay, newest));
   // If there was damage, the base batches may be affected too. Keep the old segments until a new base is written.
@@ -174,7 +175,7 @@ Status Log::recover(Recovery& recovery) {
   return {};
 }
 
-Status Log::find_spares(bool& manifest_lost, uint64_t& highest_number) {
+Status Log::find_spare_segments(bool& manifest_lost, uint64_t& highest_number) {
   manifest_lost = false;
   ASSIGN_OR_RETURN(const auto names, disk_.list(kLogDirectory));
   std::vector<uint32_t> unlisted;
@@ -188,7 +189,7 @@ Status Log::find_spares(bool& manifest_lost, uint64_t& highest_number) {
     }
     next_slot_ = std::max(next_slot_, *slot + 1);
     const ManifestSegment& newest = manifest_.segments.back();
-    const uint64_t newer = newest.first_number + (*slot == newest.slot ? manifest_.batches_per_segment() : 0);
+    const uint64_t newer = newest.first_batch_number + (*slot == newest.slot ? manifest_.batches_per_segment() : 0);
     ASSIGN_OR_RETURN(const auto file, disk_.open(path, {}));
     ASSIGN_OR_RETURN(const FirstBlock first, examine_first_block(*file, seed_, newer));
     highest_number = std::max(highest_number, first.highest_number);
@@ -205,7 +206,7 @@ Status Log::find_spares(bool& manifest_lost, uint64_t& highest_number) {
   }
   for (const ManifestSegment& segment : manifest_.segments) next_slot_ = std::max(next_slot_, segment.slot + 1);
   if (manifest_lost) REACHED(wal_manifest_rolled_back);
-  spares_ = std::move(unlisted);
+  spare_slots_ = std::move(unlisted);
   return {};
 }
 
@@ -221,12 +222,12 @@ Status Log::start_empty(Recovery& recovery) {
   manifest_.owner = options_.owner;
   manifest_.segment_bytes = options_.segment_bytes;
   RETURN_IF_ERROR(choose_write_path(disk_, options_.clock, options_.write_path, recovery.write_path));
-  RETURN_IF_ERROR(make_spare());
-  const uint32_t slot = spares_.front();
-  spares_.clear();
+  RETURN_IF_ERROR(create_spare_segment());
+  const uint32_t slot = spare_slots_.front();
+  spare_slots_.clear();
   Manifest manifest = manifest_;
   manifest.segments.push_back(
-      {.sequence = 1, .slot = slot, .first_number = 1, .all_uncertain = options_.replaces_lost_log});
+      {.sequence = 1, .slot = slot, .first_batch_number = 1, .all_uncertain = options_.replaces_lost_log});
   RETURN_IF_ERROR(commit_manifest(std::move(manifest)));
   return begin_segment(slot);
 }
@@ -243,21 +244,23 @@ Status Log::begin_after_recovery(Replay& replay, const ScanResult& newest) {
     auto file = disk_.open(segment_path(old.slot), {});
     if (file) {
       ASSIGN_OR_RETURN(const uint64_t size, (*file)->size());
-      if (size == manifest.segment_bytes) spares_.insert(spares_.begin(), old.slot);
+      if (size == manifest.segment_bytes) spare_slots_.insert(spare_slots_.begin(), old.slot);
     }
   }
-  if (spares_.empty()) RETURN_IF_ERROR(make_spare());
+  if (spare_slots_.empty()) RETURN_IF_ERROR(create_spare_segment());
   ManifestSegment& begun = manifest.segments.emplace_back();
   begun.sequence = old.sequence + 1;
-  begun.slot = spares_.front();
-  begun.first_number = next_batch_number_;
+  begun.slot = spare_slots_.front();
+  begun.first_batch_number = next_batch_number_;
   begun.all_uncertain = replay.unknown_groups();
   for (const auto& [id, replayed] : replay.groups()) {
     if (replayed.state.certainty == Certainty::kCertain) continue;
-    begun.doubts.push_back({.group = id, .certainty = replayed.state.certainty, .doubted = replayed.state.doubted});
+    begun.uncertain_groups.push_back({.group = id,
+                                      .certainty = replayed.state.certainty,
+                                      .uncertain_incarnation = replayed.state.uncertain_incarnation});
   }
   const uint32_t slot = begun.slot;
-  spares_.erase(spares_.begin());
+  spare_slots_.erase(spare_slots_.begin());
   RETURN_IF_ERROR(commit_manifest(std::move(manifest)));
   previous_batch_number_ = replay.last_number();
   last_batch_groups_.assign(replay.last_batch_groups().begin(), replay.last_batch_groups().end());

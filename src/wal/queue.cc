@@ -17,8 +17,8 @@ void Queue::push(Batch& batch, BatchId batch_id) {
 
 void Queue::add(Batch& batch, const Part& part) {
   if (writes_.empty() || writes_.back().batch.bytes() + part.bytes > write_bytes_max_) {
-    writes_.push_back(std::move(spare_));
-    spare_ = {};
+    writes_.push_back(std::move(reusable_write_));
+    reusable_write_ = {};
   }
   Write& write = writes_.back();
   write.parts.push_back(part);
@@ -53,14 +53,14 @@ Status Queue::flush(Log& log, std::vector<BatchId>& done, env::Clock& clock, Wri
       if (writes_.empty()) return {};
       return written;
     }
-    spare_ = std::move(writes_.front());
+    reusable_write_ = std::move(writes_.front());
     writes_.pop_front();
-    for (const Part& part : spare_.parts) {
+    for (const Part& part : reusable_write_.parts) {
       bytes_ -= part.bytes;
       done.push_back(part.batch_id);
     }
-    spare_.parts.clear();
-    spare_.batch.clear();
+    reusable_write_.parts.clear();
+    reusable_write_.batch.clear();
   }
   return {};
 }

@@ -65,7 +65,7 @@ class Queue {
   size_t write_bytes_max_;
   std::deque<Write> writes_;
   size_t bytes_ = 0;
-  Write spare_;  // a finished write, kept to reuse its memory
+  Write reusable_write_;  // a finished write, kept to reuse its memory
 };
 
 }  // namespace conclave::wal

@@ -19,7 +19,7 @@ LogIndex matching_index(const GroupState& ours, const GroupState& reported, bool
   while (at.value() > 0) {
     const Term theirs = reported.term_at(at);
     if (theirs.value() == 0) {
-      known = !reported.terms_cut;
+      known = !reported.terms_truncated;
       return at;
     }
     const Term term = ours.term_at(at);
@@ -56,12 +56,13 @@ void Replay::add_finding(uint32_t from_sector, uint32_t to_sector, std::string w
                        .what = std::move(what)});
 }
 
-void Replay::begin_segment(const SegmentPlan& plan, std::span<const UncertainGroup> doubts, bool all_uncertain) {
+void Replay::begin_segment(const SegmentScanPlan& plan, std::span<const UncertainGroup> uncertain_groups,
+                           bool all_uncertain) {
   plan_ = plan;
-  for (const UncertainGroup& doubt : doubts) {
+  for (const UncertainGroup& doubt : uncertain_groups) {
     GroupState& state = group(doubt.group).state;
     state.mark_uncertain(doubt.certainty);
-    state.doubted = doubt.doubted;
+    state.uncertain_incarnation = doubt.uncertain_incarnation;
   }
   if (!all_uncertain) return;
   unknown_groups_ = true;
@@ -122,7 +123,8 @@ void Replay::put(ReplayedGroup& group, Entry entry, const std::optional<Hole>& h
   if (group.entries.empty()) group.start = index;
   if (index != group.start + group.entries.size()) {
     // The checksums are valid, but the log cannot have written this sequence.
-    if (status_) status_ = fail(ErrorCode::kMalformed, "group {}: entry {} is out of sequence", group.state.group, index);
+    if (status_)
+      status_ = fail(ErrorCode::kMalformed, "group {}: entry {} is out of sequence", group.state.group, index);
     return;
   }
   group.entries.push_back(std::move(entry));
@@ -153,7 +155,7 @@ void Replay::reconcile(const GroupState& reported, bool base) {
         rows.push_back(row);
     }
     rows.insert(rows.end(), reported.terms.begin(), reported.terms.end());
-    state.terms_cut = reported.terms_cut && rows.size() == reported.terms.size();
+    state.terms_truncated = reported.terms_truncated && rows.size() == reported.terms.size();
     state.terms = std::move(rows);
     state.last = reported.last;
     if (reported.released >= match) {
@@ -177,10 +179,10 @@ void Replay::reconcile(const GroupState& reported, bool base) {
   state.released = reported.released;
   state.commit = reported.commit;
   state.certainty = reported.certainty;
-  state.doubted = reported.doubted;
+  state.uncertain_incarnation = reported.uncertain_incarnation;
   if (base) {
     state.membership = reported.membership;
-    state.floors = reported.floors;
+    state.watermarks = reported.watermarks;
     if (state.terms.empty()) state.terms = reported.terms;
   }
   ours.is_followed_by_gap = false;
@@ -230,9 +232,9 @@ void Replay::replay_records(const Change& change, BatchBody& body, uint32_t& ord
     Entry entry{.index = index, .term = change.term, .type = EntryType::kHole};
     std::optional<Hole> hole = Hole{.group = change.group, .index = index, .term = change.term};
     const FoundRecord* record = ordinal < records.size() ? &records[ordinal] : nullptr;
-    const bool ours_indeed = record != nullptr && record->header_good && record->header.group == change.group &&
+    const bool ours_indeed = record != nullptr && record->is_header_intact && record->header.group == change.group &&
                              record->header.index == index && record->header.term == change.term;
-    if (ours_indeed && record->payload_good) {
+    if (ours_indeed && record->is_payload_intact) {
       entry.type = record->header.type;
       entry.payload = SharedBytes::copy_of(body.payload(*record, scratch_));
       hole.reset();
@@ -354,9 +356,9 @@ void Replay::finish(const ScanResult& newest, bool manifest_lost) {
   }
 }
 
-Recovered to_recovered(ReplayedGroup& group, std::span<const GoodSnapshot> snapshots) {
+Recovered to_recovered(ReplayedGroup& group, std::span<const IntactSnapshot> snapshots) {
   LogIndex snapshot_index;
-  for (const GoodSnapshot& snapshot : snapshots) {
+  for (const IntactSnapshot& snapshot : snapshots) {
     if (snapshot.group != group.state.group || snapshot.last.index <= snapshot_index) continue;
     if (group.state.includes_position(snapshot.last)) snapshot_index = snapshot.last.index;
   }
@@ -381,8 +383,8 @@ Recovered to_recovered(ReplayedGroup& group, std::span<const GoodSnapshot> snaps
   recovered.entries.swap(group.entries);
   recovered.last = group.state.last;
   recovered.commit = group.state.commit;
-  if (!group.state.floors.empty()) {
-    if (auto floors = decode_floors(group.state.floors)) recovered.floors = std::move(*floors);
+  if (!group.state.watermarks.empty()) {
+    if (auto watermarks = decode_watermarks(group.state.watermarks)) recovered.watermarks = std::move(*watermarks);
   }
   return recovered;
 }

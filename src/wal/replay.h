@@ -44,7 +44,7 @@ struct Finding {
 struct UncertainGroup {
   GroupId group;
   Certainty certainty = Certainty::kCertain;
-  Incarnation doubted;
+  Incarnation uncertain_incarnation;
   friend bool operator==(const UncertainGroup&, const UncertainGroup&) = default;
 };
 
@@ -60,8 +60,8 @@ struct ReplayedGroup {
 
 class Replay final : public ScanVisitor {
  public:
-  // Must be called before each segment is scanned. `doubts` and `all_uncertain` come from the manifest.
-  void begin_segment(const SegmentPlan& plan, std::span<const UncertainGroup> doubts, bool all_uncertain);
+  // Must be called before each segment is scanned. `uncertain_groups` and `all_uncertain` come from the manifest.
+  void begin_segment(const SegmentScanPlan& plan, std::span<const UncertainGroup> uncertain_groups, bool all_uncertain);
   void on_batch(const Head& head, BatchBody& body, BatchVerdict verdict) override;
   void on_gap(uint32_t from_sector, uint32_t to_sector) override;
   // Must be called after the last segment is scanned. `manifest_lost` means that the manifest is older than the
@@ -94,7 +94,7 @@ class Replay final : public ScanVisitor {
   void add_finding(uint32_t from_sector, uint32_t to_sector, std::string what);
 
   std::map<GroupId, ReplayedGroup> groups_;
-  SegmentPlan plan_;
+  SegmentScanPlan plan_;
   std::vector<Finding> findings_;
   std::string scratch_;
   std::vector<GroupId> last_batch_groups_;
@@ -109,13 +109,13 @@ class Replay final : public ScanVisitor {
 };
 
 // Identifies an intact snapshot file.
-struct GoodSnapshot {
+struct IntactSnapshot {
   GroupId group;
   Position last;
 };
 
 // Moves the group's entries into the state that Raft starts from. If a snapshot is a prefix of this log and covers
 // holes, the returned entries begin after those holes.
-[[nodiscard]] Recovered to_recovered(ReplayedGroup& group, std::span<const GoodSnapshot> snapshots);
+[[nodiscard]] Recovered to_recovered(ReplayedGroup& group, std::span<const IntactSnapshot> snapshots);
 
 }  // namespace conclave::wal

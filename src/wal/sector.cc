@@ -43,17 +43,17 @@ namespace {
 // Fills in all of a sector's metadata except the checksum.
 void write_sector_metadata(char* sector, uint64_t stamp, uint32_t slot, uint32_t sector_index, uint16_t first_record) {
   store_le(sector + kFrontStampOffset, stamp);
-  store_le(sector + kSlotAt, slot);
-  store_le(sector + kPlaceAt, sector_index);
-  store_le(sector + kFirstRecordAt, first_record);
-  store_le(sector + kFirstRecordAt + 2, uint16_t{0});
+  store_le(sector + kSlotOffset, slot);
+  store_le(sector + kSectorIndexOffset, sector_index);
+  store_le(sector + kFirstRecordOffset, first_record);
+  store_le(sector + kFirstRecordOffset + 2, uint16_t{0});
   store_le(sector + kBackStampOffset, stamp);
 }
 
-void checksum_four(const char* sectors, uint32_t seed, uint32_t (&out)[4]) {
+void checksum_four_sectors(const char* sectors, uint32_t seed, uint32_t (&out)[4]) {
   const char* const buffers[4] = {sectors, sectors + kSectorBytes, sectors + 2 * kSectorBytes,
                                   sectors + 3 * kSectorBytes};
-  crc32c_four(buffers, kChecksumOffset, seed, out);
+  crc32c_of_four_buffers(buffers, kChecksumOffset, seed, out);
 }
 
 }  // namespace
@@ -70,7 +70,7 @@ void seal_sectors(char* sectors, uint32_t seed, uint64_t stamp, uint32_t slot, u
     for (uint32_t i = 0; i < 4; ++i)
       write_sector_metadata(sectors + i * kSectorBytes, stamp, slot, sector_index + i, first_records[i]);
     uint32_t checksums[4];
-    checksum_four(sectors, seed, checksums);
+    checksum_four_sectors(sectors, seed, checksums);
     for (uint32_t i = 0; i < 4; ++i) store_le(sectors + i * kSectorBytes + kChecksumOffset, checksums[i]);
     first_records = first_records.subspan(4);
     sectors += 4 * kSectorBytes;
@@ -82,42 +82,45 @@ void seal_sectors(char* sectors, uint32_t seed, uint64_t stamp, uint32_t slot, u
   }
 }
 
-bool are_four_sectors_intact(const char* sectors, const SegmentUse& use, uint32_t sector_index, uint64_t number) {
+bool are_four_sectors_intact(const char* sectors, const SegmentIdentity& use, uint32_t sector_index, uint64_t number) {
   const uint64_t stamp = make_stamp(use.seed, number);
   uint32_t checksums[4];
-  checksum_four(sectors, use.seed, checksums);
+  checksum_four_sectors(sectors, use.seed, checksums);
   bool good = true;
   for (uint32_t i = 0; i < 4; ++i) {
     const char* sector = sectors + i * kSectorBytes;
     good = good && load_le<uint64_t>(sector + kFrontStampOffset) == stamp &&
-           load_le<uint32_t>(sector + kSlotAt) == use.slot &&
-           load_le<uint32_t>(sector + kPlaceAt) == sector_index + i &&
+           load_le<uint32_t>(sector + kSlotOffset) == use.slot &&
+           load_le<uint32_t>(sector + kSectorIndexOffset) == sector_index + i &&
            load_le<uint32_t>(sector + kChecksumOffset) == checksums[i];
   }
   return good;
 }
 
 bool is_intact_sector(const char* sector, uint32_t seed, uint32_t slot, uint32_t sector_index, uint64_t& number) {
-  if (load_le<uint32_t>(sector + kSlotAt) != slot || load_le<uint32_t>(sector + kPlaceAt) != sector_index) return false;
+  if (load_le<uint32_t>(sector + kSlotOffset) != slot || load_le<uint32_t>(sector + kSectorIndexOffset) != sector_index)
+    return false;
   const uint64_t claimed = batch_number_of_stamp(seed, load_le<uint64_t>(sector + kFrontStampOffset));
   if (claimed == 0 || load_le<uint32_t>(sector + kChecksumOffset) != sector_checksum(sector, seed)) return false;
   number = claimed;
   return true;
 }
 
-SectorClassification classify_sector(const char* sector, const SegmentUse& use, uint32_t sector_index) {
-  const auto current = [&](uint64_t number) { return number >= use.first_number && number < use.end_number; };
+SectorClassification classify_sector(const char* sector, const SegmentIdentity& use, uint32_t sector_index) {
+  const auto current = [&](uint64_t number) {
+    return number >= use.first_batch_number && number < use.end_batch_number;
+  };
   const uint64_t front_stamp = load_le<uint64_t>(sector + kFrontStampOffset);
   const uint64_t front = batch_number_of_stamp(use.seed, front_stamp);
   const bool intact = front != 0 && load_le<uint32_t>(sector + kChecksumOffset) == sector_checksum(sector, use.seed);
-  const bool here =
-      load_le<uint32_t>(sector + kSlotAt) == use.slot && load_le<uint32_t>(sector + kPlaceAt) == sector_index;
+  const bool here = load_le<uint32_t>(sector + kSlotOffset) == use.slot &&
+                    load_le<uint32_t>(sector + kSectorIndexOffset) == sector_index;
   if (intact) {
     // An intact sector with the wrong location is a misdirected write.
     if (!here) return {.state = SectorState::kBad};
     if (current(front)) return {.state = SectorState::kGood, .number = front};
     // A lower batch number is stale data from before recycling. A higher number is impossible and counts as damage.
-    return {.state = front < use.first_number ? SectorState::kUnwritten : SectorState::kBad};
+    return {.state = front < use.first_batch_number ? SectorState::kUnwritten : SectorState::kBad};
   }
   if (is_zero(sector)) return {.state = SectorState::kUnwritten};
 
@@ -127,12 +130,12 @@ SectorClassification classify_sector(const char* sector, const SegmentUse& use, 
   const uint64_t back = batch_number_of_stamp(use.seed, back_stamp);
   if (here && current(back) && front != back) {
     // Perhaps only the front stamp is damaged. Recompute the checksum with the back stamp in its place.
-    const uint32_t checksum = crc32c(ByteView(sector + kSlotAt, kChecksumOffset - kSlotAt),
+    const uint32_t checksum = crc32c(ByteView(sector + kSlotOffset, kChecksumOffset - kSlotOffset),
                                      crc32c(ByteView(sector + kBackStampOffset, sizeof(back_stamp)), use.seed));
     if (load_le<uint32_t>(sector + kChecksumOffset) == checksum) return {.state = SectorState::kGood, .number = back};
   }
   const auto earlier = [&](uint64_t stamp, uint64_t number) {
-    return stamp == 0 || (number != 0 && number < use.first_number);
+    return stamp == 0 || (number != 0 && number < use.first_batch_number);
   };
   if (current(front) && current(back)) return {.state = SectorState::kBad, .number = std::max(front, back)};
   if (current(front)) {

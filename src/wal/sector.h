@@ -23,14 +23,14 @@ struct Owner {
 inline constexpr size_t kSectorsPerBlock = kBlockBytes / kSectorBytes;
 
 // Byte offsets of the fields in a sector.
-inline constexpr size_t kFrontStampOffset = 0;  // 8 bytes: the batch number and its check bits
-inline constexpr size_t kSlotAt = 8;            // 4 bytes: the segment file's number
-inline constexpr size_t kPlaceAt = 12;          // 4 bytes: the sector's index in the file
-inline constexpr size_t kFirstRecordAt = 16;    // 2 bytes: payload offset of the first record, or kNoRecord
-inline constexpr size_t kPayloadAt = 20;
+inline constexpr size_t kFrontStampOffset = 0;    // 8 bytes: the batch number and its check bits
+inline constexpr size_t kSlotOffset = 8;          // 4 bytes: the segment file's number
+inline constexpr size_t kSectorIndexOffset = 12;  // 4 bytes: the sector's index in the file
+inline constexpr size_t kFirstRecordOffset = 16;  // 2 bytes: payload offset of the first record, or kNoRecord
+inline constexpr size_t kPayloadOffset = 20;
 inline constexpr size_t kChecksumOffset = 500;   // 4 bytes: the checksum of all preceding bytes
 inline constexpr size_t kBackStampOffset = 504;  // 8 bytes: a copy of the stamp, read only if the checksum fails
-inline constexpr size_t kSectorPayloadBytes = kChecksumOffset - kPayloadAt;
+inline constexpr size_t kSectorPayloadBytes = kChecksumOffset - kPayloadOffset;
 inline constexpr uint16_t kNoRecord = 0xffff;
 
 // Batch numbers are never reused, even after a crash, so they reveal stale sectors in a recycled segment. At 10,000
@@ -57,11 +57,11 @@ enum class SectorState : uint8_t {
 };
 
 // One use of a recycled segment file, identified by its range of batch numbers.
-struct SegmentUse {
+struct SegmentIdentity {
   uint32_t seed = 0;
   uint32_t slot = 0;
-  uint64_t first_number = 0;
-  uint64_t end_number = 0;  // exclusive
+  uint64_t first_batch_number = 0;
+  uint64_t end_batch_number = 0;  // exclusive
 };
 
 struct SectorClassification {
@@ -69,11 +69,12 @@ struct SectorClassification {
   // The sector's batch number, or zero if it has no current stamp. It is unverified for a torn or bad sector.
   uint64_t number = 0;
 };
-[[nodiscard]] SectorClassification classify_sector(const char* sector, const SegmentUse& use, uint32_t sector_index);
+[[nodiscard]] SectorClassification classify_sector(const char* sector, const SegmentIdentity& use,
+                                                   uint32_t sector_index);
 
 // Returns true if the four sectors starting at `sector_index` are intact and belong to batch `number`. This is the fast
 // path.
-[[nodiscard]] bool are_four_sectors_intact(const char* sectors, const SegmentUse& use, uint32_t sector_index,
+[[nodiscard]] bool are_four_sectors_intact(const char* sectors, const SegmentIdentity& use, uint32_t sector_index,
                                            uint64_t number);
 
 // Returns true, and sets `number`, if the sector's checksum and location are right, even if the sector is stale.

@@ -19,7 +19,7 @@ Status SegmentImage::attach(env::File& file, uint64_t bytes_max) {
   sectors_ = static_cast<uint32_t>(std::min(size, bytes_max) / kSectorBytes);
   buffer_.reserve(size_t{sectors_} * kSectorBytes);
   bytes_ = buffer_.data();
-  missing_.assign(sectors_, 0);
+  sector_missing_.assign(sectors_, 0);
   return {};
 }
 
@@ -28,7 +28,7 @@ Status SegmentImage::attach_window(env::File& file, uint32_t from_sector, uint32
   attach_missing();
   file_ = &file;
   window_start_ = from_sector;
-  loaded_ = from_sector;
+  loaded_sectors_ = from_sector;
   sectors_ = static_cast<uint32_t>(std::min(size / kSectorBytes, uint64_t{from_sector} + sectors));
   if (sectors_ <= window_start_) {
     sectors_ = window_start_;
@@ -36,7 +36,7 @@ Status SegmentImage::attach_window(env::File& file, uint32_t from_sector, uint32
   }
   buffer_.reserve(size_t{sectors_ - window_start_} * kSectorBytes);
   bytes_ = buffer_.data();
-  missing_.assign(sectors_ - window_start_, 0);
+  sector_missing_.assign(sectors_ - window_start_, 0);
   return {};
 }
 
@@ -44,17 +44,17 @@ void SegmentImage::attach(ByteView bytes) {
   attach_missing();
   bytes_ = bytes.data();
   sectors_ = static_cast<uint32_t>(bytes.size() / kSectorBytes);
-  loaded_ = sectors_;
-  missing_.assign(sectors_, 0);
+  loaded_sectors_ = sectors_;
+  sector_missing_.assign(sectors_, 0);
 }
 
 void SegmentImage::attach_missing() {
   file_ = nullptr;
   bytes_ = nullptr;
   sectors_ = 0;
-  loaded_ = 0;
+  loaded_sectors_ = 0;
   window_start_ = 0;
-  missing_.clear();
+  sector_missing_.clear();
   status_ = {};
 }
 
@@ -68,21 +68,21 @@ void SegmentImage::load(uint32_t up_to) {
       status_ = got;
     return false;
   };
-  while (loaded_ < up_to && status_) {
-    const uint32_t count = std::min(kReadAheadSectors, sectors_ - loaded_);
-    if (!read(loaded_, count)) {
+  while (loaded_sectors_ < up_to && status_) {
+    const uint32_t count = std::min(kReadAheadSectors, sectors_ - loaded_sectors_);
+    if (!read(loaded_sectors_, count)) {
       REACHED(wal_unreadable_sectors);
       for (uint32_t i = 0; i < count && status_; ++i)
-        missing_[loaded_ - window_start_ + i] = read(loaded_ + i, 1) ? 0 : 1;
+        sector_missing_[loaded_sectors_ - window_start_ + i] = read(loaded_sectors_ + i, 1) ? 0 : 1;
     }
-    loaded_ += count;
+    loaded_sectors_ += count;
   }
 }
 
 const char* SegmentImage::sector(uint32_t sector_index) {
   if (sector_index < window_start_ || sector_index >= sectors_) return nullptr;
-  if (sector_index >= loaded_) load(sector_index + 1);
-  if (!status_ || missing_[sector_index - window_start_] != 0) return nullptr;
+  if (sector_index >= loaded_sectors_) load(sector_index + 1);
+  if (!status_ || sector_missing_[sector_index - window_start_] != 0) return nullptr;
   return bytes_ + size_t{sector_index - window_start_} * kSectorBytes;
 }
 

@@ -34,9 +34,9 @@ class SegmentImage {
   env::File* file_ = nullptr;
   const char* bytes_ = nullptr;
   env::AlignedBuffer buffer_;
-  std::vector<uint8_t> missing_;
+  std::vector<uint8_t> sector_missing_;
   uint32_t sectors_ = 0;
-  uint32_t loaded_ = 0;
+  uint32_t loaded_sectors_ = 0;
   uint32_t window_start_ = 0;  // the first sector in the buffer; earlier sectors appear missing
   Status status_;
 };

@@ -8,45 +8,45 @@
 namespace conclave::wal {
 namespace {
 
-SectorClassification examine(SegmentImage& image, const SegmentUse& use, uint32_t sector_index) {
+SectorClassification classify_image_sector(SegmentImage& image, const SegmentIdentity& use, uint32_t sector_index) {
   const char* sector = image.sector(sector_index);
   if (sector == nullptr) return {.state = SectorState::kBad};
   return classify_sector(sector, use, sector_index);
 }
 
 // A cheap filter before the checksum: returns true if either stamp has a batch number in the segment's current range.
-bool has_current_stamp(SegmentImage& image, const SegmentUse& use, uint32_t sector_index) {
+bool has_current_stamp(SegmentImage& image, const SegmentIdentity& use, uint32_t sector_index) {
   const char* sector = image.sector(sector_index);
   if (sector == nullptr) return false;
   const auto current = [&](size_t at) {
     const uint64_t number = load_le<uint64_t>(sector + at) & kBatchNumberMax;
-    return number >= use.first_number && number < use.end_number;
+    return number >= use.first_batch_number && number < use.end_batch_number;
   };
   return current(kFrontStampOffset) || current(kBackStampOffset);
 }
 
 // Copies the head that starts at sector `from` into `out`. Fails unless all its sectors are intact and in batch
 // `number`.
-bool gather_head(SegmentImage& image, const SegmentUse& use, uint32_t from, uint64_t number, std::string& out) {
+bool gather_head(SegmentImage& image, const SegmentIdentity& use, uint32_t from, uint64_t number, std::string& out) {
   const char* first = image.sector(from);
   if (first == nullptr) return false;
-  const auto bytes = head_bytes(ByteView(first + kPayloadAt, kHeadBytesMin));
+  const auto bytes = head_bytes(ByteView(first + kPayloadOffset, kHeadBytesMin));
   if (!bytes) return false;
   const uint32_t sectors = (*bytes + static_cast<uint32_t>(kSectorPayloadBytes) - 1) / kSectorPayloadBytes;
   if (sectors > image.sectors() || from > image.sectors() - sectors) return false;
   out.clear();
   for (uint32_t i = 0; i < sectors; ++i) {
-    const SectorClassification finding = examine(image, use, from + i);
+    const SectorClassification finding = classify_image_sector(image, use, from + i);
     if (finding.state != SectorState::kGood || finding.number != number) return false;
     const size_t part = std::min<size_t>(kSectorPayloadBytes, *bytes - out.size());
-    out.append(image.sector(from + i) + kPayloadAt, part);
+    out.append(image.sector(from + i) + kPayloadOffset, part);
   }
   return true;
 }
 
 class Scan {
  public:
-  Scan(SegmentImage& image, const SegmentPlan& plan) : image_(image), plan_(plan) {
+  Scan(SegmentImage& image, const SegmentScanPlan& plan) : image_(image), plan_(plan) {
     limit_ = plan.sealed ? plan.end_sector : image.sectors();
   }
 
@@ -54,7 +54,7 @@ class Scan {
   bool find_head(uint32_t from, uint64_t last, Head& head, std::string& text) {
     for (uint32_t sector_index = from; sector_index < limit_; ++sector_index) {
       if (!has_current_stamp(image_, plan_.use, sector_index)) continue;
-      const SectorClassification finding = examine(image_, plan_.use, sector_index);
+      const SectorClassification finding = classify_image_sector(image_, plan_.use, sector_index);
       if (finding.state != SectorState::kGood || finding.number <= last) continue;
       if (sector_index % kSectorsPerBlock == 0 && try_head(sector_index, sector_index, finding.number, head, text))
         return true;
@@ -69,7 +69,7 @@ class Scan {
     if (plan_.sealed) return true;
     for (uint32_t sector_index = from; sector_index < limit_; ++sector_index) {
       if (!has_current_stamp(image_, plan_.use, sector_index)) continue;
-      const SectorClassification finding = examine(image_, plan_.use, sector_index);
+      const SectorClassification finding = classify_image_sector(image_, plan_.use, sector_index);
       if (finding.state == SectorState::kGood && finding.number > number) return true;
     }
     return false;
@@ -82,7 +82,7 @@ class Scan {
     uint64_t lowest = 0;
     uint64_t highest = 0;
     for (uint32_t sector_index = from; sector_index < limit_; ++sector_index) {
-      const SectorClassification finding = examine(image_, plan_.use, sector_index);
+      const SectorClassification finding = classify_image_sector(image_, plan_.use, sector_index);
       if (finding.number <= last) continue;
       claimed_end = sector_index + 1;
       if (finding.state != SectorState::kGood) continue;
@@ -101,7 +101,7 @@ class Scan {
     const uint32_t claimed_block = (claimed_end + kSectorsPerBlock - 1) / kSectorsPerBlock * kSectorsPerBlock;
     const uint32_t end = std::min(limit_, std::max<uint32_t>(from + kSectorsPerBlock, claimed_block));
     for (uint32_t sector_index = from; sector_index < end; ++sector_index) {
-      const SectorState state = examine(image_, plan_.use, sector_index).state;
+      const SectorState state = classify_image_sector(image_, plan_.use, sector_index).state;
       if (state == SectorState::kUnwritten || state == SectorState::kTorn) {
         return claimed_end > from ? TailVerdict::kTorn : TailVerdict::kClean;
       }
@@ -137,15 +137,15 @@ class Scan {
   }
 
   SegmentImage& image_;
-  const SegmentPlan& plan_;
+  const SegmentScanPlan& plan_;
   uint32_t limit_ = 0;
 };
 
 }  // namespace
 
-void BatchBody::attach(SegmentImage& image, const SegmentUse& use, const Head& head, uint32_t head_size) {
+void BatchBody::attach(SegmentImage& image, const SegmentIdentity& use, const Head& head, uint32_t head_size) {
   image_ = &image;
-  use_ = use;
+  segment_identity_ = use;
   head_ = &head;
   head_size_ = head_size;
   is_intact_ = true;
@@ -164,7 +164,7 @@ void BatchBody::attach(SegmentImage& image, const SegmentUse& use, const Head& h
         continue;
       }
     }
-    const SectorClassification finding = examine(image, use, sector_index);
+    const SectorClassification finding = classify_image_sector(image, use, sector_index);
     if (finding.state == SectorState::kGood && finding.number == head.number) continue;
     sector_intact_[i] = 0;
     is_intact_ = false;
@@ -187,13 +187,13 @@ bool BatchBody::gather(uint32_t offset, uint32_t bytes, std::string& scratch, By
     }
   }
   if (sector == last) {
-    out = ByteView(image_->sector(head_->start_sector + sector) + kPayloadAt + within, bytes);
+    out = ByteView(image_->sector(head_->start_sector + sector) + kPayloadOffset + within, bytes);
     return true;
   }
   scratch.resize(bytes);
   for (size_t done = 0; done < bytes; ++sector) {
     const size_t part = std::min<size_t>(bytes - done, kSectorPayloadBytes - within);
-    std::memcpy(scratch.data() + done, image_->sector(head_->start_sector + sector) + kPayloadAt + within, part);
+    std::memcpy(scratch.data() + done, image_->sector(head_->start_sector + sector) + kPayloadOffset + within, part);
     done += part;
     within = 0;
   }
@@ -214,12 +214,12 @@ const std::vector<FoundRecord>& BatchBody::records() {
       const auto header = decode_record_header(raw);
       if (header && header->ordinal < records_.size() && header->payload_bytes <= end - at - kRecordHeaderBytes) {
         FoundRecord& record = records_[header->ordinal];
-        record.header_good = true;
+        record.is_header_intact = true;
         record.header = *header;
         record.payload_offset = at + static_cast<uint32_t>(kRecordHeaderBytes);
         ByteView bytes;
-        record.payload_good = gather(record.payload_offset, header->payload_bytes, scratch, bytes) &&
-                              payload_checksum(bytes) == header->payload_checksum;
+        record.is_payload_intact = gather(record.payload_offset, header->payload_bytes, scratch, bytes) &&
+                                   payload_checksum(bytes) == header->payload_checksum;
         at = record.payload_offset + header->payload_bytes;
         continue;
       }
@@ -229,7 +229,7 @@ const std::vector<FoundRecord>& BatchBody::records() {
     uint32_t sector = at / static_cast<uint32_t>(kSectorPayloadBytes) + 1;
     for (; sector < head_->sectors; ++sector) {
       if (sector_intact_[sector] == 0) continue;
-      const auto first = load_le<uint16_t>(image_->sector(head_->start_sector + sector) + kFirstRecordAt);
+      const auto first = load_le<uint16_t>(image_->sector(head_->start_sector + sector) + kFirstRecordOffset);
       if (first >= kSectorPayloadBytes) continue;
       at = sector * static_cast<uint32_t>(kSectorPayloadBytes) + first;
       break;
@@ -239,8 +239,8 @@ const std::vector<FoundRecord>& BatchBody::records() {
   return records_;
 }
 
-bool BatchBody::records_good() {
-  return std::ranges::all_of(records(), [](const FoundRecord& record) { return record.payload_good; });
+bool BatchBody::are_records_intact() {
+  return std::ranges::all_of(records(), [](const FoundRecord& record) { return record.is_payload_intact; });
 }
 
 ByteView BatchBody::payload(const FoundRecord& record, std::string& scratch) {
@@ -249,7 +249,7 @@ ByteView BatchBody::payload(const FoundRecord& record, std::string& scratch) {
   return bytes;
 }
 
-Result<ScanResult> scan_segment(SegmentImage& image, const SegmentPlan& plan, ScanVisitor& visitor) {
+Result<ScanResult> scan_segment(SegmentImage& image, const SegmentScanPlan& plan, ScanVisitor& visitor) {
   Scan scan(image, plan);
   const uint32_t limit = plan.sealed ? plan.end_sector : image.sectors();
   ScanResult result;
@@ -287,8 +287,8 @@ Result<ScanResult> scan_segment(SegmentImage& image, const SegmentPlan& plan, Sc
         result.tail = TailVerdict::kTorn;
         break;
       }
-      if (!body.records_good()) verdict = confirmed ? BatchVerdict::kDamaged : BatchVerdict::kUncertain;
-    } else if (!body.records_good()) {
+      if (!body.are_records_intact()) verdict = confirmed ? BatchVerdict::kDamaged : BatchVerdict::kUncertain;
+    } else if (!body.are_records_intact()) {
       // The sectors are intact but the records are not, so the data was corrupted before it was checksummed.
       REACHED(wal_whole_sectors_bad_records);
       const bool confirmed = scan.is_confirmed_by_later_write(head.start_sector + head.sectors, head.number);
@@ -308,7 +308,7 @@ Result<ScanResult> scan_segment(SegmentImage& image, const SegmentPlan& plan, Sc
   return result;
 }
 
-Result<uint32_t> find_batch(SegmentImage& image, const SegmentPlan& plan, uint32_t start_sector, Head& head,
+Result<uint32_t> find_batch(SegmentImage& image, const SegmentScanPlan& plan, uint32_t start_sector, Head& head,
                             std::string& head_text) {
   Scan scan(image, plan);
   if (!scan.find_head(start_sector, 0, head, head_text) || head.start_sector != start_sector) {

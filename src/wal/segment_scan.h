@@ -13,8 +13,8 @@
 namespace conclave::wal {
 
 // The manifest's information about a segment.
-struct SegmentPlan {
-  SegmentUse use;
+struct SegmentScanPlan {
+  SegmentIdentity use;
   uint64_t sequence = 0;
   // In a sealed segment, everything before `end_sector` was durable. Otherwise the scan has to find the end.
   bool sealed = false;
@@ -23,8 +23,8 @@ struct SegmentPlan {
 
 // A scanned record. Its header can be intact while its payload is damaged.
 struct FoundRecord {
-  bool header_good = false;
-  bool payload_good = false;
+  bool is_header_intact = false;
+  bool is_payload_intact = false;
   RecordHeader header;
   uint32_t payload_offset = 0;  // offset into the batch's concatenated sector payloads
 };
@@ -33,7 +33,7 @@ struct FoundRecord {
 class BatchBody {
  public:
   // Switches to another batch and verifies its sectors.
-  void attach(SegmentImage& image, const SegmentUse& use, const Head& head, uint32_t head_size);
+  void attach(SegmentImage& image, const SegmentIdentity& use, const Head& head, uint32_t head_size);
   // Returns the records in order. A record that was not found has neither a good header nor a good payload.
   [[nodiscard]] const std::vector<FoundRecord>& records();
   // Returns an intact record's payload. It is copied into `scratch` if it spans sectors.
@@ -43,14 +43,14 @@ class BatchBody {
   // Returns true if any sector of the batch is unwritten or torn.
   [[nodiscard]] bool has_stale_sectors() const { return has_stale_sectors_; }
   // Returns true if every record is readable, even if other parts of the batch are damaged.
-  [[nodiscard]] bool records_good();
+  [[nodiscard]] bool are_records_intact();
 
  private:
   // Sets `out` to a range of the batch's payload, using `scratch` if needed. Returns false if a sector is damaged.
   bool gather(uint32_t offset, uint32_t bytes, std::string& scratch, ByteView& out);
 
   SegmentImage* image_ = nullptr;
-  SegmentUse use_;
+  SegmentIdentity segment_identity_;
   const Head* head_ = nullptr;
   uint32_t head_size_ = 0;
   std::vector<uint8_t> sector_intact_;
@@ -88,11 +88,11 @@ struct ScanResult {
 };
 
 // Reports each batch and gap to `visitor`, in order. Unreadable sectors are not an error.
-[[nodiscard]] Result<ScanResult> scan_segment(SegmentImage& image, const SegmentPlan& plan, ScanVisitor& visitor);
+[[nodiscard]] Result<ScanResult> scan_segment(SegmentImage& image, const SegmentScanPlan& plan, ScanVisitor& visitor);
 
 // Decodes the head of the batch at `start_sector` and returns its size. Fails with kUnreadable if both copies are
 // damaged.
-[[nodiscard]] Result<uint32_t> find_batch(SegmentImage& image, const SegmentPlan& plan, uint32_t start_sector,
+[[nodiscard]] Result<uint32_t> find_batch(SegmentImage& image, const SegmentScanPlan& plan, uint32_t start_sector,
                                           Head& head, std::string& head_text);
 
 }  // namespace conclave::wal

@@ -81,7 +81,7 @@ Result<bool> verify_next_blocks(SnapshotReader& reader, uint64_t& good_to) {
   return true;
 }
 
-bool older(const SnapshotName& a, const SnapshotName& b) {
+bool is_older(const SnapshotName& a, const SnapshotName& b) {
   return std::pair(a.group, a.last.index) < std::pair(b.group, b.last.index);
 }
 
@@ -97,7 +97,7 @@ Result<std::vector<SnapshotName>> list_snapshots(env::Disk& disk) {
   for (const std::string& name : names) {
     if (const auto parsed = parse_name(name, kSuffix)) found.push_back(*parsed);
   }
-  std::ranges::sort(found, older);
+  std::ranges::sort(found, is_older);
   return found;
 }
 
@@ -121,7 +121,7 @@ Status remove_abandoned_transfers(env::Disk& disk, const SnapshotSurvey& survey)
   for (const std::string& name : names) {
     if (const auto parsed = parse_name(name, kReceivedSuffix)) transfers.push_back(*parsed);
   }
-  std::ranges::sort(transfers, older);
+  std::ranges::sort(transfers, is_older);
   for (auto transfer = transfers.rbegin(); transfer != transfers.rend(); ++transfer) {
     LogIndex& newest = have[transfer->group];
     if (transfer->last.index > newest) {
@@ -154,11 +154,11 @@ Result<std::unique_ptr<SnapshotWriter>> SnapshotWriter::begin(env::Disk& disk, c
   ASSIGN_OR_RETURN(writer->file_, recreate_file(disk, unfinished_path(writer->name_)));
   encode_snapshot_header(header, writer->encoded_);
   writer->seed_ = snapshot_seed(writer->encoded_);
-  RETURN_IF_ERROR(writer->write_out());
+  RETURN_IF_ERROR(writer->write_encoded_bytes());
   return writer;
 }
 
-Status SnapshotWriter::write_out() {
+Status SnapshotWriter::write_encoded_bytes() {
   RETURN_IF_ERROR(file_->write(offset_, encoded_));
   offset_ += encoded_.size();
   encoded_.clear();
@@ -170,7 +170,7 @@ Status SnapshotWriter::write_block(ByteView content) {
   footer_.content_checksum = crc32c(content, footer_.content_checksum);
   footer_.content_bytes += content.size();
   ++footer_.blocks;
-  return write_out();
+  return write_encoded_bytes();
 }
 
 Status SnapshotWriter::append(ByteView content) {
@@ -194,7 +194,7 @@ Result<SnapshotName> SnapshotWriter::finish() {
   if (!content_.empty()) RETURN_IF_ERROR(write_block(content_));
   content_.clear();
   encode_snapshot_footer(footer_, seed_, encoded_);
-  RETURN_IF_ERROR(write_out());
+  RETURN_IF_ERROR(write_encoded_bytes());
   RETURN_IF_ERROR(file_->sync());
   file_.reset();
   RETURN_IF_ERROR(disk_.rename(unfinished_path(name_), snapshot_path(name_)));
@@ -326,7 +326,8 @@ Result<bool> SnapshotSender::find(uint64_t offset) {
   for (int step = 0; step < kHeadersPerStep; ++step) {
     const uint64_t at = block_offsets_.back();
     if (footer_found_ || offset < at) return true;
-    if (header.size() > size_ - std::min(size_, at)) return fail(ErrorCode::kMalformed, "snapshot: truncated at {}", size_);
+    if (header.size() > size_ - std::min(size_, at))
+      return fail(ErrorCode::kMalformed, "snapshot: truncated at {}", size_);
     RETURN_IF_ERROR(file_->read(at, header));
     const ByteView bytes(header.data(), header.size());
     if (looks_like_footer(bytes)) {
@@ -422,7 +423,7 @@ Result<bool> SnapshotReceiver::resume() {
   reader_.reset();
   RETURN_IF_ERROR(file_->resize(offset_));
   RETURN_IF_ERROR(file_->sync());
-  durable_ = offset_;
+  durable_offset_ = offset_;
   write_back_.begin_at(offset_);
   resumed_ = true;
   return true;
@@ -434,9 +435,9 @@ Status SnapshotReceiver::append(uint64_t offset, ByteView chunk) {
   RETURN_IF_ERROR(file_->write(offset_, chunk));
   offset_ += chunk.size();
   RETURN_IF_ERROR(write_back_.on_written(*file_, offset_));
-  if (offset_ - durable_ >= kReceiveSyncBytes) {
+  if (offset_ - durable_offset_ >= kReceiveSyncBytes) {
     RETURN_IF_ERROR(file_->sync());
-    durable_ = offset_;
+    durable_offset_ = offset_;
   }
   return {};
 }
@@ -444,7 +445,8 @@ Status SnapshotReceiver::append(uint64_t offset, ByteView chunk) {
 Status SnapshotReceiver::begin_check() {
   ASSIGN_OR_RETURN(reader_, SnapshotReader::open_path(disk_, received_path(name_)));
   if (reader_->header().cluster != cluster_) {
-    return fail(ErrorCode::kForeign, "the snapshot belongs to cluster {}, not to cluster {}", reader_->header().cluster, cluster_);
+    return fail(ErrorCode::kForeign, "the snapshot belongs to cluster {}, not to cluster {}", reader_->header().cluster,
+                cluster_);
   }
   if (reader_->header().group != name_.group || reader_->header().mark.last != name_.last) {
     return fail(ErrorCode::kMalformed, "a snapshot of group {} at index {}, not the one asked for",
@@ -456,9 +458,9 @@ Status SnapshotReceiver::begin_check() {
 Result<bool> SnapshotReceiver::check() {
   ASSERT(resumed_);
   if (checked_) return true;
-  if (durable_ != offset_) {
+  if (durable_offset_ != offset_) {
     RETURN_IF_ERROR(file_->sync());
-    durable_ = offset_;
+    durable_offset_ = offset_;
   }
   Result<bool> more = true;
   if (reader_ == nullptr) {

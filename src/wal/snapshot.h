@@ -62,7 +62,7 @@ class SnapshotWriter {
  private:
   SnapshotWriter(env::Disk& disk, const SnapshotHeader& header, bool compress);
   Status write_block(ByteView content);
-  Status write_out();
+  Status write_encoded_bytes();
 
   env::Disk& disk_;
   SnapshotName name_;
@@ -155,7 +155,7 @@ class SnapshotReceiver {
   // Returns the offset of the next chunk. Valid once resume() has returned true.
   [[nodiscard]] uint64_t offset() const { return offset_; }
   // Returns the number of bytes that have been synced.
-  [[nodiscard]] uint64_t durable_offset() const { return durable_; }
+  [[nodiscard]] uint64_t durable_offset() const { return durable_offset_; }
   // Fails with kOutOfRange if `offset` is not offset(), or with kNoSpace or kIo.
   [[nodiscard]] Status append(uint64_t offset, ByteView chunk);
   // Verifies part of the file and returns true when all of it is verified. A damaged or wrong file is deleted, and the
@@ -176,7 +176,7 @@ class SnapshotReceiver {
   SnapshotName name_;
   std::unique_ptr<env::File> file_;
   uint64_t offset_ = 0;
-  uint64_t durable_ = 0;
+  uint64_t durable_offset_ = 0;
   WriteBack write_back_;
   bool resumed_ = false;
   bool checked_ = false;

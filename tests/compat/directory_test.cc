@@ -78,7 +78,7 @@ TraceImage write_directory() {
         keyspace::SnapshotReader reader(keyspace);
         while (!reader.read(content)) {
         }
-        const SnapshotMark mark{.last = command_at(i - 1), .membership = alone()};
+        const SnapshotMetadata mark{.last = command_at(i - 1), .membership = alone()};
         work(storage, node::SnapshotBeginJob{.group = kGroup, .mark = mark});
         work(storage, node::SnapshotContentJob{.group = kGroup, .content = std::move(content), .last = true});
         wal::Batch batch;
@@ -143,12 +143,12 @@ TEST(Directory, WhatWasWrittenIsOpened) {
   EXPECT_TRUE(opened->recovery.findings.empty());
   EXPECT_GT(opened->recovery.segments, 1U);
   ASSERT_EQ(opened->replicas.size(), 1U);
-  node::FoundReplica& found = opened->replicas.at(kGroup);
+  node::RecoveredReplica& found = opened->replicas.at(kGroup);
   const Recovered& recovered = found.recovered;
   const size_t count = written_commands().size();
   EXPECT_EQ(recovered.certainty, Certainty::kCertain);
   EXPECT_EQ(recovered.vote, (Vote{.term = kVoteTerm, .candidate = kSelf, .incarnation = Incarnation(1)}));
-  EXPECT_EQ(recovered.snapshot, (SnapshotMark{.last = command_at(kInSnapshot - 1), .membership = alone()}));
+  EXPECT_EQ(recovered.snapshot, (SnapshotMetadata{.last = command_at(kInSnapshot - 1), .membership = alone()}));
   EXPECT_EQ(recovered.commit, command_at(kInSnapshot - 1).index);
   EXPECT_EQ(recovered.last, (Position{.term = kVoteTerm, .index = command_at(count).index}));
   EXPECT_EQ(found.keyspace->applied(), command_at(kInSnapshot - 1).index);

@@ -52,11 +52,11 @@ TraceImage write_all() {
     batch.append(GroupId(0xabcdef), entry(1, 1, EntryType::kCommand, "another group"));
     EXPECT_TRUE(opened.log->write(batch));
     batch.clear();
-    const std::array floors = {Floor{.node = NodeId(2),
-                                     .incarnation = Incarnation(1),
-                                     .term = Term(2),
-                                     .last = {.term = Term(2), .index = LogIndex(3)}}};
-    batch.commit(group, LogIndex(3), floors);
+    const std::array watermarks = {DurableWatermark{.node = NodeId(2),
+                                                    .incarnation = Incarnation(1),
+                                                    .term = Term(2),
+                                                    .last = {.term = Term(2), .index = LogIndex(3)}}};
+    batch.commit(group, LogIndex(3), watermarks);
     batch.snapshot(group, {.last = {.term = Term(2), .index = LogIndex(3)}, .membership = three_voters()});
     batch.append(group, entry(4, 2, EntryType::kCommand, "four"));
     batch.append(group, entry(5, 2, EntryType::kCommand, "five"));
@@ -118,7 +118,7 @@ TEST(Log, StoredBytesAreRead) {
   EXPECT_EQ(group.entries[1], entry(4, 2, EntryType::kCommand, "four"));
   EXPECT_EQ(group.snapshot.membership, three_voters());
   EXPECT_EQ(group.commit, LogIndex(3));
-  EXPECT_EQ(group.floors.at(0).last.index, LogIndex(3));
+  EXPECT_EQ(group.watermarks.at(0).last.index, LogIndex(3));
   EXPECT_EQ(recovery.groups[1].last, (Position{.term = Term(7), .index = LogIndex(70)}));
   EXPECT_EQ(recovery.groups[2].entries.at(0).payload.view(), "another group");
 }
@@ -132,12 +132,14 @@ constexpr uint32_t kSeed = 0x1234;
 
 Manifest written_manifest() {
   Manifest manifest{.owner = kOwner, .generation = 12, .segment_bytes = uint64_t{64} << 20};
-  manifest.segments.push_back({.sequence = 300, .slot = 1, .first_number = 70'000, .sealed = true, .end_sector = 640});
-  manifest.segments.push_back({.sequence = 301, .slot = 200, .first_number = 90'000, .all_uncertain = true});
-  manifest.segments.back().doubts.push_back(
-      {.group = GroupId(1), .certainty = Certainty::kLastUncertain, .doubted = Incarnation(2)});
-  manifest.segments.back().doubts.push_back(
-      {.group = GroupId(300), .certainty = Certainty::kRolledBack, .doubted = Incarnation(1'764'115'200'000)});
+  manifest.segments.push_back(
+      {.sequence = 300, .slot = 1, .first_batch_number = 70'000, .sealed = true, .end_sector = 640});
+  manifest.segments.push_back({.sequence = 301, .slot = 200, .first_batch_number = 90'000, .all_uncertain = true});
+  manifest.segments.back().uncertain_groups.push_back(
+      {.group = GroupId(1), .certainty = Certainty::kLastUncertain, .uncertain_incarnation = Incarnation(2)});
+  manifest.segments.back().uncertain_groups.push_back({.group = GroupId(300),
+                                                       .certainty = Certainty::kRolledBack,
+                                                       .uncertain_incarnation = Incarnation(1'764'115'200'000)});
   return manifest;
 }
 
@@ -150,11 +152,11 @@ GroupState written_group() {
   state.last = {.term = Term(128), .index = LogIndex(70'000)};
   state.commit = LogIndex(69'999);
   state.terms = {{.first = LogIndex(20'000), .term = Term(100)}, {.first = LogIndex(60'000), .term = Term(128)}};
-  state.terms_cut = true;
+  state.terms_truncated = true;
   state.certainty = Certainty::kVoteUncertain;
-  state.doubted = Incarnation(2);
+  state.uncertain_incarnation = Incarnation(2);
   state.membership = "a membership";
-  state.floors = "floors";
+  state.watermarks = "floors";
   return state;
 }
 
@@ -196,7 +198,7 @@ constexpr RecordHeader kRecord{.payload_bytes = 17,
                                .type = EntryType::kConfiguration,
                                .kind = ChangeKind::kFill};
 
-std::vector<Floor> written_floors() {
+std::vector<DurableWatermark> written_floors() {
   return {{.node = NodeId(2),
            .boot = Boot(1'764'115'200'000),
            .incarnation = Incarnation(2),
@@ -215,7 +217,7 @@ Named written_parts() {
   std::array<char, kRecordHeaderBytes> record{};
   encode_record_header(kRecord, record.data());
   parts.emplace_back("record", std::string(record.data(), record.size()));
-  encode_floors(written_floors(), parts.emplace_back("floors", "").second);
+  encode_watermarks(written_floors(), parts.emplace_back("floors", "").second);
   return parts;
 }
 
@@ -232,11 +234,11 @@ void expect_group(const GroupState& group, bool base) {
   EXPECT_EQ(group.last, written.last);
   EXPECT_EQ(group.commit, written.commit);
   EXPECT_EQ(group.terms, written.terms);
-  EXPECT_EQ(group.terms_cut, written.terms_cut);
+  EXPECT_EQ(group.terms_truncated, written.terms_truncated);
   EXPECT_EQ(group.certainty, written.certainty);
-  EXPECT_EQ(group.doubted, written.doubted);
+  EXPECT_EQ(group.uncertain_incarnation, written.uncertain_incarnation);
   EXPECT_EQ(group.membership, base ? written.membership : "");
-  EXPECT_EQ(group.floors, base ? written.floors : "");
+  EXPECT_EQ(group.watermarks, base ? written.watermarks : "");
 }
 
 void expect_change(const Change& change, const Change& written) {
@@ -255,7 +257,7 @@ TEST(LogParts, WhatWasWrittenIsRead) {
   const auto golden = read_golden_text(kParts);
   EXPECT_EQ(decode_manifest(golden.at("manifest")).value(), written_manifest());
   EXPECT_EQ(decode_record_header(golden.at("record")).value(), kRecord);
-  EXPECT_EQ(decode_floors(golden.at("floors")).value(), written_floors());
+  EXPECT_EQ(decode_watermarks(golden.at("floors")).value(), written_floors());
   for (const bool base : {false, true}) {
     const Head written = written_head(base);
     Head head;

@@ -10,8 +10,8 @@
 #include "node/frame.h"
 #include "node/replica.h"
 #include "raft/codec.h"
+#include "server/address_frames.h"
 #include "server/bootstrap.h"
-#include "server/introduction.h"
 #include "server/round_trips.h"
 #include "tests/compat/golden.h"
 #include "tests/compat/values.h"
@@ -32,7 +32,7 @@ Position place(uint64_t term, uint64_t index) {
   return {.term = Term(term), .index = LogIndex(index)};
 }
 
-Floor floor_of(uint64_t node) {
+DurableWatermark floor_of(uint64_t node) {
   return {.node = NodeId(node),
           .boot = kBoot,
           .incarnation = Incarnation(2),
@@ -61,22 +61,23 @@ std::vector<std::pair<std::string, raft::Message>> written_messages() {
                           .boot = kBoot,
                           .to_boot = Boot(1'764'115'200'001),
                           .incarnation = Incarnation(2),
-                          .proven = true};
+                          .identity_proven = true};
   const raft::Header least{.group = GroupId(300), .from = NodeId(1), .to = NodeId(2), .boot = Boot(1)};
   raft::AppendRequest append{.prev = place(128, 70'000),
                              .commit = LogIndex(69'999),
                              .round = ReadId(16'384),
                              .promise = std::chrono::milliseconds(1500),
                              .entries = std::span<const Entry>(kEntries)};
-  append.floors.items[0] = floor_of(1);
-  append.floors.items[1] = floor_of(0xffffffffffffffff);
-  append.floors.size = 2;
+  append.watermarks.items[0] = floor_of(1);
+  append.watermarks.items[1] = floor_of(0xffffffffffffffff);
+  append.watermarks.size = 2;
   std::vector<std::pair<std::string, raft::Message>> all{
       {"hello", {full, raft::Hello{.last = place(128, 70'000)}}},
-      {"hello_answer", {full, raft::Hello{.last = place(128, 70'000), .answer = true, .floor = floor_of(2)}}},
+      {"hello_answer", {full, raft::Hello{.last = place(128, 70'000), .answer = true, .watermark = floor_of(2)}}},
       {"hello_of_an_empty_server", {least, raft::Hello{}}},
       {"vote_request", {full, raft::VoteRequest{.campaign_term = Term(129), .last = place(128, 70'000)}}},
-      {"vote_request_pre", {full, raft::VoteRequest{.pre = true, .campaign_term = Term(130), .last = place(128, 1)}}},
+      {"vote_request_pre",
+       {full, raft::VoteRequest{.pre_vote = true, .campaign_term = Term(130), .last = place(128, 1)}}},
       {"vote_request_transfer",
        {full, raft::VoteRequest{.transfer = true, .campaign_term = Term(130), .last = place(128, 1)}}},
       {"vote_reply", {full, raft::VoteReply{.campaign_term = Term(129), .granted = true, .last = place(127, 5)}}},
@@ -93,24 +94,24 @@ std::vector<std::pair<std::string, raft::Message>> written_messages() {
                                   .total = 1'000'000,
                                   .bytes = "a piece of it"}}},
       {"snapshot_chunk_pulled",
-       {full, raft::SnapshotChunk{.pull = 17, .mark = {.last = place(128, 1), .membership = three_voters()}}}},
+       {full, raft::SnapshotChunk{.fetch_id = 17, .mark = {.last = place(128, 1), .membership = three_voters()}}}},
       {"snapshot_reply",
-       {full, raft::SnapshotReply{.pull = 17, .last = place(128, 70'000), .offset = 262'144, .installed = true}}},
+       {full, raft::SnapshotReply{.fetch_id = 17, .last = place(128, 70'000), .offset = 262'144, .installed = true}}},
       {"read_request", {full, raft::ReadRequest{.id = ReadId(77)}}},
       {"read_reply", {full, raft::ReadReply{.id = ReadId(77), .ok = true, .index = LogIndex(70'000)}}},
       {"timeout_now", {full, raft::TimeoutNow{}}},
-      {"pull_request", {full, raft::PullRequest{.id = 18, .prev = place(127, 300), .proof = place(128, 400)}}},
+      {"pull_request", {full, raft::FetchRequest{.id = 18, .prev = place(127, 300), .proof = place(128, 400)}}},
       {"pull_reply",
-       {full, raft::PullReply{.id = 18,
-                              .ok = true,
-                              .prev = place(128, 70'000),
-                              .last = place(129, 70'003),
-                              .entries = std::span<const Entry>(kEntries)}}},
-      {"pull_reply_refused", {full, raft::PullReply{.id = 18, .prev = place(127, 299), .last = place(127, 350)}}},
+       {full, raft::FetchReply{.id = 18,
+                               .ok = true,
+                               .prev = place(128, 70'000),
+                               .last = place(129, 70'003),
+                               .entries = std::span<const Entry>(kEntries)}}},
+      {"pull_reply_refused", {full, raft::FetchReply{.id = 18, .prev = place(127, 299), .last = place(127, 350)}}},
   };
   for (uint8_t refusal = 1; refusal <= static_cast<uint8_t>(raft::VoteRefusal::kMayNotVote); ++refusal) {
     all.emplace_back("vote_reply_refused_" + std::to_string(refusal),
-                     raft::Message{full, raft::VoteReply{.pre = true,
+                     raft::Message{full, raft::VoteReply{.pre_vote = true,
                                                          .campaign_term = Term(130),
                                                          .refusal = static_cast<raft::VoteRefusal>(refusal),
                                                          .last = place(128, 70'000)}});
@@ -230,8 +231,8 @@ auto fields(const node::Features& frame) {
 auto fields(const node::AppliedUpTo& frame) {
   return std::tie(frame.group, frame.term, frame.index);
 }
-auto fields(const node::Standing& frame) {
-  return std::tie(frame.group, frame.disk_full, frame.ending);
+auto fields(const node::LeaderEligibility& frame) {
+  return std::tie(frame.group, frame.disk_full, frame.shutting_down);
 }
 
 // These frames were added after the level was frozen. Older servers ignore them, which is safe.
@@ -241,7 +242,7 @@ constexpr std::string_view kLaterFramesAre =
 
 std::vector<std::pair<std::string, node::Frame>> later_frames() {
   return {{"applied_up_to", node::AppliedUpTo{.group = kGroup, .term = Term(129), .index = LogIndex(70'000)}},
-          {"standing", node::Standing{.group = kGroup, .disk_full = true, .ending = false}}};
+          {"standing", node::LeaderEligibility{.group = kGroup, .disk_full = true, .shutting_down = false}}};
 }
 
 TEST(Frames, AreWrittenAsTheyWere) {
@@ -384,7 +385,7 @@ struct Beginner {
                    .begin =
                        [this](NodeId) {
                          begins = true;
-                         state = server::BootstrapState::kBegun;
+                         state = server::BootstrapState::kInitialized;
                        }}) {}
   // The newest frame.
   [[nodiscard]] std::string last() const { return said.empty() ? "" : said.back(); }
@@ -407,13 +408,13 @@ Named written_wiring() {
   first.bootstrap.on_frame(NodeId(2), second.last());
   written.emplace_back("begin", first.last());
   second.bootstrap.on_frame(NodeId(1), first.last());
-  second.bootstrap.begun();
+  second.bootstrap.on_initialized();
   written.emplace_back("state_begun", second.last());
-  second.state = server::BootstrapState::kLed;
+  second.state = server::BootstrapState::kElectionSeen;
   second.bootstrap.on_frame(NodeId(1), written.front().second);
   written.emplace_back("state_led", second.last());
-  written.emplace_back("introduction", server::encode_introduction(introduced()));
-  written.emplace_back("introduction_of_nobody", server::encode_introduction({}));
+  written.emplace_back("introduction", server::encode_member_addresses(introduced()));
+  written.emplace_back("introduction_of_nobody", server::encode_member_addresses({}));
   return written;
 }
 
@@ -471,7 +472,7 @@ TEST(Wiring, WhatWasWrittenBeginsACluster) {
 
 TEST(Wiring, WhatWasWrittenIntroduces) {
   const auto golden = read_golden_text(kWiring);
-  const auto members = server::decode_introduction(golden.at("introduction"));
+  const auto members = server::decode_member_addresses(golden.at("introduction"));
   ASSERT_TRUE(members) << members.error().message;
   ASSERT_EQ(members->size(), introduced().size());
   for (size_t i = 0; i < members->size(); ++i) {
@@ -480,7 +481,7 @@ TEST(Wiring, WhatWasWrittenIntroduces) {
     EXPECT_EQ((*members)[i].port, introduced()[i].port);
     EXPECT_EQ((*members)[i].name, introduced()[i].name);
   }
-  EXPECT_TRUE(server::decode_introduction(golden.at("introduction_of_nobody"))->empty());
+  EXPECT_TRUE(server::decode_member_addresses(golden.at("introduction_of_nobody"))->empty());
 }
 
 }  // namespace

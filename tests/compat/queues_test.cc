@@ -20,11 +20,11 @@ TEST(Queues, AreWrittenAsTheyWere) {
                       {"dead-queue", layers::dead_queue("emails")},
                       {"consumer-key", layers::consumer_record_key(LeaseId(0x1f))},
                       {"task-key", layers::task_record_key("emails", "8f3a")},
-                      {"later-key", layers::later_record_key("emails", "8f3a")},
-                      {"handed-out-key", std::string(layers::kHandedOutRecord)},
+                      {"later-key", layers::delay_record_key("emails", "8f3a")},
+                      {"handed-out-key", std::string(layers::kQueueSequencerRecord)},
                       {"consumer", layers::encode(kConsumer)},
                       {"task", layers::encode(kTask)},
-                      {"later", layers::encode_later(Revision(17))}});
+                      {"later", layers::encode_delay_record(Revision(17))}});
 }
 
 TEST(Queues, WhatWasWrittenIsRead) {
@@ -35,7 +35,7 @@ TEST(Queues, WhatWasWrittenIsRead) {
   TaskRecord task;
   ASSERT_TRUE(layers::decode(golden.at("task"), task));
   EXPECT_EQ(task, kTask);
-  EXPECT_EQ(layers::decode_later(golden.at("later")), Revision(17));
+  EXPECT_EQ(layers::decode_delay_record(golden.at("later")), Revision(17));
   std::string later = golden.at("task");
   later[0] = 2;
   EXPECT_FALSE(layers::decode(later, task)) << "of a later version";

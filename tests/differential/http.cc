@@ -43,7 +43,7 @@ void HttpClient::on_bytes(ByteView bytes) {
   if (socket_) socket_->read_next();
 }
 
-void HttpClient::on_closed(net::TcpEnd) {
+void HttpClient::on_closed(net::CloseReason) {
   socket_.reset();
   if (on_reply_) fail();
 }

@@ -35,7 +35,7 @@ class HttpClient final : private net::TcpEvents {
   void on_connected() override;
   void on_bytes(ByteView bytes) override;
   void on_writable() override { write(); }
-  void on_closed(net::TcpEnd end) override;
+  void on_closed(net::CloseReason end) override;
   void write();
   void take();
   bool take_head();

@@ -108,14 +108,14 @@ class Client {
     ASSERT(response.ParseFromArray(message.data(), static_cast<int>(message.size())));
     if (response.has_kept()) {
       if (response.kept().id() != keep_id_) return;
-      using Kept = client::SessionCore::Kept;
-      core_->on_kept(loop_.now(), keep_sent_,
-                     response.kept().gone_size() > 0     ? Kept::kGone
-                     : response.kept().failed_size() > 0 ? Kept::kFailed
-                                                         : Kept::kRenewed);
+      using KeepAliveResult = client::SessionCore::KeepAliveResult;
+      core_->on_keep_alive_result(loop_.now(), keep_sent_,
+                                  response.kept().gone_size() > 0     ? KeepAliveResult::kGone
+                                  : response.kept().failed_size() > 0 ? KeepAliveResult::kFailed
+                                                                      : KeepAliveResult::kRenewed);
     } else {
       core_->on_response(loop_.now(), response);
-      moves_ = moves_ || client::asks_to_move(response);
+      moves_ = moves_ || client::is_move_request(response);
     }
     flush();
   }

@@ -514,7 +514,7 @@ class Groups(conclave_cli.Cli):
             self.assertTrue(done.stderr, words)
         self.cli("group", "wait", self.key("none"), "--members", "3", "--wait", "100ms", code=NOT_ACQUIRED)
         self.out("kv", "put", f"{self.key('web')}/settings", "kept")
-        self.assertIn("hangs on no lease", self.cli("group", "join", self.key("web"), "settings", code=NOT_FOUND).stderr)
+        self.assertIn("exists without a lease", self.cli("group", "join", self.key("web"), "settings", code=NOT_FOUND).stderr)
 
     def test_locks_that_several_hold(self):
         name = self.key("data")

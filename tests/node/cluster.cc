@@ -76,7 +76,7 @@ void Cluster::start(NodeId id) {
 }
 
 void Cluster::begin(Server& server, Storage::Opened opened) {
-  FoundReplica found{.recovered = {.group = kGroup}};
+  RecoveredReplica found{.recovered = {.group = kGroup}};
   const auto at = opened.replicas.find(kGroup);
   if (at != opened.replicas.end()) {
     found = std::move(at->second);
@@ -84,8 +84,8 @@ void Cluster::begin(Server& server, Storage::Opened opened) {
     found.keyspace = std::make_unique<keyspace::Keyspace>();
   }
   check_recovered(server, opened, found);
-  check_.note_found(server.id.value(), found.recovered, false);
-  check_.note_begun(server.id.value());
+  check_.note_recovered(server.id.value(), found.recovered, false);
+  check_.note_started(server.id.value());
   if (found.keyspace->applied().value() > 0) {
     check_.note_state(server.id.value(), found.keyspace->applied(), found.keyspace->digest());
   }
@@ -144,12 +144,12 @@ void Cluster::crash(Server& server) {
 }
 
 void Cluster::report_violation(const Server& server, std::string_view what) {
-  check_.violate(fmt::format("server {}, boot {}: {}", server.id, server.boot, what));
+  check_.report_violation(fmt::format("server {}, boot {}: {}", server.id, server.boot, what));
 }
 
 // ---- Checks after recovery ----
 
-void Cluster::check_recovered(const Server& server, const Storage::Opened& opened, const FoundReplica& found) {
+void Cluster::check_recovered(const Server& server, const Storage::Opened& opened, const RecoveredReplica& found) {
   const Recovered& recovered = found.recovered;
   if (opened.discarded) report_violation(server, "the disk was discarded after a crash: " + opened.discard_reason);
   if (!opened.recovery.holes.empty()) report_violation(server, "a crash was mistaken for corruption: a hole");
@@ -226,10 +226,12 @@ void Cluster::record_promises(Server& server, ByteView frame) {
   };
   note_term(message.header.term);
   promises.incarnation = std::max(promises.incarnation, message.header.incarnation);
-  if (const auto* vote = std::get_if<raft::VoteReply>(&message.body); vote != nullptr && vote->granted && !vote->pre) {
+  if (const auto* vote = std::get_if<raft::VoteReply>(&message.body);
+      vote != nullptr && vote->granted && !vote->pre_vote) {
     note_term(vote->campaign_term);
     promises.candidate = message.header.to;
-  } else if (const auto* request = std::get_if<raft::VoteRequest>(&message.body); request != nullptr && !request->pre) {
+  } else if (const auto* request = std::get_if<raft::VoteRequest>(&message.body);
+             request != nullptr && !request->pre_vote) {
     note_term(request->campaign_term);
     promises.candidate = server.id;
   } else if (const auto* reply = std::get_if<raft::AppendReply>(&message.body); reply != nullptr && reply->ok) {
@@ -398,34 +400,35 @@ void Cluster::reconnect(NodeId id) {
 
 // ---- Clients ----
 
-Ticket Cluster::start_request(NodeId at, sim::NodeOperation operation) {
+RequestId Cluster::start_request(NodeId at, sim::NodeOperation operation) {
   operation.called = now_;
   operations_.push_back(std::move(operation));
-  pending_.emplace(++last_ticket_, Request{.at = at, .operation = operations_.size() - 1});
-  return last_ticket_;
+  pending_.emplace(++last_request_id_, Request{.at = at, .operation = operations_.size() - 1});
+  return last_request_id_;
 }
 
 void Cluster::put(NodeId at, const std::string& key, const std::string& value) {
   etcdserverpb::PutRequest request;
   request.set_key(key);
   request.set_value(value);
-  const Ticket ticket = start_request(at, {.kind = sim::NodeOperation::Kind::kPut, .key = key, .value = value});
-  servers_.at(at).replica->write(now_, ticket, {.kind = keyspace::CommandKind::kPut}, request.SerializeAsString());
+  const RequestId request_id = start_request(at, {.kind = sim::NodeOperation::Kind::kPut, .key = key, .value = value});
+  servers_.at(at).replica->write(now_, request_id, {.kind = keyspace::CommandKind::kPut}, request.SerializeAsString());
 }
 
 void Cluster::get(NodeId at, const std::string& key) {
-  const Ticket ticket = start_request(at, {.kind = sim::NodeOperation::Kind::kGet, .key = key});
-  servers_.at(at).replica->read(now_, ticket);
+  const RequestId request_id = start_request(at, {.kind = sim::NodeOperation::Kind::kGet, .key = key});
+  servers_.at(at).replica->read(now_, request_id);
 }
 
-void Cluster::administer(NodeId at, const MemberChange& change) {
-  pending_.emplace(++last_ticket_, Request{.at = at, .change = change});
-  servers_.at(at).replica->administer(now_, last_ticket_, change);
+void Cluster::change_members(NodeId at, const MemberChange& change) {
+  pending_.emplace(++last_request_id_, Request{.at = at, .change = change});
+  servers_.at(at).replica->change_members(now_, last_request_id_, change);
 }
 
-void Cluster::answer(Ticket ticket, sim::NodeOutcome outcome, const std::function<void(sim::NodeOperation&)>& fill) {
-  const auto request = pending_.extract(ticket);
-  if (request.empty()) return check_.violate(fmt::format("request {} is answered twice", ticket));
+void Cluster::answer(RequestId request_id, sim::NodeOutcome outcome,
+                     const std::function<void(sim::NodeOperation&)>& fill) {
+  const auto request = pending_.extract(request_id);
+  if (request.empty()) return check_.report_violation(fmt::format("request {} is answered twice", request_id));
   if (request.mapped().operation == SIZE_MAX) {
     if (outcome == sim::NodeOutcome::kDone) changes_made_.push_back(request.mapped().change);
     if (outcome == sim::NodeOutcome::kRefused) ++changes_refused_;
@@ -437,20 +440,20 @@ void Cluster::answer(Ticket ticket, sim::NodeOutcome outcome, const std::functio
   if (fill) fill(operation);
 }
 
-void Cluster::Server::on_write_applied(Ticket ticket, const keyspace::Reply& reply) {
-  cluster->answer(ticket, sim::NodeOutcome::kDone, [&](sim::NodeOperation& operation) {
+void Cluster::Server::on_write_applied(RequestId request_id, const keyspace::Reply& reply) {
+  cluster->answer(request_id, sim::NodeOutcome::kDone, [&](sim::NodeOperation& operation) {
     operation.revision = reply.revision.value();
     operation.changed = reply.error == keyspace::ErrorId::kNone;
   });
 }
-void Cluster::Server::on_write_refused(Ticket ticket, RequestRefusal) {
-  cluster->answer(ticket, sim::NodeOutcome::kRefused);
+void Cluster::Server::on_write_refused(RequestId request_id, RequestRefusal) {
+  cluster->answer(request_id, sim::NodeOutcome::kRefused);
 }
-void Cluster::Server::on_write_unknown(Ticket ticket) {
-  cluster->answer(ticket, sim::NodeOutcome::kUnknown);
+void Cluster::Server::on_write_unknown(RequestId request_id) {
+  cluster->answer(request_id, sim::NodeOutcome::kUnknown);
 }
-void Cluster::Server::on_read_ready(Ticket ticket) {
-  cluster->answer(ticket, sim::NodeOutcome::kDone, [&](sim::NodeOperation& operation) {
+void Cluster::Server::on_read_ready(RequestId request_id) {
+  cluster->answer(request_id, sim::NodeOutcome::kDone, [&](sim::NodeOperation& operation) {
     const keyspace::KeyspaceView view(replica->keyspace());
     operation.revision = view.revision().value();
     if (const auto found = view.get(operation.key)) {
@@ -459,17 +462,17 @@ void Cluster::Server::on_read_ready(Ticket ticket) {
     }
   });
 }
-void Cluster::Server::on_read_refused(Ticket ticket, RequestRefusal) {
-  cluster->answer(ticket, sim::NodeOutcome::kRefused);
+void Cluster::Server::on_read_refused(RequestId request_id, RequestRefusal) {
+  cluster->answer(request_id, sim::NodeOutcome::kRefused);
 }
-void Cluster::Server::on_change_done(Ticket ticket) {
-  cluster->answer(ticket, sim::NodeOutcome::kDone);
+void Cluster::Server::on_change_done(RequestId request_id) {
+  cluster->answer(request_id, sim::NodeOutcome::kDone);
 }
-void Cluster::Server::on_change_refused(Ticket ticket, ChangeRefusal) {
-  cluster->answer(ticket, sim::NodeOutcome::kRefused);
+void Cluster::Server::on_change_refused(RequestId request_id, ChangeRefusal) {
+  cluster->answer(request_id, sim::NodeOutcome::kRefused);
 }
-void Cluster::Server::on_change_unknown(Ticket ticket) {
-  cluster->answer(ticket, sim::NodeOutcome::kUnknown);
+void Cluster::Server::on_change_unknown(RequestId request_id) {
+  cluster->answer(request_id, sim::NodeOutcome::kUnknown);
 }
 
 void Cluster::Server::on_applied(const keyspace::Effects&) {
@@ -537,7 +540,7 @@ std::string Cluster::describe_divergence() const {
     const raft::Status status = server.replica->raft().status();
     const bool follows = status.leader == is_leader && status.last == leading.last &&
                          status.durable == leading.last.index && !server.replica->is_installing() &&
-                         (status.proven || member.role != MemberRole::kVoter);
+                         (status.identity_proven || member.role != MemberRole::kVoter);
     if (!follows || server.replica->applied() != leading.last.index) {
       return fmt::format("server {} is {} applied {}, the leader {}", member.id, raft::describe(status),
                          server.replica->applied(), raft::describe(leading));

@@ -93,7 +93,7 @@ class Cluster {
   // ---- Clients ----
   void put(NodeId at, const std::string& key, const std::string& value);
   void get(NodeId at, const std::string& key);
-  void administer(NodeId at, const MemberChange& change);
+  void change_members(NodeId at, const MemberChange& change);
   // Returns true if all requests to running servers have been answered.
   [[nodiscard]] bool is_answered() const { return pending_.empty(); }
 
@@ -110,7 +110,7 @@ class Cluster {
   // Describes the acknowledged membership changes that are missing from the leader's configuration, if any.
   [[nodiscard]] std::string lost_changes() const;
   [[nodiscard]] uint64_t changes_refused() const { return changes_refused_; }
-  [[nodiscard]] std::string check_history() const { return check_.judge(operations_); }
+  [[nodiscard]] std::string check_history() const { return check_.check_operations(operations_); }
   [[nodiscard]] const RecoveredSummary& found() const { return found_; }
   // Returns the first violation, or an empty string.
   [[nodiscard]] const std::string& violation() const { return check_.violation(); }
@@ -140,7 +140,7 @@ class Cluster {
     Position last;
     Membership membership;  // the newest configuration, even if uncommitted
   };
-  struct Server final : ReplicaWorld, ReplicaClients {
+  struct Server final : ReplicaHost, ReplicaClients {
     Cluster* cluster = nullptr;
     NodeId id;
     Boot boot;
@@ -165,16 +165,16 @@ class Cluster {
     void send(NodeId to, env::Lane lane, std::string frame) override;
     void on_diverged(LogIndex index) override;
     void on_outdated(uint64_t level) override;
-    void on_write_applied(Ticket ticket, const keyspace::Reply& reply) override;
-    void on_write_refused(Ticket ticket, RequestRefusal refusal) override;
-    void on_write_unknown(Ticket ticket) override;
-    void on_read_ready(Ticket ticket) override;
-    void on_read_refused(Ticket ticket, RequestRefusal refusal) override;
-    void on_kept_alive(Ticket, std::span<const int64_t>) override {}
-    void on_keep_alive_refused(Ticket, RequestRefusal) override {}
-    void on_change_done(Ticket ticket) override;
-    void on_change_refused(Ticket ticket, ChangeRefusal refusal) override;
-    void on_change_unknown(Ticket ticket) override;
+    void on_write_applied(RequestId request_id, const keyspace::Reply& reply) override;
+    void on_write_refused(RequestId request_id, RequestRefusal refusal) override;
+    void on_write_unknown(RequestId request_id) override;
+    void on_read_ready(RequestId request_id) override;
+    void on_read_refused(RequestId request_id, RequestRefusal refusal) override;
+    void on_kept_alive(RequestId, std::span<const int64_t>) override {}
+    void on_keep_alive_refused(RequestId, RequestRefusal) override {}
+    void on_change_done(RequestId request_id) override;
+    void on_change_refused(RequestId request_id, ChangeRefusal refusal) override;
+    void on_change_unknown(RequestId request_id) override;
     void on_applied(const keyspace::Effects& effects) override;
     void on_state_replaced() override {
       is_replaced = true;
@@ -212,10 +212,11 @@ class Cluster {
   [[nodiscard]] bool is_linked(NodeId a, NodeId b) const;
   void queue_link_events(NodeId id, NetworkEvent::Kind kind);
   void record_promises(Server& server, ByteView frame);
-  void check_recovered(const Server& server, const Storage::Opened& opened, const FoundReplica& found);
+  void check_recovered(const Server& server, const Storage::Opened& opened, const RecoveredReplica& found);
   void check_written(Server& server);
-  Ticket start_request(NodeId at, sim::NodeOperation operation);
-  void answer(Ticket ticket, sim::NodeOutcome outcome, const std::function<void(sim::NodeOperation&)>& fill = {});
+  RequestId start_request(NodeId at, sim::NodeOperation operation);
+  void answer(RequestId request_id, sim::NodeOutcome outcome,
+              const std::function<void(sim::NodeOperation&)>& fill = {});
   void report_violation(const Server& server, std::string_view what);
 
   const ClusterOptions options_;
@@ -225,10 +226,10 @@ class Cluster {
   std::map<NodeId, Server> servers_;
   std::deque<NetworkEvent> network_events_;
   std::vector<sim::NodeOperation> operations_;
-  std::map<Ticket, Request> pending_;
+  std::map<RequestId, Request> pending_;
   std::vector<MemberChange> changes_made_;
   uint64_t changes_refused_ = 0;
-  Ticket last_ticket_ = 0;
+  RequestId last_request_id_ = 0;
 
   bool counting_ = false;
   uint64_t calls_ = 0;  // disk calls since the victim's last start

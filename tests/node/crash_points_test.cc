@@ -317,7 +317,7 @@ Step change(MemberChangeKind kind, NodeId id, NodeId replaced = NodeId()) {
   return {.name = fmt::format("change {} of {}", static_cast<int>(kind), id),
           .act =
               [=](Cluster& cluster) {
-                cluster.administer(cluster.leader(), {.kind = kind, .id = id, .replaced = replaced});
+                cluster.change_members(cluster.leader(), {.kind = kind, .id = id, .replaced = replaced});
               },
           .is_done =
               [](const Cluster& cluster) {

@@ -19,11 +19,11 @@ TEST(Membership, AServerThatWasRemovedAndIsAddedAgainServes) {
   for (uint64_t id = 1; id <= 3; ++id) cluster.start(NodeId(id));
   ASSERT_TRUE(cluster.run_until([&] { return cluster.leader().is_set() && cluster.is_quiet(); }, 10s));
 
-  cluster.administer(kFirst, {.kind = MemberChangeKind::kRemove, .id = kThird});
+  cluster.change_members(kFirst, {.kind = MemberChangeKind::kRemove, .id = kThird});
   ASSERT_TRUE(cluster.run_until([&] { return cluster.replica(kThird).is_removed(); }, 10s));
   // Add the server again while it is disconnected.
   cluster.cut_off(kThird);
-  cluster.administer(kFirst, {.kind = MemberChangeKind::kAddLearner, .id = kThird});
+  cluster.change_members(kFirst, {.kind = MemberChangeKind::kAddLearner, .id = kThird});
   ASSERT_TRUE(cluster.run_until([&] { return cluster.is_member(kThird) && cluster.is_answered(); }, 10s));
   const uint64_t before = cluster.replica(kFirst).counters().snapshots_taken;
   for (int i = 1; cluster.replica(kFirst).counters().snapshots_taken < before + 3; ++i) {

@@ -102,7 +102,7 @@ class Members(Operator):
         # A leader counts who answered it within an election's timeout.
         cluster.wait_until("it is silent for long enough", is_silent)
         said = self.conclave("member", "rm", self.servers[1].name, code=1)
-        self.assertIn("unhealthy cluster\n  Too few members would be left", said)
+        self.assertIn("unhealthy cluster\n  Too few running members would remain", said)
 
     def test_of_the_dead_nothing_is_guessed(self):
         self.cluster.start()

@@ -209,8 +209,8 @@ class Three(FirstStart):
         for server in (self.servers[0], self.servers[2]):
             subprocess.run(["rm", "-r", str(server.data)], check=True, timeout=30)
         self.start(*self.servers)
-        self.assertIn("n2 has data of a cluster, or had data that is lost", self.init(expected=1))
-        self.assertIn("n2 has data of a cluster, or had data that is lost", self.init(expected=1, at=lost))
+        self.assertIn("n2 has or has lost the data of an earlier cluster", self.init(expected=1))
+        self.assertIn("n2 has or has lost the data of an earlier cluster", self.init(expected=1, at=lost))
         lost.stop()
         subprocess.run(["rm", "-r", str(lost.data)], check=True, timeout=30)
         self.start(lost)

@@ -292,7 +292,8 @@ TEST(Faults, MoreLostEntriesThanLostBytesCouldHoldAreNotBelieved) {
   // Replay one unreadable block, followed by a batch that claims the given last index.
   const auto tell = [](uint64_t last) {
     Replay replay;
-    replay.begin_segment({.use = {.seed = 1, .slot = 1, .first_number = 1, .end_number = 9}, .sequence = 1}, {}, false);
+    replay.begin_segment({.use = {.seed = 1, .slot = 1, .first_batch_number = 1, .end_batch_number = 9}, .sequence = 1},
+                         {}, false);
     replay.on_gap(0, kSectorsPerBlock);
     Head head{.full = true, .number = 2, .start_sector = kSectorsPerBlock, .sectors = kSectorsPerBlock};
     GroupState reported;
@@ -357,17 +358,17 @@ TEST(Faults, AHoleWhoseBatchIsLostIsToldAgainAfterTheSegmentsAroundItWereRelease
   EXPECT_LE(opened.log->space().live_segments, 2U);
 }
 
-TEST(Faults, FloorsAndCommitSurviveTheReleaseOfTheirSegment) {
+TEST(Faults, WatermarksAndCommitSurviveTheReleaseOfTheirSegment) {
   TraceDisk disk;
   {
     auto opened = Log::open(disk, options()).value();
     Batch batch;
-    const std::vector<Floor> floors = {{.node = NodeId(2),
-                                        .incarnation = Incarnation(1),
-                                        .term = Term(1),
-                                        .last = {.term = Term(1), .index = LogIndex(1)}}};
+    const std::vector<DurableWatermark> watermarks = {{.node = NodeId(2),
+                                                       .incarnation = Incarnation(1),
+                                                       .term = Term(1),
+                                                       .last = {.term = Term(1), .index = LogIndex(1)}}};
     batch.append(kGroup, command(1, 1, 10));
-    batch.commit(kGroup, LogIndex(1), floors);
+    batch.commit(kGroup, LogIndex(1), watermarks);
     batch.vote(kGroup, {.term = Term(4), .candidate = NodeId(2), .incarnation = Incarnation(1)});
     ASSERT_TRUE(opened.log->write(batch));
     for (uint64_t i = 2; i < 200; ++i) {
@@ -382,7 +383,7 @@ TEST(Faults, FloorsAndCommitSurviveTheReleaseOfTheirSegment) {
   const Recovered& group = opened.recovery.groups.at(0);
   EXPECT_EQ(group.vote.candidate, NodeId(2));
   EXPECT_EQ(group.commit, LogIndex(1));
-  ASSERT_EQ(group.floors.size(), 1U);
+  ASSERT_EQ(group.watermarks.size(), 1U);
 }
 
 class StepClock final : public env::Clock {

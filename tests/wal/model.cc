@@ -27,7 +27,7 @@ void Model::truncate(GroupId group, LogIndex from) {
   }
 }
 
-void Model::install(GroupId group, const SnapshotMark& mark) {
+void Model::install(GroupId group, const SnapshotMetadata& mark) {
   ModelGroup& model = groups[group.value()];
   model.entries.clear();
   model.mark = mark;
@@ -42,10 +42,10 @@ void Model::release(GroupId group, LogIndex through) {
   model.entries.erase(model.entries.begin(), model.entries.upper_bound(through.value()));
 }
 
-void Model::commit(GroupId group, LogIndex index, const std::vector<Floor>& floors) {
+void Model::commit(GroupId group, LogIndex index, const std::vector<DurableWatermark>& watermarks) {
   ModelGroup& model = groups[group.value()];
   model.commit = std::max(model.commit, index);
-  if (!floors.empty()) model.floors = floors;
+  if (!watermarks.empty()) model.watermarks = watermarks;
 }
 
 Model as_model(const Recovery& recovery) {
@@ -57,7 +57,7 @@ Model as_model(const Recovery& recovery) {
     group.mark = recovered.snapshot;
     group.last = recovered.last;
     group.commit = recovered.commit;
-    group.floors = recovered.floors;
+    group.watermarks = recovered.watermarks;
   }
   return model;
 }
@@ -77,7 +77,7 @@ std::string difference(const Model& expected, const Model& found) {
     }
     if (group.commit != other.commit)
       return fmt::format("group {}: commit is {}, should be {}", id, other.commit, group.commit);
-    if (group.floors != other.floors) return fmt::format("group {}: floors differ", id);
+    if (group.watermarks != other.watermarks) return fmt::format("group {}: floors differ", id);
     for (const auto& [index, entry] : group.entries) {
       const auto entry_at = other.entries.find(index);
       if (entry_at == other.entries.end()) return fmt::format("group {}: entry {} is missing", id, index);
@@ -158,16 +158,16 @@ void History::operation(GroupId group, Batch& batch, Model& model) {
     case 4: {
       if (state.commit.value() == 0 || !state.entries.contains(state.commit.value())) return;
       const std::array ids = {NodeId(1), NodeId(2), NodeId(3)};
-      const SnapshotMark mark{.last = {.term = state.entries[state.commit.value()].term, .index = state.commit},
-                              .membership = Membership::of_voters(ids)};
+      const SnapshotMetadata mark{.last = {.term = state.entries[state.commit.value()].term, .index = state.commit},
+                                  .membership = Membership::of_voters(ids)};
       batch.snapshot(group, mark);
       model.snapshot(group, mark);
       return;
     }
     case 5: {
       const std::array ids = {NodeId(1), NodeId(2), NodeId(4)};
-      const SnapshotMark mark{.last = {.term = term, .index = state.last.index + random_.between(1, 5)},
-                              .membership = Membership::of_voters(ids)};
+      const SnapshotMetadata mark{.last = {.term = term, .index = state.last.index + random_.between(1, 5)},
+                                  .membership = Membership::of_voters(ids)};
       batch.install(group, mark);
       model.install(group, mark);
       return;
@@ -190,13 +190,13 @@ void History::operation(GroupId group, Batch& batch, Model& model) {
     default: {
       if (state.last.index.value() == 0) return;
       const LogIndex index(random_.between(std::min(state.commit, state.last.index).value(), state.last.index.value()));
-      std::vector<Floor> floors;
+      std::vector<DurableWatermark> watermarks;
       if (random_.coin()) {
-        floors.push_back(
+        watermarks.push_back(
             {.node = NodeId(2), .incarnation = Incarnation(1), .term = term, .last = {.term = term, .index = index}});
       }
-      batch.commit(group, index, floors);
-      model.commit(group, index, floors);
+      batch.commit(group, index, watermarks);
+      model.commit(group, index, watermarks);
       return;
     }
   }

@@ -14,11 +14,11 @@ namespace conclave::wal {
 struct ModelGroup {
   std::map<uint64_t, Entry> entries;  // keyed by log index
   Vote vote;
-  SnapshotMark mark;
+  SnapshotMetadata mark;
   LogIndex released;
   Position last;
   LogIndex commit;
-  std::vector<Floor> floors;
+  std::vector<DurableWatermark> watermarks;
   friend bool operator==(const ModelGroup&, const ModelGroup&) = default;
 };
 
@@ -28,10 +28,10 @@ struct Model {
   void append(GroupId group, const Entry& entry);
   void truncate(GroupId group, LogIndex from);
   void vote(GroupId group, const Vote& vote) { groups[group.value()].vote = vote; }
-  void snapshot(GroupId group, const SnapshotMark& mark) { groups[group.value()].mark = mark; }
-  void install(GroupId group, const SnapshotMark& mark);
+  void snapshot(GroupId group, const SnapshotMetadata& mark) { groups[group.value()].mark = mark; }
+  void install(GroupId group, const SnapshotMetadata& mark);
   void release(GroupId group, LogIndex through);
-  void commit(GroupId group, LogIndex index, const std::vector<Floor>& floors);
+  void commit(GroupId group, LogIndex index, const std::vector<DurableWatermark>& watermarks);
   friend bool operator==(const Model&, const Model&) = default;
 };
 

@@ -193,7 +193,8 @@ TEST(Reuse, ASegmentStaysWhileTheBaseBehindItCannotBeRead) {
   // The membership is stored in the first segment and in the second segment's base batch, which gets corrupted. The
   // first segment must then be kept until a new base batch is written.
   const std::array ids = {NodeId(1), NodeId(2), NodeId(3)};
-  const SnapshotMark mark{.last = {.term = Term(1), .index = LogIndex(5)}, .membership = Membership::of_voters(ids)};
+  const SnapshotMetadata mark{.last = {.term = Term(1), .index = LogIndex(5)},
+                              .membership = Membership::of_voters(ids)};
   TraceDisk disk;
   Batch batch;
   {

@@ -20,16 +20,17 @@ class AccessFixture : public ::testing::Test {
  protected:
   using enum Method;
 
-  explicit AccessFixture(const Cluster::Options& options = {.servers = 3}) : cluster_(options), at_(cluster_.elect()) {
+  explicit AccessFixture(const Cluster::Options& options = {.servers = 3})
+      : cluster_(options), server_id_(cluster_.elect()) {
     for (const std::string user : {"ann", "bob"}) {
-      must("", kUserAdd, fmt::format("name: '{0}' password: '{0}'", user));
-      must("", kRoleAdd, fmt::format("name: '{}'", user));
-      must("", kUserGrantRole, fmt::format("user: '{0}' role: '{0}'", user));
+      call_expecting_ok("", kUserAdd, fmt::format("name: '{0}' password: '{0}'", user));
+      call_expecting_ok("", kRoleAdd, fmt::format("name: '{}'", user));
+      call_expecting_ok("", kUserGrantRole, fmt::format("user: '{0}' role: '{0}'", user));
       grant(user, user.substr(0, 1));
     }
   }
   void enable() {
-    must("", kAuthInit, "password: 'root'");
+    call_expecting_ok("", kAuthInit, "password: 'root'");
     for (const char* user : {"root", "ann", "bob"}) log_in(user);
   }
   std::unique_ptr<FakeCall> authenticate(const std::string& user, const std::string& password) {
@@ -40,18 +41,20 @@ class AccessFixture : public ::testing::Test {
   }
   // These grant and revoke a permission on the keys below NAME/.
   void grant(const std::string& role, const std::string& name, const std::string& type = "READWRITE") {
-    must("root", kRoleGrantPermission,
-         fmt::format("name: '{0}' perm {{ permType: {2} key: '{1}/' range_end: '{1}0' }}", role, name, type));
+    call_expecting_ok(
+        "root", kRoleGrantPermission,
+        fmt::format("name: '{0}' perm {{ permType: {2} key: '{1}/' range_end: '{1}0' }}", role, name, type));
   }
   void revoke(const std::string& role, const std::string& name) {
-    must("root", kRoleRevokePermission, fmt::format("role: '{0}' key: '{1}/' range_end: '{1}0'", role, name));
+    call_expecting_ok("root", kRoleRevokePermission,
+                      fmt::format("role: '{0}' key: '{1}/' range_end: '{1}0'", role, name));
   }
 
-  // Sends the request to server at_ without running the event loop.
+  // Sends the request to server server_id_ without running the event loop.
   std::unique_ptr<FakeCall> send(const std::string& user, Method method, const std::string& request) {
-    auto sent = cluster_.open(std::string(path_of(method)), at_, {{"token", tokens_[user]}});
+    auto sent = cluster_.open(std::string(path_of(method)), server_id_, {{"token", tokens_[user]}});
     sent->address = address_;
-    sent->say(encode_request(method, request));
+    sent->send_request(encode_request(method, request));
     return sent;
   }
   std::unique_ptr<FakeCall> call(const std::string& user, Method method, const std::string& request) {
@@ -62,7 +65,7 @@ class AccessFixture : public ::testing::Test {
   std::string outcome(const std::string& user, Method method, const std::string& request) {
     return call(user, method, request)->outcome();
   }
-  void must(const std::string& user, Method method, const std::string& request) {
+  void call_expecting_ok(const std::string& user, Method method, const std::string& request) {
     EXPECT_EQ(outcome(user, method, request), "OK") << path_of(method) << " " << request;
   }
   bool exists(const std::string& key) {
@@ -70,7 +73,7 @@ class AccessFixture : public ::testing::Test {
   }
 
   Cluster cluster_;
-  uint64_t at_;
+  uint64_t server_id_;
   std::string address_ = "192.0.2.1:1000";
   std::map<std::string, std::string> tokens_;
 };

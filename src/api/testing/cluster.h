@@ -49,12 +49,12 @@ class FakeCall final : public net::ServerCall {
   }
   // Returns whether the service knows the method.
   [[nodiscard]] bool is_served() const { return handler_ != nullptr || status; }
-  void say(const std::string& message) {
+  void send_request(const std::string& message) {
     if (!status && !cancelled) handler_->on_message(message);
   }
   template <class Message>
-  void say(const Message& message) {
-    say(message.SerializeAsString());
+  void send_request(const Message& message) {
+    send_request(message.SerializeAsString());
   }
   void half_close() {
     if (!status && !cancelled) handler_->on_half_close();
@@ -131,12 +131,12 @@ class Cluster {
     node::ReplicaOptions replica;
     Duration watch_progress_interval = std::chrono::minutes(10);
   };
-  struct Server final : node::ReplicaWorld {
+  struct Server final : node::ReplicaHost {
     void store(node::StorageJob job) override {
       if (auto* write = std::get_if<node::PersistJob>(&job)) writes.push_back(write->sequence);
     }
     void send(NodeId to, env::Lane, std::string frame) override {
-      cluster->mail_.push_back({id, to, std::move(frame)});
+      cluster->messages_.push_back({id, to, std::move(frame)});
     }
     void on_outdated(uint64_t level) override { ADD_FAILURE() << "outdated: " << level; }
     void on_diverged(LogIndex index) override { ADD_FAILURE() << "diverged at " << index.value(); }
@@ -204,7 +204,7 @@ class Cluster {
     server.replica->tick(clock.instant);
     server.replica->flush(clock.instant);
     for (FakeCall* call : calls_) call->reap();
-    if (server.service->has_leisure_work()) server.service->work_at_leisure();
+    if (server.service->has_low_priority_work()) server.service->run_low_priority_work();
     server.service->turn_end(clock.instant);
     for (FakeCall* call : calls_) call->reap();
   }
@@ -222,11 +222,11 @@ class Cluster {
           server.replica->on_storage(clock.instant, node::Persisted{.group = kGroup, .sequence = sequence});
           worked = true;
         }
-        worked |= server.replica->has_work() || server.service->has_work() || server.service->has_leisure_work();
+        worked |= server.replica->has_work() || server.service->has_work() || server.service->has_low_priority_work();
       }
-      while (!mail_.empty()) {
-        const Mail mail = std::move(mail_.front());
-        mail_.pop_front();
+      while (!messages_.empty()) {
+        const PeerMessage mail = std::move(messages_.front());
+        messages_.pop_front();
         const auto found = servers_.find(mail.to.value());
         if (found == servers_.end()) continue;  // a member that no test started
         Server& to = found->second;
@@ -277,7 +277,7 @@ class Cluster {
   std::unique_ptr<FakeCall> call(const std::string& path, const Request& request, uint64_t at = 1,
                                  std::map<std::string, std::string> headers = {}) {
     auto call = open(path, at, std::move(headers));
-    call->say(request);
+    call->send_request(request);
     call->half_close();
     settle();
     return call;
@@ -324,13 +324,13 @@ class Cluster {
   FakeClock clock;
 
  private:
-  struct Mail {
+  struct PeerMessage {
     NodeId from;
     NodeId to;
     std::string frame;
   };
   std::map<uint64_t, Server> servers_;
-  std::deque<Mail> mail_;
+  std::deque<PeerMessage> messages_;
   std::set<FakeCall*> calls_;
 };
 

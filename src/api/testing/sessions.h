@@ -19,9 +19,10 @@ inline std::string secret_of(int64_t session) {
 }
 
 // A client that uses unary calls. It keeps the session's id, secret and sequence number.
-class SingleCalls {
+class UnaryClient {
  public:
-  SingleCalls(Cluster& cluster, int64_t session, uint64_t at = 1) : cluster_(cluster), session_(session), at_(at) {}
+  UnaryClient(Cluster& cluster, int64_t session, uint64_t at = 1)
+      : cluster_(cluster), session_(session), server_id_(at) {}
 
   std::string open(int64_t ttl_ms = 10'000, const std::string& description = "") {
     v1::OpenSession request;
@@ -29,7 +30,7 @@ class SingleCalls {
     request.set_secret(secret_of(session_));
     request.set_ttl_ms(ttl_ms);
     request.set_description(description);
-    return cluster_.call("/conclave.v1.Sessions/Open", request, at_)->outcome();
+    return cluster_.call("/conclave.v1.Sessions/Open", request, server_id_)->outcome();
   }
   v1::SessionIdentity identity() const {
     v1::SessionIdentity identity;
@@ -43,7 +44,7 @@ class SingleCalls {
   std::unique_ptr<FakeCall> operate(const std::string& method, Request request) {
     *request.mutable_identity() = identity();
     request.mutable_identity()->set_sequence(++sequence_);
-    return cluster_.call("/conclave.v1." + method, request, at_);
+    return cluster_.call("/conclave.v1." + method, request, server_id_);
   }
   std::unique_ptr<FakeCall> acquire(const std::vector<std::string>& names, bool try_once = false,
                                     uint64_t up_to_ms = 0) {
@@ -78,7 +79,7 @@ class SingleCalls {
  private:
   Cluster& cluster_;
   int64_t session_;
-  uint64_t at_;
+  uint64_t server_id_;
   uint64_t sequence_ = 0;
 };
 
@@ -88,7 +89,7 @@ class SessionStream {
   explicit SessionStream(Cluster& cluster, uint64_t at = 1)
       : cluster_(cluster), call_(cluster.open("/conclave.v1.Sessions/Session", at)) {}
 
-  void say(const v1::SessionRequest& request) { call_->say(request); }
+  void send_request(const v1::SessionRequest& request) { call_->send_request(request); }
   static v1::SessionRequest open_request(int64_t session, int64_t ttl_ms = 10'000) {
     v1::SessionRequest request;
     request.set_session(session);
@@ -111,7 +112,7 @@ class SessionStream {
     return request;
   }
   // Returns the responses received since the last call.
-  std::vector<v1::SessionResponse> heard() {
+  std::vector<v1::SessionResponse> take_responses() {
     cluster_.settle();
     std::vector<v1::SessionResponse> out;
     for (; read_ < call_->sent.size(); ++read_) out.push_back(call_->answer<v1::SessionResponse>(read_));
@@ -119,12 +120,12 @@ class SessionStream {
   }
   // Returns the next response. The test fails unless exactly one has arrived.
   v1::SessionResponse answer() {
-    const std::vector<v1::SessionResponse> all = heard();
+    const std::vector<v1::SessionResponse> all = take_responses();
     EXPECT_EQ(all.size(), 1U);
     return all.empty() ? v1::SessionResponse() : all.front();
   }
   v1::SessionResponse ask(const v1::SessionRequest& request) {
-    say(request);
+    send_request(request);
     return answer();
   }
   [[nodiscard]] FakeCall& call() { return *call_; }

@@ -15,10 +15,10 @@ using testing::Cluster;
 using testing::FakeCall;
 using testing::secret_of;
 using testing::SessionStream;
-using testing::SingleCalls;
+using testing::UnaryClient;
 
 // Returns the call's code and reason without the message, for example "9 TAKEN_OVER".
-inline std::string brief(const FakeCall& call) {
+inline std::string code_and_reason(const FakeCall& call) {
   const std::string outcome = call.outcome();
   if (call.status && !call.ok()) {
     EXPECT_TRUE(outcome.starts_with(std::to_string(call.status->code) + " " + call.status->reason + ": ")) << outcome;
@@ -37,7 +37,7 @@ inline std::string metrics_of(Service& service) {
 class SessionsTest : public ::testing::Test {
  protected:
   SessionsTest() { cluster_.elect(); }
-  bool stands(const std::string& key) { return cluster_.get(key).count() == 1; }
+  bool exists(const std::string& key) { return cluster_.get(key).count() == 1; }
   std::string metrics() { return metrics_of(cluster_.service()); }
   bool metric_is(const std::string& line) {
     const std::string text = metrics();

@@ -396,7 +396,7 @@ std::optional<std::string> Comparison::watch(const Step& step) {
   int64_t compact_revision = 0;
   int64_t last = 0;
   while (true) {
-    bool worked = implementation_->watches().sweep(5);
+    bool worked = implementation_->watches().catch_up_watchers(5);
     uint32_t units = 100;
     WatchResponse response;
     while (stream.next(units, response)) {
@@ -458,7 +458,7 @@ std::optional<std::string> Comparison::check_open_watches() {
   std::vector<std::vector<mvccpb::Event>> got(open_watches_.size());
   bool worked = true;
   while (worked) {
-    worked = implementation_->watches().sweep(5);
+    worked = implementation_->watches().catch_up_watchers(5);
     for (const WatchStream* ready : implementation_->watches().take_ready()) {
       for (size_t i = 0; i < open_watches_.size(); ++i) {
         WatchStream& stream = *open_watches_[i].stream;

@@ -9,7 +9,7 @@
 #include "layers/command_builder.h"
 #include "layers/recipe.h"
 #include "layers/session_end.h"
-#include "layers/testing/session_world.h"
+#include "layers/testing/fake_backend.h"
 
 namespace conclave::layers {
 
@@ -19,11 +19,11 @@ inline constexpr std::string_view kSecret = "0123456789abcdef";
 
 class SessionsTest : public testing::Test {
  protected:
-  SessionsTest() { stream_ = world_.sessions().open_stream(); }
+  SessionsTest() { stream_ = backend_.sessions().open_stream(); }
 
-  void ask(const v1::SessionRequest& request) { ask_at(stream_, request); }
-  void ask_at(StreamId stream, const v1::SessionRequest& request) {
-    world_.sessions().request(world_.now, stream, request);
+  void send_request(const v1::SessionRequest& request) { send_on(stream_, request); }
+  void send_on(StreamId stream, const v1::SessionRequest& request) {
+    backend_.sessions().request(backend_.now, stream, request);
   }
   static v1::SessionRequest open_of(int64_t session) {
     v1::SessionRequest request;
@@ -33,9 +33,9 @@ class SessionsTest : public testing::Test {
     return request;
   }
   void open(int64_t session) {
-    ask(open_of(session));
-    world_.settle();
-    EXPECT_EQ(said(), fmt::format("{} opened 10000", session));
+    send_request(open_of(session));
+    backend_.settle();
+    EXPECT_EQ(responses(), fmt::format("{} opened 10000", session));
   }
   static v1::SessionRequest attach_of(int64_t session, uint64_t incarnation) {
     v1::SessionRequest request;
@@ -90,55 +90,55 @@ class SessionsTest : public testing::Test {
     request.mutable_transfer()->set_to(to);
     return request;
   }
-  static v1::SessionRequest asked_again(v1::SessionRequest request) {
+  static v1::SessionRequest as_retry(v1::SessionRequest request) {
     request.set_again(true);
     return request;
   }
   // Opens a stream that is attached to the session the way a unary call is.
   StreamId call_of(int64_t session) {
-    const StreamId call = world_.sessions().open_stream();
+    const StreamId call = backend_.sessions().open_stream();
     v1::SessionIdentity identity;
     identity.set_session(session);
     identity.set_secret(std::string(kSecret));
     identity.set_incarnation(1);
-    world_.sessions().introduce(world_.now, call, identity);
+    backend_.sessions().attach_for_call(backend_.now, call, identity);
     return call;
   }
   // Attaches the session to a new stream with a higher incarnation.
   StreamId attached_elsewhere(int64_t session) {
-    const StreamId other = world_.sessions().open_stream();
-    ask_at(other, attach_of(session, 2));
-    world_.settle();
+    const StreamId other = backend_.sessions().open_stream();
+    send_on(other, attach_of(session, 2));
+    backend_.settle();
     return other;
   }
   // Makes session 1 hold the lock `orders` and session 2 wait for it.
-  void stand_in_line() {
+  void set_up_holder_and_waiter() {
     open(1);
     open(2);
-    ask(acquire_of(1, 1, "orders"));
-    ask(acquire_of(2, 1, "orders"));
-    world_.settle();
+    send_request(acquire_of(1, 1, "orders"));
+    send_request(acquire_of(2, 1, "orders"));
+    backend_.settle();
   }
   // Returns the stream's responses since the last call, in order.
-  std::string said() { return said_to(stream_); }
-  std::string said_to(StreamId stream) {
+  std::string responses() { return responses_of(stream_); }
+  std::string responses_of(StreamId stream) {
     std::string out;
-    for (const v1::SessionResponse& response : std::exchange(world_.sent[stream], {})) {
+    for (const v1::SessionResponse& response : std::exchange(backend_.sent[stream], {})) {
       if (!out.empty()) out += "; ";
       out += describe(response);
     }
     return out;
   }
-  std::string settled() {
-    world_.settle();
-    return said();
+  std::string run_until_idle() {
+    backend_.settle();
+    return responses();
   }
-  int64_t create_of(const std::string& key) {
-    const auto value = world_.view().get(key);
+  int64_t create_revision_of(const std::string& key) {
+    const auto value = backend_.view().get(key);
     return value ? value->create.value() : 0;
   }
 
-  TestWorld world_{{.handed_over_per_second = 300}};
+  FakeBackend backend_{{.redirects_per_second = 300}};
   StreamId stream_ = 0;
 };
 

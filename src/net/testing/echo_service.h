@@ -109,7 +109,7 @@ class EchoService final : public Service {
     if (!call.path().starts_with("/test.Echo/")) return nullptr;
     return std::make_unique<EchoHandler>(call, counts);
   }
-  std::unique_ptr<HttpHandler> open_http(const HttpRequest& request, HttpAnswer& answer) override {
+  std::unique_ptr<HttpHandler> open_http(const HttpRequest& request, HttpResponder& answer) override {
     if (request.target != "/pieces") return nullptr;
     pieces = &answer;
     return std::make_unique<StreamedResponseHandler>(counts);
@@ -126,7 +126,7 @@ class EchoService final : public Service {
   EchoCounts counts;
   size_t http_requests = 0;
   std::function<void(HttpResponse)> later;
-  HttpAnswer* pieces = nullptr;  // the response of the last request for /pieces
+  HttpResponder* pieces = nullptr;  // the response of the last request for /pieces
 };
 
 }  // namespace conclave::net

@@ -43,7 +43,7 @@ class RawPeer final : public TcpEvents {
     if (reading_) socket_->read_next();
   }
   void on_writable() override { write(); }
-  void on_closed(TcpEnd) override { closed_ = true; }
+  void on_closed(CloseReason) override { closed_ = true; }
 
  private:
   void write() {

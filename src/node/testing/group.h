@@ -84,7 +84,7 @@ inline void apply(raft::Durable& durable, const wal::Batch& batch) {
         break;
       case wal::ChangeKind::kCommit:
         durable.commit = std::max(durable.commit, operation.index);
-        if (!operation.payload.empty()) durable.floors = wal::decode_floors(operation.payload.view()).value();
+        if (!operation.payload.empty()) durable.watermarks = wal::decode_watermarks(operation.payload.view()).value();
         break;
       default:
         FAIL() << "not expected here";
@@ -98,7 +98,7 @@ class Group {
     std::string kind;
     int64_t number = 0;
   };
-  struct Member final : ReplicaWorld, ReplicaClients {
+  struct Member final : ReplicaHost, ReplicaClients {
     Group* group = nullptr;
     uint64_t id = 0;
     raft::Durable durable;
@@ -123,22 +123,24 @@ class Group {
     void on_diverged(LogIndex index) override { diverged_at = index; }
     uint64_t unsupported_level = 0;
     void on_outdated(uint64_t level) override { unsupported_level = level; }
-    void on_write_applied(Ticket ticket, const keyspace::Reply& reply) override {
-      group->answer(ticket, reply.error == keyspace::ErrorId::kNone ? "applied" : "error", reply.revision.value());
+    void on_write_applied(RequestId request_id, const keyspace::Reply& reply) override {
+      group->answer(request_id, reply.error == keyspace::ErrorId::kNone ? "applied" : "error", reply.revision.value());
     }
-    void on_write_refused(Ticket ticket, RequestRefusal) override { group->answer(ticket, "refused"); }
-    void on_write_unknown(Ticket ticket) override { group->answer(ticket, "unknown"); }
-    void on_read_ready(Ticket ticket) override { group->answer(ticket, "ready", keyspace().revision().value()); }
-    void on_read_refused(Ticket ticket, RequestRefusal) override { group->answer(ticket, "refused"); }
-    void on_kept_alive(Ticket ticket, std::span<const int64_t> ttl_ms) override {
-      group->answer(ticket, "alive", ttl_ms.front());
+    void on_write_refused(RequestId request_id, RequestRefusal) override { group->answer(request_id, "refused"); }
+    void on_write_unknown(RequestId request_id) override { group->answer(request_id, "unknown"); }
+    void on_read_ready(RequestId request_id) override {
+      group->answer(request_id, "ready", keyspace().revision().value());
     }
-    void on_keep_alive_refused(Ticket ticket, RequestRefusal) override { group->answer(ticket, "refused"); }
-    void on_change_done(Ticket ticket) override { group->answer(ticket, "done"); }
-    void on_change_refused(Ticket ticket, ChangeRefusal refusal) override {
-      group->answer(ticket, std::string(to_string(refusal)));
+    void on_read_refused(RequestId request_id, RequestRefusal) override { group->answer(request_id, "refused"); }
+    void on_kept_alive(RequestId request_id, std::span<const int64_t> ttl_ms) override {
+      group->answer(request_id, "alive", ttl_ms.front());
     }
-    void on_change_unknown(Ticket ticket) override { group->answer(ticket, "unknown"); }
+    void on_keep_alive_refused(RequestId request_id, RequestRefusal) override { group->answer(request_id, "refused"); }
+    void on_change_done(RequestId request_id) override { group->answer(request_id, "done"); }
+    void on_change_refused(RequestId request_id, ChangeRefusal refusal) override {
+      group->answer(request_id, std::string(to_string(refusal)));
+    }
+    void on_change_unknown(RequestId request_id) override { group->answer(request_id, "unknown"); }
     void on_applied(const keyspace::Effects&) override {}
     void on_state_replaced() override { FAIL() << "not expected here"; }
     void on_state_loaded() override { FAIL() << "not expected here"; }
@@ -166,10 +168,10 @@ class Group {
     member.durable.group = kGroup;
     restart(id);
   }
-  Ticket administer(uint64_t at, MemberChangeKind kind, uint64_t id, uint64_t replaced = 0) {
-    const Ticket ticket = ++last_ticket_;
-    replica(at).administer(now, ticket, {.kind = kind, .id = NodeId(id), .replaced = NodeId(replaced)});
-    return ticket;
+  RequestId change_members(uint64_t at, MemberChangeKind kind, uint64_t id, uint64_t replaced = 0) {
+    const RequestId request_id = ++last_request_id_;
+    replica(at).change_members(now, request_id, {.kind = kind, .id = NodeId(id), .replaced = NodeId(replaced)});
+    return request_id;
   }
   std::string membership(uint64_t at) { return replica(at).raft().membership().describe(); }
 
@@ -258,42 +260,43 @@ class Group {
     return leader();
   }
 
-  Ticket put(uint64_t at, const std::string& key, int64_t lease = 0) {
-    const Ticket ticket = ++last_ticket_;
-    replica(at).write(now, ticket, {.kind = keyspace::CommandKind::kPut}, put_body(key, "v", lease));
-    return ticket;
+  RequestId put(uint64_t at, const std::string& key, int64_t lease = 0) {
+    const RequestId request_id = ++last_request_id_;
+    replica(at).write(now, request_id, {.kind = keyspace::CommandKind::kPut}, put_body(key, "v", lease));
+    return request_id;
   }
-  Ticket grant(uint64_t at, int64_t id, int64_t ttl_ms) {
-    const Ticket ticket = ++last_ticket_;
-    replica(at).write(now, ticket, {.kind = keyspace::CommandKind::kLeaseGrant, .lease = LeaseId(id), .ttl_ms = ttl_ms},
+  RequestId grant(uint64_t at, int64_t id, int64_t ttl_ms) {
+    const RequestId request_id = ++last_request_id_;
+    replica(at).write(now, request_id,
+                      {.kind = keyspace::CommandKind::kLeaseGrant, .lease = LeaseId(id), .ttl_ms = ttl_ms},
                       grant_body(ttl_ms / 1000, id));
-    return ticket;
+    return request_id;
   }
-  Ticket erase(uint64_t at, const std::string& key) {
-    replica(at).write(now, ++last_ticket_, {.kind = keyspace::CommandKind::kDeleteRange}, range_body(key));
-    return last_ticket_;
+  RequestId erase(uint64_t at, const std::string& key) {
+    replica(at).write(now, ++last_request_id_, {.kind = keyspace::CommandKind::kDeleteRange}, range_body(key));
+    return last_request_id_;
   }
-  Ticket put_record(uint64_t at, std::string_view key, std::string_view value) {
+  RequestId put_record(uint64_t at, std::string_view key, std::string_view value) {
     keyspace::InternalCommand command;
     command.operations.push_back({.kind = keyspace::InternalOperation::Kind::kRecordPut, .key = key, .value = value});
     std::string body;
     keyspace::encode(command, body);
-    replica(at).write(now, ++last_ticket_, {.kind = keyspace::CommandKind::kInternal}, body);
-    return last_ticket_;
+    replica(at).write(now, ++last_request_id_, {.kind = keyspace::CommandKind::kInternal}, body);
+    return last_request_id_;
   }
-  Ticket read(uint64_t at) {
-    replica(at).read(now, ++last_ticket_);
-    return last_ticket_;
+  RequestId read(uint64_t at) {
+    replica(at).read(now, ++last_request_id_);
+    return last_request_id_;
   }
-  Ticket read_at_least(uint64_t at, int64_t revision) {
-    replica(at).read_at_least(now, ++last_ticket_, Revision(revision));
-    return last_ticket_;
+  RequestId read_at_least(uint64_t at, int64_t revision) {
+    replica(at).read_at_least(now, ++last_request_id_, Revision(revision));
+    return last_request_id_;
   }
-  Ticket keep_alive(uint64_t at, int64_t lease) {
-    replica(at).keep_alive(now, ++last_ticket_, {LeaseId(lease)});
-    return last_ticket_;
+  RequestId keep_alive(uint64_t at, int64_t lease) {
+    replica(at).keep_alive(now, ++last_request_id_, {LeaseId(lease)});
+    return last_request_id_;
   }
-  std::string kind(Ticket ticket) { return answers.contains(ticket) ? answers.at(ticket).kind : "none"; }
+  std::string kind(RequestId request_id) { return answers.contains(request_id) ? answers.at(request_id).kind : "none"; }
   // Returns 1 if the key exists on replica `at`, and 0 otherwise.
   int64_t count(uint64_t at, const std::string& key) {
     std::string body;
@@ -308,17 +311,17 @@ class Group {
     if (should_drop && should_drop(from, to, frame)) return;
     messages_.push_back({from, to, std::move(frame)});
   }
-  void answer(Ticket ticket, std::string kind, int64_t number = 0) {
-    EXPECT_FALSE(answers.contains(ticket))
-        << "answered twice: " << ticket << " " << answers[ticket].kind << ", " << kind;
-    answers[ticket] = {std::move(kind), number};
+  void answer(RequestId request_id, std::string kind, int64_t number = 0) {
+    EXPECT_FALSE(answers.contains(request_id))
+        << "answered twice: " << request_id << " " << answers[request_id].kind << ", " << kind;
+    answers[request_id] = {std::move(kind), number};
   }
   size_t queued_messages() const { return messages_.size(); }
   void duplicate(size_t which) { messages_.push_back(messages_[which]); }
   void drop(size_t which) { messages_.erase(messages_.begin() + static_cast<ptrdiff_t>(which)); }
 
   Instant now{seconds(1000)};
-  std::map<Ticket, Answer> answers;
+  std::map<RequestId, Answer> answers;
   std::function<bool(uint64_t from, uint64_t to, const std::string& frame)> should_drop;
 
  private:
@@ -330,7 +333,7 @@ class Group {
   ReplicaOptions options_;
   std::map<uint64_t, Member> members_;
   std::deque<QueuedMessage> messages_;
-  Ticket last_ticket_ = 0;
+  RequestId last_request_id_ = 0;
 };
 
 }  // namespace conclave::node::testing

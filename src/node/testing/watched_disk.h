@@ -15,7 +15,7 @@
 namespace conclave::node::testing {
 
 // A Disk wrapper that counts the bytes read and can simulate a full disk.
-class WatchedDisk final : public env::ForwardingDisk {
+class InstrumentedDisk final : public env::ForwardingDisk {
  public:
   using ForwardingDisk::ForwardingDisk;
   uint64_t bytes_read = 0;

@@ -4,7 +4,7 @@
 
 #include "base/assert.h"
 #include "raft/describe.h"
-#include "raft/invariants.h"
+#include "raft/testing/invariants.h"
 
 namespace conclave::raft {
 namespace {
@@ -154,7 +154,7 @@ void Cluster::complete_writes(Server& written) {
     const OwnedWrite write = std::move(written.writes.front());
     written.writes.pop_front();
     written.durable.apply(write);
-    written.durable.floors = written.raft->floors();
+    written.durable.watermarks = written.raft->watermarks();
     std::vector<OwnedMessage> ready;
     std::erase_if(written.deferred_messages, [&](auto& deferred_messages) {
       if (deferred_messages.first > write.sequence) return false;
@@ -256,7 +256,7 @@ const Output& Cluster::read(uint64_t id, uint64_t context) {
 void Cluster::snapshot(uint64_t id, uint64_t keep) {
   Server& taking = server(id);
   const LogIndex at = taking.applied;
-  const SnapshotMark mark{.last = raft(id).log().position_at(at), .membership = raft(id).membership_at(at)};
+  const SnapshotMetadata mark{.last = raft(id).log().position_at(at), .membership = raft(id).membership_at(at)};
   const LogIndex keep_from = at.value() > keep ? at.next() - keep : LogIndex(1);
   step(id, Compact{.mark = mark, .keep_from = keep_from});
   complete_writes(taking);

@@ -54,7 +54,7 @@ Recovered Durable::recover(const std::vector<LogIndex>& holes, bool keep_terms) 
                       .snapshot = snapshot,
                       .last = snapshot.last,
                       .commit = commit,
-                      .floors = floors};
+                      .watermarks = watermarks};
   for (const auto& [index, entry] : entries) {
     recovered.entries.push_back(entry);
     if (std::ranges::find(holes, index) != holes.end()) {

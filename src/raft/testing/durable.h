@@ -16,7 +16,7 @@ struct OwnedWrite {
   std::optional<Vote> vote;
   std::vector<Entry> entries;
   std::vector<Entry> fills;
-  std::optional<SnapshotMark> snapshot;
+  std::optional<SnapshotMetadata> snapshot;
   bool discard_log = false;
   LogIndex keep_from;
   LogIndex commit;
@@ -25,10 +25,10 @@ struct OwnedWrite {
 struct Durable {
   GroupId group;
   Vote vote;
-  SnapshotMark snapshot;
+  SnapshotMetadata snapshot;
   std::map<LogIndex, Entry> entries;
   LogIndex commit;
-  std::vector<Floor> floors;
+  std::vector<DurableWatermark> watermarks;
 
   // Returns the initial state of a server in a new cluster.
   static Durable bootstrap(GroupId group, NodeId self, const Membership& membership);

@@ -1,4 +1,4 @@
-#include "raft/invariants.h"
+#include "raft/testing/invariants.h"
 
 #include <algorithm>
 
@@ -55,12 +55,12 @@ std::string Invariants::check(const Raft& raft) {
       REQUIRE(log.entry(hole).type == EntryType::kHole, "entry {} in a gap has content", hole);
     }
   }
-  REQUIRE(raft.commit() <= std::max(log.contiguous_last(), raft.snapshot().last.index) || log.has_gap(), "commit {}",
-          raft.commit());
+  REQUIRE(raft.commit() <= std::max(log.last_contiguous_index(), raft.snapshot().last.index) || log.has_gap(),
+          "commit {}", raft.commit());
   REQUIRE(raft.state_.durable_index() <= log.last_index(), "durable {} last {}", raft.state_.durable_index(),
           log.last_index());
-  REQUIRE(raft.follower_.verified_index() <= std::max(log.contiguous_last(), raft.snapshot().last.index), "verified {}",
-          raft.follower_.verified_index());
+  REQUIRE(raft.follower_.verified_index() <= std::max(log.last_contiguous_index(), raft.snapshot().last.index),
+          "verified {}", raft.follower_.verified_index());
   REQUIRE(raft.snapshot().last.index <= raft.commit(), "snapshot {} commit {}", raft.snapshot().last.index,
           raft.commit());
   REQUIRE(log.start().index <= raft.snapshot().last.index || raft.snapshot().last.index.value() == 0,
@@ -77,8 +77,9 @@ std::string Invariants::check(const Raft& raft) {
   }
   if (raft.role() == Role::kCandidate || raft.role() == Role::kLeader) {
     REQUIRE(raft.vote().candidate == raft.options().self, "voted for {}", raft.vote().candidate);
-    REQUIRE(raft.vote().incarnation.value() > 0 && raft.identity_.proven(), "incarnation {}", raft.vote().incarnation);
-    REQUIRE(!log.has_gap(), "gap at {}", log.contiguous_last());
+    REQUIRE(raft.vote().incarnation.value() > 0 && raft.identity_.identity_proven(), "incarnation {}",
+            raft.vote().incarnation);
+    REQUIRE(!log.has_gap(), "gap at {}", log.last_contiguous_index());
   }
   if (raft.role() == Role::kLeader) {
     REQUIRE(raft.leader() == raft.options().self, "leader {}", raft.leader());
@@ -143,8 +144,8 @@ std::string Invariants::check_step(const State& before, const Raft& raft, const 
       REQUIRE(outgoing.after >= raft.state_.vote_write(), "a message reveals a vote that is not durable");
     }
     if (const auto* reply = std::get_if<VoteReply>(&outgoing.message.body)) {
-      REQUIRE(!reply->granted || reply->pre || raft.vote().candidate == header.to, "granted to {}", header.to);
-      REQUIRE(!reply->granted || (raft.vote().incarnation.value() > 0 && raft.identity_.proven()),
+      REQUIRE(!reply->granted || reply->pre_vote || raft.vote().candidate == header.to, "granted to {}", header.to);
+      REQUIRE(!reply->granted || (raft.vote().incarnation.value() > 0 && raft.identity_.identity_proven()),
               "granted without identity");
     }
     if (const auto* append = std::get_if<AppendRequest>(&outgoing.message.body)) {
@@ -155,7 +156,7 @@ std::string Invariants::check_step(const State& before, const Raft& raft, const 
       }
     }
     if (const auto* reply = std::get_if<AppendReply>(&outgoing.message.body); reply != nullptr && reply->ok) {
-      REQUIRE(reply->match <= std::max(log.contiguous_last(), raft.snapshot().last.index), "acknowledges {}",
+      REQUIRE(reply->match <= std::max(log.last_contiguous_index(), raft.snapshot().last.index), "acknowledges {}",
               reply->match);
       REQUIRE(outgoing.after.value() > 0 || reply->match <= raft.state_.durable_index(),
               "acknowledges {} of {} durable", reply->match, raft.state_.durable_index());

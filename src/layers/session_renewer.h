@@ -10,28 +10,28 @@
 #include <unordered_map>
 #include <vector>
 
-#include "layers/speakers.h"
+#include "layers/stream_registry.h"
 
 namespace conclave::layers {
 
-class SessionKeeper {
+class SessionRenewer {
  public:
   // `in_flight_max` counts sessions, not messages.
-  SessionKeeper(size_t under_way_max, SessionsWorld& world, Speakers& speakers)
-      : under_way_max_(under_way_max), world_(world), speakers_(speakers) {}
+  SessionRenewer(size_t in_flight_max, SessionsBackend& backend, StreamRegistry& registry)
+      : in_flight_max_(in_flight_max), backend_(backend), registry_(registry) {}
 
-  void keep(StreamId stream, const v1::KeepSessions& request);
+  void renew(StreamId stream, const v1::KeepSessions& request);
   // Receives the TTL of each session in the batch. A TTL of zero means that the session has ended.
-  void on_kept(Ticket ticket, std::span<const int64_t> ttl_ms);
-  void on_not_kept(Ticket ticket);
+  void on_renewed(BackendRequestId request_id, std::span<const int64_t> ttl_ms);
+  void on_renewal_failed(BackendRequestId request_id);
   // The next batch is sent by work() instead of from a result callback, because many results arrive together.
-  [[nodiscard]] bool has_work() const { return !to_ask_.empty() && under_way_ < under_way_max_; }
+  [[nodiscard]] bool has_work() const { return !unsent_messages_.empty() && in_flight_ < in_flight_max_; }
   void work();
 
  private:
   struct Message {
     StreamId stream = 0;
-    std::vector<SessionId> to_ask;  // sent from the back
+    std::vector<SessionId> unsent;  // sent from the back
     size_t waiting = 0;             // sessions without a result, whether sent or not
     v1::SessionsKept answer;
   };
@@ -42,17 +42,17 @@ class SessionKeeper {
   };
   void finish(uint64_t number);
   template <class Note>
-  void take_answer(Ticket ticket, Note note);
+  void complete_batch(BackendRequestId request_id, Note note);
 
-  const size_t under_way_max_;
-  SessionsWorld& world_;
-  Speakers& speakers_;
+  const size_t in_flight_max_;
+  SessionsBackend& backend_;
+  StreamRegistry& registry_;
   std::map<uint64_t, Message> messages_;
   uint64_t last_message_ = 0;
-  std::deque<uint64_t> to_ask_;  // the messages that still have unsent sessions
-  std::unordered_map<Ticket, Batch> asked_;
-  size_t under_way_ = 0;  // the number of sessions in all pending batches
-  Ticket last_ticket_ = 0;
+  std::deque<uint64_t> unsent_messages_;  // the messages that still have unsent sessions
+  std::unordered_map<BackendRequestId, Batch> pending_;
+  size_t in_flight_ = 0;  // the number of sessions in all pending batches
+  BackendRequestId last_request_id_ = 0;
 };
 
 }  // namespace conclave::layers

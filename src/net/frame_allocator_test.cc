@@ -1,4 +1,4 @@
-#include "net/frame_memory.h"
+#include "net/frame_allocator.h"
 
 #include <gtest/gtest.h>
 
@@ -14,7 +14,7 @@ namespace {
 constexpr size_t kFrame = (size_t{16} << 10) + 10;  // the buffer size that nghttp2 requests
 constexpr size_t kPage = size_t{4} << 10;
 
-class FrameMemoryTest : public testing::Test {
+class FrameAllocatorTest : public testing::Test {
  protected:
   void* allocate(size_t size) { return memory_.functions()->malloc(size, &memory_); }
   void release(void* block) { memory_.functions()->free(block, &memory_); }
@@ -22,10 +22,10 @@ class FrameMemoryTest : public testing::Test {
   // Returns whether the block starts on a page of its own.
   static bool is_page_aligned(const void* block) { return reinterpret_cast<uintptr_t>(block) % kPage == 0; }
 
-  FrameMemory memory_{2};
+  FrameAllocator memory_{2};
 };
 
-TEST_F(FrameMemoryTest, FramesHavePagesOfTheirOwnAndAreUsedAgain) {
+TEST_F(FrameAllocatorTest, FramesHavePagesOfTheirOwnAndAreUsedAgain) {
   void* const first = allocate(kFrame);
   void* const second = reallocate(nullptr, kFrame);
   EXPECT_TRUE(is_page_aligned(first) && is_page_aligned(second));
@@ -39,7 +39,7 @@ TEST_F(FrameMemoryTest, FramesHavePagesOfTheirOwnAndAreUsedAgain) {
   release(second);
 }
 
-TEST_F(FrameMemoryTest, FallsBackToMalloc) {
+TEST_F(FrameAllocatorTest, FallsBackToMalloc) {
   void* const first = allocate(kFrame);
   void* const second = allocate(kFrame);
   void* const third = allocate(kFrame);
@@ -52,7 +52,7 @@ TEST_F(FrameMemoryTest, FallsBackToMalloc) {
   release(nullptr);
 }
 
-TEST_F(FrameMemoryTest, AFrameMayGrowOutOfIt) {
+TEST_F(FrameAllocatorTest, AFrameMayGrowOutOfIt) {
   void* const block = allocate(kFrame);
   std::memset(block, 'g', kFrame);
   EXPECT_EQ(reallocate(block, kFrame + 100), block);

@@ -18,7 +18,7 @@ class Invariants {
     LogIndex commit;
     Term commit_term;  // zero if the entry has been compacted
     LogIndex durable;
-    SnapshotMark snapshot;
+    SnapshotMetadata snapshot;
     WriteSequence last_write;
     bool started = false;
   };

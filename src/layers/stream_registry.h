@@ -14,23 +14,23 @@
 #include "base/types.h"
 #include "conclave/v1/session.pb.h"
 #include "keyspace/errors.h"
-#include "layers/sessions_world.h"
+#include "layers/sessions_backend.h"
 
 namespace conclave::layers {
 
 void set_error(v1::SessionResponse& response, const Refusal& refusal);
 
-class Speakers {
+class StreamRegistry {
  public:
   struct Stream {
     std::set<SessionId> sessions;
-    size_t requests_under_way = 0;  // counts Open, Attach and Observe requests
-    size_t keep_alives_under_way = 0;
+    size_t requests_in_flight = 0;  // counts Open, Attach and Observe requests
+    size_t keep_alives_in_flight = 0;
     bool is_unary_call = false;
   };
 
-  Speakers(size_t sessions_per_stream_max, SessionsWorld& world)
-      : sessions_per_stream_max_(sessions_per_stream_max), world_(world) {}
+  StreamRegistry(size_t sessions_per_stream_max, SessionsBackend& backend)
+      : sessions_per_stream_max_(sessions_per_stream_max), backend_(backend) {}
 
   // ---- Streams ----
   [[nodiscard]] StreamId open();
@@ -40,8 +40,8 @@ class Speakers {
   [[nodiscard]] const std::map<StreamId, Stream>& streams() const { return streams_; }
 
   // ---- Sessions ----
-  [[nodiscard]] bool speaks(StreamId stream, SessionId session) const;
-  [[nodiscard]] bool is_spoken_for(SessionId session) const { return sessions_.contains(session); }
+  [[nodiscard]] bool is_attached_to(StreamId stream, SessionId session) const;
+  [[nodiscard]] bool is_attached(SessionId session) const { return sessions_.contains(session); }
   // Returns zero if the session is not attached to this server.
   [[nodiscard]] uint64_t incarnation_of(SessionId session) const;
   [[nodiscard]] size_t sessions() const { return sessions_.size(); }
@@ -55,10 +55,10 @@ class Speakers {
 
   // ---- Responses ----
   // Adds the session, the sequence number, and the current log index and revision to a response.
-  [[nodiscard]] v1::SessionResponse addressed(v1::SessionResponse&& response, SessionId session,
-                                              uint64_t sequence) const;
+  [[nodiscard]] v1::SessionResponse with_envelope(v1::SessionResponse&& response, SessionId session,
+                                                  uint64_t sequence) const;
   [[nodiscard]] v1::SessionResponse response(SessionId session, uint64_t sequence) const {
-    return addressed({}, session, sequence);
+    return with_envelope({}, session, sequence);
   }
   void send(StreamId stream, v1::SessionResponse&& response);
   void refuse(StreamId stream, SessionId session, uint64_t sequence, const Refusal& refusal);
@@ -72,7 +72,7 @@ class Speakers {
   };
 
   const size_t sessions_per_stream_max_;
-  SessionsWorld& world_;
+  SessionsBackend& backend_;
   std::map<StreamId, Stream> streams_;
   StreamId last_stream_ = 0;
   std::unordered_map<SessionId, Session> sessions_;  // sort before iterating, to stay deterministic

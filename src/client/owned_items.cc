@@ -1,10 +1,10 @@
-#include "client/item_book.h"
+#include "client/owned_items.h"
 
 #include <utility>
 
 namespace conclave::client {
 
-std::vector<ItemBook::Change> ItemBook::take(const v1::Items& items) {
+std::vector<OwnedItems::Change> OwnedItems::take(const v1::Items& items) {
   std::vector<Change> out;
   for (const v1::OwnedItem& lost : items.lost()) {
     if (token_of(lost.item()) == lost.token()) lose(lost.item(), out);
@@ -28,7 +28,7 @@ std::vector<ItemBook::Change> ItemBook::take(const v1::Items& items) {
   return out;
 }
 
-void ItemBook::add(const v1::OwnedItem& assignment, std::vector<Change>& out) {
+void OwnedItems::add(const v1::OwnedItem& assignment, std::vector<Change>& out) {
   if (returned_.contains({assignment.item(), assignment.token()}) || token_of(assignment.item()) == assignment.token())
     return;
   lose(assignment.item(), out);
@@ -41,7 +41,7 @@ void ItemBook::add(const v1::OwnedItem& assignment, std::vector<Change>& out) {
   out.push_back({.kind = Change::Kind::kAssigned, .item = item});
 }
 
-void ItemBook::lose(const std::string& item, std::vector<Change>& out) {
+void OwnedItems::lose(const std::string& item, std::vector<Change>& out) {
   const auto found = owned_.find(item);
   if (found == owned_.end()) return;
   out.push_back({.kind = Change::Kind::kLost, .item = std::move(found->second)});
@@ -49,7 +49,7 @@ void ItemBook::lose(const std::string& item, std::vector<Change>& out) {
   recalled_.erase(item);
 }
 
-std::vector<ItemBook::Change> ItemBook::lose_all() {
+std::vector<OwnedItems::Change> OwnedItems::lose_all() {
   std::vector<Change> out;
   while (!owned_.empty()) lose(std::string(owned_.begin()->first), out);
   listed_.clear();
@@ -57,12 +57,12 @@ std::vector<ItemBook::Change> ItemBook::lose_all() {
   return out;
 }
 
-int64_t ItemBook::token_of(const std::string& item) const {
+int64_t OwnedItems::token_of(const std::string& item) const {
   const auto found = owned_.find(item);
   return found == owned_.end() ? 0 : found->second.token;
 }
 
-void ItemBook::begin_return(const std::string& item, int64_t token) {
+void OwnedItems::begin_return(const std::string& item, int64_t token) {
   if (token_of(item) != token) return;
   owned_.erase(item);
   recalled_.erase(item);

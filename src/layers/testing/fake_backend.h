@@ -18,26 +18,26 @@
 namespace conclave::layers {
 
 // The lease of clients that follow etcd's recipe.
-inline constexpr LeaseId kTheirLease{0x7e57};
+inline constexpr LeaseId kEtcdClientLease{0x7e57};
 
-class TestWorld final : public SessionsWorld {
+class FakeBackend final : public SessionsBackend {
  public:
-  explicit TestWorld(const SessionsOptions& options = {}) : sessions_(options, *this) { sessions_.work(now); }
+  explicit FakeBackend(const SessionsOptions& options = {}) : sessions_(options, *this) { sessions_.work(now); }
 
-  // ---- SessionsWorld ----
+  // ---- SessionsBackend ----
   const keyspace::View& view() const override { return view_; }
-  bool is_settled() const override { return true; }
+  bool is_readable() const override { return true; }
   uint64_t feature_level() const override { return level; }
-  void write(Ticket ticket, const keyspace::CommandHeader& header, ByteView body) override {
+  void write(BackendRequestId request_id, const keyspace::CommandHeader& header, ByteView body) override {
     if (refuses_writes) {
-      refused_.push_back(ticket);
+      refused_.push_back(request_id);
       return;
     }
-    writes_.push_back({ticket, header, std::string(body)});
+    writes_.push_back({request_id, header, std::string(body)});
   }
-  void read(Ticket ticket) override { reads_.push_back(ticket); }
-  void keep_alive(Ticket ticket, std::vector<LeaseId> leases) override {
-    keep_alives_.emplace_back(ticket, std::move(leases));
+  void read(BackendRequestId request_id) override { reads_.push_back(request_id); }
+  void keep_alive(BackendRequestId request_id, std::vector<LeaseId> leases) override {
+    keep_alives_.emplace_back(request_id, std::move(leases));
   }
   std::string hash_of(ByteView secret) const override {
     std::string hash(keyspace::kSecretHashBytes, '\0');
@@ -55,31 +55,31 @@ class TestWorld final : public SessionsWorld {
   }
   bool step() {
     if (!refused_.empty()) {
-      const Ticket ticket = refused_.front();
+      const BackendRequestId request_id = refused_.front();
       refused_.pop_front();
-      sessions_.on_write_refused(now, ticket, keyspace::ErrorId::kNoLeader);
+      sessions_.on_write_refused(now, request_id, keyspace::ErrorId::kNoLeader);
       return true;
     }
     if (!writes_.empty()) {
       const Write write = std::move(writes_.front());
       writes_.pop_front();
-      apply(write.header, write.body, write.ticket);
+      apply(write.header, write.body, write.request_id);
       return true;
     }
     if (!reads_.empty()) {
-      const Ticket ticket = reads_.front();
+      const BackendRequestId request_id = reads_.front();
       reads_.pop_front();
-      sessions_.on_read(now, ticket);
+      sessions_.on_read(now, request_id);
       return true;
     }
     if (!keep_alives_.empty()) {
-      const auto [ticket, leases] = std::move(keep_alives_.front());
+      const auto [request_id, leases] = std::move(keep_alives_.front());
       keep_alives_.pop_front();
       std::vector<int64_t> ttl_ms;
       for (const LeaseId lease : leases) {
         ttl_ms.push_back(keyspace_.lease(lease) ? keyspace_.lease(lease)->ttl_ms : 0);
       }
-      sessions_.on_kept_alive(ticket, ttl_ms);
+      sessions_.on_kept_alive(request_id, ttl_ms);
       return true;
     }
     if (sessions_.has_work()) {
@@ -90,29 +90,29 @@ class TestWorld final : public SessionsWorld {
   }
   // Drops the oldest proposal and reports its outcome as unknown.
   void lose_write() {
-    const Ticket ticket = writes_.front().ticket;
+    const BackendRequestId request_id = writes_.front().request_id;
     writes_.pop_front();
-    sessions_.on_write_unknown(now, ticket);
+    sessions_.on_write_unknown(now, request_id);
   }
-  // Reports the oldest proposal's outcome as unknown, and keeps the proposal for apply_late().
+  // Reports the oldest proposal's outcome as unknown, and keeps the proposal for apply_delayed_writes().
   void delay_write() {
-    late_.push_back(std::move(writes_.front()));
+    delayed_writes_.push_back(std::move(writes_.front()));
     writes_.pop_front();
-    sessions_.on_write_unknown(now, late_.back().ticket);
+    sessions_.on_write_unknown(now, delayed_writes_.back().request_id);
   }
-  void apply_late() {
-    for (Write& write : std::exchange(late_, {})) apply(write.header, write.body, 0);
+  void apply_delayed_writes() {
+    for (Write& write : std::exchange(delayed_writes_, {})) apply(write.header, write.body, 0);
   }
-  void apply(const keyspace::CommandHeader& header, const std::string& body, Ticket ticket = 0) {
+  void apply(const keyspace::CommandHeader& header, const std::string& body, BackendRequestId request_id = 0) {
     bool done = keyspace_.apply(LogIndex(++index_), Term(term), encode_command(header, body));
     while (!done) done = keyspace_.run_slice();
-    if (ticket != 0) sessions_.on_written(now, ticket, keyspace_.reply());
-    sessions_.on_applied(now, keyspace::applied_of(keyspace_));
+    if (request_id != 0) sessions_.on_written(now, request_id, keyspace_.reply());
+    sessions_.on_applied(now, keyspace::last_applied_changes(keyspace_));
   }
   // Writes a key as an etcd client would. The default lease never expires.
   void put(const std::string& key, LeaseId lease = {}, const std::string& value = {}) {
     if (!lease.is_set()) {
-      lease = kTheirLease;
+      lease = kEtcdClientLease;
       if (!view().lease(lease))
         apply({.kind = keyspace::CommandKind::kLeaseGrant, .lease = lease, .ttl_ms = 1 << 30}, "");
     }
@@ -140,7 +140,7 @@ class TestWorld final : public SessionsWorld {
   // Counts the sessions in all pending renewal batches.
   size_t keep_alives_waiting() const {
     size_t count = 0;
-    for (const auto& [ticket, leases] : keep_alives_) count += leases.size();
+    for (const auto& [request_id, leases] : keep_alives_) count += leases.size();
     return count;
   }
   uint64_t index() const { return index_; }
@@ -153,7 +153,7 @@ class TestWorld final : public SessionsWorld {
 
  private:
   struct Write {
-    Ticket ticket = 0;
+    BackendRequestId request_id = 0;
     keyspace::CommandHeader header;
     std::string body;
   };
@@ -161,10 +161,10 @@ class TestWorld final : public SessionsWorld {
   keyspace::KeyspaceView view_{keyspace_};
   uint64_t index_ = 0;
   std::deque<Write> writes_;
-  std::vector<Write> late_;
-  std::deque<Ticket> refused_;
-  std::deque<Ticket> reads_;
-  std::deque<std::pair<Ticket, std::vector<LeaseId>>> keep_alives_;
+  std::vector<Write> delayed_writes_;
+  std::deque<BackendRequestId> refused_;
+  std::deque<BackendRequestId> reads_;
+  std::deque<std::pair<BackendRequestId, std::vector<LeaseId>>> keep_alives_;
   Sessions sessions_;
 };
 
@@ -257,16 +257,16 @@ inline std::string describe(const v1::SessionResponse& response) {
 // A client stream that a test controls.
 class TestStream {
  public:
-  explicit TestStream(TestWorld& world) : world_(world), id_(world.sessions().open_stream()) {}
+  explicit TestStream(FakeBackend& backend) : backend_(backend), id_(backend.sessions().open_stream()) {}
 
-  void ask(const v1::SessionRequest& request) { world_.sessions().request(world_.now, id_, request); }
+  void send_request(const v1::SessionRequest& request) { backend_.sessions().request(backend_.now, id_, request); }
   void open(int64_t session) {
     v1::SessionRequest request;
     request.set_session(session);
     request.mutable_open()->set_secret("0123456789abcdef");
     request.mutable_open()->set_ttl_ms(10'000);
-    ask(request);
-    (void)said();
+    send_request(request);
+    (void)responses();
   }
   [[nodiscard]] static v1::SessionRequest attach_of(int64_t session, uint64_t incarnation) {
     v1::SessionRequest request;
@@ -282,19 +282,19 @@ class TestStream {
     return request;
   }
   // Runs the backend until it is idle, and returns the stream's responses since the last call.
-  [[nodiscard]] std::string said() {
-    world_.settle();
+  [[nodiscard]] std::string responses() {
+    backend_.settle();
     std::string out;
-    for (const v1::SessionResponse& response : std::exchange(world_.sent[id_], {})) {
+    for (const v1::SessionResponse& response : std::exchange(backend_.sent[id_], {})) {
       if (!out.empty()) out += "; ";
       out += describe(response);
     }
     return out;
   }
-  void close() { world_.sessions().close_stream(id_); }
+  void close() { backend_.sessions().close_stream(id_); }
 
  private:
-  TestWorld& world_;
+  FakeBackend& backend_;
   const StreamId id_;
 };
 

@@ -12,13 +12,13 @@
 
 namespace conclave::net {
 
-class FrameMemory {
+class FrameAllocator {
  public:
   // Falls back to malloc beyond `blocks_max` buffers, or if the address space cannot be reserved.
-  explicit FrameMemory(size_t blocks_max);
-  FrameMemory(const FrameMemory&) = delete;
-  FrameMemory& operator=(const FrameMemory&) = delete;
-  ~FrameMemory();
+  explicit FrameAllocator(size_t blocks_max);
+  FrameAllocator(const FrameAllocator&) = delete;
+  FrameAllocator& operator=(const FrameAllocator&) = delete;
+  ~FrameAllocator();
 
   // The result is valid for the lifetime of this object.
   [[nodiscard]] nghttp2_mem* functions() { return &functions_; }

@@ -25,19 +25,19 @@
 namespace conclave::layers {
 
 // A semaphore's size is limited because withdrawing a waiter needs one guard for each claim that blocks it.
-inline constexpr uint32_t kAtOnceMax = 1000;
-inline constexpr uint32_t kAnyNumber = UINT32_MAX;
+inline constexpr uint32_t kHolderLimitMax = 1000;
+inline constexpr uint32_t kUnlimitedHolders = UINT32_MAX;
 
 // Returns the claim's value: empty for an exclusive lock, otherwise a zero byte followed by the decimal number.
-[[nodiscard]] std::string encode_at_once(uint32_t at_once);
+[[nodiscard]] std::string encode_holder_limit(uint32_t at_once);
 // Returns how many holders the claim allows. An election's claim allows one, whatever its value.
-[[nodiscard]] uint32_t at_once_of(const keyspace::View& view, const keyspace::KeyValue& claim);
+[[nodiscard]] uint32_t holder_limit_of(const keyspace::View& view, const keyspace::KeyValue& claim);
 
 // Returns up to `count` holders of the lock, oldest first, ignoring claims created after revision `last`.
 [[nodiscard]] std::vector<keyspace::KeyValue> holders_of(const keyspace::View& view, ByteView name,
                                                          size_t count = SIZE_MAX, Revision last = Revision(INT64_MAX));
 
-class SharedLine {
+class SharedLockQueue {
  public:
   struct Claim {
     Revision create;
@@ -45,82 +45,84 @@ class SharedLine {
     friend auto operator<=>(const Claim&, const Claim&) = default;
   };
 
-  SharedLine() = default;
-  SharedLine(const SharedLine&) = delete;
-  SharedLine& operator=(const SharedLine&) = delete;
+  SharedLockQueue() = default;
+  SharedLockQueue(const SharedLockQueue&) = delete;
+  SharedLockQueue& operator=(const SharedLockQueue&) = delete;
 
   // Adds a claim or updates an existing one.
   void put(const Claim& claim, uint32_t at_once);
   void erase(const std::string& key);
   // Computes the holders, examining at most `count` claims. Returns true when all holders are known.
-  bool settle(size_t count);
+  bool compute_holders(size_t count);
 
   // ---- Valid after compute_holders() has returned true ----
   [[nodiscard]] bool holds(const Claim& claim) const;
-  [[nodiscard]] size_t claims() const { return line_.size(); }
+  [[nodiscard]] size_t claims() const { return claims_.size(); }
   [[nodiscard]] size_t holders() const { return holders_; }
-  [[nodiscard]] uint32_t smallest() const { return numbers_.empty() ? kAnyNumber : numbers_.begin()->first; }
+  [[nodiscard]] uint32_t lowest_holder_limit() const {
+    return claim_limits_.empty() ? kUnlimitedHolders : claim_limits_.begin()->first;
+  }
   // Returns claims that block the waiting `claim`: it cannot be granted while all of them exist.
-  [[nodiscard]] std::vector<Claim> ahead(const Claim& claim, uint32_t at_once) const;
+  [[nodiscard]] std::vector<Claim> blockers(const Claim& claim, uint32_t at_once) const;
   void visit(const std::function<bool(const Claim& claim, bool holds)>& visit) const;
   // Returns the keys of the claims that have become holders since the last call.
   [[nodiscard]] std::vector<std::string> take_new_holders() { return std::exchange(new_holders_, {}); }
 
  private:
-  using Line = std::map<Claim, uint32_t>;
-  using Numbers = std::map<uint32_t, size_t>;
-  static void count(Numbers& numbers, uint32_t number) { ++numbers[number]; }
-  static void uncount(Numbers& numbers, uint32_t number);
-  void begin_anew();
+  using LimitByClaim = std::map<Claim, uint32_t>;
+  using CountByLimit = std::map<uint32_t, size_t>;
+  static void count(CountByLimit& numbers, uint32_t number) { ++numbers[number]; }
+  static void decrement_count(CountByLimit& numbers, uint32_t number);
+  void reset_holders();
 
-  Line line_;
-  std::unordered_map<std::string, Revision> created_;  // the create revision of each claim's key
-  Line::iterator next_ = line_.end();                  // the first claim that is not known to be a holder
+  LimitByClaim claims_;
+  std::unordered_map<std::string, Revision> create_revisions_;  // the create revision of each claim's key
+  LimitByClaim::iterator next_ = claims_.end();                 // the first claim that is not known to be a holder
   size_t holders_ = 0;
-  Numbers numbers_;       // counts all claims by their holder limit
-  Numbers held_numbers_;  // counts the holders by their holder limit
+  CountByLimit claim_limits_;   // counts all claims by their holder limit
+  CountByLimit holder_limits_;  // counts the holders by their holder limit
   std::vector<std::string> new_holders_;
 };
 
 // Caches the queues of the shared locks that this server has needed, by lock name.
-class SharedLines {
+class SharedLockQueues {
  public:
   // `claims_per_turn` limits the work on each queue in one turn of the event loop.
-  explicit SharedLines(size_t claims_per_turn) : claims_per_turn_(claims_per_turn) {}
+  explicit SharedLockQueues(size_t claims_per_turn) : claims_per_turn_(claims_per_turn) {}
 
   // Returns whether the claim holds the shared lock. While the queue is still loading it returns false, and
   // take_new_holders() reports the claim later.
-  [[nodiscard]] bool holds(const keyspace::View& view, ByteView name, const SharedLine::Claim& claim);
+  [[nodiscard]] bool holds(const keyspace::View& view, ByteView name, const SharedLockQueue::Claim& claim);
   // Returns null while the queue is still loading.
-  [[nodiscard]] const SharedLine* find(const keyspace::View& view, ByteView name);
+  [[nodiscard]] const SharedLockQueue* find(const keyspace::View& view, ByteView name);
   // Loads the whole queue immediately, however long it is.
-  [[nodiscard]] const SharedLine& know(const keyspace::View& view, ByteView name);
+  [[nodiscard]] const SharedLockQueue& load_now(const keyspace::View& view, ByteView name);
 
   // Updates the cached queue, if any, that the changed key belongs to.
-  void note(const keyspace::View& view, ByteView key);
+  void on_event(const keyspace::View& view, ByteView key);
   // Continues loading queues, and returns the claims that have become holders since the last call.
   [[nodiscard]] std::vector<std::string> take_new_holders(const keyspace::View& view);
-  [[nodiscard]] bool has_work() const { return !unsettled_.empty(); }
+  [[nodiscard]] bool has_work() const { return !loading_.empty(); }
   [[nodiscard]] bool empty() const { return names_.empty(); }
   // Drops all queues. They are reloaded on demand.
   void clear();
 
  private:
-  struct Name {
-    SharedLine line;
+  struct LockState {
+    SharedLockQueue line;
     std::string from;  // the next key to load; empty once all are loaded
-    bool is_settled = false;
+    bool is_loaded = false;
   };
   struct Hash {
     using is_transparent = void;
     size_t operator()(std::string_view name) const { return std::hash<std::string_view>()(name); }
   };
-  [[nodiscard]] Name& of(ByteView name);
-  void step(const keyspace::View& view, const std::string& name, Name& state);
+  [[nodiscard]] LockState& find_or_create(ByteView name);
+  void step(const keyspace::View& view, const std::string& name, LockState& state);
 
   const size_t claims_per_turn_;
-  std::unordered_map<std::string, Name, Hash, std::equal_to<>> names_;
-  std::set<std::string> unsettled_;
+  std::unordered_map<std::string, LockState, Hash, std::equal_to<>> names_;
+  std::set<std::string> loading_;
 };
 
 }  // namespace conclave::layers

@@ -1,4 +1,4 @@
-#include "net/page_guard.h"
+#include "net/origin_guard.h"
 
 #include <gtest/gtest.h>
 
@@ -9,7 +9,7 @@ using Fields = std::vector<std::pair<std::string, std::string>>;
 
 // Returns the text of the refusal, or "" if the request is allowed.
 std::string refusal(const std::string& authority, Fields fields, const std::string& method = "POST") {
-  const PageGuard guard({"Db.Example.org", "127.0.0.1"});
+  const OriginGuard guard({"Db.Example.org", "127.0.0.1"});
   const auto refused =
       guard.refusal({.method = method, .target = "/", .fields = std::move(fields), .authority = authority});
   if (!refused) return "";
@@ -21,13 +21,13 @@ bool passes(const std::string& authority, const std::string& origin) {
   return refusal(authority, {{"origin", origin}}).empty();
 }
 
-TEST(PageGuard, ProgramsNoticeNothing) {
+TEST(OriginGuard, ProgramsNoticeNothing) {
   EXPECT_EQ(refusal("anything.example:1", {{"user-agent", "curl"}}), "");
   EXPECT_EQ(refusal("http://127.0.0.1:2379", {}), "") << "a Go client's authority";
   EXPECT_EQ(refusal("", {}), "");
 }
 
-TEST(PageGuard, APageOfThisServerMayChangeThings) {
+TEST(OriginGuard, APageOfThisServerMayChangeThings) {
   EXPECT_TRUE(passes("127.0.0.1:2379", "http://127.0.0.1:2379"));
   EXPECT_TRUE(passes("localhost:2379", "http://localhost:2379"));
   EXPECT_TRUE(passes("LocalHost:2379", "http://localhost:2379"));
@@ -37,7 +37,7 @@ TEST(PageGuard, APageOfThisServerMayChangeThings) {
   EXPECT_EQ(refusal("127.0.0.1:1", {{"sec-fetch-site", "none"}}), "") << "typed into the browser's address bar";
 }
 
-TEST(PageGuard, ADefaultPortMayBeLeftOut) {
+TEST(OriginGuard, ADefaultPortMayBeLeftOut) {
   EXPECT_TRUE(passes("127.0.0.1:80", "http://127.0.0.1"));
   EXPECT_TRUE(passes("127.0.0.1", "http://127.0.0.1:80"));
   EXPECT_TRUE(passes("127.0.0.1", "https://127.0.0.1")) << "TLS may end at a proxy";
@@ -47,7 +47,7 @@ TEST(PageGuard, ADefaultPortMayBeLeftOut) {
   EXPECT_FALSE(passes("127.0.0.1", "http://127.0.0.1:2379"));
 }
 
-TEST(PageGuard, OtherPagesMayNot) {
+TEST(OriginGuard, OtherPagesMayNot) {
   for (const std::string origin :
        {"http://evil.example", "http://127.0.0.1", "http://127.0.0.1:2380", "http://127.0.0.2:2379",
         "http://127.0.0.1:2379.evil.example", "http://127.0.0.1:2379@evil.example",
@@ -69,7 +69,7 @@ TEST(PageGuard, OtherPagesMayNot) {
   EXPECT_NE(refusal("127.0.0.1:1", {{"origin", "http://evil.example"}}, "OPTIONS"), "");
 }
 
-TEST(PageGuard, UnknownHostNamesAreRefused) {
+TEST(OriginGuard, UnknownHostNamesAreRefused) {
   for (const std::string authority : {"evil.example:2379", "evil.example", "localhost.evil.example", "xdb.example.org",
                                       "127.0.0.1.evil.example", "db.example.org..", "", ":2379", "a b:1", "[::1:1"}) {
     EXPECT_FALSE(passes(authority, "http://" + authority)) << authority;
@@ -78,7 +78,7 @@ TEST(PageGuard, UnknownHostNamesAreRefused) {
   }
 }
 
-TEST(PageGuard, RefusalsExplainTheFix) {
+TEST(OriginGuard, RefusalsExplainTheFix) {
   EXPECT_EQ(
       refusal("Ui.example:80", {{"sec-fetch-site", "none"}}, "GET"),
       "a web page asked for 'ui.example', which is not known as a name of this server: if it is one, or a proxy's "
@@ -88,7 +88,7 @@ TEST(PageGuard, RefusalsExplainTheFix) {
             "127.0.0.1:1). A program should not send this header; a proxy in front must pass on the header Host\n");
 }
 
-TEST(PageGuard, HostsAreListedAsPeopleWriteThem) {
+TEST(OriginGuard, HostsAreListedAsPeopleWriteThem) {
   EXPECT_EQ(parse_hosts(" Ui.example. ,,[::1], 192.0.2.1,").value(),
             (std::vector<std::string>{"ui.example", "::1", "192.0.2.1"}));
   EXPECT_TRUE(parse_hosts("").value().empty());

@@ -1,4 +1,4 @@
-#include "layers/speakers.h"
+#include "layers/stream_registry.h"
 
 #include <algorithm>
 #include <utility>
@@ -18,12 +18,12 @@ void set_error(v1::SessionResponse& response, const Refusal& refusal) {
 
 // ---- Streams ----
 
-StreamId Speakers::open() {
+StreamId StreamRegistry::open() {
   streams_.emplace(++last_stream_, Stream());
   return last_stream_;
 }
 
-std::set<SessionId> Speakers::close(StreamId stream) {
+std::set<SessionId> StreamRegistry::close(StreamId stream) {
   const auto found = streams_.extract(stream);
   if (found.empty()) return {};
   for (const SessionId session : found.mapped().sessions) {
@@ -34,24 +34,24 @@ std::set<SessionId> Speakers::close(StreamId stream) {
   return std::move(found.mapped().sessions);
 }
 
-Speakers::Stream* Speakers::find(StreamId stream) {
+StreamRegistry::Stream* StreamRegistry::find(StreamId stream) {
   const auto found = streams_.find(stream);
   return found == streams_.end() ? nullptr : &found->second;
 }
 
 // ---- Sessions ----
 
-bool Speakers::speaks(StreamId stream, SessionId session) const {
+bool StreamRegistry::is_attached_to(StreamId stream, SessionId session) const {
   const auto found = sessions_.find(session);
   return found != sessions_.end() && std::ranges::find(found->second.streams, stream) != found->second.streams.end();
 }
 
-uint64_t Speakers::incarnation_of(SessionId session) const {
+uint64_t StreamRegistry::incarnation_of(SessionId session) const {
   const auto found = sessions_.find(session);
   return found == sessions_.end() ? 0 : found->second.incarnation;
 }
 
-std::vector<SessionId> Speakers::all_sessions() const {
+std::vector<SessionId> StreamRegistry::all_sessions() const {
   std::vector<SessionId> all;
   all.reserve(sessions_.size());
   for (const auto& [id, session] : sessions_) all.push_back(id);
@@ -59,7 +59,7 @@ std::vector<SessionId> Speakers::all_sessions() const {
   return all;
 }
 
-std::optional<std::vector<StreamId>> Speakers::add(StreamId id, SessionId session_id, uint64_t incarnation) {
+std::optional<std::vector<StreamId>> StreamRegistry::add(StreamId id, SessionId session_id, uint64_t incarnation) {
   Stream* const stream = find(id);
   if (stream == nullptr) return std::nullopt;
   if (incarnation_of(session_id) > incarnation) {
@@ -89,14 +89,14 @@ std::optional<std::vector<StreamId>> Speakers::add(StreamId id, SessionId sessio
   return before;
 }
 
-void Speakers::remove(StreamId stream, SessionId session) {
+void StreamRegistry::remove(StreamId stream, SessionId session) {
   streams_.at(stream).sessions.erase(session);
   const auto found = sessions_.find(session);
   std::erase(found->second.streams, stream);
   if (found->second.streams.empty()) sessions_.erase(found);
 }
 
-std::vector<StreamId> Speakers::end(SessionId session) {
+std::vector<StreamId> StreamRegistry::end(SessionId session) {
   const auto found = sessions_.extract(session);
   if (found.empty()) return {};
   for (const StreamId stream : found.mapped().streams) streams_.at(stream).sessions.erase(session);
@@ -105,28 +105,29 @@ std::vector<StreamId> Speakers::end(SessionId session) {
 
 // ---- Responses ----
 
-v1::SessionResponse Speakers::addressed(v1::SessionResponse&& response, SessionId session, uint64_t sequence) const {
+v1::SessionResponse StreamRegistry::with_envelope(v1::SessionResponse&& response, SessionId session,
+                                                  uint64_t sequence) const {
   response.set_session(static_cast<int64_t>(session.value()));
   response.set_sequence(sequence);
-  response.mutable_place()->set_index(world_.view().index().value());
-  response.mutable_place()->set_revision(world_.view().revision().value());
+  response.mutable_place()->set_index(backend_.view().index().value());
+  response.mutable_place()->set_revision(backend_.view().revision().value());
   return std::move(response);
 }
 
-void Speakers::send(StreamId stream, v1::SessionResponse&& response) {
-  if (streams_.contains(stream)) world_.send(stream, std::move(response));
+void StreamRegistry::send(StreamId stream, v1::SessionResponse&& response) {
+  if (streams_.contains(stream)) backend_.send(stream, std::move(response));
 }
 
-void Speakers::refuse(StreamId stream, SessionId session, uint64_t sequence, const Refusal& refusal) {
+void StreamRegistry::refuse(StreamId stream, SessionId session, uint64_t sequence, const Refusal& refusal) {
   v1::SessionResponse out = response(session, sequence);
   set_error(out, refusal);
   send(stream, std::move(out));
 }
 
-void Speakers::push(SessionId session, const v1::SessionResponse& response) {
+void StreamRegistry::push(SessionId session, const v1::SessionResponse& response) {
   const auto found = sessions_.find(session);
   if (found == sessions_.end()) return;
-  for (const StreamId stream : found->second.streams) world_.send(stream, v1::SessionResponse(response));
+  for (const StreamId stream : found->second.streams) backend_.send(stream, v1::SessionResponse(response));
 }
 
 }  // namespace conclave::layers

@@ -1,11 +1,11 @@
-#include "server/conditions.h"
+#include "server/status_exchange.h"
 
 #include <algorithm>
 #include <utility>
 
 namespace conclave::server {
 
-void Conditions::send_frame(NodeId to, Kind kind, uint64_t number, const std::string& body) {
+void StatusExchange::send_frame(NodeId to, Kind kind, uint64_t number, const std::string& body) {
   std::string frame(1, kConditionFrame);
   ByteWriter writer(frame);
   writer.fixed(static_cast<uint8_t>(kind));
@@ -14,7 +14,7 @@ void Conditions::send_frame(NodeId to, Kind kind, uint64_t number, const std::st
   callbacks_.send(to, std::move(frame));
 }
 
-void Conditions::on_frame(Instant now, NodeId from, ByteView frame) {
+void StatusExchange::on_frame(Instant now, NodeId from, ByteView frame) {
   ByteReader reader(frame);
   (void)reader.fixed<uint8_t>();
   const auto kind = static_cast<Kind>(reader.fixed<uint8_t>());
@@ -40,7 +40,7 @@ void Conditions::on_frame(Instant now, NodeId from, ByteView frame) {
   record_contact(now, from);
 }
 
-void Conditions::look(Instant now, std::span<const net::PeerLinkState> links) {
+void StatusExchange::poll(Instant now, std::span<const net::PeerLinkState> links) {
   if (last_broadcast_ == Instant::min() || now - last_broadcast_ >= kConditionInterval) {
     last_broadcast_ = now;
     for (const net::PeerLinkState& link : links) {
@@ -59,19 +59,19 @@ void Conditions::look(Instant now, std::span<const net::PeerLinkState> links) {
   }
 }
 
-void Conditions::ask(Instant now, NodeId leader, ViewCallback done) {
+void StatusExchange::request_leader_view(Instant now, NodeId leader, ViewCallback done) {
   if (pending_.size() >= kPendingViewRequestsMax) return done(std::nullopt);
   send_frame(leader, Kind::kViewRequest, ++last_request_id_, {});
   pending_.emplace(last_request_id_,
                    PendingRequest{.leader = leader, .deadline = now + kLeaderViewTimeout, .done = std::move(done)});
 }
 
-const v1::ServerCondition* Conditions::condition_of(NodeId peer) const {
+const v1::ServerCondition* StatusExchange::condition_of(NodeId peer) const {
   const auto found = conditions_.find(peer);
   return found == conditions_.end() ? nullptr : &found->second;
 }
 
-std::optional<Instant> Conditions::heard(NodeId peer) const {
+std::optional<Instant> StatusExchange::heard(NodeId peer) const {
   const auto found = last_contact_.find(peer);
   return found == last_contact_.end() ? std::nullopt : std::optional(found->second);
 }

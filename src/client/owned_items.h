@@ -20,7 +20,7 @@ struct PoolItem {
   uint32_t attempts = 0;  // the number of earlier failed attempts of a task
 };
 
-class ItemBook {
+class OwnedItems {
  public:
   struct Change {
     enum class Kind : uint8_t {

@@ -1,4 +1,4 @@
-#include "server/introduction.h"
+#include "server/address_frames.h"
 
 #include <utility>
 
@@ -12,8 +12,8 @@ constexpr size_t kHostBytesMax = 253;
 
 }  // namespace
 
-std::string encode_introduction(const std::vector<net::PeerAddress>& members) {
-  std::string frame(1, kIntroductionFrame);
+std::string encode_member_addresses(const std::vector<net::PeerAddress>& members) {
+  std::string frame(1, kMemberAddressesFrame);
   ByteWriter writer(frame);
   writer.varint(members.size());
   for (const net::PeerAddress& member : members) {
@@ -25,9 +25,9 @@ std::string encode_introduction(const std::vector<net::PeerAddress>& members) {
   return frame;
 }
 
-Result<std::vector<net::PeerAddress>> decode_introduction(ByteView frame) {
+Result<std::vector<net::PeerAddress>> decode_member_addresses(ByteView frame) {
   ByteReader reader(frame);
-  if (reader.fixed<uint8_t>() != static_cast<uint8_t>(kIntroductionFrame)) reader.reject();
+  if (reader.fixed<uint8_t>() != static_cast<uint8_t>(kMemberAddressesFrame)) reader.reject();
   const uint64_t count = reader.varint();
   if (count > kMembersMax) reader.reject();
   std::vector<net::PeerAddress> members;
@@ -44,17 +44,17 @@ Result<std::vector<net::PeerAddress>> decode_introduction(ByteView frame) {
   return members;
 }
 
-std::string encode_whereabouts(const net::Address& address) {
-  std::string frame(1, kWhereaboutsFrame);
+std::string encode_own_address(const net::Address& address) {
+  std::string frame(1, kOwnAddressFrame);
   ByteWriter writer(frame);
   writer.fixed<uint16_t>(address.port);
   writer.sized(address.host);
   return frame;
 }
 
-Result<net::Address> decode_whereabouts(ByteView frame) {
+Result<net::Address> decode_own_address(ByteView frame) {
   ByteReader reader(frame);
-  if (reader.fixed<uint8_t>() != static_cast<uint8_t>(kWhereaboutsFrame)) reader.reject();
+  if (reader.fixed<uint8_t>() != static_cast<uint8_t>(kOwnAddressFrame)) reader.reject();
   net::Address address;
   address.port = reader.fixed<uint16_t>();
   address.host = std::string(reader.sized());

@@ -1,4 +1,4 @@
-#include "net/page_guard.h"
+#include "net/origin_guard.h"
 
 #include <arpa/inet.h>
 
@@ -91,14 +91,14 @@ std::string sanitize(std::string_view text) {
 
 }  // namespace
 
-PageGuard::PageGuard(const std::vector<std::string>& hosts) {
+OriginGuard::OriginGuard(const std::vector<std::string>& hosts) {
   for (const std::string& host : hosts) {
     Authority known;
     if (read_host(host, known)) hosts_.push_back(std::move(known.host));
   }
 }
 
-std::optional<HttpResponse> PageGuard::refusal(const HttpRequest& request) const {
+std::optional<HttpResponse> OriginGuard::refusal(const HttpRequest& request) const {
   if (std::ranges::none_of(request.fields, [](const auto& field) { return is_from_browser(field.first); })) return {};
   const std::string why = find_violation(request);
   if (why.empty()) return {};
@@ -106,7 +106,7 @@ std::optional<HttpResponse> PageGuard::refusal(const HttpRequest& request) const
   return HttpResponse{.status = 403, .body = why + "\n"};
 }
 
-std::string PageGuard::find_violation(const HttpRequest& request) const {
+std::string OriginGuard::find_violation(const HttpRequest& request) const {
   const std::optional<Authority> requested = parse_authority(request.authority);
   if (!requested) {
     return fmt::format("a web page must name the server that it asks: '{}' is no host with or without a port",

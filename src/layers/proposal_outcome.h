@@ -5,10 +5,10 @@
 
 namespace conclave::layers {
 
-enum class Decided : uint8_t {
+enum class ProposalOutcome : uint8_t {
   kDone,
-  kNotSo,   // the state changed after the command was planned
-  kPutOff,  // the proposal failed or timed out
+  kGuardFailed,  // the state changed after the command was planned
+  kRetryLater,   // the proposal failed or timed out
 };
 
 }  // namespace conclave::layers

@@ -1,4 +1,4 @@
-#include "net/frame_memory.h"
+#include "net/frame_allocator.h"
 
 #include <sys/mman.h>
 
@@ -14,14 +14,14 @@ constexpr size_t kSizeMin = size_t{16} << 10;
 
 }  // namespace
 
-FrameMemory::FrameMemory(size_t blocks_max) : blocks_max_(blocks_max) {
+FrameAllocator::FrameAllocator(size_t blocks_max) : blocks_max_(blocks_max) {
   functions_ = {
       .mem_user_data = this,
-      .malloc = [](size_t size, void* own) { return static_cast<FrameMemory*>(own)->allocate(size); },
-      .free = [](void* block, void* own) { static_cast<FrameMemory*>(own)->release(block); },
+      .malloc = [](size_t size, void* own) { return static_cast<FrameAllocator*>(own)->allocate(size); },
+      .free = [](void* block, void* own) { static_cast<FrameAllocator*>(own)->release(block); },
       .calloc = [](size_t count, size_t size, void*) { return std::calloc(count, size); },
       .realloc = [](void* block, size_t size,
-                    void* own) { return static_cast<FrameMemory*>(own)->reallocate(block, size); },
+                    void* own) { return static_cast<FrameAllocator*>(own)->reallocate(block, size); },
   };
   // This only reserves address space. A page uses memory once it is written.
   void* const mapped = ::mmap(nullptr, blocks_max_ * kBlockBytes, PROT_READ | PROT_WRITE,
@@ -32,17 +32,17 @@ FrameMemory::FrameMemory(size_t blocks_max) : blocks_max_(blocks_max) {
   (void)::madvise(mapped, blocks_max_ * kBlockBytes, MADV_NOHUGEPAGE);
 }
 
-FrameMemory::~FrameMemory() {
+FrameAllocator::~FrameAllocator() {
   if (blocks_ != nullptr) ::munmap(blocks_, blocks_max_ * kBlockBytes);
 }
 
-bool FrameMemory::owns(const void* block) const {
+bool FrameAllocator::owns(const void* block) const {
   const auto at = reinterpret_cast<uintptr_t>(block);
   const auto begin = reinterpret_cast<uintptr_t>(blocks_);
   return blocks_ != nullptr && at >= begin && at < begin + blocks_max_ * kBlockBytes;
 }
 
-void* FrameMemory::allocate(size_t size) {
+void* FrameAllocator::allocate(size_t size) {
   if (size < kSizeMin || size > kBlockBytes || blocks_ == nullptr) return std::malloc(size);
   if (!free_.empty()) {
     const uint32_t number = free_.back();
@@ -53,7 +53,7 @@ void* FrameMemory::allocate(size_t size) {
   return blocks_ + used_++ * kBlockBytes;
 }
 
-void* FrameMemory::reallocate(void* block, size_t size) {
+void* FrameAllocator::reallocate(void* block, size_t size) {
   if (block == nullptr) return allocate(size);  // nghttp2 allocates its buffers this way.
   if (!owns(block)) return std::realloc(block, size);
   if (size <= kBlockBytes) return block;
@@ -64,7 +64,7 @@ void* FrameMemory::reallocate(void* block, size_t size) {
   return larger;
 }
 
-void FrameMemory::release(void* block) {
+void FrameAllocator::release(void* block) {
   if (!owns(block)) return std::free(block);
   free_.push_back(static_cast<uint32_t>(static_cast<size_t>(static_cast<char*>(block) - blocks_) / kBlockBytes));
 }

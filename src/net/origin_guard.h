@@ -16,10 +16,10 @@
 
 namespace conclave::net {
 
-class PageGuard {
+class OriginGuard {
  public:
   // `hosts` lists the server's names, in addition to IP addresses and "localhost".
-  explicit PageGuard(const std::vector<std::string>& hosts);
+  explicit OriginGuard(const std::vector<std::string>& hosts);
   // Returns whether this lower-case header name marks a browser request.
   [[nodiscard]] static bool is_from_browser(std::string_view field) {
     return field == "origin" || field == "sec-fetch-site";

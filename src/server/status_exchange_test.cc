@@ -1,4 +1,4 @@
-#include "server/conditions.h"
+#include "server/status_exchange.h"
 
 #include <array>
 #include <deque>
@@ -20,10 +20,10 @@ struct TwoServers {
   std::string build_of_b;
   std::deque<std::pair<NodeId, std::string>> sent_frames;  // senders and frames
   Instant now{seconds(100)};
-  Conditions a{callbacks(kA)};
-  Conditions b{callbacks(kB)};
+  StatusExchange a{callbacks(kA)};
+  StatusExchange b{callbacks(kB)};
 
-  Conditions::Callbacks callbacks(NodeId self) {
+  StatusExchange::Callbacks callbacks(NodeId self) {
     return {.send = [this, self](NodeId, std::string frame) { sent_frames.emplace_back(self, std::move(frame)); },
             .own =
                 [this, self] {
@@ -47,11 +47,11 @@ struct TwoServers {
   }
   void poll_a(bool connected = true) {
     const std::array links = {net::PeerLinkState{.id = kB, .connected = connected}};
-    a.look(now, links);
+    a.poll(now, links);
   }
 };
 
-TEST(ConditionsTest, BroadcastsEverySecond) {
+TEST(StatusExchangeTest, BroadcastsEverySecond) {
   TwoServers pair;
   pair.b.on_link_up(kA);
   pair.deliver();
@@ -69,28 +69,28 @@ TEST(ConditionsTest, BroadcastsEverySecond) {
   pair.now += seconds(1);
   pair.poll_a(false);
   EXPECT_EQ(pair.sent_frames.size(), 2U) << "nothing would arrive";
-  pair.a.look(pair.now, {});
+  pair.a.poll(pair.now, {});
   EXPECT_EQ(pair.a.condition_of(kB), nullptr) << "not a member any more";
 }
 
-TEST(ConditionsTest, FetchesTheLeadersView) {
+TEST(StatusExchangeTest, FetchesTheLeadersView) {
   TwoServers pair;
   std::string seen_by;
-  pair.a.ask(pair.now, kB,
-             [&](std::optional<v1::StatusResponse> view) { seen_by = view ? view->seen_by() : "nobody"; });
+  pair.a.request_leader_view(
+      pair.now, kB, [&](std::optional<v1::StatusResponse> view) { seen_by = view ? view->seen_by() : "nobody"; });
   EXPECT_EQ(seen_by, "");
   pair.deliver();
   EXPECT_EQ(seen_by, "b");
 }
 
-TEST(ConditionsTest, AViewRequestTimesOut) {
+TEST(StatusExchangeTest, AViewRequestTimesOut) {
   TwoServers pair;
   int answers = 0;
   const auto none = [&](const std::optional<v1::StatusResponse>& view) {
     EXPECT_FALSE(view);
     ++answers;
   };
-  pair.a.ask(pair.now, kB, none);
+  pair.a.request_leader_view(pair.now, kB, none);
   const auto question = pair.sent_frames;
   pair.sent_frames.clear();
   pair.now += kLeaderViewTimeout;
@@ -100,11 +100,11 @@ TEST(ConditionsTest, AViewRequestTimesOut) {
   pair.sent_frames = question;
   pair.deliver();
   EXPECT_EQ(answers, 1);
-  for (size_t i = 0; i < kPendingViewRequestsMax + 1; ++i) pair.a.ask(pair.now, kB, none);
+  for (size_t i = 0; i < kPendingViewRequestsMax + 1; ++i) pair.a.request_leader_view(pair.now, kB, none);
   EXPECT_EQ(answers, 2) << "one too many";
 }
 
-TEST(ConditionsTest, MalformedFramesAreIgnored) {
+TEST(StatusExchangeTest, MalformedFramesAreIgnored) {
   TwoServers pair;
   for (const std::string& odd : {std::string(1, kConditionFrame), std::string("\x44\x01"), std::string(40, '\xff')}) {
     pair.a.on_frame(pair.now, kB, odd);

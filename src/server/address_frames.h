@@ -12,17 +12,17 @@ namespace conclave::server {
 
 // The first byte of a frame that lists the members' addresses. It must differ from the types in node/frame.h and
 // bootstrap.h.
-inline constexpr char kIntroductionFrame = 0x41;
+inline constexpr char kMemberAddressesFrame = 0x41;
 // The first byte of a frame with the sender's own address. A server sends it while it has no leader, because it may
 // have moved and cannot publish the new address until a leader reaches it.
-inline constexpr char kWhereaboutsFrame = 0x43;
+inline constexpr char kOwnAddressFrame = 0x43;
 
-[[nodiscard]] std::string encode_introduction(const std::vector<net::PeerAddress>& members);
+[[nodiscard]] std::string encode_member_addresses(const std::vector<net::PeerAddress>& members);
 // Fails with kMalformed unless the frame has at most kMembersMax members, each with an id and an address.
-[[nodiscard]] Result<std::vector<net::PeerAddress>> decode_introduction(ByteView frame);
+[[nodiscard]] Result<std::vector<net::PeerAddress>> decode_member_addresses(ByteView frame);
 
-[[nodiscard]] std::string encode_whereabouts(const net::Address& address);
+[[nodiscard]] std::string encode_own_address(const net::Address& address);
 // Fails with kMalformed.
-[[nodiscard]] Result<net::Address> decode_whereabouts(ByteView frame);
+[[nodiscard]] Result<net::Address> decode_own_address(ByteView frame);
 
 }  // namespace conclave::server

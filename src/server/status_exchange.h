@@ -27,7 +27,7 @@ inline constexpr Duration kLeaderViewTimeout = std::chrono::milliseconds(700);
 // At most this many callers wait for the leader's view. Further callers get this server's own view.
 inline constexpr size_t kPendingViewRequestsMax = 100;
 
-class Conditions {
+class StatusExchange {
  public:
   struct Callbacks {
     std::function<void(NodeId to, std::string frame)> send;
@@ -35,17 +35,17 @@ class Conditions {
     std::function<v1::StatusResponse()> view;  // returns this server's view of the cluster
   };
   using ViewCallback = std::function<void(std::optional<v1::StatusResponse>)>;
-  explicit Conditions(Callbacks callbacks) : callbacks_(std::move(callbacks)) {}
+  explicit StatusExchange(Callbacks callbacks) : callbacks_(std::move(callbacks)) {}
 
   void on_link_up(NodeId peer) { send_condition(peer); }
   void on_frame(Instant now, NodeId from, ByteView frame);
   // Records that a frame of any type has arrived from the peer.
   void record_contact(Instant now, NodeId from) { last_contact_[from] = now; }
   // Called periodically to broadcast this server's health, time out pending requests and forget removed peers.
-  void look(Instant now, std::span<const net::PeerLinkState> links);
+  void poll(Instant now, std::span<const net::PeerLinkState> links);
 
   // Requests the leader's view. Calls `done` once, with nullopt on a timeout.
-  void ask(Instant now, NodeId leader, ViewCallback done);
+  void request_leader_view(Instant now, NodeId leader, ViewCallback done);
 
   [[nodiscard]] const v1::ServerCondition* condition_of(NodeId peer) const;
   [[nodiscard]] std::optional<Instant> heard(NodeId peer) const;

@@ -15,24 +15,24 @@
 
 namespace conclave::layers {
 
-using Ticket = uint64_t;
+using BackendRequestId = uint64_t;
 using StreamId = uint64_t;
 
 // Each request gets exactly one result through the matching callback of Sessions, possibly before the call returns.
-class SessionsWorld {
+class SessionsBackend {
  public:
-  virtual ~SessionsWorld() = default;
+  virtual ~SessionsBackend() = default;
   // Returns the applied state. Keys must not be read while is_readable() is false, which means that a large entry is
   // only partly applied.
   [[nodiscard]] virtual const keyspace::View& view() const = 0;
-  [[nodiscard]] virtual bool is_settled() const = 0;
+  [[nodiscard]] virtual bool is_readable() const = 0;
   // Returns the feature level that all servers of the cluster support (node/features.h).
   [[nodiscard]] virtual uint64_t feature_level() const = 0;
-  virtual void write(Ticket ticket, const keyspace::CommandHeader& header, ByteView body) = 0;
+  virtual void write(BackendRequestId request_id, const keyspace::CommandHeader& header, ByteView body) = 0;
   // Starts a linearizable read round. It completes once the state includes every write acknowledged before this call.
-  virtual void read(Ticket ticket) = 0;
+  virtual void read(BackendRequestId request_id) = 0;
   // Renews the leases. The result contains the TTL of each.
-  virtual void keep_alive(Ticket ticket, std::vector<LeaseId> leases) = 0;
+  virtual void keep_alive(BackendRequestId request_id, std::vector<LeaseId> leases) = 0;
   // Returns a hash of kSecretHashBytes bytes.
   [[nodiscard]] virtual std::string hash_of(ByteView secret) const = 0;
   // Sends a response on an open stream. It must not call back into Sessions.
@@ -41,12 +41,13 @@ class SessionsWorld {
   // ---- Access control. The defaults allow everything. ----
   // Returns a refusal if the stream's caller may not make this request. A refusal is audited and sent to the client
   // only if `is_fresh` is set, which means that the state is no older than the request.
-  [[nodiscard]] virtual std::optional<Refusal> check_access(StreamId, const v1::SessionRequest&, bool /*is_proven*/) {
+  [[nodiscard]] virtual std::optional<Refusal> check_access(StreamId, const v1::SessionRequest&, bool /*is_fresh*/) {
     return std::nullopt;
   }
   // Like write(), but the entry has no effect, with kAuthOldRevision, if a right was taken away in the meantime.
-  virtual void write_checked(StreamId, Ticket ticket, const keyspace::CommandHeader& header, ByteView body) {
-    write(ticket, header, body);
+  virtual void write_checked(StreamId, BackendRequestId request_id, const keyspace::CommandHeader& header,
+                             ByteView body) {
+    write(request_id, header, body);
   }
   // False once the session's user is deleted.
   [[nodiscard]] virtual bool may_renew(StreamId, SessionId) { return true; }

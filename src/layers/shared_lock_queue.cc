@@ -1,0 +1,244 @@
+#include "layers/shared_lock_queue.h"
+
+#include <algorithm>
+#include <charconv>
+
+#include <fmt/format.h>
+
+#include "base/assert.h"
+#include "base/mark.h"
+#include "layers/claim_record.h"
+#include "layers/recipe.h"
+
+namespace conclave::layers {
+namespace {
+
+uint32_t lease_id_in_key(ByteView value) {
+  if (value.size() < 2 || value.front() != '\0' || value[1] == '0') return 1;
+  uint32_t number = 0;
+  const char* const end = value.data() + value.size();
+  const auto [at, error] = std::from_chars(value.data() + 1, end, number);
+  const bool is_one = error == std::errc() && at == end && (number <= kHolderLimitMax || number == kUnlimitedHolders);
+  return is_one ? number : 1;
+}
+
+}  // namespace
+
+std::string encode_holder_limit(uint32_t at_once) {
+  return at_once <= 1 ? std::string() : fmt::format("{}{}", '\0', at_once);
+}
+
+uint32_t holder_limit_of(const keyspace::View& view, const keyspace::KeyValue& claim) {
+  const uint32_t number = lease_id_in_key(claim.value);
+  if (number == 1) return 1;
+  ClaimRecord record;
+  const keyspace::Record* const found = view.record(claim_record_key(claim.key));
+  const bool elects = found != nullptr && decode(found->value, record) && record.kind == ClaimKind::kElection;
+  return elects ? 1 : number;
+}
+
+std::vector<keyspace::KeyValue> holders_of(const keyspace::View& view, ByteView name, size_t count, Revision last) {
+  const std::string prefix = claim_prefix(name);
+  const std::string end = claim_prefix_end(prefix);
+  std::vector<keyspace::KeyValue> holders;
+  const std::optional<keyspace::KeyValue> oldest = oldest_child(view, prefix, end);
+  if (!oldest || count == 0 || oldest->create > last) return holders;
+  holders.push_back(*oldest);
+  if (count == 1 || holder_limit_of(view, *oldest) == 1) return holders;
+  for (size_t looked_at = 16;; looked_at *= 4) {
+    const std::vector<keyspace::KeyValue> first = view.oldest_keys(keyspace::KeyRange::of(prefix, end), looked_at);
+    holders.clear();
+    uint32_t least = kUnlimitedHolders;
+    for (const keyspace::KeyValue& key : first) {
+      if (!is_claim(prefix, key)) continue;
+      least = std::min(least, holder_limit_of(view, key));
+      if (holders.size() >= least || holders.size() == count || key.create > last) return holders;
+      holders.push_back(key);
+    }
+    if (first.size() < looked_at) return holders;
+  }
+}
+
+// ---- The queue of one lock ----
+
+void SharedLockQueue::decrement_count(CountByLimit& numbers, uint32_t number) {
+  const auto found = numbers.find(number);
+  if (--found->second == 0) numbers.erase(found);
+}
+
+void SharedLockQueue::reset_holders() {
+  next_ = claims_.begin();
+  holders_ = 0;
+  holder_limits_.clear();
+}
+
+void SharedLockQueue::put(const Claim& claim, uint32_t at_once) {
+  const auto known = create_revisions_.find(claim.key);
+  if (known != create_revisions_.end()) {
+    const auto at = claims_.find({known->second, claim.key});
+    if (known->second == claim.create && at->second == at_once) return;
+    erase(claim.key);
+  }
+  const auto [at, is_new] = claims_.emplace(claim, at_once);
+  ASSERT(is_new);
+  create_revisions_[claim.key] = claim.create;
+  count(claim_limits_, at_once);
+  if (std::next(at) != claims_.end()) {
+    // A change before the tail can affect the holders. That happens during loading, or if a claim's value is
+    // overwritten.
+    reset_holders();
+  } else if (next_ == claims_.end()) {
+    next_ = at;
+  }
+}
+
+void SharedLockQueue::erase(const std::string& key) {
+  const auto known = create_revisions_.find(key);
+  if (known == create_revisions_.end()) return;
+  const auto at = claims_.find({known->second, key});
+  if (holds(at->first)) {
+    --holders_;
+    decrement_count(holder_limits_, at->second);
+  } else if (at == next_) {
+    ++next_;
+  }
+  decrement_count(claim_limits_, at->second);
+  claims_.erase(at);
+  create_revisions_.erase(known);
+}
+
+bool SharedLockQueue::compute_holders(size_t count) {
+  for (; next_ != claims_.end(); ++next_) {
+    const uint32_t least =
+        holder_limits_.empty() ? next_->second : std::min(next_->second, holder_limits_.begin()->first);
+    if (holders_ >= least) return true;
+    if (count-- == 0) return false;
+    ++holders_;
+    SharedLockQueue::count(holder_limits_, next_->second);
+    new_holders_.push_back(next_->first.key);
+  }
+  return true;
+}
+
+bool SharedLockQueue::holds(const Claim& claim) const {
+  return claims_.contains(claim) && (next_ == claims_.end() || claim < next_->first);
+}
+
+std::vector<SharedLockQueue::Claim> SharedLockQueue::blockers(const Claim& claim, uint32_t at_once) const {
+  // The claim is blocked as long as the number of earlier claims reaches the lowest holder limit among them and itself.
+  uint32_t least = at_once;
+  LimitByClaim::const_iterator strictest = claims_.end();
+  for (LimitByClaim::const_iterator at = claims_.begin(); at != claims_.end() && at->first < claim; ++at) {
+    if (at->second < least) {
+      least = at->second;
+      strictest = at;
+    }
+    if (at == LimitByClaim::const_iterator(next_)) break;
+  }
+  std::vector<Claim> out;
+  if (strictest != claims_.end()) out.push_back(strictest->first);
+  for (LimitByClaim::const_iterator at = claims_.begin(); out.size() < least; ++at) {
+    ASSERT(at != claims_.end() && at->first < claim);  // a waiting claim has enough claims before it
+    if (at != strictest) out.push_back(at->first);
+  }
+  return out;
+}
+
+void SharedLockQueue::visit(const std::function<bool(const Claim& claim, bool holds)>& visit) const {
+  bool is_holder = true;
+  for (LimitByClaim::const_iterator at = claims_.begin(); at != claims_.end(); ++at) {
+    if (at == LimitByClaim::const_iterator(next_)) is_holder = false;
+    if (!visit(at->first, is_holder)) return;
+  }
+}
+
+// ---- The cache of queues ----
+
+SharedLockQueues::LockState& SharedLockQueues::find_or_create(ByteView name) {
+  const auto found = names_.find(name);
+  if (found != names_.end()) return found->second;
+  LockState& state = names_[std::string(name)];
+  state.from = claim_prefix(name);
+  loading_.emplace(name);
+  return state;
+}
+
+void SharedLockQueues::step(const keyspace::View& view, const std::string& name, LockState& state) {
+  if (!state.from.empty()) {
+    const std::string prefix = claim_prefix(name);
+    const std::optional<std::string> next =
+        view.scan(keyspace::KeyRange::of(state.from, claim_prefix_end(prefix)), claims_per_turn_,
+                  [&](const keyspace::KeyValue& key) {
+                    if (is_claim(prefix, key)) {
+                      state.line.put({.create = key.create, .key = std::string(key.key)}, holder_limit_of(view, key));
+                    }
+                    return true;
+                  });
+    state.from = next.value_or("");
+    if (next) {
+      REACHED(shared_line_read_in_pieces);
+      return;
+    }
+  }
+  state.is_loaded = state.line.compute_holders(claims_per_turn_);
+}
+
+const SharedLockQueue* SharedLockQueues::find(const keyspace::View& view, ByteView name) {
+  LockState& state = find_or_create(name);
+  if (!state.is_loaded) step(view, std::string(name), state);
+  return state.is_loaded ? &state.line : nullptr;
+}
+
+const SharedLockQueue& SharedLockQueues::load_now(const keyspace::View& view, ByteView name) {
+  LockState& state = find_or_create(name);
+  while (!state.is_loaded) step(view, std::string(name), state);
+  return state.line;
+}
+
+bool SharedLockQueues::holds(const keyspace::View& view, ByteView name, const SharedLockQueue::Claim& claim) {
+  (void)find_or_create(name);
+  // The claim may come from an entry whose events have not been processed yet.
+  on_event(view, claim.key);
+  const SharedLockQueue* const line = find(view, name);
+  return line != nullptr && line->holds(claim);
+}
+
+void SharedLockQueues::on_event(const keyspace::View& view, ByteView key) {
+  if (names_.empty()) return;
+  const ByteView name = name_of(key);
+  const auto found = names_.find(name);
+  if (found == names_.end()) return;
+  LockState& state = found->second;
+  const std::optional<keyspace::KeyValue> claim = view.get(key);
+  if (claim && is_claim(claim_prefix(name), *claim)) {
+    state.line.put({.create = claim->create, .key = std::string(key)}, holder_limit_of(view, *claim));
+  } else {
+    state.line.erase(std::string(key));
+  }
+  state.is_loaded = false;
+  loading_.emplace(name);
+}
+
+std::vector<std::string> SharedLockQueues::take_new_holders(const keyspace::View& view) {
+  std::vector<std::string> holders;
+  for (auto at = loading_.begin(); at != loading_.end();) {
+    LockState& state = names_.at(*at);
+    if (!state.is_loaded) step(view, *at, state);
+    std::vector<std::string> more = state.line.take_new_holders();
+    holders.insert(holders.end(), std::make_move_iterator(more.begin()), std::make_move_iterator(more.end()));
+    if (!state.is_loaded) {
+      ++at;
+      continue;
+    }
+    if (state.line.claims() == 0) names_.erase(*at);
+    at = loading_.erase(at);
+  }
+  return holders;
+}
+
+void SharedLockQueues::clear() {
+  names_.clear();
+  loading_.clear();
+}
+
+}  // namespace conclave::layers
