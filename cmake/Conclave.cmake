@@ -2,7 +2,7 @@
 include(GoogleTest)
 
 add_library(conclave_options INTERFACE)
-target_include_directories(conclave_options INTERFACE ${CMAKE_SOURCE_DIR}/src ${CMAKE_SOURCE_DIR})
+target_include_directories(conclave_options INTERFACE ${PROJECT_SOURCE_DIR}/src ${PROJECT_SOURCE_DIR})
 target_compile_options(conclave_options INTERFACE
   -Wall -Wextra -Wpedantic -Wshadow -Wconversion -Wnon-virtual-dtor -Woverloaded-virtual -Wimplicit-fallthrough
   # Designated initialisers leave fields at their defaults on purpose.
@@ -21,7 +21,7 @@ endif()
 
 # What a server allocates with (docs/internals/dependencies.md). Sanitizers bring their own.
 add_library(conclave_allocator INTERFACE)
-if(NOT CONCLAVE_SANITIZE)
+if(PROJECT_IS_TOP_LEVEL AND NOT CONCLAVE_SANITIZE)
   # The archive: nothing more to install beside the binary.
   find_library(CONCLAVE_TCMALLOC libtcmalloc_minimal.a REQUIRED)
   target_link_libraries(conclave_allocator INTERFACE ${CONCLAVE_TCMALLOC})
@@ -32,7 +32,7 @@ function(conclave_precompile name sources headers)
   list(LENGTH sources count)
   if(CONCLAVE_PRECOMPILED AND count GREATER 4)
     list(TRANSFORM headers REPLACE "(.+)" "<\\1>")
-    target_precompile_headers(${name} PRIVATE ${CMAKE_SOURCE_DIR}/cmake/precompiled.h ${headers})
+    target_precompile_headers(${name} PRIVATE ${PROJECT_SOURCE_DIR}/cmake/precompiled.h ${headers})
   endif()
 endfunction()
 
@@ -86,6 +86,6 @@ function(conclave_fuzz name)
   else()
     add_executable(${name} ${ARG_SOURCES})
     target_link_libraries(${name} PRIVATE conclave_options ${ARG_DEPENDS} conclave_fuzz_replay)
-    add_test(NAME ${name}.corpus COMMAND ${name} ${CMAKE_SOURCE_DIR}/fuzz/corpus/${name})
+    add_test(NAME ${name}.corpus COMMAND ${name} ${PROJECT_SOURCE_DIR}/fuzz/corpus/${name})
   endif()
 endfunction()

@@ -28,5 +28,7 @@
 #if __has_include("conclave/v1/session.pb.h")
 #include "conclave/v1/cluster.pb.h"
 #include "conclave/v1/session.pb.h"
+#endif
+#ifdef CONCLAVE_LINKS_ETCD_PROTO
 #include "etcd/rpc.pb.h"
 #endif

@@ -2,24 +2,34 @@
 # it is not ours to correct.
 find_package(Protobuf REQUIRED)
 
-set(CONCLAVE_PROTO_GEN ${CMAKE_BINARY_DIR}/gen)
+set(CONCLAVE_PROTO_GEN ${PROJECT_BINARY_DIR}/gen)
 file(MAKE_DIRECTORY ${CONCLAVE_PROTO_GEN})
-set(proto_names etcd/auth etcd/kv etcd/rpc etcd/lock etcd/election etcd/health grpc/reflection_v1 grpc/reflection_v1alpha
-  conclave/v1/auth conclave/v1/cluster conclave/v1/group conclave/v1/identity conclave/v1/lock conclave/v1/election conclave/v1/pool conclave/v1/queue conclave/v1/session)
-set(proto_files "")
-set(proto_sources "")
-foreach(name ${proto_names})
-  list(APPEND proto_files ${CMAKE_CURRENT_SOURCE_DIR}/${name}.proto)
-  list(APPEND proto_sources ${CONCLAVE_PROTO_GEN}/${name}.pb.cc)
-endforeach()
-set(proto_headers ${proto_sources})
-list(TRANSFORM proto_headers REPLACE "\\.cc$" ".h")
-add_custom_command(
-  OUTPUT ${proto_sources} ${proto_headers}
-  COMMAND protobuf::protoc --cpp_out=${CONCLAVE_PROTO_GEN} -I ${CMAKE_CURRENT_SOURCE_DIR} ${proto_files}
-  DEPENDS ${proto_files}
-  VERBATIM)
-add_library(conclave_proto STATIC ${proto_sources})
-target_include_directories(conclave_proto SYSTEM PUBLIC ${CONCLAVE_PROTO_GEN})
-target_compile_options(conclave_proto PRIVATE -w)
-target_link_libraries(conclave_proto PUBLIC protobuf::libprotobuf)
+
+# conclave_proto_library(TARGET NAME...) compiles the files NAME.proto into one library.
+function(conclave_proto_library target)
+  list(TRANSFORM ARGN REPLACE ".+" "${CMAKE_CURRENT_SOURCE_DIR}/\\0.proto" OUTPUT_VARIABLE files)
+  list(TRANSFORM ARGN REPLACE ".+" "${CONCLAVE_PROTO_GEN}/\\0.pb.cc" OUTPUT_VARIABLE sources)
+  list(TRANSFORM ARGN REPLACE ".+" "${CONCLAVE_PROTO_GEN}/\\0.pb.h" OUTPUT_VARIABLE headers)
+  add_custom_command(
+    OUTPUT ${sources} ${headers}
+    COMMAND protobuf::protoc --cpp_out=${CONCLAVE_PROTO_GEN} -I ${CMAKE_CURRENT_SOURCE_DIR} ${files}
+    DEPENDS ${files}
+    VERBATIM)
+  add_library(${target} STATIC ${sources})
+  target_include_directories(${target} SYSTEM PUBLIC ${CONCLAVE_PROTO_GEN})
+  target_compile_options(${target} PRIVATE -w)
+  target_link_libraries(${target} PUBLIC protobuf::libprotobuf)
+endfunction()
+
+# The client library links only our own packages, so that a program can bring etcd's and gRPC's.
+conclave_proto_library(conclave_native_proto
+  conclave/client/etcd_subset conclave/v1/auth conclave/v1/cluster conclave/v1/election conclave/v1/group
+  conclave/v1/identity conclave/v1/lock conclave/v1/pool conclave/v1/queue conclave/v1/session)
+if(PROJECT_IS_TOP_LEVEL)
+  conclave_proto_library(conclave_proto
+    etcd/auth etcd/election etcd/health etcd/kv etcd/lock etcd/rpc grpc/reflection_v1 grpc/reflection_v1alpha)
+  target_link_libraries(conclave_proto PUBLIC conclave_native_proto)
+  if(CONCLAVE_PRECOMPILED)
+    target_compile_definitions(conclave_proto INTERFACE CONCLAVE_LINKS_ETCD_PROTO)
+  endif()
+endif()

@@ -1,7 +1,7 @@
 # The session state machine has no IO, so that the simulator can run it too.
 conclave_library(conclave_session_core
   SOURCES observed_elections.cc owned_items.cc session_core.cc session_operations.cc
-  DEPENDS conclave_base conclave_proto)
+  DEPENDS conclave_base conclave_native_proto)
 target_include_directories(conclave_session_core PRIVATE ${CMAKE_CURRENT_SOURCE_DIR}/include)
 
 # The C++ client library. It is installed as one archive that includes its internal dependencies, with the headers
@@ -10,15 +10,25 @@ conclave_library(conclave_client
   SOURCES administration.cc client.cc consumer.cc election.cc election_observers.cc group.cc group_watch.cc held.cc
           held_claims.cc held_state.cc io.cc kv.cc names.cc pending_claim.cc pool.cc queue.cc session.cc
           session_manager.cc session_stream.cc unary_caller.cc worker.cc working_session.cc
-  DEPENDS conclave_base conclave_env conclave_net conclave_proto conclave_session_core Threads::Threads)
+  DEPENDS conclave_base conclave_env conclave_net conclave_native_proto conclave_session_core Threads::Threads)
 target_include_directories(conclave_client PUBLIC ${CMAKE_CURRENT_SOURCE_DIR}/include)
+
+# A project that uses FetchContent gets the public headers, but neither our internal ones nor our warning flags.
+if(NOT PROJECT_IS_TOP_LEVEL)
+  add_library(conclave_client_interface INTERFACE)
+  target_include_directories(conclave_client_interface SYSTEM INTERFACE ${CMAKE_CURRENT_SOURCE_DIR}/include)
+  target_compile_features(conclave_client_interface INTERFACE cxx_std_23)
+  target_link_libraries(conclave_client_interface INTERFACE $<LINK_ONLY:conclave_client>)
+  add_library(Conclave::client ALIAS conclave_client_interface)
+  return()
+endif()
 
 # ---- What programs outside of the tree build against: `cmake --install build/release --component client` ----
 include(GNUInstallDirs)
 include(CMakePackageConfigHelpers)
 add_library(conclave_client_package STATIC
   $<TARGET_OBJECTS:conclave_client> $<TARGET_OBJECTS:conclave_session_core> $<TARGET_OBJECTS:conclave_net>
-  $<TARGET_OBJECTS:conclave_env> $<TARGET_OBJECTS:conclave_base> $<TARGET_OBJECTS:conclave_proto>)
+  $<TARGET_OBJECTS:conclave_env> $<TARGET_OBJECTS:conclave_base> $<TARGET_OBJECTS:conclave_native_proto>)
 set_target_properties(conclave_client_package PROPERTIES
   OUTPUT_NAME conclave_client ARCHIVE_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/package LINKER_LANGUAGE CXX)
 install(TARGETS conclave_client_package ARCHIVE DESTINATION ${CMAKE_INSTALL_LIBDIR} COMPONENT client)
@@ -40,4 +50,4 @@ install(FILES ${CMAKE_BINARY_DIR}/package/conclave-client.pc DESTINATION ${CMAKE
 
 conclave_test(client_test
   SOURCES administration_test.cc client_test.cc
-  DEPENDS conclave_client)
+  DEPENDS conclave_client conclave_proto)

@@ -7,16 +7,16 @@
 #include <fmt/format.h>
 
 #include "client/io.h"
+#include "conclave/client/etcd_subset.pb.h"
 #include "conclave/election.h"
 #include "conclave/lock.h"
-#include "etcd/rpc.pb.h"
 
 namespace conclave::client {
 
 std::string Guard::compare() const {
-  etcdserverpb::Compare compare;
-  compare.set_target(etcdserverpb::Compare::CREATE);
-  compare.set_result(etcdserverpb::Compare::EQUAL);
+  etcd::Compare compare;
+  compare.set_target(etcd::Compare::CREATE);
+  compare.set_result(etcd::Compare::EQUAL);
   compare.set_key(key);
   compare.set_create_revision(create_revision);
   return compare.SerializeAsString();

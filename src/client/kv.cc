@@ -5,8 +5,8 @@
 
 #include "client/held_state.h"
 #include "client/unary.h"
+#include "conclave/client/etcd_subset.pb.h"
 #include "conclave/reasons.h"
-#include "etcd/rpc.pb.h"
 
 namespace conclave::client {
 namespace {
@@ -16,26 +16,26 @@ constexpr std::string_view kRangePath = "/etcdserverpb.KV/Range";
 constexpr std::string_view kDeletePath = "/etcdserverpb.KV/DeleteRange";
 constexpr std::string_view kTxnPath = "/etcdserverpb.KV/Txn";
 
-std::optional<KeyValue> first_of(const etcdserverpb::RangeResponse& range) {
+std::optional<KeyValue> first_of(const etcd::RangeResponse& range) {
   if (range.kvs_size() == 0) return std::nullopt;
   const auto& kv = range.kvs(0);
   return KeyValue{
       .key = kv.key(), .value = kv.value(), .create_revision = kv.create_revision(), .mod_revision = kv.mod_revision()};
 }
 
-etcdserverpb::TxnRequest request_of(const Transaction& transaction) {
-  etcdserverpb::TxnRequest request;
+etcd::TxnRequest request_of(const Transaction& transaction) {
+  etcd::TxnRequest request;
   for (const Guard& guard : transaction.when) {
-    etcdserverpb::Compare& compare = *request.add_compare();
-    compare.set_target(etcdserverpb::Compare::CREATE);
-    compare.set_result(etcdserverpb::Compare::EQUAL);
+    etcd::Compare& compare = *request.add_compare();
+    compare.set_target(etcd::Compare::CREATE);
+    compare.set_result(etcd::Compare::EQUAL);
     compare.set_key(guard.key);
     compare.set_create_revision(guard.create_revision);
     // On failure, read each guard's key to find out which guard failed.
     request.add_failure()->mutable_request_range()->set_key(guard.key);
   }
   for (const Transaction::Put& put : transaction.puts) {
-    etcdserverpb::PutRequest& made = *request.add_success()->mutable_request_put();
+    etcd::PutRequest& made = *request.add_success()->mutable_request_put();
     made.set_key(put.key);
     made.set_value(put.value);
     made.set_lease(put.lease);
@@ -55,7 +55,7 @@ struct TransactionResult {
 
 std::expected<TransactionResult, Error> parse_result(Io& io, const Transaction& transaction) {
   const bool changes = !transaction.puts.empty() || !transaction.erasures.empty();
-  const auto response = call_unary<etcdserverpb::TxnResponse>(
+  const auto response = call_unary<etcd::TxnResponse>(
       io, kTxnPath, request_of(transaction),
       changes ? UnaryCaller::RetryPolicy::kNonIdempotent : UnaryCaller::RetryPolicy::kIdempotent);
   if (!response) return std::unexpected(response.error());
@@ -81,29 +81,29 @@ std::expected<TransactionResult, Error> parse_result(Io& io, const Transaction& 
 Kv::Kv(std::shared_ptr<Io> io) : io_(std::move(io)) {}
 
 std::expected<int64_t, Error> Kv::put(std::string key, std::string value) {
-  etcdserverpb::PutRequest request;
+  etcd::PutRequest request;
   request.set_key(std::move(key));
   request.set_value(std::move(value));
   const auto response =
-      call_unary<etcdserverpb::PutResponse>(*io_, kPutPath, request, UnaryCaller::RetryPolicy::kNonIdempotent);
+      call_unary<etcd::PutResponse>(*io_, kPutPath, request, UnaryCaller::RetryPolicy::kNonIdempotent);
   if (!response) return std::unexpected(response.error());
   return response->header().revision();
 }
 
 std::expected<std::optional<KeyValue>, Error> Kv::get(std::string key) {
-  etcdserverpb::RangeRequest request;
+  etcd::RangeRequest request;
   request.set_key(std::move(key));
   const auto response =
-      call_unary<etcdserverpb::RangeResponse>(*io_, kRangePath, request, UnaryCaller::RetryPolicy::kIdempotent);
+      call_unary<etcd::RangeResponse>(*io_, kRangePath, request, UnaryCaller::RetryPolicy::kIdempotent);
   if (!response) return std::unexpected(response.error());
   return first_of(*response);
 }
 
 std::expected<bool, Error> Kv::erase(std::string key) {
-  etcdserverpb::DeleteRangeRequest request;
+  etcd::DeleteRangeRequest request;
   request.set_key(std::move(key));
-  const auto response = call_unary<etcdserverpb::DeleteRangeResponse>(*io_, kDeletePath, request,
-                                                                      UnaryCaller::RetryPolicy::kNonIdempotent);
+  const auto response =
+      call_unary<etcd::DeleteRangeResponse>(*io_, kDeletePath, request, UnaryCaller::RetryPolicy::kNonIdempotent);
   if (!response) return std::unexpected(response.error());
   return response->deleted() > 0;
 }

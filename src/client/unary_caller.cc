@@ -7,8 +7,8 @@
 #include <fmt/format.h>
 
 #include "client/promise.h"
+#include "conclave/client/etcd_subset.pb.h"
 #include "conclave/reasons.h"
-#include "etcd/rpc.pb.h"
 
 namespace conclave::client {
 namespace {
@@ -62,7 +62,7 @@ bool is_temporary_error(const net::GrpcStatus& status) {
 
 // A server without a leader would stall a write that another server could accept.
 bool has_no_leader(std::string_view status) {
-  etcdserverpb::StatusResponse response;
+  etcd::StatusResponse response;
   return response.ParseFromString(std::string(status)) && response.has_header() && response.leader() == 0;
 }
 
@@ -160,13 +160,13 @@ void UnaryCaller::begin(std::string_view path, std::string request, RetryPolicy 
 }
 
 void UnaryCaller::log_in(size_t endpoint, Duration timeout, AnswerCallback on_result) {
-  etcdserverpb::AuthenticateRequest request;
+  etcd::AuthenticateRequest request;
   request.set_name(credentials_->user);
   request.set_password(credentials_->password);
   begin(kLoginPath, request.SerializeAsString(), RetryPolicy::kIdempotent, timeout, true, endpoint,
         [this, on_result = std::move(on_result)](Answer answer) mutable {
           if (is_shut_down_) return;
-          etcdserverpb::AuthenticateResponse response;
+          etcd::AuthenticateResponse response;
           is_access_control_off_ = answer.status.message == kAccessControlOff;
           if (is_access_control_off_) {
             answer.status = {};

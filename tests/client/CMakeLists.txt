@@ -14,7 +14,7 @@ foreach(suite OneServer OneServerTls ThreeServers)
 endforeach()
 # The install tests are skipped under sanitizers, because the external programs would need the same flags.
 if(NOT CONCLAVE_SANITIZE AND NOT CONCLAVE_FUZZ)
-  foreach(suite ByCMake ByPkgConfig)
+  foreach(suite ByCMake ByPkgConfig ByFetchContent)
     add_test(NAME client.install.${suite}
       COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/install_test.py --conclave $<TARGET_FILE:conclave>
               --build ${CMAKE_BINARY_DIR} --compiler ${CMAKE_CXX_COMPILER} ${suite})

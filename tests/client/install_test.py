@@ -139,6 +139,7 @@ class ByPkgConfig(Installed):
         environment = {"PATH": "/usr/bin:/bin", "PKG_CONFIG_PATH": str(found)}
         flags = run("pkg-config", "--cflags", "conclave-client", env=environment).split()
         libraries = run("pkg-config", "--libs", "conclave-client", env=environment).split()
+        cls.flags, cls.libraries = flags, libraries
         for name, source in EXAMPLES.items():
             run(OPTIONS.compiler, "-std=c++23", "-Wall", "-Wextra", "-Werror", *flags,
                 cls.directory / "examples" / source, "-o", cls.programs / name, *libraries)
@@ -160,6 +161,40 @@ class ByPkgConfig(Installed):
     def test_the_programs_run(self):
         self.assertIn("after closing: gone", run(self.programs / "session", self.cluster.endpoints))
         self.assertEqual(len(run(self.programs / "lock", self.cluster.endpoints, "3").splitlines()), 3)
+
+    def test_a_program_may_link_its_own_etcd_messages(self):
+        (self.directory / "own.proto").write_text('syntax = "proto3"; package etcdserverpb; message PutRequest { bytes key = 1; }')
+        run("protoc", "--cpp_out=.", "own.proto", cwd=self.directory)
+        program = self.programs / "with_etcd"
+        run(OPTIONS.compiler, "-std=c++23", *self.flags, "examples/session.cc", "own.pb.cc", "-o", program, *self.libraries,
+            cwd=self.directory)
+        self.assertIn("after closing: gone", run(program, self.cluster.endpoints))
+
+
+class ByFetchContent(Installed):
+    @classmethod
+    def build_programs(cls):
+        # A repository of its own lets the test see uncommitted changes, and work without our git history.
+        repository = cls.directory / "conclave"
+        for folder in ("cmake", "proto", "src"):
+            shutil.copytree(ROOT / folder, repository / folder)
+        shutil.copy(ROOT / "CMakeLists.txt", repository)
+        for command in (["init", "-b", "main"], ["add", "."], ["commit", "--no-gpg-sign", "-m", "Test"]):
+            run("git", "-c", "user.name=test", "-c", "user.email=test@localhost", *command, cwd=repository)
+        (cls.directory / "CMakeLists.txt").write_text(f"""
+            cmake_minimum_required(VERSION 3.25)
+            project(user CXX)
+            include(FetchContent)
+            FetchContent_Declare(Conclave GIT_REPOSITORY {repository.as_uri()} GIT_TAG main)
+            FetchContent_MakeAvailable(Conclave)
+            add_executable(session examples/session.cc)
+            target_link_libraries(session Conclave::client)
+        """)
+        run("cmake", "-S", cls.directory, "-B", cls.programs, "-G", "Ninja", f"-DCMAKE_CXX_COMPILER={OPTIONS.compiler}")
+        run("cmake", "--build", cls.programs, "-j", "2")
+
+    def test_the_program_runs(self):
+        self.assertIn("after closing: gone", run(self.programs / "session", self.cluster.endpoints))
 
 
 def main():
