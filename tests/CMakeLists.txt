@@ -23,6 +23,7 @@ conclave_test(session_core_test
 
 # The house itself: arrows between folders, and the commands that the documents show.
 add_test(NAME house.dependencies COMMAND /usr/bin/python3 ${CMAKE_SOURCE_DIR}/tools/check_dependencies.py)
+add_test(NAME house.sizes COMMAND /usr/bin/python3 ${CMAKE_SOURCE_DIR}/tools/check_sizes.py)
 add_test(NAME house.planted COMMAND /usr/bin/python3 ${CMAKE_SOURCE_DIR}/tools/planted.py --check)
 add_test(NAME house.dependency_check COMMAND /usr/bin/python3 ${CMAKE_SOURCE_DIR}/tools/check_dependencies_test.py)
 add_test(NAME house.lint COMMAND ${CMAKE_SOURCE_DIR}/tools/lint.sh)
