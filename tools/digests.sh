@@ -16,7 +16,7 @@ for compiler in g++ clang++-19; do
     fi
     cmake --build "$build" -j "$jobs" --target simulate keyspace_digest > /dev/null
     lines=""
-    for suite in world raft node access; do
+    for suite in world raft node layers access; do
       lines+="$suite $("$build/simulate" $suite --seeds 1-10 --seconds 20 --jobs "$jobs" | grep -o 'digest[ :=]*[0-9a-f]\{8,\}' | tail -1)"$'\n'
     done
     lines+="keyspace $("$build/keyspace_digest" | tail -1)"$'\n'
