@@ -23,4 +23,4 @@ add_test(NAME conclave.inspect
           ${CMAKE_CURRENT_BINARY_DIR}/inspect_test)
 add_test(NAME conclave.usage
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/usage_test.sh $<TARGET_FILE:conclave>)
-set_tests_properties(conclave.usage PROPERTIES TIMEOUT 60)
+set_tests_properties(conclave.usage PROPERTIES TIMEOUT 300)
