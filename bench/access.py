@@ -18,6 +18,7 @@ import json
 import os
 import pathlib
 import re
+import signal
 import socket
 import statistics
 import subprocess
@@ -35,8 +36,7 @@ PASSWORD = "a password for measuring"
 LOGIN_USERS = [f"user{number}" for number in range(100)]
 LOGINS_PER_USER = 100
 GUESSES_PER_SECOND = 1000
-# `conclave bench` warms up for at least this long before the time that it is given.
-WARM_UP_SECONDS = 0.2
+SLICE_SECONDS = 0.05
 
 Figures = dict[str, float]
 
@@ -102,46 +102,66 @@ def cpu_seconds(servers: cluster.Cluster) -> float:
     return sum(time.clock_gettime(~server.pid << 3 | 2) for server in servers.servers)
 
 
-def run_load(servers: cluster.Cluster, workload: str, seconds: float, *arguments: str) -> Figures:
+def start_load(servers: cluster.Cluster, workload: str, seconds: float, *arguments: str) -> subprocess.Popen[str]:
     # As many connections to each server, so that it does not matter which one leads.
     command = [servers.binary, "bench", "kv", "--endpoints", servers.endpoints, "--workload", workload, "--keys", "1000",
                "--connections", "3", "--for", f"{round(seconds * 1000)}ms", "--json", *arguments]
     password = {"CONCLAVE_PASSWORD": PASSWORD} if "--user" in arguments else {}
-    done = subprocess.run(command, env=os.environ | password, stdout=subprocess.PIPE, text=True, check=True, timeout=seconds + 60)
-    figures: Figures = json.loads(done.stdout.splitlines()[-1])
-    if figures["errors"] > 0:
-        raise RuntimeError(done.stdout)
+    return subprocess.Popen(command, env=os.environ | password, stdout=subprocess.PIPE, text=True)
+
+
+def result_of(load: subprocess.Popen[str]) -> Figures:
+    output = load.communicate()[0]
+    figures: Figures = json.loads(output.splitlines()[-1]) if load.returncode == 0 else {}
+    if figures.get("errors") != 0:
+        raise RuntimeError(output)
     return figures
+
+
+def summarise(pairs: list[tuple[float, float]]) -> Figures:
+    """Each pair has the measured side and the baseline of one round."""
+    ratios = [measured / baseline for measured, baseline in pairs]
+    return {"us": statistics.median(pair[0] for pair in pairs), "baseline_us": statistics.median(pair[1] for pair in pairs),
+            "ratio": statistics.median(ratios), "ratio_min": min(ratios), "ratio_max": max(ratios)}
 
 
 def alternate(rounds: int, measured: Callable[[], float], baseline: Callable[[], float]) -> Figures:
     results = [{side: side() for side in ((baseline, measured) if number % 2 else (measured, baseline))} for number in range(rounds)]
-    ratios = [result[measured] / result[baseline] for result in results]
-    return {"us": statistics.median(result[measured] for result in results),
-            "baseline_us": statistics.median(result[baseline] for result in results),
-            "ratio": statistics.median(ratios), "ratio_min": min(ratios), "ratio_max": max(ratios)}
+    return summarise([(result[measured], result[baseline]) for result in results])
 
 
-def cpu_us_per_call(servers: cluster.Cluster, workload: str, seconds: float, *arguments: str) -> float:
-    """Samples the middle of a load, which leaves out the login and the puts that prepare for gets."""
-    def calls() -> int:
-        return counted(servers, f'grpc_server_started_total.*grpc_method="{"Range" if workload == "get" else "Put"}"')
+def cpu_round(enabled: cluster.Cluster, disabled: cluster.Cluster, workload: str, seconds: float) -> tuple[float, float]:
+    """Returns the microseconds of CPU time per call on both sides, without the login and the puts that prepare for gets.
 
-    idle = calls()
-    with concurrent.futures.ThreadPoolExecutor(1) as pool:
-        load = pool.submit(run_load, servers, workload, seconds, "--clients", "48", *arguments)
-        cluster.wait_until("the load begins", lambda: load.done() or calls() > idle)
-        time.sleep(WARM_UP_SECONDS / 2)
-        calls_before, cpu_before = calls(), cpu_seconds(servers)
-        time.sleep(seconds)
-        calls_after, cpu_after = calls(), cpu_seconds(servers)
-        load.result()
-    return (cpu_after - cpu_before) * 1e6 / (calls_after - calls_before)
+    The two loads take turns in short slices, because a shared machine's speed drifts by far more than 3 % within a second.
+    """
+    def sample(servers: cluster.Cluster) -> tuple[float, int]:
+        method = "Range" if workload == "get" else "Put"
+        return cpu_seconds(servers), counted(servers, f'grpc_server_started_total.*grpc_method="{method}"')
+
+    with contextlib.ExitStack() as stack:
+        def paused_load(servers: cluster.Cluster, *arguments: str) -> subprocess.Popen[str]:
+            idle = sample(servers)[1]
+            load = start_load(servers, workload, 2 * seconds + 1, "--clients", "48", *arguments)
+            stack.callback(result_of, load)
+            stack.callback(load.send_signal, signal.SIGCONT)
+            cluster.wait_until("the load begins", lambda: load.poll() is not None or sample(servers)[1] > idle)
+            load.send_signal(signal.SIGSTOP)
+            return load
+
+        loads = [paused_load(enabled, "--user", USER), paused_load(disabled)]
+        before = [sample(enabled), sample(disabled)]
+        for load in loads * max(1, round(seconds / SLICE_SECONDS)):
+            load.send_signal(signal.SIGCONT)
+            time.sleep(SLICE_SECONDS)
+            load.send_signal(signal.SIGSTOP)
+        after = [sample(enabled), sample(disabled)]
+    measured, baseline = ((end[0] - start[0]) * 1e6 / (end[1] - start[1]) for start, end in zip(before, after, strict=True))
+    return measured, baseline
 
 
 def measure_cpu(enabled: cluster.Cluster, disabled: cluster.Cluster, workload: str, rounds: int, seconds: float) -> Figures:
-    return alternate(rounds, lambda: cpu_us_per_call(enabled, workload, seconds, "--user", USER),
-                     lambda: cpu_us_per_call(disabled, workload, seconds)) | {"target_ratio": 1.03}
+    return summarise([cpu_round(enabled, disabled, workload, seconds) for _ in range(rounds)]) | {"target_ratio": 1.03}
 
 
 def measure_logins(server: cluster.Server) -> Figures:
@@ -229,7 +249,7 @@ def measure_guessing(servers: cluster.Cluster, rounds: int, seconds: float) -> F
     def p99_us(ports: list[int], cpu_share_min: float, runs: list[Figures]) -> float:
         restart(servers)
         with concurrent.futures.ThreadPoolExecutor(1) as pool:
-            load = pool.submit(run_load, servers, "put", seconds, "--clients", "3", "--user", USER)
+            load = pool.submit(result_of, start_load(servers, "put", seconds, "--clients", "3", "--user", USER))
             runs.append(guesser.run(ports, load.done, cpu_share_min))
         for outcome in outcomes:
             outcomes[outcome] += counted(servers, f'conclave_auth_logins_total.outcome="{outcome}"')
