@@ -10,7 +10,7 @@ conclave_library(conclave_keyspace_model
   SOURCES testing/comparison.cc testing/model.cc testing/model_validation.cc testing/scripts.cc
   DEPENDS conclave_keyspace)
 
-conclave_test(keyspace_model_test
+conclave_test(keyspace_model_test CPU_BOUND
   SOURCES model_test.cc
   DEPENDS conclave_keyspace_model
   TIMEOUT 600)

@@ -13,10 +13,10 @@ conclave_library(conclave_net
 target_compile_definitions(conclave_net PRIVATE ASIO_STANDALONE ASIO_NO_DEPRECATED)
 target_link_libraries(conclave_net PUBLIC ${NGHTTP2} Threads::Threads
                       PRIVATE OpenSSL::SSL OpenSSL::Crypto ZLIB::ZLIB)
-conclave_test(net_test
+conclave_test(net_test CPU_BOUND
   SOURCES address_test.cc alarm_test.cc connections_test.cc dialer_test.cc frame_allocator_test.cc grpc_framing_test.cc
           gzip_test.cc http1_test.cc http2_hostile_test.cc http2_request_test.cc identity_test.cc keep_alive_test.cc
           loop_test.cc origin_guard_test.cc peer_links_test.cc request_fields_test.cc server_test.cc tls_links_test.cc
           tls_test.cc
   DEPENDS conclave_net
-  PRECOMPILES gtest/gtest.h net/server.h)
+  PRECOMPILES net/server.h)

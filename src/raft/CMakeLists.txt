@@ -6,7 +6,7 @@ conclave_library(conclave_raft
 conclave_library(conclave_raft_testing
   SOURCES testing/cluster.cc testing/durable.cc testing/invariants.cc
   DEPENDS conclave_raft)
-conclave_test(raft_test
+conclave_test(raft_test CPU_BOUND
   SOURCES chaos_test.cc dissertation_test.cc hostile_test.cc log_test.cc raft_test.cc recovery_test.cc script_test.cc
   DEPENDS conclave_raft_testing)
 if(TARGET raft_test)

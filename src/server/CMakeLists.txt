@@ -23,4 +23,4 @@ conclave_test(server_test
           round_trips_test.cc slow_write_monitor_test.cc status_exchange_test.cc storage_threads_test.cc
           unreachable_peers_test.cc
   DEPENDS conclave_server
-  PRECOMPILES gtest/gtest.h node/replica.h)
+  PRECOMPILES node/replica.h)
