@@ -80,6 +80,19 @@ class Queues(conclave_cli.Cli):
         self.assertEqual([worker.stdout.readline() for _ in range(3)], ["1\n", "2\n", "3\n"])
         self.wait_status(waiting=0, later=0, running=0)
 
+    def test_the_corrupt_alarm_ends_a_new_worker_and_a_lock_request(self):
+        def alarm(action):
+            url = f"http://{self.cluster.endpoints.split(',')[0]}/v3/maintenance/alarm"
+            urllib.request.urlopen(url, json.dumps({"action": action, "alarm": "CORRUPT"}).encode(), timeout=LIMIT).close()
+            # A linearizable read makes each server apply the change.
+            for endpoint in self.cluster.endpoints.split(","):
+                self.cli("kv", "get", self.queue, "--endpoints", endpoint, code=None)
+
+        alarm("ACTIVATE")
+        self.addCleanup(alarm, "DEACTIVATE")
+        for command in (["lock"], ["queue", "work"]):
+            self.assertIn("CORRUPT", self.cli(*command, self.queue, "--", "true", code=FALSE).stderr)
+
     def test_a_script_takes_a_task_and_ends_it(self):
         self.out("queue", "put", self.queue, "x", "--task", "a")
         ticket, value = self.out("queue", "take", self.queue, "--for", "1m").splitlines()
