@@ -99,7 +99,7 @@ enum class GrpcCode : uint8_t {
   X(kWatchDuplicateId, kInvalidArgument, "mvcc: duplicate watch ID provided on the WatchStream")                     \
   X(kWatchEmptyRange, kInvalidArgument, "mvcc: watcher range is empty")                                              \
   X(kWatchTooMany, kResourceExhausted, "mvcc: too many watchers on this stream")                                     \
-  /* Errors that etcd does not have. */                                                                             \
+  /* Errors that etcd does not have. */                                                                              \
   X(kMalformed, kInvalidArgument, "MALFORMED_REQUEST")                                                               \
   X(kUnknownEnum, kInvalidArgument, "UNKNOWN_ENUM_VALUE")                                                            \
   X(kUnknownCommand, kUnimplemented, "UNKNOWN_COMMAND")                                                              \
@@ -111,7 +111,7 @@ enum class GrpcCode : uint8_t {
   X(kGuardFailed, kFailedPrecondition, "GUARD_FAILED")                                                               \
   X(kTooManyMembers, kFailedPrecondition, "TOO_MANY_MEMBERS")                                                        \
   X(kDiskFull, kResourceExhausted, "the leader's disk is full; nothing was done")                                    \
-  /* Despite this error, the command took effect. */                                                                               \
+  /* Despite this error, the command took effect. */                                                                 \
   X(kAnswerTooLarge, kOutOfRange, "APPLIED_BUT_ANSWER_TOO_LARGE")                                                    \
   X(kReservedKeys, kPermissionDenied,                                                                                \
     "keys below /.conclave/ are written by the services they belong to, and by nobody else")                         \

@@ -41,7 +41,7 @@ class MemberChangeQueue {
     MemberChange change;
     Instant deadline;
     State state = State::kWaiting;
-    // A local request has a ticket. A request from a peer has `from`, `boot` and `id` instead.
+    // A local request has `request_id`. A request from a peer has `from`, `boot` and `id` instead.
     RequestId request_id = 0;
     NodeId from;
     Boot boot;

@@ -57,7 +57,7 @@ class ReadQueue {
   };
   // A batch of leases to renew or query, which gets one response.
   struct LeaseRequest {
-    // A local request has a ticket and a deadline. A request from a peer has `from`, `boot` and `id`.
+    // A local request has `request_id` and a deadline. A request from a peer has `from`, `boot` and `id`.
     RequestId request_id = 0;
     Instant deadline = kNever;
     NodeId from;

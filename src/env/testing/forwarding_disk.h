@@ -12,7 +12,9 @@ class ForwardingDisk : public Disk {
   explicit ForwardingDisk(Disk& disk) : disk_(disk) {}
   std::atomic<bool> full = false;  // makes free_bytes() return zero
 
-  Result<std::unique_ptr<File>> open(std::string_view path, OpenOptions options) override { return disk_.open(path, options); }
+  Result<std::unique_ptr<File>> open(std::string_view path, OpenOptions options) override {
+    return disk_.open(path, options);
+  }
   Status remove(std::string_view path) override { return disk_.remove(path); }
   Status rename(std::string_view from, std::string_view to) override { return disk_.rename(from, to); }
   Status create_directory(std::string_view path) override { return disk_.create_directory(path); }
