@@ -40,8 +40,9 @@ class World {
 
   void add_worker(size_t number, uint32_t capacity) {
     turn([&] {
-      planner_.set_worker(now_, fmt::format("worker-{}", number),
-                          {.lease = LeaseId(static_cast<int64_t>(number) + 1), .record_at = {}, .capacity = capacity});
+      planner_.set_worker(
+          now_, fmt::format("worker-{}", number),
+          {.lease = LeaseId(static_cast<int64_t>(number) + 1), .record_written_at = {}, .capacity = capacity});
     });
   }
   void make_items() {

@@ -123,9 +123,9 @@ class ThreeNodeCluster {
   void compact() {
     const LogIndex at = committed();
     for (size_t i = 0; i < kServers; ++i) {
-      step(i,
-           Compact{.mark = {.last = servers_[i]->log().position_at(at), .membership = servers_[i]->membership_at(at)},
-                   .keep_from = at.next()});
+      step(i, Compact{.metadata = {.last = servers_[i]->log().position_at(at),
+                                   .membership = servers_[i]->membership_at(at)},
+                      .keep_from = at.next()});
     }
     settle();
     compacted_ = at;

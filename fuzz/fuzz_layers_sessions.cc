@@ -40,8 +40,10 @@ void check_records(ByteView bytes) {
   check_record<TaskRecord>(bytes);
   if (const auto created = decode_delay_record(bytes))
     require(decode_delay_record(encode_delay_record(*created)) == created);
-  if (const auto task = split_task(bytes, kTaskRecords)) require(task_record_key(task->queue, task->task) == bytes);
-  if (const auto worker = split_worker(bytes)) require(worker_record_key(worker->pool, worker->worker) == bytes);
+  if (const auto task = parse_task_record_key(bytes, kTaskRecordPrefix))
+    require(task_record_key(task->queue, task->task) == bytes);
+  if (const auto worker = parse_worker_record_key(bytes))
+    require(worker_record_key(worker->pool, worker->worker) == bytes);
   const OwnerValue owner = owner_value_of(bytes);
   if (!owner.next.empty()) require(encode_owner(owner.worker, owner.next) == bytes);
   std::string name;

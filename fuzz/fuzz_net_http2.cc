@@ -120,11 +120,12 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   Loop loop(clock);
   Echo service;
   Host host;
-  BufferedBytes held;
+  BufferedBytes buffered_bytes;
   FrameAllocator memory(1);
   const OriginGuard guard({});
-  const auto protocol = make_http2_protocol(host, {.loop = loop, .service = service, .guard = guard, .held = held},
-                                            {.streams_per_connection_max = 100}, memory);
+  const auto protocol =
+      make_http2_protocol(host, {.loop = loop, .service = service, .guard = guard, .buffered_bytes = buffered_bytes},
+                          {.streams_per_connection_max = 100}, memory);
   protocol->on_bytes("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
   std::string out;
   while (!bytes.empty() && !protocol->is_finished()) {
@@ -140,6 +141,6 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   protocol->end();
   service.answer_late();
   ASSERT_CMP(handlers, ==, 0);
-  ASSERT(held.requests == 0 && held.responses == 0);
+  ASSERT(buffered_bytes.requests == 0 && buffered_bytes.responses == 0);
   return 0;
 }

@@ -44,11 +44,12 @@ bool AccessCheck::allows(const Caller& caller, const RequiredPermissions& requir
 }
 
 void AccessCheck::report_violation(const Call& call, std::string_view what) {
-  check_.report_violation(fmt::format(
-      "{} with {} {}. It needs {}, and began at index {} on server {}, which was at {}. "
-      "The rules at index {}, unchanged since {}: {}",
-      call.request.path, describe(call.request.caller), what, describe(call.request.required_permissions),
-      call.start_index, call.server, call.server_start_index, index_, history_.back().index, describe(rules())));
+  check_.report_violation(
+      fmt::format("{} with {} {}. It needs {}, and began at index {} on server {}, which was at {}. "
+                  "The rules at index {}, unchanged since {}: {}",
+                  call.request.path, describe(call.request.caller), what, describe(call.request.required_permissions),
+                  call.start_index, call.server, call.server_start_index, applied_index_, history_.back().index,
+                  describe(rules())));
 }
 
 // --- Calls.
@@ -59,8 +60,8 @@ std::string AccessCheck::entry_name(const keyspace::CommandHeader& header, const
 }
 
 std::shared_ptr<AccessCheck::Call> AccessCheck::begin(AccessRequest request, NodeId server, LogIndex applied) {
-  auto call = std::make_shared<Call>(
-      Call{.request = std::move(request), .server = server, .start_index = index_, .server_start_index = applied});
+  auto call = std::make_shared<Call>(Call{
+      .request = std::move(request), .server = server, .start_index = applied_index_, .server_start_index = applied});
   if (!call->request.entry.empty()) {
     std::shared_ptr<Call>& writer = write_calls_[{server, call->request.entry}];
     if (writer != nullptr && writer->outcome == AccessOutcome::kUnknown) return nullptr;
@@ -144,10 +145,11 @@ void AccessCheck::on_command(const NodeCheck::AppliedCommand& command) {
   // The oracle still holds the state from just before this entry.
   for (const std::shared_ptr<Call>& call : open_calls_) evaluate_against_current_state(*call);
   check_entry(command);
-  index_ = command.index;
+  applied_index_ = command.index;
   for (const NodeCheck::RecordChange& change : command.records) apply_record_change(change, command.header.kind);
-  if (history_.back().index != index_) return;
-  if (NodeServer::is_verbose()) std::fputs(fmt::format("rules at {}: {}\n", index_, describe(rules())).c_str(), stderr);
+  if (history_.back().index != applied_index_) return;
+  if (NodeServer::is_verbose())
+    std::fputs(fmt::format("rules at {}: {}\n", applied_index_, describe(rules())).c_str(), stderr);
   if (rules_changed_) rules_changed_();
 }
 
@@ -175,7 +177,7 @@ void AccessCheck::check_entry(const NodeCheck::AppliedCommand& command) {
 }
 
 void AccessCheck::on_event(int64_t revision, const NodeCheck::Event& event) {
-  index_by_revision_[revision] = index_;
+  index_by_revision_[revision] = applied_index_;
   if (event.lease.is_set()) {
     lease_by_key_[event.key] = event.lease.value();
   } else {
@@ -184,19 +186,19 @@ void AccessCheck::on_event(int64_t revision, const NodeCheck::Event& event) {
 }
 
 AccessRules& AccessCheck::next_rules() {
-  if (history_.back().index != index_) history_.push_back({.index = index_, .rules = rules()});
+  if (history_.back().index != applied_index_) history_.push_back({.index = applied_index_, .rules = rules()});
   return history_.back().rules;
 }
 
 void AccessCheck::apply_record_change(const NodeCheck::RecordChange& change, CommandKind kind) {
-  if (change.key == access::kStateRecord) {
+  if (change.key == access::kStateRecordKey) {
     access::State state;
     ASSERT(access::decode(change.value, state));
     next_rules().enabled = state.enabled;
-  } else if (change.key.starts_with(access::kRoleRecords)) {
-    apply_role_change(change.key.substr(access::kRoleRecords.size()), change);
-  } else if (change.key.starts_with(access::kUserRecords)) {
-    apply_user_change(change.key.substr(access::kUserRecords.size()), change);
+  } else if (change.key.starts_with(access::kRoleRecordPrefix)) {
+    apply_role_change(change.key.substr(access::kRoleRecordPrefix.size()), change);
+  } else if (change.key.starts_with(access::kUserRecordPrefix)) {
+    apply_user_change(change.key.substr(access::kUserRecordPrefix.size()), change);
   } else if (change.key.starts_with(keyspace::kSessionUserRecords) && change.is_put) {
     const Owner owner{.user = keyspace::decode_number_record(change.value),
                       .adopted_session = kind != CommandKind::kSessionOpen};
@@ -237,7 +239,8 @@ void AccessCheck::apply_user_change(const std::string& name, const NodeCheck::Re
     if (role_ids_.contains(role) && role_ids_.at(role) == id) user.roles.insert(role);
   }
   const bool has_new_password = record.password_hash != before.password_hash;
-  if (has_new_password || record.since != before.since) user.generation = index_.value();
+  if (has_new_password || record.credentials_revision != before.credentials_revision)
+    user.generation = applied_index_.value();
   if (!has_new_password) return;
   const auto password = std::find_if(passwords_.rbegin(), passwords_.rend(), [&](const std::string& each) {
     return access::verify_password(each, record.password_hash);

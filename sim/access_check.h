@@ -1,8 +1,8 @@
-// AccessCheck: the oracle of suite access. It follows users, roles and the keys of leases through the one history, and
-// judges every call by its own rules (sim/access_rules.h):
+// AccessCheck is the oracle of the `access` suite. It tracks users, roles and each lease's keys along the committed
+// log, and judges every call with a separate implementation of the rules (sim/access_rules.h):
 //   - a write takes effect only if the state right before its entry allows it, and a refused one never does;
 //   - a call succeeds only if some state during the call allows it, and is refused only if some such state forbids it.
-//     Giving back needs nothing, so it is never refused;
+//     Releasing what the caller holds needs no permission, so it is never refused;
 //   - a serializable read or a watch may also be allowed by the older state of the server that answers it;
 //   - an event reaches a watcher only if the watcher had the right at or after the event's entry;
 //   - a login succeeds only with a password that the user had during the call;
@@ -114,7 +114,7 @@ class AccessCheck final : public NodeCheck::Observer {
   NodeCheck& check_;
   RunResult& result_;
   std::function<void()> rules_changed_;
-  LogIndex index_;
+  LogIndex applied_index_;
   std::vector<Version> history_;
   std::map<int64_t, LogIndex> index_by_revision_;  // maps a revision to its log index
   std::map<std::string, int64_t> lease_by_key_;    // maps a key to its lease

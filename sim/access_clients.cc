@@ -12,7 +12,7 @@ using std::chrono::milliseconds;
 using std::chrono::seconds;
 using Answer = AccessCluster::Answer;
 
-constexpr const char* kSecret = "the secret of every session";
+constexpr const char* kSessionSecret = "the secret of every session";
 constexpr uint64_t kOperationsPerSession = 8;
 constexpr size_t kPendingChangesMax = 4;
 // How many requests are drawn in search of one that the old and the new rules judge differently.
@@ -20,7 +20,7 @@ constexpr int kProbeAttempts = 32;
 
 void fill_session_identity(v1::SessionIdentity& identity, int64_t session, uint64_t sequence) {
   identity.set_session(session);
-  identity.set_secret(kSecret);
+  identity.set_secret(kSessionSecret);
   identity.set_incarnation(1);
   identity.set_sequence(sequence);
 }
@@ -164,7 +164,7 @@ void AccessClients::open_session() {
   const Session session{.id = ++last_lease_id_, .user = draw_user(random_)};
   v1::OpenSession message;
   message.set_session(session.id);
-  message.set_secret(kSecret);
+  message.set_secret(kSessionSecret);
   message.set_ttl_ms(3000);
   AccessRequest request{.path = "/conclave.v1.Sessions/Open",
                         .message = message.SerializeAsString(),

@@ -83,7 +83,7 @@ void AccessCluster::transfer_leadership() {
 
 // --- Calls.
 
-std::shared_ptr<AccessCheck::Call> AccessCluster::begin(size_t node, AccessRequest request) {
+std::shared_ptr<AccessCheck::Call> AccessCluster::start_call(size_t node, AccessRequest request) {
   return is_up(node) ? access_check_.begin(std::move(request), SimNetwork::id_of(node), applied(node)) : nullptr;
 }
 
@@ -106,8 +106,8 @@ void AccessCluster::call(size_t node, AccessRequest request, Done done) {
     Done done;
     bool has_ended = false;
   };
-  const auto pending =
-      std::make_shared<Pending>(Pending{.answer = {.call = begin(node, std::move(request))}, .done = std::move(done)});
+  const auto pending = std::make_shared<Pending>(
+      Pending{.answer = {.call = start_call(node, std::move(request))}, .done = std::move(done)});
   const auto end = [this, pending](AccessOutcome outcome) {
     if (std::exchange(pending->has_ended, true)) return;
     pending->answer.outcome = outcome;
@@ -135,7 +135,7 @@ void AccessCluster::call(size_t node, AccessRequest request, Done done) {
 }
 
 void AccessCluster::watch(size_t node, AccessRequest request, Duration time) {
-  const std::shared_ptr<AccessCheck::Call> watch = begin(node, std::move(request));
+  const std::shared_ptr<AccessCheck::Call> watch = start_call(node, std::move(request));
   if (watch == nullptr) return;
   after(time, [this, watch] { access_check_.end(watch, AccessOutcome::kUnknown); });
   ServiceCall callbacks;

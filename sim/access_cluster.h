@@ -52,7 +52,7 @@ class AccessCluster final : public Host {
 
  private:
   // Returns null if the request cannot be sent.
-  [[nodiscard]] std::shared_ptr<AccessCheck::Call> begin(size_t node, AccessRequest request);
+  [[nodiscard]] std::shared_ptr<AccessCheck::Call> start_call(size_t node, AccessRequest request);
   // Opens the call, sends its only message, and schedules its cancellation.
   void send(size_t node, const AccessRequest& request, ServiceCall callbacks, Duration time);
   void handle_watch_response(const std::shared_ptr<AccessCheck::Call>& watch, const std::string& message,

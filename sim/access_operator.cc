@@ -50,7 +50,7 @@ std::string AccessOperator::next_password() {
 
 AccessRequest AccessOperator::draw() {
   const AccessRules& now = access_check_.rules();
-  if (!now.users.contains("root")) return initialise();
+  if (!now.users.contains("root")) return initialisation_request();
   if (!now.enabled && random_.chance(1, 3)) {
     return change("AuthEnable", etcdserverpb::AuthEnableRequest(),
                   [](const AccessRules& rules) { return rules.enabled; });
@@ -62,7 +62,7 @@ AccessRequest AccessOperator::draw() {
   return random_.coin() ? change_user(draw_user(random_)) : change_role(draw_role());
 }
 
-AccessRequest AccessOperator::initialise() {
+AccessRequest AccessOperator::initialisation_request() {
   v1::InitAuth message;
   message.set_password(next_password());
   return change("/conclave.v1.Auth/Init", message,

@@ -48,7 +48,7 @@ RunResult run_access(RunContext& context) {
   clients.start();
   if (!is_fault_free) schedule_outage(world, context.time);
   const TwoPhases phases{
-      .safety = context.time,
+      .safety_duration = context.time,
       .liveness_max = std::chrono::seconds(300),
       .violation = [&] { return cluster.check().violation(); },
       .on_healed = [&](const std::vector<bool>&) { clients.begin_liveness_phase(); },

@@ -53,12 +53,12 @@ void CandidateCheck::on_command(const NodeCheck::AppliedCommand& command, int64_
     } else if (layers::decode(change.value, record)) {
       // An election that read this same revision may miss the candidate, because a campaign does not advance the
       // revision.
-      Candidate candidate{.priority = record.priority, .since = command_count_, .revision = revision};
-      if (record.since != LogIndex()) {
+      Candidate candidate{.priority = record.priority, .campaign_index = command_count_, .revision = revision};
+      if (record.campaign_index != LogIndex()) {
         // A queued claim became a candidacy again, and must keep its original age and priority.
         const Candidate& was = former_candidates_[{name, session}];
         ++restored_candidacies_;
-        candidate.since = was.since;
+        candidate.campaign_index = was.campaign_index;
         if (was.priority != record.priority) {
           check_.report_violation(
               fmt::format("candidate {:x} of {} was restored with priority {}, but originally had {}", session, name,
@@ -83,16 +83,17 @@ void CandidateCheck::check_elected(const std::string& name, int64_t session, int
   const Candidate& best = elected->second;
   for (const auto& [other, candidate] : all) {
     if (other == session || candidate.revision >= read_revision) continue;
-    const bool is_better =
-        candidate.priority != best.priority ? candidate.priority > best.priority : candidate.since < best.since;
+    const bool is_better = candidate.priority != best.priority ? candidate.priority > best.priority
+                                                               : candidate.campaign_index < best.campaign_index;
     if (!is_better) {
       ++passed_over_count_;
       continue;
     }
-    check_.report_violation(fmt::format(
-        "session {:x} with priority {} was elected for {}, and session {:x} with {} was a "
-        "candidate {}",
-        session, best.priority, name, other, candidate.priority, candidate.since < best.since ? "before it" : "too"));
+    check_.report_violation(
+        fmt::format("session {:x} with priority {} was elected for {}, and session {:x} with {} was a "
+                    "candidate {}",
+                    session, best.priority, name, other, candidate.priority,
+                    candidate.campaign_index < best.campaign_index ? "before it" : "too"));
   }
 }
 

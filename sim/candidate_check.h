@@ -30,8 +30,8 @@ class CandidateCheck {
  private:
   struct Candidate {
     int32_t priority = 0;
-    uint64_t since = 0;    // the ordinal of the command that created the candidacy
-    int64_t revision = 0;  // the revision when the candidate's record was written
+    uint64_t campaign_index = 0;  // the ordinal of the command that created the candidacy
+    int64_t revision = 0;         // the revision when the candidate's record was written
   };
 
   void check_elected(const std::string& name, int64_t session, int64_t read_revision);

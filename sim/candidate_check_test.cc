@@ -110,12 +110,12 @@ TEST_F(CandidateCheckTest, QueuedClaimsAndTransfersIgnorePriority) {
 
 TEST_F(CandidateCheckTest, RestoredCandidateKeepsAgeAndPriority) {
   const auto comes_back = [&](int64_t session, int32_t priority) {
-    candidates.on_command(
-        {.changed = true,
-         .records = {{.key = record_of(session),
-                      .value = layers::encode(layers::CandidateRecord{.priority = priority, .since = LogIndex(3)}),
-                      .is_put = true}}},
-        8, false);
+    candidates.on_command({.changed = true,
+                           .records = {{.key = record_of(session),
+                                        .value = layers::encode(layers::CandidateRecord{.priority = priority,
+                                                                                        .campaign_index = LogIndex(3)}),
+                                        .is_put = true}}},
+                          8, false);
   };
   campaign(10, 1, 5);
   campaign(11, 1, 6);

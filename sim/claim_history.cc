@@ -39,7 +39,7 @@ uint32_t parse_max_holders(const std::string& value) {
 
 uint32_t ClaimHistory::max_holders_of(const std::string& key) const {
   const auto lives = lifetimes_.find(key);
-  return lives == lifetimes_.end() ? 1 : lives->second.back().at_once;
+  return lives == lifetimes_.end() ? 1 : lives->second.back().holder_limit;
 }
 
 bool ClaimHistory::holds_at(const std::string& key, int64_t revision) const {
@@ -50,14 +50,14 @@ bool ClaimHistory::holds_at(const std::string& key, int64_t revision) const {
   for (const std::string& one : names_.at(name).keys) {
     for (const ClaimLifetime& incarnation : lifetimes_.at(one)) {
       if (incarnation.created <= revision && revision < incarnation.deleted)
-        line.emplace_back(incarnation.created, one, incarnation.at_once);
+        line.emplace_back(incarnation.created, one, incarnation.holder_limit);
     }
   }
   std::ranges::sort(line);
   uint32_t least = UINT32_MAX;
   uint32_t place = 0;
-  for (const auto& [token, one, at_once] : line) {
-    least = std::min(least, at_once);
+  for (const auto& [token, one, holder_limit] : line) {
+    least = std::min(least, holder_limit);
     if (++place > least) return false;
     if (one == key) return true;
   }
@@ -68,33 +68,37 @@ void ClaimHistory::on_event(int64_t revision, const NodeCheck::Event& event) {
   revision_ = revision;
   const std::string of = name_of(event.key);
   if (of.empty()) return;
-  Name& name = names_[of];
+  NameHistory& name = names_[of];
   std::vector<ClaimLifetime>& lives = lifetimes_[event.key];
   const bool stands = !lives.empty() && lives.back().deleted == INT64_MAX;
   if (event.is_put) {
     if (!stands) {
-      lives.push_back({.created = revision, .at_once = parse_max_holders(event.value)});
+      lives.push_back({.created = revision, .holder_limit = parse_max_holders(event.value)});
       name.keys.insert(event.key);
       name.claims.emplace(revision, event.key);
       keys_[session_of(event.key)].insert(event.key);
     }
-    lives.back().mod = revision;
+    lives.back().mod_revision = revision;
     lives.back().value = event.value;
     lives.back().lease = event.lease;
   } else if (stands) {
     lives.back().deleted = revision;
     name.claims.erase({lives.back().created, event.key});
   }
-  Owner owner{.since = revision};
+  Owner owner{.since_revision = revision};
   if (!name.claims.empty()) {
     const auto& [token, key] = *name.claims.begin();
     const ClaimLifetime& incarnation = lifetimes_[key].back();
-    owner = {.since = revision, .token = token, .key = key, .mod = incarnation.mod, .value = incarnation.value};
+    owner = {.since_revision = revision,
+             .token = token,
+             .key = key,
+             .mod_revision = incarnation.mod_revision,
+             .value = incarnation.value};
   }
   // Record at most one change of owner per revision.
-  if (name.owners.back().since == revision) name.owners.pop_back();
+  if (name.owners.back().since_revision == revision) name.owners.pop_back();
   const Owner& before = name.owners.back();
-  if (before.token != owner.token || before.key != owner.key || before.mod != owner.mod) {
+  if (before.token != owner.token || before.key != owner.key || before.mod_revision != owner.mod_revision) {
     name.owners.push_back(std::move(owner));
   }
 }
@@ -107,7 +111,7 @@ const std::vector<ClaimHistory::Owner>& ClaimHistory::owners(const std::string& 
 
 ClaimHistory::Owner ClaimHistory::owner_at(const std::string& name, int64_t revision) const {
   const std::vector<Owner>& all = owners(name);
-  return *std::prev(std::ranges::upper_bound(all, std::max<int64_t>(revision, 0), {}, &Owner::since));
+  return *std::prev(std::ranges::upper_bound(all, std::max<int64_t>(revision, 0), {}, &Owner::since_revision));
 }
 
 int64_t ClaimHistory::token_at(const std::string& key, int64_t revision) const {

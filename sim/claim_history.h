@@ -15,12 +15,12 @@ namespace conclave::sim {
 
 class ClaimHistory {
  public:
-  // The owner of a name from revision `since` until the next Owner entry.
+  // The owner of a name from revision `since_revision` until the next Owner entry.
   struct Owner {
-    int64_t since = 0;
+    int64_t since_revision = 0;
     int64_t token = 0;  // zero if the name has no owner
     std::string key;
-    int64_t mod = 0;  // the revision that wrote the value
+    int64_t mod_revision = 0;  // the revision that wrote the value
     std::string value;
   };
 
@@ -54,18 +54,18 @@ class ClaimHistory {
   struct ClaimLifetime {
     int64_t created = 0;
     int64_t deleted = INT64_MAX;
-    int64_t mod = 0;
+    int64_t mod_revision = 0;
     std::string value;
     LeaseId lease;
-    uint32_t at_once = 1;
+    uint32_t holder_limit = 1;
   };
-  struct Name {
+  struct NameHistory {
     std::set<std::string> keys;                        // all claim keys that ever existed
     std::set<std::pair<int64_t, std::string>> claims;  // the current claims as (token, key)
     std::vector<Owner> owners = {{}};
   };
 
-  std::map<std::string, Name> names_;
+  std::map<std::string, NameHistory> names_;
   std::map<std::string, std::vector<ClaimLifetime>> lifetimes_;  // keyed by claim key
   std::map<int64_t, std::set<std::string>> keys_;                // all claim keys that each session ever had
   int64_t revision_ = 1;

@@ -62,7 +62,7 @@ TEST(ClaimHistoryTest, OverwritingAClaimKeepsItsToken) {
   put(claims, 6, "a/e", "x", 77);
   EXPECT_EQ(claims.token_of("a/e"), 5);
   EXPECT_EQ(claims.lease_of("a/e"), LeaseId(77));
-  EXPECT_EQ(claims.owners("a").back().mod, 6);
+  EXPECT_EQ(claims.owners("a").back().mod_revision, 6);
   EXPECT_EQ(claims.keys_at(14, 6), std::vector<std::string>{"a/e"});
   remove(claims, 7, "a/e");
   EXPECT_EQ(claims.token_of("a/e"), 0);

@@ -22,9 +22,10 @@ inline constexpr uint64_t kLivenessOperations = 2;
 
 // Connects the safety and liveness phases to `cluster`, which must outlive the result.
 template <class Cluster>
-TwoPhases make_phases(Cluster& cluster, const SwarmParameters& parameters, Duration safety, Duration liveness_max) {
+TwoPhases make_phases(Cluster& cluster, const SwarmParameters& parameters, Duration safety_duration,
+                      Duration liveness_max) {
   TwoPhases phases{
-      .safety = safety,
+      .safety_duration = safety_duration,
       .liveness_max = liveness_max,
       .violation = [&cluster] { return cluster.check().violation(); },
       .on_healed = [&cluster](const std::vector<bool>& healed) { cluster.begin_liveness_phase(healed); },
@@ -33,13 +34,13 @@ TwoPhases make_phases(Cluster& cluster, const SwarmParameters& parameters, Durat
       .should_stop_early = [&cluster] { return cluster.check().has_silent_loss(); },
   };
   // Liveness cannot be required if a majority may lose data.
-  if (parameters.bounded) phases.has_converged = [&cluster] { return cluster.why_not_converged().empty(); };
+  if (parameters.is_damage_bounded) phases.has_converged = [&cluster] { return cluster.why_not_converged().empty(); };
   return phases;
 }
 
 inline void count_silent_loss(const SwarmParameters& parameters, RunResult& result) {
-  ++result.counts[parameters.bounded ? "runs ended by a loss nobody could see (bounded)"
-                                     : "runs ended by a loss nobody could see (unbounded)"];
+  ++result.counts[parameters.is_damage_bounded ? "runs ended by a loss nobody could see (bounded)"
+                                               : "runs ended by a loss nobody could see (unbounded)"];
 }
 
 // Checks the clients' history unless the run has already failed. A verbose run also prints each server's final state.

@@ -135,7 +135,7 @@ Decisions::Stream Decisions::stream(FaultKind kind, std::string_view site, uint6
 
 bool Decisions::decide(Stream stream, uint64_t numerator, uint64_t denominator) {
   StreamState& state = streams_[static_cast<size_t>(stream)];
-  const uint64_t ordinal = state.draws++;
+  const uint64_t ordinal = state.draw_count++;
   // A draw that cannot fire still uses up its ordinal, so that later draws are unaffected.
   if (stopped_ || numerator == 0 || !enabled_[state.kind]) return false;
   if (scale(mix(state.key + mix(ordinal)), denominator) >= numerator) return false;
@@ -150,18 +150,18 @@ bool Decisions::decide(Stream stream, uint64_t numerator, uint64_t denominator) 
 
 Random Decisions::detail(Stream stream) const {
   const StreamState& state = streams_[static_cast<size_t>(stream)];
-  ASSERT(state.draws > 0);
-  return Random(state.key ^ mix(kDetailDomain + state.draws - 1));
+  ASSERT(state.draw_count > 0);
+  return Random(state.key ^ mix(kDetailDomain + state.draw_count - 1));
 }
 
 uint64_t Decisions::choose(Stream stream, uint64_t bound) {
   StreamState& state = streams_[static_cast<size_t>(stream)];
-  return scale(mix(state.key ^ mix(kChoiceDomain + state.choices++)), bound);
+  return scale(mix(state.key ^ mix(kChoiceDomain + state.choice_count++)), bound);
 }
 
 Duration Decisions::exponential(Stream stream, Duration mean) {
   StreamState& state = streams_[static_cast<size_t>(stream)];
-  return Random(state.key ^ mix(kChoiceDomain + state.choices++)).exponential(mean);
+  return Random(state.key ^ mix(kChoiceDomain + state.choice_count++)).exponential(mean);
 }
 
 Random Decisions::generator(std::string_view site, uint64_t target) const {
@@ -171,7 +171,7 @@ Random Decisions::generator(std::string_view site, uint64_t target) const {
 std::vector<Decision> Decisions::fired() const {
   std::vector<Decision> list;
   list.reserve(records_.size());
-  for (const Record& record : records_) {
+  for (const FiredDecision& record : records_) {
     const StreamState& state = streams_[static_cast<size_t>(record.stream)];
     list.push_back({state.site, state.target, record.ordinal, record.at});
   }

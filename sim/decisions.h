@@ -104,11 +104,11 @@ class Decisions {
     uint64_t target;
     FaultKind kind;
     uint64_t key;
-    uint64_t draws = 0;
-    uint64_t choices = 0;
+    uint64_t draw_count = 0;
+    uint64_t choice_count = 0;
     const std::vector<uint64_t>* listed = nullptr;  // the ordinals listed in the replay, sorted
   };
-  struct Record {
+  struct FiredDecision {
     Stream stream;
     uint64_t ordinal;
     Instant at;
@@ -126,7 +126,7 @@ class Decisions {
   std::map<Key, std::vector<uint64_t>> replay_ordinals_;
   std::map<Key, Stream> streams_by_name_;
   std::vector<StreamState> streams_;
-  std::vector<Record> records_;
+  std::vector<FiredDecision> records_;
 };
 
 }  // namespace conclave::sim

@@ -12,13 +12,13 @@ namespace {
 using Stream = Decisions::Stream;
 
 // Draws alternately from two streams and returns a trace of the decisions that fired.
-std::string draw(Decisions& decisions, int draws = 200) {
+std::string draw(Decisions& decisions, int draw_count = 200) {
   decisions.enable(FaultKind::kMessageLost);
   decisions.enable(FaultKind::kKill);
   const Stream lost = decisions.stream(FaultKind::kMessageLost, "lost", 1);
   const Stream kill = decisions.stream(FaultKind::kKill, "kill");
   std::string trace;
-  for (int i = 0; i < draws; ++i) {
+  for (int i = 0; i < draw_count; ++i) {
     if (decisions.decide(lost, 1, 10)) trace += fmt::format("l{}:{} ", i, decisions.detail(lost).below(1000));
     if (decisions.decide(kill, 1, 20)) trace += fmt::format("k{}:{} ", i, decisions.detail(kill).below(1000));
   }

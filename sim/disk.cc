@@ -53,7 +53,7 @@ class KeepNothingChooser final : public CrashChooser {
 // Enumerates all sequences of choices like an odometer, one per call to next().
 class ExhaustiveCrashChooser final : public CrashChooser {
  public:
-  // The prefix matters for sizes and names. Sectors are also chosen individually, by keep_sector().
+  // Chooses how many of the unsynced changes to a file's size or a directory survive. keep_sector() decides on data.
   size_t prefix(size_t count) override { return choose(count + 1); }
   bool keep_sector() override { return choose(2) == 1; }
   size_t torn_bytes() override { return 0; }
@@ -91,8 +91,8 @@ class SimDisk::Handle final : public env::File {
         incarnation_(disk.incarnation_) {}
 
   Status read(uint64_t offset, std::span<char> into) override {
-    ASSIGN_OR_RETURN(const Call call, begin(false));
-    disk_.end(call, disk_.options_.read_mean, into.size());
+    ASSIGN_OR_RETURN(const Call call, begin_call(false));
+    disk_.finish_call(call, disk_.options_.read_mean, into.size());
     if (offset > inode_->size() || into.size() > inode_->size() - offset) {
       return fail(ErrorCode::kOutOfRange, "read {} at {}: past the end", path_, offset);
     }
@@ -107,7 +107,7 @@ class SimDisk::Handle final : public env::File {
         if (fault.kind == FaultKind::kUnreadableSector) {
           return fail(ErrorCode::kUnreadable, "read {}: sector {} unreadable", path_, fault.sector);
         }
-        overlay(offset, into, fault.sector, fault.content);
+        copy_sector_into(offset, into, fault.sector, fault.content);
       }
     }
     if (disk_.draw(FaultKind::kMisdirectedRead, disk_.streams_.misdirected_read)) {
@@ -116,17 +116,17 @@ class SimDisk::Handle final : public env::File {
       const uint64_t given = detail.below((inode_->size() + kSectorBytes - 1) / kSectorBytes);
       Sector content;
       std::memcpy(content.data(), inode_->cache() + given * kSectorBytes, kSectorBytes);
-      overlay(offset, into, wanted, content);
+      copy_sector_into(offset, into, wanted, content);
       disk_.ever_damaged_ = true;
     }
     return {};
   }
 
   Status write(uint64_t offset, ByteView bytes) override {
-    ASSIGN_OR_RETURN(const Call call, begin(true));
+    ASSIGN_OR_RETURN(const Call call, begin_call(true));
     RETURN_IF_ERROR(put(call, offset, bytes));
-    disk_.end(call, disk_.options_.write_mean, bytes.size());
-    if (call.crashes) return crashed();
+    disk_.finish_call(call, disk_.options_.write_mean, bytes.size());
+    if (call.crashes) return crash_error();
     return {};
   }
 
@@ -135,13 +135,13 @@ class SimDisk::Handle final : public env::File {
       ASSERT(offset % kBlockBytes == 0 && bytes.size() % kBlockBytes == 0);
       ASSERT(reinterpret_cast<uintptr_t>(bytes.data()) % kBlockBytes == 0);
     }
-    ASSIGN_OR_RETURN(const Call call, begin(true));
+    ASSIGN_OR_RETURN(const Call call, begin_call(true));
     RETURN_IF_ERROR(put(call, offset, bytes));
     return flush(call, bytes.size());
   }
 
   Status sync() override {
-    ASSIGN_OR_RETURN(const Call call, begin(true));
+    ASSIGN_OR_RETURN(const Call call, begin_call(true));
     return flush(call, 0);
   }
 
@@ -151,25 +151,25 @@ class SimDisk::Handle final : public env::File {
   }
 
   Status resize(uint64_t bytes) override {
-    ASSIGN_OR_RETURN(const Call call, begin(true));
+    ASSIGN_OR_RETURN(const Call call, begin_call(true));
     if (options_.mode == env::OpenMode::kRead) return fail(ErrorCode::kInvalidArgument, "resize {}: read only", path_);
     RETURN_IF_ERROR(check_space(call, bytes));
     disk_.trace(2, inode_->id(), bytes);
-    if (bytes != inode_->size()) inode_->resize(call.begins, bytes);
-    disk_.end(call, disk_.options_.write_mean, 0);
-    if (call.crashes) return crashed();
+    if (bytes != inode_->size()) inode_->resize(call.begins_at, bytes);
+    disk_.finish_call(call, disk_.options_.write_mean, 0);
+    if (call.crashes) return crash_error();
     return {};
   }
 
  private:
   [[nodiscard]] Status check_not_crashed() const {
-    if (disk_.crashed_ || incarnation_ != disk_.incarnation_) return crashed();
+    if (disk_.crashed_ || incarnation_ != disk_.incarnation_) return crash_error();
     return {};
   }
 
-  Result<Call> begin(bool mutates) {
+  Result<Call> begin_call(bool mutates) {
     RETURN_IF_ERROR(check_not_crashed());
-    ASSIGN_OR_RETURN(const Call call, disk_.begin(mutates));
+    ASSIGN_OR_RETURN(const Call call, disk_.begin_call(mutates));
     inode_->apply_completed_syncs(disk_.scheduler_.now());
     return call;
   }
@@ -180,8 +180,8 @@ class SimDisk::Handle final : public env::File {
     const uint64_t used = disk_.used_bytes();
     if (bytes - inode_->size() <= disk_.options_.capacity_bytes - std::min(used, disk_.options_.capacity_bytes))
       return {};
-    disk_.end(call, disk_.options_.write_mean, 0);
-    if (call.crashes) return crashed();
+    disk_.finish_call(call, disk_.options_.write_mean, 0);
+    if (call.crashes) return crash_error();
     return fail(ErrorCode::kNoSpace, "write {}: no space", path_);
   }
 
@@ -193,8 +193,8 @@ class SimDisk::Handle final : public env::File {
     if (disk_.draw(FaultKind::kWriteError, disk_.streams_.write_error)) {
       // A failed write may still have written a prefix of its bytes.
       const uint64_t part = disk_.decisions_.detail(disk_.streams_.write_error).below(bytes.size() + 1);
-      inode_->write(call.begins, offset, bytes.substr(0, part), {});
-      disk_.end(call, disk_.options_.write_mean, bytes.size());
+      inode_->write(call.begins_at, offset, bytes.substr(0, part), {});
+      disk_.finish_call(call, disk_.options_.write_mean, bytes.size());
       return fail(ErrorCode::kIo, "write {}: input/output error", path_);
     }
     WriteFault fault;
@@ -209,23 +209,24 @@ class SimDisk::Handle final : public env::File {
       fault.kind = FaultKind::kMisdirectedWrite;
       fault.sector = first + detail.below(sectors);
       const uint64_t end = std::max(inode_->size(), offset + bytes.size());
-      fault.other = detail.below((end + kSectorBytes - 1) / kSectorBytes);
+      fault.misdirected_sector = detail.below((end + kSectorBytes - 1) / kSectorBytes);
       // A target inside this same write would be overwritten, so treat the fault as a lost write.
-      if (fault.other >= first && fault.other < first + sectors) fault.kind = FaultKind::kStaleSector;
+      if (fault.misdirected_sector >= first && fault.misdirected_sector < first + sectors)
+        fault.kind = FaultKind::kStaleSector;
       disk_.ever_damaged_ = true;
     }
-    inode_->write(call.begins, offset, bytes, fault);
+    inode_->write(call.begins_at, offset, bytes, fault);
     return {};
   }
 
   Status flush(const Call& call, uint64_t bytes) {
     disk_.trace(3, inode_->id(), bytes);
-    disk_.end(call, disk_.options_.sync_mean, bytes);
-    if (call.crashes) return crashed();
+    disk_.finish_call(call, disk_.options_.sync_mean, bytes);
+    if (call.crashes) return crash_error();
     if (disk_.draw(FaultKind::kSyncError, disk_.streams_.sync_error)) {
       RandomCrashChooser chooser(disk_.decisions_, disk_.streams_.torn, 0,
                                  disk_.decisions_.detail(disk_.streams_.sync_error));
-      inode_->drop_unsynced(call.begins, chooser);
+      inode_->drop_unsynced(call.begins_at, chooser);
       return fail(ErrorCode::kIo, "sync {}: input/output error", path_);
     }
     const bool lie = inode_->has_unsynced() && disk_.draw(FaultKind::kLyingSync, disk_.streams_.lying_sync);
@@ -246,7 +247,7 @@ class SimDisk::Handle final : public env::File {
     }
   }
 
-  static void overlay(uint64_t offset, std::span<char> into, uint64_t sector, const Sector& content) {
+  static void copy_sector_into(uint64_t offset, std::span<char> into, uint64_t sector, const Sector& content) {
     const uint64_t start = std::max(offset, sector * kSectorBytes);
     const uint64_t end = std::min(offset + into.size(), (sector + 1) * kSectorBytes);
     std::memcpy(into.data() + (start - offset), content.data() + (start - sector * kSectorBytes), end - start);
@@ -295,7 +296,7 @@ SimDisk::SimDisk(const Scheduler& scheduler, Decisions& decisions, uint64_t targ
 
 // --- env::Disk calls
 
-std::unexpected<Error> SimDisk::crashed() {
+std::unexpected<Error> SimDisk::crash_error() {
   return fail(ErrorCode::kCrashed, "the machine lost power");
 }
 
@@ -310,10 +311,10 @@ void SimDisk::trace(uint64_t what, uint64_t first, uint64_t second) {
   digest_->add(second);
 }
 
-Result<SimDisk::Call> SimDisk::begin(bool mutates) {
-  if (crashed_) return crashed();
+Result<SimDisk::Call> SimDisk::begin_call(bool mutates) {
+  if (crashed_) return crash_error();
   apply_synced_names(tree_, scheduler_.now());
-  Call call{.begins = std::max(scheduler_.now(), busy_until_)};
+  Call call{.begins_at = std::max(scheduler_.now(), busy_until_)};
   if (!mutates) return call;
   ++mutations_;
   if (crash_countdown_ == UINT64_MAX) return call;
@@ -321,16 +322,16 @@ Result<SimDisk::Call> SimDisk::begin(bool mutates) {
   crash_countdown_ = UINT64_MAX;
   call.crashes = true;
   crashed_ = crashed_in_call_ = true;
-  crashed_at_ = call.begins;
+  crashed_at_ = call.begins_at;
   REACHED(sim_crash_in_disk_call);
   return call;
 }
 
-void SimDisk::end(const Call& call, Duration mean, uint64_t bytes) {
+void SimDisk::finish_call(const Call& call, Duration mean, uint64_t bytes) {
   Duration takes = decisions_.exponential(streams_.time, mean) +
                    std::chrono::microseconds(static_cast<int64_t>(bytes / options_.bytes_per_microsecond));
-  if (call.begins < slow_until_) takes *= static_cast<int64_t>(slow_factor_);
-  Instant starts = call.begins;
+  if (call.begins_at < slow_until_) takes *= static_cast<int64_t>(slow_factor_);
+  Instant starts = call.begins_at;
   if (starts < hung_until_) starts = hung_until_;
   busy_until_ = starts + takes;
 }
@@ -352,8 +353,8 @@ bool SimDisk::is_directory(std::string_view path) const {
 }
 
 Result<std::unique_ptr<env::File>> SimDisk::open(std::string_view path, env::OpenOptions options) {
-  ASSIGN_OR_RETURN(const Call call, begin(options.mode == env::OpenMode::kCreate));
-  end(call, options_.write_mean, 0);
+  ASSIGN_OR_RETURN(const Call call, begin_call(options.mode == env::OpenMode::kCreate));
+  finish_call(call, options_.write_mean, 0);
   std::shared_ptr<Inode> inode = find(path);
   if (options.mode != env::OpenMode::kCreate) {
     if (inode == nullptr) return fail(ErrorCode::kNotFound, "open {}: no such file", path);
@@ -364,15 +365,15 @@ Result<std::unique_ptr<env::File>> SimDisk::open(std::string_view path, env::Ope
   trace(4, crc32c(path), 0);
   if (auto lost = missing_paths_.find(path); lost != missing_paths_.end()) missing_paths_.erase(lost);
   inode = std::make_shared<Inode>(next_inode_++);
-  tree_.operations.push_back({call.begins, NameChange::kCreate, std::string(path), {}, inode});
+  tree_.operations.push_back({call.begins_at, NameChange::kCreate, std::string(path), {}, inode});
   apply(tree_.operations.back(), tree_.cached);
-  if (call.crashes) return crashed();
+  if (call.crashes) return crash_error();
   return std::make_unique<Handle>(*this, std::move(inode), std::string(path), options);
 }
 
 Status SimDisk::rename(std::string_view from, std::string_view to) {
-  ASSIGN_OR_RETURN(const Call call, begin(true));
-  end(call, options_.write_mean, 0);
+  ASSIGN_OR_RETURN(const Call call, begin_call(true));
+  finish_call(call, options_.write_mean, 0);
   if (is_directory(from) || is_directory(to)) return fail(ErrorCode::kInvalidArgument, "rename {}: a directory", from);
   std::shared_ptr<Inode> inode = find(from);
   if (inode == nullptr || !is_directory(parent_of(to)))
@@ -381,44 +382,44 @@ Status SimDisk::rename(std::string_view from, std::string_view to) {
   if (auto lost = missing_paths_.find(to); lost != missing_paths_.end()) missing_paths_.erase(lost);
   if (from != to) {
     tree_.operations.push_back(
-        {call.begins, NameChange::kRename, std::string(to), std::string(from), std::move(inode)});
+        {call.begins_at, NameChange::kRename, std::string(to), std::string(from), std::move(inode)});
     apply(tree_.operations.back(), tree_.cached);
   }
-  if (call.crashes) return crashed();
+  if (call.crashes) return crash_error();
   return {};
 }
 
 Status SimDisk::remove(std::string_view path) {
-  ASSIGN_OR_RETURN(const Call call, begin(true));
-  end(call, options_.write_mean, 0);
+  ASSIGN_OR_RETURN(const Call call, begin_call(true));
+  finish_call(call, options_.write_mean, 0);
   std::shared_ptr<Inode> inode = find(path);
   if (inode == nullptr && is_directory(path)) return fail(ErrorCode::kInvalidArgument, "remove {}: a directory", path);
   if (inode == nullptr) return fail(ErrorCode::kNotFound, "remove {}: no such file", path);
   trace(6, crc32c(path), 0);
-  tree_.operations.push_back({call.begins, NameChange::kRemove, std::string(path), {}, std::move(inode)});
+  tree_.operations.push_back({call.begins_at, NameChange::kRemove, std::string(path), {}, std::move(inode)});
   apply(tree_.operations.back(), tree_.cached);
-  if (call.crashes) return crashed();
+  if (call.crashes) return crash_error();
   return {};
 }
 
 Status SimDisk::create_directory(std::string_view path) {
-  ASSIGN_OR_RETURN(const Call call, begin(true));
-  end(call, options_.write_mean, 0);
+  ASSIGN_OR_RETURN(const Call call, begin_call(true));
+  finish_call(call, options_.write_mean, 0);
   if (is_directory(path) || find(path) != nullptr) return fail(ErrorCode::kAlreadyExists, "mkdir {}: exists", path);
   if (!is_directory(parent_of(path))) return fail(ErrorCode::kNotFound, "mkdir {}: no such directory", path);
   trace(7, crc32c(path), 0);
-  tree_.operations.push_back({call.begins, NameChange::kCreate, std::string(path), {}, nullptr});
+  tree_.operations.push_back({call.begins_at, NameChange::kCreate, std::string(path), {}, nullptr});
   apply(tree_.operations.back(), tree_.cached);
-  if (call.crashes) return crashed();
+  if (call.crashes) return crash_error();
   return {};
 }
 
 Status SimDisk::sync_directory(std::string_view path) {
-  ASSIGN_OR_RETURN(const Call call, begin(true));
+  ASSIGN_OR_RETURN(const Call call, begin_call(true));
   if (!is_directory(path)) return fail(ErrorCode::kNotFound, "fsync {}: no such directory", path);
   trace(8, crc32c(path), 0);
-  end(call, options_.sync_mean, 0);
-  if (call.crashes) return crashed();
+  finish_call(call, options_.sync_mean, 0);
+  if (call.crashes) return crash_error();
   if (draw(FaultKind::kSyncError, streams_.sync_error))
     return fail(ErrorCode::kIo, "fsync {}: input/output error", path);
   for (size_t i = 0; i < tree_.operations.size(); ++i) {
@@ -436,8 +437,8 @@ Status SimDisk::sync_directory(std::string_view path) {
 }
 
 Result<std::vector<std::string>> SimDisk::list(std::string_view path) {
-  ASSIGN_OR_RETURN(const Call call, begin(false));
-  end(call, options_.read_mean, 0);
+  ASSIGN_OR_RETURN(const Call call, begin_call(false));
+  finish_call(call, options_.read_mean, 0);
   if (!is_directory(path)) return fail(ErrorCode::kNotFound, "list {}: no such directory", path);
   std::vector<std::string> names;
   for (const auto& [name, entry] : tree_.cached) {
@@ -449,13 +450,13 @@ Result<std::vector<std::string>> SimDisk::list(std::string_view path) {
 }
 
 Result<std::unique_ptr<env::DirectoryLock>> SimDisk::lock() {
-  if (crashed_) return crashed();
+  if (crashed_) return crash_error();
   if (lock_incarnation_ == incarnation_) return fail(ErrorCode::kLocked, "the data directory is in use");
   return std::make_unique<Lock>(*this);
 }
 
 Result<uint64_t> SimDisk::free_bytes() {
-  if (crashed_) return crashed();
+  if (crashed_) return crash_error();
   const uint64_t used = used_bytes();
   return options_.capacity_bytes - std::min(used, options_.capacity_bytes);
 }
@@ -498,7 +499,7 @@ void SimDisk::apply_synced_names(Tree& tree, Instant now) {
 
 uint64_t SimDisk::drop_unsynced_names(Tree& tree, Instant at, CrashChooser& chooser) {
   apply_synced_names(tree, at);
-  std::erase_if(tree.operations, [at](const NameOperation& operation) { return operation.begins > at; });
+  std::erase_if(tree.operations, [at](const NameOperation& operation) { return operation.begins_at > at; });
   // Choose for each file or directory how many of its name changes survive.
   const auto same = [](const NameOperation& a, const NameOperation& b) {
     return a.inode == b.inode && (a.inode != nullptr || a.path == b.path);
@@ -592,7 +593,7 @@ void SimDisk::crash(CrashMode mode) {
     for (const std::shared_ptr<Inode>& inode : inodes_of(tree_)) inode->handle_process_kill(at);
     apply_synced_names(tree_, at);
     const size_t begun = tree_.operations.size();
-    std::erase_if(tree_.operations, [at](const NameOperation& operation) { return operation.begins > at; });
+    std::erase_if(tree_.operations, [at](const NameOperation& operation) { return operation.begins_at > at; });
     if (tree_.operations.size() != begun) {
       tree_.cached = tree_.durable;
       for (const NameOperation& operation : tree_.operations) apply(operation, tree_.cached);

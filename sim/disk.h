@@ -161,7 +161,7 @@ class SimDisk final : public env::Disk {
   using Names = std::map<std::string, DiskImage::Name, std::less<>>;
   enum class NameChange : uint8_t { kCreate, kRename, kRemove };
   struct NameOperation {
-    Instant begins;
+    Instant begins_at;
     NameChange change;
     std::string path;  // for a rename, the new name
     std::string from;
@@ -175,14 +175,14 @@ class SimDisk final : public env::Disk {
     std::vector<NameOperation> operations;
   };
 
-  // A disk call in progress, from begin() to end(). If begin() fails, do not call end().
+  // A disk call in progress, from begin_call() to finish_call(). If begin_call() fails, do not call finish_call().
   struct Call {
-    Instant begins;
+    Instant begins_at;
     bool crashes = false;  // set by crash_after(): perform the call, then return kCrashed
   };
-  Result<Call> begin(bool mutates);
-  void end(const Call& call, Duration mean, uint64_t bytes);
-  static std::unexpected<Error> crashed();
+  Result<Call> begin_call(bool mutates);
+  void finish_call(const Call& call, Duration mean, uint64_t bytes);
+  static std::unexpected<Error> crash_error();
   [[nodiscard]] bool draw(FaultKind kind, Decisions::Stream stream);
   void apply_completed_syncs();
   [[nodiscard]] std::shared_ptr<Inode> find(std::string_view path) const;

@@ -31,7 +31,7 @@ std::set<std::string> run_length_encode_all(const std::set<std::string>& all) {
   return set;
 }
 
-std::set<std::string> states(std::initializer_list<std::string> all) {
+std::set<std::string> expected_crash_states(std::initializer_list<std::string> all) {
   std::set<std::string> set;
   for (const std::string& each : all) set.insert(each == "absent" ? each : run_length_encode(each));
   return set;
@@ -141,21 +141,21 @@ TEST_F(SimDiskTest, UnsyncedSectorsKeepAnySubsetAndNeverTear) {
   EXPECT_EQ(crash_states("f"), run_length_encode_all(expected));
   ASSERT_TRUE(file->sync());
   wait_for_disk();
-  EXPECT_EQ(crash_states("f"), states({sectors(1, 'b') + sectors(1, 'c') + sectors(1, 'a')}));
+  EXPECT_EQ(crash_states("f"), expected_crash_states({sectors(1, 'b') + sectors(1, 'c') + sectors(1, 'a')}));
 }
 
 TEST_F(SimDiskTest, ASyncHoldsOnlyOnceItsTimeHasPassed) {
   auto file = durable("f", sectors(1, 'a'));
   ASSERT_TRUE(file->write_durable(0, sectors(1, 'b')));
   EXPECT_GT(disk_.time_until_idle(), Duration(0));
-  EXPECT_EQ(crash_states("f"), states({sectors(1, 'a'), sectors(1, 'b')}));
+  EXPECT_EQ(crash_states("f"), expected_crash_states({sectors(1, 'a'), sectors(1, 'b')}));
   // A call that has not begun when power is lost has no effect.
   ASSERT_TRUE(file->write_durable(0, sectors(1, 'c')));
-  EXPECT_EQ(crash_states("f"), states({sectors(1, 'a'), sectors(1, 'b')}));
+  EXPECT_EQ(crash_states("f"), expected_crash_states({sectors(1, 'a'), sectors(1, 'b')}));
   EXPECT_FALSE(disk_.is_damaged("f", 0, 512));
   wait_for_disk();
   EXPECT_EQ(disk_.time_until_idle(), Duration(0));
-  EXPECT_EQ(crash_states("f"), states({sectors(1, 'c')}));
+  EXPECT_EQ(crash_states("f"), expected_crash_states({sectors(1, 'c')}));
 }
 
 TEST_F(SimDiskTest, WritesDoNotSurviveALostTruncation) {
@@ -164,17 +164,17 @@ TEST_F(SimDiskTest, WritesDoNotSurviveALostTruncation) {
   ASSERT_TRUE(file->write(0, sectors(1, 'b')));
   wait_for_disk();
   // The write may survive only if the truncation before it does.
-  EXPECT_EQ(crash_states("f"), states({sectors(2, 'a'), "", sectors(1, '\0'), sectors(1, 'b')}));
+  EXPECT_EQ(crash_states("f"), expected_crash_states({sectors(2, 'a'), "", sectors(1, '\0'), sectors(1, 'b')}));
 }
 
 TEST_F(SimDiskTest, NamesAreDurableOnlyWithTheirDirectory) {
   auto file = create("new");
   ASSERT_TRUE(file->write_durable(0, "bytes"));
   wait_for_disk();
-  EXPECT_EQ(crash_states("new"), states({"absent", "bytes"}));
+  EXPECT_EQ(crash_states("new"), expected_crash_states({"absent", "bytes"}));
   ASSERT_TRUE(disk_.sync_directory(""));
   wait_for_disk();
-  EXPECT_EQ(crash_states("new"), states({"bytes"}));
+  EXPECT_EQ(crash_states("new"), expected_crash_states({"bytes"}));
   ASSERT_TRUE(disk_.rename("new", "name"));
   std::set<std::string> lists;
   EXPECT_TRUE(disk_.for_each_crash_state(1000, [&](const DiskImage& image) {
@@ -184,7 +184,7 @@ TEST_F(SimDiskTest, NamesAreDurableOnlyWithTheirDirectory) {
   }));
   EXPECT_EQ(lists, std::set<std::string>({"new ", "name "}));  // exactly one of the two names survives
   ASSERT_TRUE(disk_.remove("name"));
-  EXPECT_EQ(crash_states("name"), states({"absent", "bytes"}));
+  EXPECT_EQ(crash_states("name"), expected_crash_states({"absent", "bytes"}));
   ASSERT_TRUE(disk_.sync_directory(""));
   wait_for_disk();
   EXPECT_EQ(disk_.durable_image().paths(), std::vector<std::string>());
@@ -196,7 +196,7 @@ TEST_F(SimDiskTest, AFileInADirectoryThatWasLostIsLostWithIt) {
   ASSERT_TRUE(file->write_durable(0, "x"));
   ASSERT_TRUE(disk_.sync_directory("d"));
   wait_for_disk();
-  EXPECT_EQ(crash_states("d/f"), states({"absent", "x"}));
+  EXPECT_EQ(crash_states("d/f"), expected_crash_states({"absent", "x"}));
   ASSERT_TRUE(disk_.sync_directory(""));
   wait_for_disk();
   EXPECT_TRUE(disk_.durable_image().has("d"));
@@ -208,7 +208,7 @@ TEST_F(SimDiskTest, ReplacingByRenameIsAtomic) {
   ASSERT_TRUE(file->write_durable(0, "new"));
   wait_for_disk();
   ASSERT_TRUE(disk_.rename("f.new", "f"));
-  EXPECT_EQ(crash_states("f"), states({"old", "new"}));
+  EXPECT_EQ(crash_states("f"), expected_crash_states({"old", "new"}));
 }
 
 TEST_F(SimDiskTest, ARealLossOfPowerLeavesOneOfTheStatesListed) {
@@ -270,7 +270,7 @@ TEST_F(SimDiskTest, CrashAfterInterruptsTheChosenCall) {
   EXPECT_TRUE(disk_.has_crashed_in_call());
   EXPECT_EQ(file->write(0, "x").error().code, ErrorCode::kCrashed);
   // At this instant the write has begun, the sync has not.
-  EXPECT_EQ(crash_states("f"), states({sectors(1, 'a'), sectors(1, 'b')}));
+  EXPECT_EQ(crash_states("f"), expected_crash_states({sectors(1, 'a'), sectors(1, 'b')}));
   lose_power();
   EXPECT_FALSE(disk_.is_crashed());
   const std::string found = read_all("f");

@@ -27,10 +27,10 @@ void GroupCheck::on_event(int64_t revision, const NodeCheck::Event& event) {
   const int64_t now = event.is_put ? event.lease.value() : 0;
   check_allowed(event.key, before, now);
   std::vector<Change>& changes = changes_[group];
-  if (before != 0 && before != now) changes.push_back({.revision = revision, .what = '-', .name = name});
+  if (before != 0 && before != now) changes.push_back({.revision = revision, .kind_symbol = '-', .name = name});
   if (now != 0) {
     changes.push_back({.revision = revision,
-                       .what = before == now ? '=' : '+',
+                       .kind_symbol = before == now ? '=' : '+',
                        .name = name,
                        .member = {.value = event.value, .lease = now}});
   }
@@ -82,7 +82,7 @@ GroupCheck::Members GroupCheck::members_at(const std::string& group, int64_t num
   if (changes == changes_.end()) return members;
   for (const Change& change : changes->second) {
     if (change.revision > number) break;
-    if (change.what == '-') {
+    if (change.kind_symbol == '-') {
       members.erase(change.name);
     } else {
       members[change.name] = change.member;
@@ -104,7 +104,8 @@ void GroupCheck::note_received(Watcher& watcher, const v1::GroupChange& change) 
     // The update must contain exactly the changes since the watcher's previous view.
     std::multiset<std::tuple<int64_t, char, std::string>> happened;
     for (const Change& one : changes_[watcher.group]) {
-      if (one.revision > before && one.revision <= change.number()) happened.emplace(one.revision, one.what, one.name);
+      if (one.revision > before && one.revision <= change.number())
+        happened.emplace(one.revision, one.kind_symbol, one.name);
     }
     std::multiset<std::tuple<int64_t, char, std::string>> told;
     for (const v1::GroupMember& member : change.joined()) told.emplace(member.changed(), '+', member.name());

@@ -56,7 +56,7 @@ class GroupCheck final : public NodeCheck::Observer {
  private:
   struct Change {
     int64_t revision = 0;
-    char what = 0;  // '+' joined, '=' changed, '-' left
+    char kind_symbol = 0;  // '+' joined, '=' changed, '-' left
     std::string name;
     Member member;
   };

@@ -126,7 +126,7 @@ struct MutationCollector {
   }
   void operator()(raft::SnapshotChunk& body) const {
     add(changes, body.fetch_id);
-    add(changes, body.mark.last);
+    add(changes, body.metadata.last);
     add(changes, body.commit);
     add(changes, body.offset);
     add(changes, body.total);

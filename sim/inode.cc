@@ -24,27 +24,27 @@ void Inode::set_size(std::vector<char>& image, uint64_t& size, uint64_t wanted) 
   size = wanted;
 }
 
-void Inode::write(Instant begins, uint64_t offset, ByteView bytes, const WriteFault& fault) {
+void Inode::write(Instant begins_at, uint64_t offset, ByteView bytes, const WriteFault& fault) {
   if (bytes.empty()) return;
   const uint64_t end = offset + bytes.size();
-  if (end > cache_size_) resize(begins, end);
+  if (end > cache_size_) resize(begins_at, end);
   std::memcpy(cache_.data() + offset, bytes.data(), bytes.size());
   Operation operation{
-      .begins = begins, .first_sector = offset / kSectorBytes, .content = content_.size(), .fault = fault};
+      .begins_at = begins_at, .first_sector = offset / kSectorBytes, .content = content_.size(), .fault = fault};
   operation.sectors = sectors_of(end) - operation.first_sector;
   content_.append(cache_.data() + operation.first_sector * kSectorBytes, operation.sectors * kSectorBytes);
   operations_.push_back(operation);
 }
 
-void Inode::resize(Instant begins, uint64_t bytes) {
+void Inode::resize(Instant begins_at, uint64_t bytes) {
   const bool is_truncation = bytes < cache_size_;
   set_size(cache_, cache_size_, bytes);
-  operations_.push_back({.begins = begins, .is_resize = true, .is_truncation = is_truncation, .size = bytes});
+  operations_.push_back({.begins_at = begins_at, .is_resize = true, .is_truncation = is_truncation, .size = bytes});
 }
 
-void Inode::sync(Instant completes, bool lie) {
+void Inode::sync(Instant completes_at, bool is_lying) {
   if (!operations_.empty()) {
-    pending_syncs_.push_back({operations_.size(), completes, lie});
+    pending_syncs_.push_back({operations_.size(), completes_at, is_lying});
   } else {
     acknowledged_.assign(sectors_of(durable_size_), true);
   }
@@ -90,8 +90,8 @@ void Inode::apply_sector(const Operation& operation, uint64_t index) {
     SectorFault stale{.sector = sector, .kind = fault.kind, .content = visible(sector)};
     put_on_platter(sector, content);
     fault_overlay_.put(stale);
-    if (fault.kind == FaultKind::kMisdirectedWrite && fault.other * kSectorBytes < durable_size_) {
-      SectorFault hit{.sector = fault.other, .kind = fault.kind};
+    if (fault.kind == FaultKind::kMisdirectedWrite && fault.misdirected_sector * kSectorBytes < durable_size_) {
+      SectorFault hit{.sector = fault.misdirected_sector, .kind = fault.kind};
       std::memcpy(hit.content.data(), content, kSectorBytes);
       fault_overlay_.put(hit);
     }
@@ -108,8 +108,8 @@ void Inode::apply_completed_syncs(Instant now) {
   // barrier covers everything written before it.
   size_t done = 0;
   std::erase_if(pending_syncs_, [&](const PendingSync& barrier) {
-    if (barrier.completes > now) return false;
-    if (!barrier.lie) {
+    if (barrier.completes_at > now) return false;
+    if (!barrier.is_lying) {
       done = std::max(done, barrier.operations);
     } else {
       for (size_t i = 0; i < barrier.operations; ++i) operations_[i].acknowledged = true;
@@ -147,7 +147,7 @@ void Inode::drop_oldest_operations(size_t count) {
 }
 
 void Inode::drop_begun_after(Instant at) {
-  while (!operations_.empty() && operations_.back().begins > at) operations_.pop_back();
+  while (!operations_.empty() && operations_.back().begins_at > at) operations_.pop_back();
   std::erase_if(pending_syncs_, [this](const PendingSync& barrier) { return barrier.operations > operations_.size(); });
 }
 
@@ -226,7 +226,7 @@ void Inode::undo_failed_syncs_after(Instant at) {
   }
 }
 
-void Inode::drop_unsynced(Instant begins, CrashChooser& chooser) {
+void Inode::drop_unsynced(Instant begins_at, CrashChooser& chooser) {
   auto before = std::make_shared<const Inode>(*this);
   // The cache keeps the dropped data, which is why a successful second sync is misleading.
   std::vector<char> shown = cache_;
@@ -234,18 +234,18 @@ void Inode::drop_unsynced(Instant begins, CrashChooser& chooser) {
   lose_power(Instant::max(), chooser);
   // Only data pages are dropped. The file size survives.
   if (durable_size_ != shown_size) {
-    apply_size({.begins = {}, .is_resize = true, .is_truncation = shown_size < durable_size_, .size = shown_size});
+    apply_size({.begins_at = {}, .is_resize = true, .is_truncation = shown_size < durable_size_, .size = shown_size});
   }
   cache_ = std::move(shown);
   cache_size_ = shown_size;
   before_failed_sync_ = std::move(before);
-  failed_sync_at_ = begins;
+  failed_sync_at_ = begins_at;
 }
 
 void Inode::handle_process_kill(Instant at) {
   undo_failed_syncs_after(at);
   apply_completed_syncs(at);
-  if (operations_.empty() || operations_.back().begins <= at) return;
+  if (operations_.empty() || operations_.back().begins_at <= at) return;
   drop_begun_after(at);
   rebuild_cache();
 }

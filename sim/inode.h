@@ -30,7 +30,7 @@ class CrashChooser {
 struct WriteFault {
   FaultKind kind = FaultKind::kCount;  // kStaleSector, kMisdirectedWrite, or kCount for no fault
   uint64_t sector = 0;
-  uint64_t other = 0;  // for kMisdirectedWrite, the sector that is written instead
+  uint64_t misdirected_sector = 0;  // for kMisdirectedWrite, the sector that is written instead
 };
 
 class Inode {
@@ -42,14 +42,14 @@ class Inode {
   [[nodiscard]] const char* cache() const { return cache_.data(); }
   [[nodiscard]] uint64_t id() const { return id_; }
 
-  // `begins` is the simulated start time of the disk call.
-  void write(Instant begins, uint64_t offset, ByteView bytes, const WriteFault& fault);
-  void resize(Instant begins, uint64_t bytes);
-  // Makes all operations so far durable at `completes`. With `lie`, they are only reported as durable.
-  void sync(Instant completes, bool lie);
+  // `begins_at` is the simulated start time of the disk call.
+  void write(Instant begins_at, uint64_t offset, ByteView bytes, const WriteFault& fault);
+  void resize(Instant begins_at, uint64_t bytes);
+  // Makes all operations so far durable at `completes_at`. With `is_lying`, they are only reported as durable.
+  void sync(Instant completes_at, bool is_lying);
   // Simulates a failed sync. `chooser` decides which writes reached the disk. All pages are then marked clean, so a
   // later sync does not write the rest.
-  void drop_unsynced(Instant begins, CrashChooser& chooser);
+  void drop_unsynced(Instant begins_at, CrashChooser& chooser);
   // Applies the syncs that have completed by `now`.
   void apply_completed_syncs(Instant now);
 
@@ -80,7 +80,7 @@ class Inode {
 
  private:
   struct Operation {
-    Instant begins;
+    Instant begins_at;
     bool is_resize = false;
     bool is_truncation = false;
     bool acknowledged = false;  // a lying sync reported this operation as durable
@@ -92,8 +92,8 @@ class Inode {
   };
   struct PendingSync {
     size_t operations = 0;  // the number of leading operations that this sync covers
-    Instant completes;
-    bool lie = false;
+    Instant completes_at;
+    bool is_lying = false;
   };
 
   void apply_size(const Operation& operation);

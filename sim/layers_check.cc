@@ -69,9 +69,9 @@ void LayersCheck::on_command(const NodeCheck::AppliedCommand& command) {
 }
 
 void LayersCheck::on_record(const NodeCheck::RecordChange& change) {
-  const bool is_candidate = change.key.starts_with(layers::kCandidateRecords);
-  if (!is_candidate && !change.key.starts_with(layers::kClaimRecords) &&
-      !change.key.starts_with(layers::kRequestRecords)) {
+  const bool is_candidate = change.key.starts_with(layers::kCandidateRecordPrefix);
+  if (!is_candidate && !change.key.starts_with(layers::kClaimRecordPrefix) &&
+      !change.key.starts_with(layers::kRequestRecordPrefix)) {
     return;
   }
   if (!change.is_put) {
@@ -81,8 +81,8 @@ void LayersCheck::on_record(const NodeCheck::RecordChange& change) {
   records_.insert(change.key);
   layers::CandidateRecord record;
   if (!is_candidate || !layers::decode(change.value, record)) return;
-  const auto value = values_.find(record.value);
-  if (value == values_.end()) {
+  const auto value = value_writers_.find(record.value);
+  if (value == value_writers_.end()) {
     check_.report_violation(fmt::format("'{}' is in a candidate record, but no campaign has that value", record.value));
     return;
   }
@@ -118,7 +118,8 @@ uint64_t LayersCheck::find_creating_operation(const Session& session, int64_t id
     const auto asked = session.operation_by_sequence.find(command_.header.sequence);
     if (asked != session.operation_by_sequence.end()) by = asked->second;
   }
-  if (const auto value = values_.find(event.value); by == 0 && value != values_.end() && value->second.first == id) {
+  if (const auto value = value_writers_.find(event.value);
+      by == 0 && value != value_writers_.end() && value->second.first == id) {
     by = value->second.second;
   }
   if (by == 0) return 0;
@@ -184,8 +185,8 @@ void LayersCheck::check_withdrawal(int64_t id, const std::string& key, int64_t t
 }
 
 void LayersCheck::check_value(const NodeCheck::Event& event) {
-  const auto value = event.is_put ? values_.find(event.value) : values_.end();
-  if (value == values_.end()) return;
+  const auto value = event.is_put ? value_writers_.find(event.value) : value_writers_.end();
+  if (value == value_writers_.end()) return;
   const auto [session, number] = value->second;
   Operation& operation = sessions_.at(session).operations.at(number);
   if (operation.has_failed()) {
@@ -248,7 +249,7 @@ void LayersCheck::note_renamed(int64_t id, int64_t renamed) {
     check_.report_violation(fmt::format("{} was opened, but is being reopened as {:x}", label(id), renamed));
   }
   sessions_.insert(std::move(session));
-  for (auto& [value, by] : values_) {
+  for (auto& [value, by] : value_writers_) {
     if (by.first == id) by.first = renamed;
   }
   leaders_.note_renamed(id, renamed);
@@ -257,7 +258,7 @@ void LayersCheck::note_renamed(int64_t id, int64_t renamed) {
 void LayersCheck::note_forgotten(int64_t id) {
   Session& session = sessions_.at(id);
   session.client_view = nullptr;
-  session.was_ended = true;
+  session.client_knows_ended = true;
   session.was_opened = false;
   for (const auto& [name, token] : session.held) holders_[name].erase(id);
   session.held.clear();
@@ -267,7 +268,7 @@ void LayersCheck::note_forgotten(int64_t id) {
 void LayersCheck::note_requested(int64_t id, uint64_t number, const OperationSpec& spec) {
   Session& session = sessions_.at(id);
   session.operations[number] = {.spec = spec};
-  if (!spec.value.empty()) values_[spec.value] = {id, number};
+  if (!spec.value.empty()) value_writers_[spec.value] = {id, number};
   if (spec.kind != Kind::kRelease && spec.kind != Kind::kTransfer) return;
   for (const std::string& name : spec.names) {
     session.held.erase(name);
@@ -411,7 +412,7 @@ void LayersCheck::note_received(int64_t id, const client::SessionEvent& event, I
   if (const auto* state = std::get_if<client::StateChanged>(&event)) {
     const bool is_final =
         state->state == client::SessionState::kExpired || state->state == client::SessionState::kClosed;
-    if (is_final) session.was_ended = true;
+    if (is_final) session.client_knows_ended = true;
     if (is_final) session.was_opened = false;
   } else if (const auto* ended = std::get_if<client::OperationEnded>(&event)) {
     on_ended(id, *ended, now);
@@ -445,7 +446,7 @@ void LayersCheck::on_ended(int64_t id, const client::OperationEnded& ended, Inst
   operation.outcome = ended.outcome;
   const OperationSpec& spec = operation.spec;
   if (spec.kind == Kind::kMember) return;
-  if (spec.kind == Kind::kTransfer && ended.outcome != Outcome::kDone && !session.was_ended) {
+  if (spec.kind == Kind::kTransfer && ended.outcome != Outcome::kDone && !session.client_knows_ended) {
     session.held[spec.names.front()] = spec.token;
     holders_[spec.names.front()].insert(id);
   }
@@ -478,7 +479,7 @@ void LayersCheck::on_ended(int64_t id, const client::OperationEnded& ended, Inst
 void LayersCheck::on_granted(int64_t id, const client::HeldClaim& claim, Instant now) {
   Session& session = sessions_.at(id);
   ++grant_count_;
-  if (session.was_ended) {
+  if (session.client_knows_ended) {
     check_.report_violation(fmt::format("{} was granted {} after it was told that it ended", label(id), claim.name));
   }
   session.held[claim.name] = claim.token;
@@ -597,7 +598,7 @@ void LayersCheck::note_forced(const std::string& key, int64_t token) {
 
 std::string LayersCheck::describe_unnotified_client() const {
   for (const auto& [id, session] : sessions_) {
-    if (session.client_view == nullptr || !session.was_opened || session.exists || session.was_ended) continue;
+    if (session.client_view == nullptr || !session.was_opened || session.exists || session.client_knows_ended) continue;
     return label(id) + " has ended, and its client does not know";
   }
   return {};

@@ -81,7 +81,9 @@ class LayersCheck final : public NodeCheck::Observer, public LockCheck::Listener
   void note_response(int64_t session, const v1::SessionResponse& response);
   void note_reported_gone(int64_t session);  // a keep-alive response said that the session is gone
   void note_observing(int64_t session, const std::string& name) { leaders_.note_observing(session, name); }
-  void note_stopped(int64_t session, const std::string& name) { leaders_.note_stopped(session, name); }
+  void note_stopped_observing(int64_t session, const std::string& name) {
+    leaders_.note_stopped_observing(session, name);
+  }
   void note_received(int64_t session, const client::SessionEvent& event, Instant now);
   // Checks the client's current beliefs. Call this after each of its actions and events.
   void check_client_beliefs(int64_t session, Instant now);
@@ -118,7 +120,7 @@ class LayersCheck final : public NodeCheck::Observer, public LockCheck::Listener
     bool has_ended = false;                   // the session has ended at least once
     bool was_opened = false;                  // the client has seen the session open
     bool expired = false;                     // the session ended by expiry
-    bool was_ended = false;                   // the client closed the session or learned of its end
+    bool client_knows_ended = false;          // the client closed the session or learned of its end
     int64_t ended_at = 0;                     // the revision at which the session ended
     int64_t attached_at = 0;                  // the revision of the last attach response
     // For each unanswered attach request on this stream, the highest revision that any client had seen when it was
@@ -180,7 +182,7 @@ class LayersCheck final : public NodeCheck::Observer, public LockCheck::Listener
   std::map<std::string, HighestTokens> highest_tokens_;  // the highest token that a client has relied on, per name
   std::map<std::string, Origin> claim_origins_;          // keyed by claim key
   // maps a value to the (session, operation) that wrote it
-  std::map<std::string, std::pair<int64_t, uint64_t>> values_;
+  std::map<std::string, std::pair<int64_t, uint64_t>> value_writers_;
   // Maps the (name, token) of an expired holder to the end of its lock delay.
   std::map<std::pair<std::string, int64_t>, Instant> lock_delay_deadlines_;
   // claims deleted manually, or by revoking or killing their session

@@ -47,7 +47,7 @@ class LayersCheckTest : public testing::Test {
     layers.on_event(revision, {.key = of, .value = value, .lease = on, .is_put = true});
   }
   void remove(int64_t revision, const std::string& of) { layers.on_event(revision, {.key = of}); }
-  void ask(int64_t session, uint64_t operation, OperationSpec spec) {
+  void request_operation(int64_t session, uint64_t operation, OperationSpec spec) {
     if (spec.names.empty()) spec.names = {"a"};
     layers.note_requested(session, operation, spec);
     // The operation id doubles as the sequence number.
@@ -68,7 +68,7 @@ class LayersCheckTest : public testing::Test {
   }
   // Requests a claim and commits it at `revision`.
   void claim(int64_t session, uint64_t operation, int64_t revision, const OperationSpec& spec = {}) {
-    ask(session, operation, spec);
+    request_operation(session, operation, spec);
     command(session_header(session, operation));
     put(revision, key(session), spec.value);
   }
@@ -82,7 +82,7 @@ class LayersCheckTest : public testing::Test {
   }
   void release_claim(int64_t session, uint64_t operation, int64_t token) {
     (session == 10 ? client_10 : client_11).held.clear();
-    ask(session, operation, {.kind = OperationSpec::Kind::kRelease, .token = token});
+    request_operation(session, operation, {.kind = OperationSpec::Kind::kRelease, .token = token});
   }
   void expire(int64_t session, int64_t revision, int64_t time_ms = 0) {
     (session == 10 ? client_10 : client_11).safe = false;
@@ -303,7 +303,7 @@ TEST_F(LayersCheckTest, DetectsAGrantThatAServerTakesBack) {
 }
 
 TEST_F(LayersCheckTest, UnknownOutcomeMayStillTakeEffect) {
-  ask(10, 1, {});
+  request_operation(10, 1, {});
   end(10, 1, Outcome::kUnknown);
   command(session_header(10, 1));
   put(5, key(10));
@@ -352,11 +352,11 @@ TEST_F(LayersCheckTest, DetectsASequenceThatTakesEffectTwice) {
 }
 
 TEST_F(LayersCheckTest, ACampaignsClaimHasItsValue) {
-  ask(10, 1, {.kind = OperationSpec::Kind::kCampaign, .value = "=1"});
+  request_operation(10, 1, {.kind = OperationSpec::Kind::kCampaign, .value = "=1"});
   command(leader_header(CommandKind::kInternal));
   put(5, key(10), "=1");
   EXPECT_EQ(check.violation(), "");
-  ask(11, 1, {.kind = OperationSpec::Kind::kCampaign, .value = "=2"});
+  request_operation(11, 1, {.kind = OperationSpec::Kind::kCampaign, .value = "=2"});
   put(6, key(11), "=3");
   EXPECT_TRUE(reports_violation("session b did not request that claim")) << check.violation();
 }
@@ -364,7 +364,7 @@ TEST_F(LayersCheckTest, ACampaignsClaimHasItsValue) {
 TEST_F(LayersCheckTest, DetectsAProclamationThatWasNotDoneAndIsWritten) {
   claim(10, 1, 5, {.kind = OperationSpec::Kind::kCampaign, .value = "=1"});
   grant(10, 1, 5);
-  ask(10, 2, {.kind = OperationSpec::Kind::kProclaim, .value = "=2"});
+  request_operation(10, 2, {.kind = OperationSpec::Kind::kProclaim, .value = "=2"});
   end(10, 2, Outcome::kNotApplied);
   EXPECT_EQ(check.violation(), "");
   put(6, key(10), "=2");
@@ -375,14 +375,14 @@ TEST_F(LayersCheckTest, DetectsAProclamationThatWasNotDoneAndIsWritten) {
 TEST_F(LayersCheckTest, DetectsAProclamationThatIsWrittenAndSaidNotToBe) {
   claim(10, 1, 5, {.kind = OperationSpec::Kind::kCampaign, .value = "=1"});
   grant(10, 1, 5);
-  ask(10, 2, {.kind = OperationSpec::Kind::kProclaim, .value = "=2"});
+  request_operation(10, 2, {.kind = OperationSpec::Kind::kProclaim, .value = "=2"});
   put(6, key(10), "=2");
   end(10, 2, Outcome::kRejected);
   EXPECT_TRUE(reports_violation("operation 2 of session a was rejected, and '=2' is written")) << check.violation();
 }
 
 TEST_F(LayersCheckTest, DetectsAProclamationThatIsDoneAndNotWritten) {
-  ask(10, 2, {.kind = OperationSpec::Kind::kProclaim, .value = "=2"});
+  request_operation(10, 2, {.kind = OperationSpec::Kind::kProclaim, .value = "=2"});
   end(10, 2, Outcome::kDone);
   EXPECT_TRUE(reports_violation("session a proclaimed '=2', which is not written")) << check.violation();
 }
@@ -413,7 +413,7 @@ TEST_F(LayersCheckTest, CancelMayFollowAnUnknownOutcome) {
 // --- Operation outcomes
 
 TEST_F(LayersCheckTest, DetectsAnOperationThatEndsTwice) {
-  ask(10, 1, {});
+  request_operation(10, 1, {});
   end(10, 1, Outcome::kRejected);
   EXPECT_EQ(check.violation(), "");
   end(10, 1, Outcome::kUnknown);
@@ -421,7 +421,7 @@ TEST_F(LayersCheckTest, DetectsAnOperationThatEndsTwice) {
 }
 
 TEST_F(LayersCheckTest, DetectsAGrantWithoutAllNames) {
-  ask(10, 1, {.names = {"a", "b"}});
+  request_operation(10, 1, {.names = {"a", "b"}});
   end(10, 1, Outcome::kDone, {{.name = "a", .token = 5}});
   EXPECT_TRUE(reports_violation("operation 1 of session a is done with 1 of 2 names")) << check.violation();
 }
@@ -593,7 +593,7 @@ TEST_F(LayersCheckTest, ForcedReleaseMayRemoveAGrantedClaim) {
 // --- Records.
 
 TEST_F(LayersCheckTest, DetectsACandidacyWithAnotherPriority) {
-  ask(10, 1, {.kind = OperationSpec::Kind::kCampaign, .value = "=1", .priority = 2});
+  request_operation(10, 1, {.kind = OperationSpec::Kind::kCampaign, .value = "=1", .priority = 2});
   const auto put_record = [&](int32_t priority) {
     const std::string value = layers::encode(layers::CandidateRecord{.priority = priority, .value = "=1"});
     layers.on_command(
@@ -631,12 +631,12 @@ TEST_F(LayersCheckTest, DetectsReopenedSession) {
 TEST_F(LayersCheckTest, TracksASessionAcrossIdChanges) {
   FakeClientView twelve;
   layers.note_session(12, twelve);
-  ask(12, 1, {.kind = OperationSpec::Kind::kProclaim, .value = "=1"});
+  request_operation(12, 1, {.kind = OperationSpec::Kind::kProclaim, .value = "=1"});
   layers.note_observing(12, "e");
   layers.note_renamed(12, 13);
   command({.kind = CommandKind::kSessionOpen}, {LeaseId(12)});
   command({.kind = CommandKind::kSessionOpen}, {LeaseId(13)});
-  ask(13, 2, {});
+  request_operation(13, 2, {});
   command(session_header(13, 2));
   put(5, key(13));
   put(6, key(13), "=1");
@@ -740,11 +740,11 @@ TEST_F(LayersCheckTest, ReportsUnfinishedWork) {
   expire(10, 5);
   expire(11, 6);
   EXPECT_EQ(layers.describe_unfinished_work(), "");
-  ask(10, 1, {});
+  request_operation(10, 1, {});
   EXPECT_EQ(layers.describe_unfinished_work(), "operation 1 of session a has not ended");
   end(10, 1, Outcome::kLost);
   EXPECT_EQ(layers.describe_unfinished_work(), "");
-  ask(11, 1, {});
+  request_operation(11, 1, {});
   layers.note_forgotten(11);
   EXPECT_EQ(layers.describe_unfinished_work(), "");
 }

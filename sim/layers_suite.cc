@@ -49,7 +49,7 @@ RunResult run(RunContext& context, WorkloadFocus focus) {
     knobs.pools = 1 + random.below(2);
     knobs.items = 2 + random.below(40);
     if (random.coin()) knobs.pool_delay = milliseconds(random.below(3000));
-    if (random.coin()) knobs.pool_rejoin = milliseconds(random.below(5000));
+    if (random.coin()) knobs.pool_rejoin_delay = milliseconds(random.below(5000));
     if (random.coin()) knobs.sessions.pool_keys_per_turn = 1 + random.below(8);
     if (random.chance(1, 4)) knobs.sessions.pool_events_per_entry_max = 1 + random.below(4);
   }

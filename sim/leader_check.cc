@@ -34,13 +34,13 @@ void LeaderCheck::note_leader_seen(int64_t session, const client::LeaderSeen& se
   size_t at = kNoPosition;
   if (seen.token == 0) {
     // A vacancy may be reported with any revision during which it lasted.
-    const auto after = std::ranges::upper_bound(owners, seen.revision, {}, &ClaimHistory::Owner::since);
+    const auto after = std::ranges::upper_bound(owners, seen.revision, {}, &ClaimHistory::Owner::since_revision);
     const auto vacancy = std::prev(after);
     if (vacancy->token == 0) at = static_cast<size_t>(vacancy - owners.begin());
     ++vacancies_seen_;
   } else {
     const auto owner = std::ranges::find_if(owners, [&](const ClaimHistory::Owner& one) {
-      return one.token == seen.token && one.mod == seen.revision && one.value == seen.value;
+      return one.token == seen.token && one.mod_revision == seen.revision && one.value == seen.value;
     });
     if (owner != owners.end()) at = static_cast<size_t>(owner - owners.begin());
     ++leaders_seen_;

@@ -19,7 +19,7 @@ class LeaderCheck {
   LeaderCheck(NodeCheck& check, const ClaimHistory& claims) : check_(check), claims_(claims) {}
 
   void note_observing(int64_t session, const std::string& name) { positions_[{session, name}] = {}; }
-  void note_stopped(int64_t session, const std::string& name) { positions_.erase({session, name}); }
+  void note_stopped_observing(int64_t session, const std::string& name) { positions_.erase({session, name}); }
   void note_reported_gone(int64_t session);
   // Records a change of session id, which can happen only before the first notification.
   void note_renamed(int64_t session, int64_t renamed);

@@ -109,7 +109,7 @@ TEST_F(LeaderCheckTest, DetectsFalseVacancy) {
 }
 
 TEST_F(LeaderCheckTest, DetectsNotificationToNonObserver) {
-  leaders.note_stopped(kObserver, "e");
+  leaders.note_stopped_observing(kObserver, "e");
   EXPECT_EQ(leaders.describe_lagging_observer(), "");
   report_leader_seen(5, "a", 5);
   EXPECT_TRUE(reports_violation("and does not observe it")) << check.violation();

@@ -24,10 +24,11 @@ class LockClients::Client final : public WatchSink {
 
   void begin_after(Duration pause) {
     stage_ = Stage::kIdle;
-    after(pause, [this] { begin(); });
+    schedule_next_step(pause, [this] { start_attempt(); });
   }
   void begin_liveness_phase() {
-    if (stage_ == Stage::kHolding) after(parent_.random_.exponential(kMeanHoldTime), [this] { release_claim(); });
+    if (stage_ == Stage::kHolding)
+      schedule_next_step(parent_.random_.exponential(kMeanHoldTime), [this] { release_claim(); });
     switch_server();
   }
   // Moves the client's watch, if it has one, to another server.
@@ -71,7 +72,7 @@ class LockClients::Client final : public WatchSink {
     if (!looks) return;
     watch_fired_ = true;
     // Defer the read, because this callback runs inside the server.
-    after(Duration(), [this] { read_lock(); });
+    schedule_next_step(Duration(), [this] { read_lock(); });
   }
   void on_watch_lost() override {
     attached_ = false;
@@ -89,7 +90,7 @@ class LockClients::Client final : public WatchSink {
   [[nodiscard]] bool is_lease_valid() const { return now() < validity_.sent + validity_.ttl; }
 
   // Schedules the client's next step and cancels any step scheduled before.
-  void after(Duration pause, std::function<void()> step) {
+  void schedule_next_step(Duration pause, std::function<void()> step) {
     parent_.world_.scheduler().schedule(now() + pause, [this, number = ++step_, step = std::move(step)] {
       if (step_ == number) step();
     });
@@ -113,10 +114,10 @@ class LockClients::Client final : public WatchSink {
   }
   // Retries `step` after a random backoff.
   void retry_later(std::function<void()> step) {
-    after(random().between(milliseconds(50), Duration(milliseconds(300))), std::move(step));
+    schedule_next_step(random().between(milliseconds(50), Duration(milliseconds(300))), std::move(step));
   }
 
-  void begin() {
+  void start_attempt() {
     if (parent_.closing_) return;
     lease_ = parent_.cluster_.next_lease();
     validity_ = {.ttl = seconds(2 + static_cast<int64_t>(random().below(4)))};
@@ -128,7 +129,7 @@ class LockClients::Client final : public WatchSink {
         },
         [this, sent = now()](const NodeResponse& answer) {
           if (answer.outcome != NodeOutcome::kDone || answer.error != keyspace::ErrorId::kNone) {
-            end();
+            abandon_lease();
             return;
           }
           parent_.check_.note_requested(lease_, now(), validity_.ttl);
@@ -138,7 +139,7 @@ class LockClients::Client final : public WatchSink {
         });
   }
   // Abandons the lease and lets it expire.
-  void end() {
+  void abandon_lease() {
     detach();
     parent_.locks_.note_released(lease_);
     parent_.locks_.note_wait_ended(lease_);
@@ -149,7 +150,7 @@ class LockClients::Client final : public WatchSink {
   void on_lease_lost() {
     const bool held = stage_ == Stage::kHolding || stage_ == Stage::kReleasing;
     ++parent_.result_.counts[held ? "lock holders whose lease ended" : "lock waiters whose lease ended"];
-    end();
+    abandon_lease();
   }
 
   // --- Lease renewal
@@ -170,7 +171,7 @@ class LockClients::Client final : public WatchSink {
     if (!renews_lease_) {
       // A waiter that stopped renewing eventually rereads the lock and finds its claim gone.
       if (stage_ == Stage::kWaiting && now() >= validity_.sent + 2 * validity_.ttl)
-        after(Duration(), [this] { read_lock(); });
+        schedule_next_step(Duration(), [this] { read_lock(); });
       return;
     }
     auto done = parent_.cluster_.with_response_delay([this, lease = lease_, sent = now()](const NodeResponse& answer) {
@@ -214,7 +215,7 @@ class LockClients::Client final : public WatchSink {
           } else if (answer.error != keyspace::ErrorId::kNone) {
             parent_.check_.report_violation(fmt::format("a claim was refused: {}", keyspace::error_text(answer.error)));
           } else {
-            token_ = answer.lock.own;
+            token_ = answer.lock.own_claim_revision;
             if (answer.lock.oldest == token_) {
               hold_lock(answer.revision);
             } else {
@@ -234,20 +235,20 @@ class LockClients::Client final : public WatchSink {
         [this](const NodeResponse& answer) {
           if (answer.outcome != NodeOutcome::kDone) {
             retry_later([this] { read_lock(); });
-          } else if (answer.lock.own == 0) {
+          } else if (answer.lock.own_claim_revision == 0) {
             parent_.locks_.note_claim_missing(key_, answer.revision);
             on_lease_lost();
-          } else if (answer.lock.own != token_) {
+          } else if (answer.lock.own_claim_revision != token_) {
             parent_.check_.report_violation(fmt::format("{} was created at {}, but is reported with create revision {}",
-                                                        key_, token_, answer.lock.own));
+                                                        key_, token_, answer.lock.own_claim_revision));
           } else if (answer.lock.oldest == token_) {
             hold_lock(answer.revision);
           } else {
-            wait(answer.lock.predecessor, answer.revision);
+            wait_for_predecessor(answer.lock.predecessor, answer.revision);
           }
         });
   }
-  void wait(const std::string& predecessor, int64_t revision) {
+  void wait_for_predecessor(const std::string& predecessor, int64_t revision) {
     stage_ = Stage::kWaiting;
     predecessor_ = predecessor;
     from_revision_ = revision;
@@ -257,7 +258,7 @@ class LockClients::Client final : public WatchSink {
     schedule_attach(random().coin() ? Duration() : random().exponential(kWatchRetryDelay));
   }
   void schedule_attach(Duration pause) {
-    after(pause, [this] { attach(); });
+    schedule_next_step(pause, [this] { attach(); });
   }
   void attach() {
     server_ = parent_.cluster_.pick_server();
@@ -278,12 +279,12 @@ class LockClients::Client final : public WatchSink {
     if (!is_lease_valid()) {
       // The lease may have expired before the grant arrived.
       ++parent_.result_.counts["lock grants not trusted"];
-      end();
+      abandon_lease();
       return;
     }
     stage_ = Stage::kHolding;
     parent_.locks_.note_lock_held(lock_, lease_, token_, revision, now(), validity_);
-    after(random().exponential(kMeanHoldTime), [this] { release_claim(); });
+    schedule_next_step(random().exponential(kMeanHoldTime), [this] { release_claim(); });
   }
   void release_claim() {
     const uint64_t way = random().below(8);
@@ -293,7 +294,7 @@ class LockClients::Client final : public WatchSink {
       parent_.locks_.note_released(lease_);
       parent_.cluster_.call(parent_.cluster_.pick_server(),
                             [lease = lease_](NodeServer& server) { server.revoke(lease, [](const NodeResponse&) {}); });
-      end();
+      abandon_lease();
     } else {
       // Stop renewing and hold the lock until the lease runs out.
       renews_lease_ = false;
@@ -303,9 +304,9 @@ class LockClients::Client final : public WatchSink {
   void hold_until_expiry() {
     const Instant until = validity_.sent + validity_.ttl;
     if (now() >= until) {
-      end();
+      abandon_lease();
     } else {
-      after(until - now(), [this] { hold_until_expiry(); });
+      schedule_next_step(until - now(), [this] { hold_until_expiry(); });
     }
   }
   void release() {
@@ -318,7 +319,7 @@ class LockClients::Client final : public WatchSink {
           if (answer.outcome == NodeOutcome::kDone && renews_lease_ && !parent_.closing_ && random().coin()) {
             choose_lock();
           } else {
-            end();
+            abandon_lease();
           }
         });
   }

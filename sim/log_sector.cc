@@ -34,7 +34,7 @@ void LogSector::encode(std::string& out) const {
   store_le(at + 24, stamp.position);
   store_le(at + 32, stamp.batch);
   store_le(at + 40, stamp.boot);
-  store_le(at + 48, previous);
+  store_le(at + 48, previous_batch);
   store_le(at + 56, number);
   store_le(at + 58, count);
   std::memcpy(at + 64, payload.data(), payload.size());
@@ -64,7 +64,7 @@ DecodedSector decode_sector(ByteView bytes) {
                  .group = GroupId(load_le<uint64_t>(at + 8)),
                  .node = NodeId(load_le<uint64_t>(at + 16)),
                  .stamp = read.front,
-                 .previous = load_le<uint64_t>(at + 48),
+                 .previous_batch = load_le<uint64_t>(at + 48),
                  .number = load_le<uint16_t>(at + 56),
                  .count = load_le<uint16_t>(at + 58),
                  .payload = std::string(bytes.substr(64, size))};

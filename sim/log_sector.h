@@ -33,9 +33,9 @@ struct LogSector {
   GroupId group;
   NodeId node;
   SectorStamp stamp;
-  uint64_t previous = 0;  // the batch before this one in the log
-  uint16_t number = 0;    // the sector's index within its batch
-  uint16_t count = 0;     // the number of sectors in the batch
+  uint64_t previous_batch = 0;  // the batch before this one in the log
+  uint16_t number = 0;          // the sector's index within its batch
+  uint16_t count = 0;           // the number of sectors in the batch
   std::string payload;
 
   // Appends exactly kSectorBytes bytes to `out`.

@@ -6,7 +6,7 @@ namespace conclave::sim {
 namespace {
 
 bool is_allowed_membership(const Membership& target, const SwarmParameters& parameters) {
-  if (!parameters.bounded) return true;
+  if (!parameters.is_damage_bounded) return true;
   for (const bool promoted : {false, true}) {
     size_t voters = 0;
     size_t damageable = 0;

@@ -181,7 +181,7 @@ struct MinimalLog::Scan {
   std::vector<Slot> slots;
   uint64_t newest = 0;                  // the highest batch among valid sectors in their correct slots
   uint64_t newest_misplaced_batch = 0;  // the highest batch among valid sectors in wrong slots
-  uint64_t foreign = 0;
+  uint64_t foreign_sectors = 0;
 };
 
 MinimalLog::Scan MinimalLog::scan(env::File& file, const MinimalLogOptions& options) {
@@ -217,7 +217,7 @@ MinimalLog::Scan MinimalLog::scan(env::File& file, const MinimalLogOptions& opti
     if (slot.read.valid) {
       const LogSector& sector = slot.read.sector;
       if (sector.group != options.group || sector.node != options.self) {
-        ++scan.foreign;
+        ++scan.foreign_sectors;
       } else {
         scan.newest_misplaced_batch = std::max(scan.newest_misplaced_batch, sector.stamp.batch);
       }
@@ -242,7 +242,7 @@ Result<MinimalLog::Opened> MinimalLog::open(env::Disk& disk, const MinimalLogOpt
   Scan found;
   if (bytes == options.sectors * kSectorBytes) found = scan(**file, options);
   if (found.newest == 0) {
-    if (found.foreign > 0) return fail(ErrorCode::kForeign, "the log of another server");
+    if (found.foreign_sectors > 0) return fail(ErrorCode::kForeign, "the log of another server");
     REACHED(sim_log_empty);
     file = {};
     RETURN_IF_ERROR(initialize_disk(disk, options, {}, {}));
@@ -271,14 +271,14 @@ void MinimalLog::recover(const Scan& scan, const std::vector<SnapshotMetadata>& 
   std::map<uint64_t, LogDirectory> directories;
   uint64_t start = 0;
   uint64_t count = 0;
-  uint64_t previous = 0;
+  uint64_t previous_batch = 0;
   for (const Scan::Slot& slot : scan.slots) {
     if (slot.state != SectorState::kValid) continue;
     const LogSector& sector = slot.read.sector;
     if (sector.stamp.batch == scan.newest) {
       start = sector.stamp.position - sector.number;
       count = sector.count;
-      previous = sector.previous;
+      previous_batch = sector.previous_batch;
     }
     if (sector.type != SectorType::kHead && sector.type != SectorType::kTail) continue;
     if (Result<LogDirectory> directory = LogDirectory::decode(sector.payload)) {
@@ -327,7 +327,7 @@ void MinimalLog::recover(const Scan& scan, const std::vector<SnapshotMetadata>& 
     if (scan.slots[at % ring].state != SectorState::kValid && !cut) ++damaged;
   }
   opened.damaged_sectors = damaged;
-  const uint64_t kept = torn ? previous : scan.newest;
+  const uint64_t kept = torn ? previous_batch : scan.newest;
   // A misdirected sector of a later batch shows that this batch was written, so it may have been acknowledged.
   uncertain = uncertain || scan.newest_misplaced_batch > kept || !directories.contains(kept);
   opened.torn = torn;
@@ -359,9 +359,11 @@ void MinimalLog::recover(const Scan& scan, const std::vector<SnapshotMetadata>& 
   // Choose the newest snapshot from which the log continues without a gap.
   SnapshotMetadata snapshot = directory_.snapshot;
   if (snapshot.last.index.value() > 0) {
-    const auto usable = std::ranges::find_if(snapshots.rbegin(), snapshots.rend(), [&](const SnapshotMetadata& mark) {
-      return mark.last.index <= directory_.snapshot.last.index && mark.last.index.next() >= directory_.first;
-    });
+    const auto usable =
+        std::ranges::find_if(snapshots.rbegin(), snapshots.rend(), [&](const SnapshotMetadata& metadata) {
+          return metadata.last.index <= directory_.snapshot.last.index &&
+                 metadata.last.index.next() >= directory_.first;
+        });
     if (usable == snapshots.rend()) {
       // Without a usable snapshot the entries that follow it are useless.
       REACHED(sim_log_no_snapshot);
@@ -547,7 +549,7 @@ Status MinimalLog::put_batch(const std::vector<size_t>& slots) {
                    .group = options_.group,
                    .node = options_.self,
                    .stamp = {.position = position_, .batch = next_batch_, .boot = boot_.value()},
-                   .previous = previous_batch_,
+                   .previous_batch = previous_batch_,
                    .count = static_cast<uint16_t>(slots.size() + 2)};
   const std::string directory = directory_.encode(LogSector::kPayloadMax, options_.term_runs_max);
   std::string bytes;

@@ -39,7 +39,7 @@ struct MinimalLogOptions {
   NodeId self;
   // The size of the ring, a multiple of 256. Live entries may fill a quarter of it.
   uint64_t sectors = 4096;
-  // The number of most recent terms stored in a directory. The term of an older hole is unknown.
+  // The number of recent terms that LogDirectory records. If an entry of an earlier term is damaged, its term is lost.
   size_t term_runs_max = 16;
 };
 

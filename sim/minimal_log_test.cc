@@ -318,7 +318,7 @@ TEST_F(MinimalLogTest, ScrubbingFindsWhatIsDamagedAndNothingElse) {
 class SnapshotStoreTest : public testing::Test {
  protected:
   static Position at(uint64_t index) { return {.term = Term(1), .index = LogIndex(index)}; }
-  SnapshotMetadata mark(uint64_t index) { return {.last = at(index), .membership = membership_}; }
+  SnapshotMetadata metadata(uint64_t index) { return {.last = at(index), .membership = membership_}; }
   Scheduler scheduler_;
   Decisions decisions_{1};
   SimDisk disk_{scheduler_, decisions_, 0, DiskOptions{}};
@@ -328,7 +328,7 @@ class SnapshotStoreTest : public testing::Test {
 };
 
 TEST_F(SnapshotStoreTest, IsSentInPiecesAndResumedAfterARestart) {
-  ASSERT_TRUE(store_.write(mark(5), state_));
+  ASSERT_TRUE(store_.write(metadata(5), state_));
   SimDisk other_disk(scheduler_, decisions_, 1, DiskOptions{});
   auto other = std::make_unique<SnapshotStore>(other_disk);
   ASSERT_TRUE(other->open());
@@ -336,7 +336,7 @@ TEST_F(SnapshotStoreTest, IsSentInPiecesAndResumedAfterARestart) {
     const uint64_t have = other->received(at(5));
     const auto piece = store_.read(at(5), have, 100);
     ASSERT_TRUE(piece);
-    const Result<bool> whole = other->receive(mark(5), have, piece->total, piece->bytes);
+    const Result<bool> whole = other->receive(metadata(5), have, piece->total, piece->bytes);
     ASSERT_TRUE(whole);
     if (*whole) break;
     if (pieces % 5 == 0) {
@@ -347,11 +347,11 @@ TEST_F(SnapshotStoreTest, IsSentInPiecesAndResumedAfterARestart) {
     }
   }
   EXPECT_EQ(other->load(at(5)).value(), state_);
-  EXPECT_EQ(other->open().value(), std::vector<SnapshotMetadata>{mark(5)});
+  EXPECT_EQ(other->open().value(), std::vector<SnapshotMetadata>{metadata(5)});
 }
 
 TEST_F(SnapshotStoreTest, DamageIsNeitherServedNorLoadedNorInstalled) {
-  ASSERT_TRUE(store_.write(mark(5), state_));
+  ASSERT_TRUE(store_.write(metadata(5), state_));
   const auto good = store_.read(at(5), 0, 10'000);
   ASSERT_TRUE(good);
   scheduler_.run_until(disk_.busy_until());
@@ -364,15 +364,15 @@ TEST_F(SnapshotStoreTest, DamageIsNeitherServedNorLoadedNorInstalled) {
   // A corrupted transfer restarts from the beginning.
   std::string bad = good->bytes;
   bad[700] = static_cast<char>(bad[700] ^ 1);
-  EXPECT_FALSE(store_.receive(mark(5), 0, bad.size(), bad));
+  EXPECT_FALSE(store_.receive(metadata(5), 0, bad.size(), bad));
   EXPECT_EQ(store_.received(at(5)), 0);
-  EXPECT_TRUE(store_.receive(mark(5), 0, good->bytes.size(), good->bytes).value());
+  EXPECT_TRUE(store_.receive(metadata(5), 0, good->bytes.size(), good->bytes).value());
 }
 
 TEST_F(SnapshotStoreTest, ALossOfPowerLeavesAWholeSnapshotOrNone) {
-  ASSERT_TRUE(store_.write(mark(5), state_));
+  ASSERT_TRUE(store_.write(metadata(5), state_));
   scheduler_.run_until(disk_.busy_until());
-  ASSERT_TRUE(store_.write(mark(9), state_ + "9"));
+  ASSERT_TRUE(store_.write(metadata(9), state_ + "9"));
   // Collect the crash states at every moment of the write.
   std::set<std::string> states;
   for (const Instant end = disk_.busy_until(); scheduler_.now() < end;
@@ -382,11 +382,11 @@ TEST_F(SnapshotStoreTest, ALossOfPowerLeavesAWholeSnapshotOrNone) {
       SimDisk copy(scheduler_, decisions_, 0, DiskOptions{});
       copy.roll_back(image);
       SnapshotStore store(copy);
-      const auto marks = store.open();
-      ASSERT_TRUE(marks);
-      ASSERT_FALSE(marks->empty());
-      EXPECT_EQ(marks->front(), mark(5));
-      for (const SnapshotMetadata& each : *marks) {
+      const auto stored_snapshots = store.open();
+      ASSERT_TRUE(stored_snapshots);
+      ASSERT_FALSE(stored_snapshots->empty());
+      EXPECT_EQ(stored_snapshots->front(), metadata(5));
+      for (const SnapshotMetadata& each : *stored_snapshots) {
         EXPECT_EQ(store.load(each.last).value(), each.last == at(5) ? state_ : state_ + "9");
       }
     });

@@ -48,7 +48,7 @@ Nemesis::Nemesis(World& world) : world_(world), disk_images_(world.size()) {
   for (FaultKind kind : kInjectedFaults) {
     streams_[static_cast<size_t>(kind)] = decisions.stream(kind, fmt::format("nemesis.{}", to_string(kind)));
   }
-  time_ = decisions.stream(FaultKind::kCount, "nemesis.time");
+  tick_delay_stream_ = decisions.stream(FaultKind::kCount, "nemesis.time");
 }
 
 void Nemesis::start() {
@@ -64,17 +64,17 @@ void Nemesis::stop() {
 void Nemesis::tick() {
   if (!running_) return;
   for (FaultKind kind : kInjectedFaults) {
-    if (!fires(kind)) continue;
+    if (!should_inject(kind)) continue;
     if (!inject(kind, world_.decisions().detail(streams_[static_cast<size_t>(kind)]))) {
       world_.decisions().had_no_effect(kind);
     }
   }
   save_disk_image();
-  const Duration pause = world_.decisions().exponential(time_, world_.parameters().nemesis.tick_mean);
+  const Duration pause = world_.decisions().exponential(tick_delay_stream_, world_.parameters().nemesis.tick_mean);
   world_.scheduler().schedule(world_.now() + pause, [this] { tick(); });
 }
 
-bool Nemesis::fires(FaultKind kind) {
+bool Nemesis::should_inject(FaultKind kind) {
   const Decisions::Stream stream = streams_[static_cast<size_t>(kind)];
   return world_.decisions().decide(stream, world_.parameters().nemesis.faults_per_thousand[kind], 1000);
 }
@@ -92,9 +92,9 @@ bool Nemesis::inject(FaultKind kind, Random detail) {
 // Occasionally saves a disk image for a later rollback fault.
 void Nemesis::save_disk_image() {
   Decisions& decisions = world_.decisions();
-  if (!decisions.is_enabled(FaultKind::kRolledBackDisk) || decisions.choose(time_, 8) != 0) return;
-  const size_t node = decisions.choose(time_, world_.size());
-  const size_t place = decisions.choose(time_, kImagesMax);
+  if (!decisions.is_enabled(FaultKind::kRolledBackDisk) || decisions.choose(tick_delay_stream_, 8) != 0) return;
+  const size_t node = decisions.choose(tick_delay_stream_, world_.size());
+  const size_t place = decisions.choose(tick_delay_stream_, kImagesMax);
   if (!world_.parameters().damageable[node]) return;
   std::vector<DiskImage>& images = disk_images_[node];
   if (images.size() < kImagesMax) {

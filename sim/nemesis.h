@@ -30,7 +30,7 @@ class Nemesis {
 
  private:
   void tick();
-  bool fires(FaultKind kind);
+  bool should_inject(FaultKind kind);
   // These return false if the fault found no target.
   bool inject(FaultKind kind, Random detail);
   bool inject_network_fault(FaultKind kind, Random& detail, Duration lasting);
@@ -45,7 +45,7 @@ class Nemesis {
   bool running_ = false;
   uint64_t partition_epoch_ = 0;  // counts partitions, so that the timer of an old one cannot heal a newer one
   std::array<Decisions::Stream, kFaultKindCount> streams_{};
-  Decisions::Stream time_{};
+  Decisions::Stream tick_delay_stream_{};
   std::vector<std::vector<DiskImage>> disk_images_;  // earlier images of each disk, for rollback faults
 };
 

@@ -20,7 +20,7 @@ SimNetwork::SimNetwork(Scheduler& scheduler, Decisions& decisions, size_t nodes,
           .replayed = decisions.stream(FaultKind::kMessageReplayed, "net.replayed", target),
           .reordered = decisions.stream(FaultKind::kMessageReordered, "net.reordered", target),
           .corrupted = decisions.stream(FaultKind::kMessageCorrupted, "net.corrupted", target),
-          .hidden = decisions.stream(FaultKind::kLinkBreakHidden, "net.break-hidden", target),
+          .break_hidden = decisions.stream(FaultKind::kLinkBreakHidden, "net.break-hidden", target),
       };
     }
   }
@@ -58,7 +58,7 @@ void SimNetwork::send(size_t from, NodeId to_id, env::Lane lane, std::string byt
     return;
   }
   Link& on = link(from, to);
-  if (on.closed != 0 || on.half_open) {
+  if (on.cut_layer_bits != 0 || on.half_open) {
     ++counters_.dropped_closed;
     return;
   }
@@ -90,10 +90,10 @@ void SimNetwork::send(size_t from, NodeId to_id, env::Lane lane, std::string byt
   }
   Instant at = scheduler_.now() + delay;
   if (at < on.clogged_until) at = on.clogged_until + delay;
-  Instant& last = on.last[static_cast<size_t>(lane)];
+  Instant& last_arrival = on.last_arrival[static_cast<size_t>(lane)];
   if (!decisions_.decide(on.streams.reordered, options_.per_million[FaultKind::kMessageReordered], 1'000'000)) {
-    at = std::max(at, last);
-    last = at;
+    at = std::max(at, last_arrival);
+    last_arrival = at;
   } else {
     // Delay only this frame, so that later frames overtake it.
     at += decisions_.detail(on.streams.reordered).between(Duration(0), 4 * (options_.delay_min + options_.delay_mean));
@@ -128,7 +128,7 @@ void SimNetwork::dispatch(uint32_t index, Instant at) {
   Frame& frame = frames_[index];
   frame.in_flight = true;
   frame.at = at;
-  frame.event = scheduler_.schedule(at, [this, index] { arrive(index); });
+  frame.event = scheduler_.schedule(at, [this, index] { on_frame_arrived(index); });
 }
 
 void SimNetwork::expedite_frames(size_t from, size_t to) {
@@ -145,28 +145,28 @@ void SimNetwork::expedite_frames(size_t from, size_t to) {
     scheduler_.cancel(frames_[index].event);
     dispatch(index, soon);
   }
-  for (Instant& last : link(from, to).last) last = std::min(last, soon);
+  for (Instant& last_arrival : link(from, to).last_arrival) last_arrival = std::min(last_arrival, soon);
 }
 
 // Handles a frame that reaches the receiver's machine. It is buffered while the process is frozen.
-void SimNetwork::arrive(uint32_t index) {
+void SimNetwork::on_frame_arrived(uint32_t index) {
   Frame& frame = frames_[index];
   frame.in_flight = false;
   Node& node = *nodes_[frame.to];
   const Link& on = link(frame.from, frame.to);
-  if (on.closed != 0 || on.half_open) {
+  if (on.cut_layer_bits != 0 || on.half_open) {
     ++counters_.dropped_closed;
     release_frame(index);
   } else if (node.receiver == nullptr || (frame.incarnation != 0 && frame.incarnation != node.incarnation)) {
     ++counters_.dropped_dead;
     release_frame(index);
-  } else if (node.gate->is_frozen() || !node.waiting.empty()) {
+  } else if (node.gate->is_frozen() || !node.frames_awaiting_thaw.empty()) {
     // A single event delivers all buffered frames in order when the node thaws.
-    if (node.waiting.empty()) {
+    if (node.frames_awaiting_thaw.empty()) {
       const size_t to = frame.to;
       scheduler_.schedule(*node.gate, scheduler_.now(), [this, to] { drain(to); });
     }
-    node.waiting.push_back(index);
+    node.frames_awaiting_thaw.push_back(index);
   } else {
     deliver(index);
   }
@@ -175,9 +175,9 @@ void SimNetwork::arrive(uint32_t index) {
 void SimNetwork::drain(size_t to) {
   Node& node = *nodes_[to];
   // A delivery may end the process, which empties the list.
-  while (!node.waiting.empty()) {
-    const uint32_t index = node.waiting.front();
-    node.waiting.erase(node.waiting.begin());
+  while (!node.frames_awaiting_thaw.empty()) {
+    const uint32_t index = node.frames_awaiting_thaw.front();
+    node.frames_awaiting_thaw.erase(node.frames_awaiting_thaw.begin());
     deliver(index);
   }
 }
@@ -221,9 +221,9 @@ void SimNetwork::detach(size_t node) {
   detached.receiver = nullptr;
   detached.gate = nullptr;
   ++detached.incarnation;
-  counters_.dropped_dead += detached.waiting.size();
-  for (uint32_t index : detached.waiting) release_frame(index);
-  detached.waiting.clear();
+  counters_.dropped_dead += detached.frames_awaiting_thaw.size();
+  for (uint32_t index : detached.frames_awaiting_thaw) release_frame(index);
+  detached.frames_awaiting_thaw.clear();
   for (size_t peer = 0; peer < size(); ++peer) {
     if (peer == node) continue;
     Link& pair = link(std::min(node, peer), std::max(node, peer));
@@ -234,9 +234,9 @@ void SimNetwork::detach(size_t node) {
     // The kernel closes a dead process's sockets, so a reachable peer notices after one network delay.
     if (is_open(node, peer)) {
       notify_link_broken(peer, node,
-                         options_.delay_min + decisions_.exponential(pair.streams.hidden, options_.delay_mean));
+                         options_.delay_min + decisions_.exponential(pair.streams.break_hidden, options_.delay_mean));
     } else {
-      notify_link_broken(peer, node, decisions_.exponential(pair.streams.hidden, options_.break_delay_max / 2));
+      notify_link_broken(peer, node, decisions_.exponential(pair.streams.break_hidden, options_.break_delay_max / 2));
     }
   }
 }
@@ -245,7 +245,7 @@ void SimNetwork::notify_link_broken(size_t to, size_t peer, Duration delay) {
   Node& node = *nodes_[to];
   if (node.receiver == nullptr) return;
   const Link& on = link(peer, to);
-  if (decisions_.decide(on.streams.hidden, options_.per_million[FaultKind::kLinkBreakHidden], 1'000'000)) return;
+  if (decisions_.decide(on.streams.break_hidden, options_.per_million[FaultKind::kLinkBreakHidden], 1'000'000)) return;
   scheduler_.schedule(*node.gate, scheduler_.now() + delay, [this, to, peer] {
     if (digest_ != nullptr) digest_->add(0xb0 + (peer << 8) + (to << 16));
     nodes_[to]->receiver->on_link_broken(id_of(peer));
@@ -269,7 +269,7 @@ void SimNetwork::update_connection(size_t a, size_t b) {
   pair.connecting = connected;
   const Duration most = connected ? options_.connect_delay_max : options_.break_delay_max;
   const auto nanoseconds = static_cast<uint64_t>(most.count()) + 1;
-  const Duration delay(static_cast<int64_t>(decisions_.choose(pair.streams.hidden, nanoseconds)));
+  const Duration delay(static_cast<int64_t>(decisions_.choose(pair.streams.break_hidden, nanoseconds)));
   scheduler_.schedule(scheduler_.now() + delay, [this, a, b, epoch, connected] {
     if (connected) {
       connect(a, b, epoch);
@@ -307,9 +307,9 @@ void SimNetwork::set_open(CutLayer layer, size_t from, size_t to, bool open) {
   if (from == to) return;
   Link& on = link(from, to);
   const auto bit = static_cast<uint8_t>(1U << static_cast<unsigned>(layer));
-  const bool was_open = on.closed == 0;
-  on.closed = static_cast<uint8_t>(open ? on.closed & ~bit : on.closed | bit);
-  if (was_open != (on.closed == 0)) update_connection(from, to);
+  const bool was_open = on.cut_layer_bits == 0;
+  on.cut_layer_bits = static_cast<uint8_t>(open ? on.cut_layer_bits & ~bit : on.cut_layer_bits | bit);
+  if (was_open != (on.cut_layer_bits == 0)) update_connection(from, to);
 }
 
 void SimNetwork::set_topology(CutLayer layer, const Connectivity& graph) {
@@ -377,8 +377,8 @@ void SimNetwork::heal(const std::vector<bool>& among) {
       ++on.flap_epoch;
       on.half_open = false;
       unclog(from, to);
-      const bool was_open = on.closed == 0;
-      on.closed = 0;
+      const bool was_open = on.cut_layer_bits == 0;
+      on.cut_layer_bits = 0;
       if (!was_open) update_connection(from, to);
     }
   }

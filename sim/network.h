@@ -82,7 +82,7 @@ class SimNetwork {
   void set_topology(CutLayer layer, const Connectivity& graph);
   void clear(CutLayer layer) { set_topology(layer, Connectivity(size())); }
   // Returns true if no layer closes the link from `from` to `to`.
-  [[nodiscard]] bool is_open(size_t from, size_t to) const { return from == to || link(from, to).closed == 0; }
+  [[nodiscard]] bool is_open(size_t from, size_t to) const { return from == to || link(from, to).cut_layer_bits == 0; }
   [[nodiscard]] Connectivity connectivity() const;
   // Stalls the link until `until`. Frames are delayed but not lost.
   void clog(size_t from, size_t to, Instant until);
@@ -124,10 +124,10 @@ class SimNetwork {
     env::NetworkReceiver* receiver = nullptr;  // null while the process is not running
     Gate* gate = nullptr;
     uint64_t incarnation = 0;
-    std::vector<uint32_t> waiting;  // frames that arrived while the process was frozen
+    std::vector<uint32_t> frames_awaiting_thaw;  // frames that arrived while the process was frozen
   };
   struct Link {
-    uint8_t closed = 0;  // one bit per CutLayer
+    uint8_t cut_layer_bits = 0;  // one bit per CutLayer
     bool half_open = false;
     bool up = false;          // whether the pair is connected; stored in the link from the lower to the higher node
     uint64_t pair_epoch = 0;  // incremented to cancel a scheduled connect or break; stored like `up`
@@ -136,9 +136,9 @@ class SimNetwork {
     uint64_t flap_epoch = 0;
     size_t frames = 0;
     size_t bytes = 0;
-    std::array<Instant, kLanes> last{};
+    std::array<Instant, kLanes> last_arrival{};
     struct Streams {
-      Decisions::Stream lost, delayed, replayed, reordered, corrupted, hidden;
+      Decisions::Stream lost, delayed, replayed, reordered, corrupted, break_hidden;
     } streams{};
   };
   struct Frame {
@@ -159,7 +159,7 @@ class SimNetwork {
   [[nodiscard]] const Link& link(size_t from, size_t to) const { return links_[from * nodes_.size() + to]; }
   void send(size_t from, NodeId to, env::Lane lane, std::string frame);
   void dispatch(uint32_t index, Instant at);
-  void arrive(uint32_t index);
+  void on_frame_arrived(uint32_t index);
   void deliver(uint32_t index);
   void drain(size_t to);
   uint32_t allocate_frame();

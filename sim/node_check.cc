@@ -104,7 +104,7 @@ void NodeCheck::note_applied(uint64_t server, Instant now, const Entry& entry, k
     return;
   }
   const int64_t revision = keyspace.revision().value();
-  compacted_ = keyspace.compacted();
+  compacted_revision_ = keyspace.compacted();
   const keyspace::Effects& effects = keyspace.effects();
   const keyspace::KeyspaceView view(keyspace);
   AppliedCommand commanded{.now = now,
@@ -228,9 +228,9 @@ void NodeCheck::note_event(const std::string& watcher, WatchPosition& place, int
 }
 
 void NodeCheck::note_compacted(const std::string& watcher, WatchPosition& place, int64_t revision) {
-  if (revision > compacted_ || revision <= place.revision) {
+  if (revision > compacted_revision_ || revision <= place.revision) {
     report_violation(fmt::format("watcher {} after revision {} was told that all before {} is compacted, and it is {}",
-                                 watcher, place.revision, revision, compacted_));
+                                 watcher, place.revision, revision, compacted_revision_));
   }
   place = {.revision = revision - 1};
 }

@@ -172,7 +172,7 @@ class NodeCheck {
   std::map<uint64_t, Disk> disks_;
   std::map<LogIndex, uint64_t> digests_;
   std::map<int64_t, std::vector<Event>> events_;  // the complete history, keyed by revision
-  int64_t compacted_ = 0;
+  int64_t compacted_revision_ = 0;
   std::map<std::string, int64_t> revision_by_value_;  // the revision that wrote each value
   std::map<LeaseId, LeaseValidity> validity_;
   std::map<LeaseId, LeaseValidity> last_renewal_requests_;

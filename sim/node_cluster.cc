@@ -187,7 +187,7 @@ void NodeCluster::count(RunResult& result) {
 size_t NodeCluster::pick_server(size_t except) {
   std::vector<size_t> candidates;
   for (size_t node = 0; node < machines_.size(); ++node) {
-    const bool eligible = healed_.empty() || healed_[node];
+    const bool eligible = healed_machines_.empty() || healed_machines_[node];
     if (eligible && node != except && world_.is_running(node) && is_member(node)) candidates.push_back(node);
   }
   if (!candidates.empty()) return candidates[random_.below(candidates.size())];
@@ -245,8 +245,9 @@ void NodeCluster::schedule_operation(size_t client, Duration after) {
 
 void NodeCluster::begin_operation(size_t at) {
   Client& client = clients_[at];
-  if (!healed_.empty() && client.done_since_heal >= kLivenessOperations) return;
-  if (!world_.is_running(client.server) || (!healed_.empty() && !healed_[client.server])) client.server = pick_server();
+  if (!healed_machines_.empty() && client.done_since_heal >= kLivenessOperations) return;
+  if (!world_.is_running(client.server) || (!healed_machines_.empty() && !healed_machines_[client.server]))
+    client.server = pick_server();
   using Kind = NodeOperation::Kind;
   NodeOperation operation{.key = fmt::format("key{}", random_.below(knobs_.keys)), .called = world_.now()};
   if (!random_.chance(knobs_.read_percent, 100)) {
@@ -255,7 +256,7 @@ void NodeCluster::begin_operation(size_t at) {
                      : draw < knobs_.swap_percent + knobs_.delete_percent ? Kind::kDelete
                                                                           : Kind::kPut;
   }
-  if (operation.kind == Kind::kSwap) operation.expected = client.seen[operation.key];
+  if (operation.kind == Kind::kSwap) operation.expected = client.newest_seen[operation.key];
   if (operation.kind == Kind::kPut || operation.kind == Kind::kSwap) {
     operation.value = fmt::format("{}", ++value_counter_);
     operation.value.resize(std::max(operation.value.size(), knobs_.value_bytes), ' ');
@@ -306,7 +307,7 @@ void NodeCluster::handle_response(size_t at, size_t index, const NodeResponse& a
     }
     if (operation.outcome == NodeOutcome::kDone) {
       const bool gone = operation.kind == NodeOperation::Kind::kDelete;
-      client.seen[operation.key] = gone ? 0 : operation.changed ? operation.revision : operation.mod_revision;
+      client.newest_seen[operation.key] = gone ? 0 : operation.changed ? operation.revision : operation.mod_revision;
     }
   }
   if (late) return;
@@ -340,7 +341,7 @@ void NodeCluster::schedule_holder(size_t holder, Duration after) {
 
 void NodeCluster::step_holder(size_t at) {
   LeaseHolder& holder = holders_[at];
-  if (!healed_.empty()) return;  // leases are left to expire in the liveness phase
+  if (!healed_machines_.empty()) return;  // leases are left to expire in the liveness phase
   holder.server = pick_server();
   holder.sent = world_.now();
   auto done = with_response_delay([this, at, request_number = ++holder.request_number,
@@ -433,7 +434,7 @@ void NodeCluster::check_lease_expiry_on(size_t node) {
 // --- The administrator.
 
 void NodeCluster::change_members() {
-  if (!healed_.empty()) return;
+  if (!healed_machines_.empty()) return;
   if (random_.chance(knobs_.transfer_per_thousand, 1000)) {
     for (size_t node = 0; node < machines_.size(); ++node) {
       NodeServer* server = machines_[node].server.get();
@@ -457,7 +458,7 @@ void NodeCluster::change_members() {
     // Compact at a revision that a client has seen, or occasionally at a future one, which must be rejected.
     const Client& client = clients_[random_.below(clients_.size())];
     int64_t revision = 0;
-    for (const auto& [key, seen] : client.seen) revision = std::max(revision, seen);
+    for (const auto& [key, newest_seen] : client.newest_seen) revision = std::max(revision, newest_seen);
     revision += random_.chance(1, 16) ? 1000 : 0;
     ++result_.counts["compactions asked"];
     call(pick_server(), [revision](NodeServer& server) { server.compact(revision, [](const NodeResponse&) {}); });
@@ -522,7 +523,7 @@ std::vector<bool> NodeCluster::choose_machines_to_heal() {
 }
 
 void NodeCluster::begin_liveness_phase(const std::vector<bool>& core) {
-  healed_ = core;
+  healed_machines_ = core;
   for (Client& client : clients_) {
     client.done_since_heal = 0;
     client.consecutive_rejections = 0;
@@ -536,7 +537,7 @@ void NodeCluster::begin_liveness_phase(const std::vector<bool>& core) {
 // Moves clients away from removed or unhealed servers, which may never receive updates again.
 void NodeCluster::reconnect_stranded_clients() {
   for (const auto& watcher : watchers_) {
-    if (!is_member(watcher->server()) || !healed_[watcher->server()]) watcher->switch_server();
+    if (!is_member(watcher->server()) || !healed_machines_[watcher->server()]) watcher->switch_server();
   }
   locks_.reconnect_stranded_clients();
   sessions_.reconnect_stranded_clients();
@@ -610,7 +611,7 @@ std::string NodeCluster::why_not_converged() {
   if (!leading.keyspace().leases(LeaseId(INT64_MIN), 1).empty()) return first.describe() + ": a lease has not ended";
   // An unhealed leader can keep its quorum without reaching all healed machines. In that case only a quorum must catch
   // up.
-  const bool inside = healed_.empty() || healed_[leads];
+  const bool inside = healed_machines_.empty() || healed_machines_[leads];
   size_t even = 0;
   size_t voters = 0;
   for (size_t node = 0; node < machines_.size(); ++node) {
@@ -618,7 +619,7 @@ std::string NodeCluster::why_not_converged() {
     if (member == nullptr) continue;
     const bool votes = member->role == MemberRole::kVoter;
     voters += votes ? 1 : 0;
-    if (inside && !healed_.empty() && !healed_[node]) continue;
+    if (inside && !healed_machines_.empty() && !healed_machines_[node]) continue;
     NodeServer* server = machines_[node].server.get();
     if (server == nullptr || server->replica() == nullptr) {
       if (inside) return fmt::format("machine {} is down", node);

@@ -83,8 +83,8 @@ class NodeCluster final : public Host {
     size_t server = 0;
     size_t operation = SIZE_MAX;  // the index of the operation in flight, or SIZE_MAX
     uint64_t done_since_heal = 0;
-    int consecutive_rejections = 0;       // consecutive rejected requests
-    std::map<std::string, int64_t> seen;  // the newest revision that the client has seen of each key
+    int consecutive_rejections = 0;              // consecutive rejected requests
+    std::map<std::string, int64_t> newest_seen;  // the newest revision that the client has seen of each key
   };
   // A client that repeatedly grants a lease, renews it for a while, and then revokes it or lets it expire.
   struct LeaseHolder {
@@ -127,7 +127,7 @@ class NodeCluster final : public Host {
   std::vector<NodeOperation> operations_;
   LockClients locks_;
   SessionClients sessions_;
-  std::vector<bool> healed_;  // the healed machines; empty before the liveness phase
+  std::vector<bool> healed_machines_;  // the healed machines; empty before the liveness phase
   // No new membership change starts before this time, because an unanswered one may still take effect.
   Instant next_change_at_{};
   uint64_t writes_done_ = 0;

@@ -25,7 +25,7 @@ constexpr Duration kNoSpaceRetryDelay = milliseconds(100);
 constexpr Duration kIdleDelay = milliseconds(20);
 // The simulated duration of an event loop iteration that uses up its work budget.
 constexpr Duration kBusyTurnDuration = microseconds(200);
-constexpr uint32_t kWatchUnits = 4096;
+constexpr uint32_t kWatchPollBudget = 4096;
 
 // Returns the range end for a key prefix, whose last byte must not be 0xff.
 std::string prefix_range_end(const std::string& prefix) {
@@ -146,10 +146,10 @@ void NodeServer::start() {
   }
   check_.note_recovered(id_.value(), found.recovered, disk.was_ever_damaged());
   auto shared = std::make_shared<node::RecoveredReplica>(std::move(found));
-  world_.schedule_after_disk(node_, [this, shared] { begin(std::move(*shared)); });
+  world_.schedule_after_disk(node_, [this, shared] { start_replica(std::move(*shared)); });
 }
 
-void NodeServer::begin(node::RecoveredReplica found) {
+void NodeServer::start_replica(node::RecoveredReplica found) {
   check_.note_started(id_.value());
   node::ReplicaOptions options = knobs_.replica;
   options.raft.group = kNodeGroup;
@@ -173,7 +173,7 @@ void NodeServer::begin(node::RecoveredReplica found) {
   }
   world_.network().attach(node_, *this, world_.machine(node_).gate);
   replica_->start(now());
-  turn();
+  run_loop_turn();
 }
 
 // --- Event loop
@@ -183,11 +183,11 @@ void NodeServer::schedule_turn(Duration after) {
   turn_scheduled_ = true;
   world_.scheduler().schedule(world_.machine(node_).gate, world_.now() + after, [this] {
     turn_scheduled_ = false;
-    turn();
+    run_loop_turn();
   });
 }
 
-void NodeServer::turn() {
+void NodeServer::run_loop_turn() {
   if (dead_) return;
   replica_->tick(now());
   replica_->flush(now());
@@ -226,7 +226,7 @@ void NodeServer::arm_timer() {
   deadline_event_ = world_.schedule_at_local_time(node_, std::max(deadline, now()), [this] {
     deadline_at_ = kNever;
     if (now() >= next_deadline()) {
-      turn();
+      run_loop_turn();
     } else {
       arm_timer();
     }
@@ -279,7 +279,7 @@ void NodeServer::run_storage_jobs() {
 void NodeServer::on_disk_jobs_done(std::vector<node::StorageResult> results) {
   if (dead_) return;
   for (node::StorageResult& result : results) {
-    if (const auto* persisted = std::get_if<node::Persisted>(&result)) {
+    if (const auto* persisted = std::get_if<node::WritePersisted>(&result)) {
       check_.note_durable(id_.value(), persisted->sequence);
     }
     replica_->on_storage(now(), std::move(result));
@@ -324,7 +324,7 @@ void NodeServer::on_diverged(LogIndex index) {
   check_.report_violation(fmt::format("server {} finds that its state at {} is not that of the others", id_, index));
 }
 
-void NodeServer::on_outdated(uint64_t level) {
+void NodeServer::on_unsupported_feature_level(uint64_t level) {
   check_.report_violation(fmt::format("server {} reached feature level {}, which it does not support", id_, level));
 }
 
@@ -354,7 +354,7 @@ node::RequestId NodeServer::add_request(Request request) {
   return last_request_id_;
 }
 
-void NodeServer::answer(node::RequestId request_id, const NodeResponse& answer) {
+void NodeServer::deliver_response(node::RequestId request_id, const NodeResponse& answer) {
   const auto request = requests_.extract(request_id);
   if (request.empty()) {
     check_.report_violation(fmt::format("server {}: request {} was answered twice", id_, request_id));
@@ -507,7 +507,7 @@ void NodeServer::on_write_applied(node::RequestId request_id, const keyspace::Re
   } else {
     read_transaction(kind, reply.body, done);
   }
-  answer(request_id, done);
+  deliver_response(request_id, done);
 }
 
 void NodeServer::read_transaction(Request::Kind kind, const std::string& body, NodeResponse& answer) {
@@ -530,7 +530,7 @@ void NodeServer::read_transaction(Request::Kind kind, const std::string& body, N
     check_.report_violation("the answer to a claim names no claims");
     return;
   }
-  answer.lock.own = answer.changed ? answer.revision : first.kvs(0).create_revision();
+  answer.lock.own_claim_revision = answer.changed ? answer.revision : first.kvs(0).create_revision();
   answer.lock.oldest = oldest.kvs(0).create_revision();
 }
 
@@ -547,36 +547,36 @@ bool NodeServer::reject_api_request(node::RequestId request_id, keyspace::ErrorI
 
 void NodeServer::on_write_refused(node::RequestId request_id, node::RequestRefusal refusal) {
   if (reject_api_request(request_id, api::error_of(refusal))) return;
-  answer(request_id, {.outcome = NodeOutcome::kRefused});
+  deliver_response(request_id, {.outcome = NodeOutcome::kRefused});
 }
 void NodeServer::on_write_unknown(node::RequestId request_id) {
   if (reject_api_request(request_id, keyspace::ErrorId::kTimeout)) return;
-  answer(request_id, {.outcome = NodeOutcome::kUnknown});
+  deliver_response(request_id, {.outcome = NodeOutcome::kUnknown});
 }
 void NodeServer::on_read_refused(node::RequestId request_id, node::RequestRefusal refusal) {
   if (reject_api_request(request_id, api::error_of(refusal))) return;
-  answer(request_id, {.outcome = NodeOutcome::kRefused});
+  deliver_response(request_id, {.outcome = NodeOutcome::kRefused});
 }
 void NodeServer::on_keep_alive_refused(node::RequestId request_id, node::RequestRefusal refusal) {
   if (reject_api_request(request_id, api::error_of(refusal))) return;
-  answer(request_id, {.outcome = NodeOutcome::kRefused});
+  deliver_response(request_id, {.outcome = NodeOutcome::kRefused});
 }
 void NodeServer::on_kept_alive(node::RequestId request_id, std::span<const int64_t> ttl_ms) {
   if (is_api_request(request_id)) {
     if (api::Waiter* waiter = context_->requests().take_waiter(request_id)) waiter->on_kept_alive(request_id, ttl_ms);
     return;
   }
-  answer(request_id, {.outcome = NodeOutcome::kDone, .ttl_ms = ttl_ms.front()});
+  deliver_response(request_id, {.outcome = NodeOutcome::kDone, .ttl_ms = ttl_ms.front()});
 }
 
 void NodeServer::on_change_done(node::RequestId request_id) {
-  answer(request_id, {.outcome = NodeOutcome::kDone});
+  deliver_response(request_id, {.outcome = NodeOutcome::kDone});
 }
 void NodeServer::on_change_refused(node::RequestId request_id, node::ChangeRefusal) {
-  answer(request_id, {.outcome = NodeOutcome::kRefused});
+  deliver_response(request_id, {.outcome = NodeOutcome::kRefused});
 }
 void NodeServer::on_change_unknown(node::RequestId request_id) {
-  answer(request_id, {.outcome = NodeOutcome::kUnknown});
+  deliver_response(request_id, {.outcome = NodeOutcome::kUnknown});
 }
 
 void NodeServer::on_read_ready(node::RequestId request_id) {
@@ -597,11 +597,11 @@ void NodeServer::on_read_ready(node::RequestId request_id) {
       read.mod_revision = found->mod.value();
     }
   }
-  answer(request_id, read);
+  deliver_response(request_id, read);
 }
 
 LockView NodeServer::read_lock_view(const Request& request) {
-  LockView view{.own = first_claim_in({.key = request.key, .limit = 1}).first};
+  LockView view{.own_claim_revision = first_claim_in({.key = request.key, .limit = 1}).first};
   const std::string end = prefix_range_end(request.prefix);
   keyspace::RangeRequest claims{.key = request.prefix,
                                 .range_end = end,
@@ -609,9 +609,9 @@ LockView NodeServer::read_lock_view(const Request& request) {
                                 .sort_order = keyspace::SortOrder::kAscend,
                                 .sort_target = keyspace::SortTarget::kCreate};
   view.oldest = first_claim_in(claims).first;
-  if (view.own == 0) return view;
+  if (view.own_claim_revision == 0) return view;
   claims.sort_order = keyspace::SortOrder::kDescend;
-  claims.max_create_revision = view.own - 1;
+  claims.max_create_revision = view.own_claim_revision - 1;
   view.predecessor = first_claim_in(claims).second;
   return view;
 }
@@ -751,7 +751,7 @@ void NodeServer::send_watch_responses() {
   }
   for (Watch& watch : watches_) {
     if (!watch.needs_poll) continue;
-    uint32_t units = kWatchUnits;
+    uint32_t units = kWatchPollBudget;
     keyspace::WatchResponse response;
     while (watch.stream->next(units, response)) {
       watch.sink->on_response(response);

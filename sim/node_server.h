@@ -29,9 +29,9 @@ inline constexpr ClusterId kNodeCluster{77};
 
 // The state of a lock under etcd's recipe, as one client sees it.
 struct LockView {
-  int64_t own = 0;          // the create revision of the client's own claim, or zero
-  int64_t oldest = 0;       // the create revision of the oldest claim
-  std::string predecessor;  // the key of the claim just before the client's own; set by read_lock()
+  int64_t own_claim_revision = 0;  // the create revision of the client's own claim, or zero
+  int64_t oldest = 0;              // the create revision of the oldest claim
+  std::string predecessor;         // the key of the claim just before the client's own; set by read_lock()
 };
 
 struct NodeResponse {
@@ -71,7 +71,7 @@ struct NodeKnobs {
   uint64_t pools = 0;
   uint64_t items = 0;  // items per pool
   Duration pool_delay{};
-  Duration pool_rejoin{};
+  Duration pool_rejoin_delay{};
   uint64_t queues = 0;
   uint64_t tasks = 0;  // distinct task names per queue
   Duration session_ttl_max = std::chrono::seconds(5);
@@ -198,7 +198,7 @@ class NodeServer final : public env::NetworkReceiver, private node::ReplicaHost,
   void store(node::StorageJob job) override;
   void send(NodeId to, env::Lane lane, std::string frame) override;
   void on_diverged(LogIndex index) override;
-  void on_outdated(uint64_t level) override;
+  void on_unsupported_feature_level(uint64_t level) override;
   // node::ReplicaClients
   void on_write_applied(node::RequestId request_id, const keyspace::Reply& reply) override;
   void on_write_refused(node::RequestId request_id, node::RequestRefusal refusal) override;
@@ -218,9 +218,9 @@ class NodeServer final : public env::NetworkReceiver, private node::ReplicaHost,
   [[nodiscard]] Instant now() { return world_.machine(node_).clock.now(); }
   void crash_and_restart();
   bool continue_or_crash(const Error& error);
-  void begin(node::RecoveredReplica found);
+  void start_replica(node::RecoveredReplica found);
   void schedule_turn(Duration after = {});
-  void turn();
+  void run_loop_turn();
   // Returns whether work is left for another turn.
   [[nodiscard]] bool serve_clients();
   void arm_timer();
@@ -230,7 +230,7 @@ class NodeServer final : public env::NetworkReceiver, private node::ReplicaHost,
   void schedule_idle_work(Duration after);
   void send_watch_responses();
   void serve_groups();
-  void answer(node::RequestId request_id, const NodeResponse& answer);
+  void deliver_response(node::RequestId request_id, const NodeResponse& answer);
   // Returns whether the API layer issued the request, as opposed to a simulated client.
   [[nodiscard]] static bool is_api_request(node::RequestId request_id);
   // Forwards a rejection to the API layer. Returns false if the request is not from that layer.

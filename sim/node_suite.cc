@@ -23,7 +23,7 @@ NodeKnobs draw_node_knobs(const SwarmParameters& parameters) {
   knobs.replica.raft.uncommitted_bytes_max = size_t{512} << random.below(12);
   knobs.replica.raft.bytes_per_message_max = std::max<size_t>(knobs.replica.raft.bytes_per_message_max, 512);
   knobs.replica.request_timeout = random.between(milliseconds(2000), Duration(milliseconds(7000)));
-  knobs.replica.forward_retry = random.between(milliseconds(100), Duration(milliseconds(1000)));
+  knobs.replica.forward_retry_interval = random.between(milliseconds(100), Duration(milliseconds(1000)));
   static constexpr uint32_t kEntries[] = {1, 16, 2048};
   knobs.replica.entries_per_turn = kEntries[random.below(3)];
   static constexpr uint64_t kPerDigest[] = {1, 16, 1024};

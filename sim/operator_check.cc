@@ -21,8 +21,8 @@ void OperatorCheck::on_command(const NodeCheck::AppliedCommand& command) {
   }
   for (const NodeCheck::RecordChange& change : command.records) {
     layers::RequestRecord record;
-    if (!change.is_put || !change.key.starts_with(layers::kRequestRecords)) continue;
-    const std::string key = change.key.substr(layers::kRequestRecords.size());
+    if (!change.is_put || !change.key.starts_with(layers::kRequestRecordPrefix)) continue;
+    const std::string key = change.key.substr(layers::kRequestRecordPrefix.size());
     const std::string name = ClaimHistory::name_of(key);
     if (!layers::decode(change.value, record)) {
       check_.report_violation(fmt::format("the record of a request of {} cannot be read", key));

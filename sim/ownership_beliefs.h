@@ -58,7 +58,7 @@ class OwnershipBeliefs {
 
 // Splits the key of an item or task. Returns nullopt unless the name of its pool or queue starts with `prefix`.
 inline std::optional<OwnershipBeliefs::Name> parse_item_key(ByteView prefix, ByteView key) {
-  const std::optional<layers::PoolItemName> name = layers::split_item(key);
+  const std::optional<layers::PoolItemName> name = layers::parse_item_key(key);
   if (!name || !name->pool.starts_with(prefix)) return std::nullopt;
   return OwnershipBeliefs::Name(name->pool, name->item);
 }

@@ -14,9 +14,9 @@ namespace conclave::sim {
 class Connectivity {
  public:
   explicit Connectivity(size_t size, bool open = true) : size_(size), open_(size * size, open) {}
-  // Bit k of `bits` is the k-th ordered pair (from, to), from != to, in order of from, then to: 12 bits for 4 nodes.
+  // `bits` has one bit for each one-way link, lowest bit first. With 3 nodes: 0>1, 0>2, 1>0, 1>2, 2>0, 2>1.
   static Connectivity directed(size_t size, uint64_t bits);
-  // Bit k is the k-th pair a < b, in order of a, then b; both directions: 10 bits for 5 nodes.
+  // `bits` has one bit for each two-way link, lowest bit first. With 3 nodes: 0-1, 0-2, 1-2.
   static Connectivity undirected(size_t size, uint64_t bits);
 
   [[nodiscard]] size_t size() const { return size_; }
@@ -39,8 +39,7 @@ class Connectivity {
 };
 
 // A random graph of one of the partition kinds (kPartition, kPartitionPartial, kPartitionBridge, kPartitionRing,
-// kIsolation). Fewer than two nodes, or fewer than three for a shape that needs them, leave everything open or fall
-// back to kIsolation.
+// kIsolation). With one node, nothing is cut. With two nodes, every kind except kPartition becomes kIsolation.
 [[nodiscard]] Connectivity make_partition(FaultKind kind, size_t size, Random& random);
 
 }  // namespace conclave::sim

@@ -22,7 +22,7 @@ void PoolCheck::on_command(const NodeCheck::AppliedCommand& command) {
   check_ended_ownerships();
   command_ = command;
   for (const NodeCheck::RecordChange& change : command.records) {
-    const std::optional<layers::WorkerName> worker = layers::split_worker(change.key);
+    const std::optional<layers::WorkerName> worker = layers::parse_worker_record_key(change.key);
     if (!worker) continue;
     const Name name{std::string(worker->pool), std::string(worker->worker)};
     workers_.erase(name);
@@ -34,8 +34,8 @@ void PoolCheck::on_command(const NodeCheck::AppliedCommand& command) {
 
 void PoolCheck::on_event(int64_t revision, const NodeCheck::Event& event) {
   const ByteView key = event.key;
-  if (key.starts_with(layers::kOwnedKeys)) {
-    if (const auto name = parse_item_key("pool", key.substr(layers::kOwnedKeys.size())))
+  if (key.starts_with(layers::kOwnershipKeyPrefix)) {
+    if (const auto name = parse_item_key("pool", key.substr(layers::kOwnershipKeyPrefix.size())))
       on_owner(revision, *name, event);
     return;
   }
@@ -63,7 +63,7 @@ void PoolCheck::on_owner(int64_t revision, const Name& name, const NodeCheck::Ev
   const bool by_leader = command_.header.kind == keyspace::CommandKind::kInternal;
   if (!by_leader) check_.report_violation(fmt::format("a client wrote the owner of {} of {}", name.second, name.first));
   if (before == owners_.end()) {
-    const Owner owner{.token = revision, .lease = event.lease, .value = event.value, .since = command_.now};
+    const Owner owner{.token = revision, .lease = event.lease, .value = event.value, .granted_at = command_.now};
     owners_[name] = owner;
     on_grant(name, owner);
     return;
@@ -91,12 +91,12 @@ void PoolCheck::on_grant(const Name& name, const Owner& owner) {
   if (lease != worker_leases_.end() && lease->second.is_set() && lease->second != owner.lease)
     complain("which has been replaced");
   if (held_by(name.first, owner.lease) > capacity_of(worker)) complain("which is at capacity");
-  const auto expired = expired_.find(name);
-  if (!options_.unbounded_clock_drift && expired != expired_.end() &&
+  const auto expired = owner_expired_at_.find(name);
+  if (!options_.unbounded_clock_drift && expired != owner_expired_at_.end() &&
       command_.now < expired->second + options_.delay - options_.delay / 50) {
     complain("before the delay was over");
   }
-  expired_.erase(name);
+  owner_expired_at_.erase(name);
   const std::optional<OwnershipBeliefs::ConflictingOwner> rival =
       beliefs_.find_conflicting_owner(name, owner.token, revoked_leases_);
   if (rival && !options_.unbounded_clock_drift) {
@@ -116,7 +116,7 @@ void PoolCheck::check_ended_ownerships() {
                                           name.second, name.first, owner.value, owner.token));
     }
     const bool was_asked = !layers::owner_value_of(owner.value).next.empty();
-    const bool is_soon = command_.now < owner.since + kQuickLossWindow;
+    const bool is_soon = command_.now < owner.granted_at + kQuickLossWindow;
     losses_[name] = is_soon && !was_asked ? losses_[name] + 1 : 0;
   }
 }
@@ -130,9 +130,9 @@ void PoolCheck::on_lease_ended(LeaseId lease, bool expired) {
       ++at;
       continue;
     }
-    const bool is_soon = command_.now < at->second.since + kQuickLossWindow;
+    const bool is_soon = command_.now < at->second.granted_at + kQuickLossWindow;
     losses_[at->first] = is_soon ? losses_[at->first] + 1 : 0;
-    if (expired) expired_[at->first] = command_.now;
+    if (expired) owner_expired_at_[at->first] = command_.now;
     at = ended_ownerships_.erase(at);
   }
 }
@@ -171,15 +171,15 @@ void PoolCheck::note_work_stopped(const std::string& pool, const std::string& it
 
 void PoolCheck::note_write(const std::string& pool, const std::string& item, int64_t token, int64_t session) {
   Resource& resource = resources_[{pool, item}];
-  if (token < resource.highest) {
+  if (token < resource.highest_token) {
     ++refused_writes_;
     return;
   }
-  if (token == resource.highest && resource.writer != session) {
+  if (token == resource.highest_token && resource.writer != session) {
     check_.report_violation(
         fmt::format("sessions {:x} and {:x} wrote to {} of {} under one token", session, resource.writer, item, pool));
   }
-  resource = {.highest = token, .writer = session};
+  resource = {.highest_token = token, .writer = session};
 }
 
 // ---- End-of-run checks ----

@@ -58,10 +58,10 @@ class PoolCheck final : public NodeCheck::Observer {
     int64_t token = 0;
     LeaseId lease;
     std::string value;
-    Instant since{};
+    Instant granted_at{};
   };
   struct Resource {
-    int64_t highest = 0;
+    int64_t highest_token = 0;
     int64_t writer = 0;  // the session that wrote with the highest token
   };
   void on_owner(int64_t revision, const Name& name, const NodeCheck::Event& event);
@@ -78,7 +78,7 @@ class PoolCheck final : public NodeCheck::Observer {
   std::map<Name, layers::WorkerRecord> workers_;
   std::map<Name, LeaseId> worker_leases_;
   std::map<Name, Owner> ended_ownerships_;  // ownerships that the last command ended and that are still to be checked
-  std::map<Name, Instant> expired_;
+  std::map<Name, Instant> owner_expired_at_;
   std::map<Name, uint32_t> losses_;
   std::set<LeaseId> revoked_leases_;  // leases that were revoked or killed, as opposed to expired
   std::map<std::pair<int64_t, uint64_t>, v1::GiveBack> pending_returns_;

@@ -68,7 +68,7 @@ void PoolWorker::handle_event(const client::SessionEvent& event) {
   if (const auto* told = std::get_if<client::ItemsUpdated>(&event)) {
     if (!told->items.pool().starts_with("pool")) return;
     if (told->items.pool() == pool_) {
-      apply_item_changes(items_.take(told->items));
+      apply_item_changes(items_.apply_update(told->items));
       return;
     }
     // Return the items that were assigned before the join was cancelled.
@@ -105,7 +105,7 @@ void PoolWorker::apply_item_changes(const std::vector<client::OwnedItems::Change
       check_.note_work_stopped(pool_, item.name, item.token);
     } else if (kind == Kind::kAssigned) {
       check_.note_work_started(pool_, item.name, item.token, owner_.session_core().id(), *this);
-      work(item);
+      work_on_item(item);
     } else if (is_cooperative_ || !random_.chance(1, 20)) {
       owner_.schedule(random_.exponential(kMeanWorkTime),
                       [this, name = item.name, token = item.token] { give_back(name, token); });
@@ -114,7 +114,7 @@ void PoolWorker::apply_item_changes(const std::vector<client::OwnedItems::Change
 }
 
 // Writes to the resource repeatedly while the worker owns the item. The writes may arrive late.
-void PoolWorker::work(const client::PoolItem& item) {
+void PoolWorker::work_on_item(const client::PoolItem& item) {
   if (items_.token_of(item.name) != item.token) return;
   if (is_safe()) {
     world_.scheduler().schedule(
@@ -123,7 +123,7 @@ void PoolWorker::work(const client::PoolItem& item) {
           check.note_write(pool, name, token, session);
         });
   }
-  owner_.schedule(random_.exponential(10 * kMeanWorkTime), [this, item] { work(item); });
+  owner_.schedule(random_.exponential(10 * kMeanWorkTime), [this, item] { work_on_item(item); });
 }
 
 void PoolWorker::give_back(const std::string& item, int64_t token) {

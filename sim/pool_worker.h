@@ -49,7 +49,7 @@ class PoolWorker final : public OwnershipBeliefs::ClientView {
  private:
   void serve(const std::string& pool, const std::string& worker, bool if_free);
   void apply_item_changes(const std::vector<client::OwnedItems::Change>& changes);
-  void work(const client::PoolItem& item);
+  void work_on_item(const client::PoolItem& item);
   void give_back(const std::string& item, int64_t token);
 
   World& world_;

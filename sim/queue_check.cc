@@ -19,7 +19,7 @@ void QueueCheck::on_command(const NodeCheck::AppliedCommand& command) {
   check_last_command();
   command_ = command;
   for (const NodeCheck::RecordChange& change : command.records) {
-    const std::optional<layers::TaskName> name = layers::split_task(change.key, layers::kDelayRecords);
+    const std::optional<layers::TaskName> name = layers::parse_task_record_key(change.key, layers::kDelayRecordPrefix);
     if (!name) continue;
     const Name task{std::string(name->queue), std::string(name->task)};
     delayed_tasks_.erase(task);
@@ -31,8 +31,8 @@ void QueueCheck::on_command(const NodeCheck::AppliedCommand& command) {
 
 void QueueCheck::on_event(int64_t revision, const NodeCheck::Event& event) {
   const ByteView key = event.key;
-  if (key.starts_with(layers::kOwnedKeys)) {
-    if (const auto name = parse_item_key("queue", key.substr(layers::kOwnedKeys.size())))
+  if (key.starts_with(layers::kOwnershipKeyPrefix)) {
+    if (const auto name = parse_item_key("queue", key.substr(layers::kOwnershipKeyPrefix.size())))
       on_owner(revision, *name, event);
     return;
   }
@@ -45,10 +45,10 @@ void QueueCheck::on_event(int64_t revision, const NodeCheck::Event& event) {
   }
   const auto found = tasks_.find(*name);
   if (event.is_put && found != tasks_.end()) {
-    found->second.written = revision;
+    found->second.mod_revision = revision;
   } else if (event.is_put) {
     tasks_[*name] = {.created = revision,
-                     .written = revision,
+                     .mod_revision = revision,
                      .is_new = !delayed_tasks_.contains(*name) && !owners_.contains(*name)};
   } else if (found != tasks_.end()) {
     ended_tasks_.insert(*found);
@@ -115,7 +115,7 @@ void QueueCheck::check_last_command() {
     const auto owner = released.find(name);
     const bool was_its =
         owner != released.end() && current_report() != nullptr && current_report()->token == owner->second.token;
-    if (was_its && task.written > owner->second.token) {
+    if (was_its && task.mod_revision > owner->second.token) {
       check_.report_violation(fmt::format(
           "{} of {} was put again, but was deleted before the new version was completed", name.second, name.first));
     }

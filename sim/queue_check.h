@@ -51,7 +51,7 @@ class QueueCheck final : public NodeCheck::Observer {
   using Name = OwnershipBeliefs::Name;
   struct Task {
     int64_t created = 0;
-    int64_t written = 0;
+    int64_t mod_revision = 0;
     bool is_new = true;  // the task has never been assigned or delayed
   };
   struct Owner {

@@ -28,14 +28,14 @@ bool QueueWorker::is_safe() const {
   return owner_.session_core().is_safe(owner_.now());
 }
 
-void QueueWorker::ask(v1::SessionRequest request, const std::string& queue) {
+void QueueWorker::submit_request(v1::SessionRequest request, const std::string& queue) {
   owner_.note_pool_operation(owner_.session_core().submit_queue_request(owner_.now(), std::move(request)),
                              client::worker_name(queue, "w"));
 }
 
 void QueueWorker::do_random_action(uint64_t queues, uint64_t tasks) {
   if (random_.chance(1, 3)) {
-    consume(queues);
+    subscribe_to_queues(queues);
     return;
   }
   v1::SessionRequest request;
@@ -44,10 +44,10 @@ void QueueWorker::do_random_action(uint64_t queues, uint64_t tasks) {
   enqueue.set_task(fmt::format("t{}", random_.below(tasks)));
   enqueue.set_payload(NodeCheck::kRepeatableValuePrefix + cluster_.next_value());
   if (random_.chance(1, 3)) enqueue.set_delay_ms(random_.below(3000));
-  ask(request, enqueue.queue());
+  submit_request(request, enqueue.queue());
 }
 
-void QueueWorker::consume(uint64_t queues) {
+void QueueWorker::subscribe_to_queues(uint64_t queues) {
   v1::SessionRequest request;
   v1::Consume& consume = *request.mutable_consume();
   const uint64_t first = random_.below(queues);
@@ -55,13 +55,13 @@ void QueueWorker::consume(uint64_t queues) {
   for (uint64_t i = 0; i < count; ++i) consume.add_queues(fmt::format("queue{}", (first + i) % queues));
   consume.set_capacity(static_cast<uint32_t>(random_.below(5)));
   consume.set_once(random_.chance(1, 8));
-  ask(request, consume.queues(0));
+  submit_request(request, consume.queues(0));
 }
 
 void QueueWorker::handle_event(const client::SessionEvent& event) {
   if (const auto* told = std::get_if<client::ItemsUpdated>(&event)) {
     if (told->items.pool().starts_with("queue"))
-      apply_item_changes(told->items.pool(), tasks_by_queue_[told->items.pool()].take(told->items));
+      apply_item_changes(told->items.pool(), tasks_by_queue_[told->items.pool()].apply_update(told->items));
   } else if (const auto* state = std::get_if<client::StateChanged>(&event)) {
     const bool is_over =
         state->state == client::SessionState::kExpired || state->state == client::SessionState::kClosed;
@@ -85,11 +85,11 @@ void QueueWorker::apply_item_changes(const std::string& queue, const std::vector
     // Occasionally simulate a hung worker that never finishes the task.
     if (!is_cooperative_ && random_.chance(1, 20)) continue;
     owner_.schedule(random_.exponential(kMeanWorkTime),
-                    [this, task = Task{.queue = queue, .item = item}] { end(task); });
+                    [this, task = Task{.queue = queue, .item = item}] { finish_task(task); });
   }
 }
 
-void QueueWorker::end(const Task& task) {
+void QueueWorker::finish_task(const Task& task) {
   client::OwnedItems& book = tasks_by_queue_[task.queue];
   if (book.token_of(task.item.name) != task.item.token) return;
   if (random_.chance(1, 6)) {
@@ -143,7 +143,7 @@ void QueueWorker::end_by_transaction(const Task& task) {
     server.command({.kind = keyspace::CommandKind::kTxn}, body, [](const NodeResponse&) {});
   });
   // Try again later in case the transaction failed.
-  owner_.schedule(Duration(std::chrono::seconds(2)), [this, task] { end(task); });
+  owner_.schedule(Duration(std::chrono::seconds(2)), [this, task] { finish_task(task); });
 }
 
 void QueueWorker::begin_liveness_phase() {
@@ -152,7 +152,7 @@ void QueueWorker::begin_liveness_phase() {
     const std::map<std::string, client::PoolItem> owned = book.owned();
     for (const auto& [name, item] : owned) {
       owner_.schedule(random_.exponential(kMeanWorkTime),
-                      [this, task = Task{.queue = queue, .item = item}] { end(task); });
+                      [this, task = Task{.queue = queue, .item = item}] { finish_task(task); });
     }
   }
 }

@@ -37,10 +37,10 @@ class QueueWorker final : public OwnershipBeliefs::ClientView {
     std::string queue;
     client::PoolItem item;
   };
-  void ask(v1::SessionRequest request, const std::string& queue);
-  void consume(uint64_t queues);
+  void submit_request(v1::SessionRequest request, const std::string& queue);
+  void subscribe_to_queues(uint64_t queues);
   void apply_item_changes(const std::string& queue, const std::vector<client::OwnedItems::Change>& changes);
-  void end(const Task& task);
+  void finish_task(const Task& task);
   void end_by_transaction(const Task& task);
 
   NodeCluster& cluster_;

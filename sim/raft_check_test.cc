@@ -39,7 +39,7 @@ class HistoryTest : public testing::Test {
                            .returned = at(returned),
                            .outcome = Outcome::kDone,
                            .index = LogIndex(index),
-                           .result = {.effective = true, .success = true, .before = before}});
+                           .result = {.took_effect = true, .success = true, .before = before}});
   }
   void read(uint32_t client, uint64_t sequence, uint8_t register_index, uint64_t index, uint64_t value, int64_t called,
             int64_t returned) {

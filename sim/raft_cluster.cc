@@ -131,7 +131,7 @@ void RaftCluster::begin_operation(uint32_t at) {
   if (!operation.is_read) {
     command.kind = static_cast<CommandKind>(1 + random_.below(3));
     command.value = ++value_counter_;
-    if (command.kind == CommandKind::kCompareAndSet) command.expected = client.seen[command.register_index];
+    if (command.kind == CommandKind::kCompareAndSet) command.expected = client.newest_seen[command.register_index];
   }
   client.operation = operations_.size();
   operations_.push_back(operation);
@@ -187,7 +187,7 @@ void RaftCluster::handle_reply(const ClientReply& reply) {
   operation.result = reply.result;
   operation.value = reply.value;
   const Command& command = operation.command;
-  client.seen[command.register_index] = operation.is_read ? reply.value : command.value;
+  client.newest_seen[command.register_index] = operation.is_read ? reply.value : command.value;
   ++result_.operations_acknowledged;
   ++client.done_since_heal;
   client.consecutive_rejections = 0;

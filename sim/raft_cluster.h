@@ -67,7 +67,7 @@ class RaftCluster final : public Host, public RaftHost {
     size_t operation = SIZE_MAX;  // the index of the operation in flight, or SIZE_MAX
     uint64_t done_since_heal = 0;
     int consecutive_rejections = 0;  // consecutive rejected requests
-    uint64_t seen[kRegisterCount] = {};
+    uint64_t newest_seen[kRegisterCount] = {};
   };
 
   void initialize_disk(size_t node, bool voter);

@@ -35,7 +35,7 @@ class GraphRun {
     const Instant end = world_.now() + time;
     while (world_.now() < end) {
       world_.run_for(kPollInterval);
-      look();
+      sample_leaderships();
     }
   }
 
@@ -70,7 +70,7 @@ class GraphRun {
     for (Leadership& lead : leaderships_) lead.commit = 0;
     while (world_.now() < graph_imposed_at_ + 2 * kElectionTimeoutsAllowed * election_timeout_ + kPollInterval) {
       world_.run_for(kPollInterval);
-      look();
+      sample_leaderships();
       for (const Leadership& lead : leaderships_) {
         if (!lead.is_leader) continue;
         const Instant since = std::max(lead.since, graph_imposed_at_);
@@ -91,7 +91,7 @@ class GraphRun {
     Instant committed_at{};
   };
 
-  void look() {
+  void sample_leaderships() {
     const bool writes = world_.now() >= write_at_;
     if (writes) write_at_ = world_.now() + kWriteInterval;
     for (size_t node = 0; node < world_.size(); ++node) {

@@ -78,7 +78,7 @@ std::string check_linearizability(const std::vector<Operation>& operations, cons
     const ApplyResult result = machine.apply(entry);
     const Result<Command> command =
         entry.type == EntryType::kCommand ? decode_command(entry.payload.view()) : fail(ErrorCode::kMalformed, "none");
-    if (command && result.effective) {
+    if (command && result.took_effect) {
       const CommandId id{command->client, command->sequence};
       if (const auto [known, first] = effects.emplace(id, entry.index); !first) {
         return fmt::format("command {} of client {} took effect at {} and at {}", id.second, id.first, known->second,
@@ -98,7 +98,7 @@ std::string check_linearizability(const std::vector<Operation>& operations, cons
       if (!command || !(*command == write.command)) {
         return fmt::format("{} was answered with index {}, which holds another entry", name_of(write), entry.index);
       }
-      if (!(result == write.result) || !result.effective) {
+      if (!(result == write.result) || !result.took_effect) {
         return fmt::format("{} was answered with another result than index {} has", name_of(write), entry.index);
       }
     }

@@ -139,14 +139,14 @@ void RaftServer::start() {
     return;
   }
   lock_ = std::move(*lock);
-  const auto marks = snapshots_.open();
-  if (!marks) {
+  const auto stored_snapshots = snapshots_.open();
+  if (!stored_snapshots) {
     crash_and_restart();
     return;
   }
   const MinimalLogOptions options{
       .group = kRaftGroup, .self = id_, .sectors = knobs_.ring_sectors, .term_runs_max = knobs_.term_runs_max};
-  auto opened = MinimalLog::open(disk(), options, boot_, *marks);
+  auto opened = MinimalLog::open(disk(), options, boot_, *stored_snapshots);
   if (!opened) {
     // If the disk is too full to initialize the log, restart and try again.
     if (continue_or_crash(opened.error())) crash_and_restart();
@@ -155,10 +155,10 @@ void RaftServer::start() {
   log_ = std::move(opened->log);
   recovered_ = std::move(opened->recovered);
   newest_snapshot_ = recovered_.snapshot;
-  for (const SnapshotMetadata& mark : *marks) {
-    if (mark.last.index >= newest_snapshot_.last.index) break;
-    if (recovered_.entries.empty() || mark.last.index.next() < recovered_.entries.front().index) continue;
-    older_snapshot_ = mark;
+  for (const SnapshotMetadata& metadata : *stored_snapshots) {
+    if (metadata.last.index >= newest_snapshot_.last.index) break;
+    if (recovered_.entries.empty() || metadata.last.index.next() < recovered_.entries.front().index) continue;
+    older_snapshot_ = metadata;
   }
   if (newest_snapshot_.last.index.value() > 0) {
     const Result<std::string> state = snapshots_.load(newest_snapshot_.last);
@@ -171,10 +171,10 @@ void RaftServer::start() {
     }
     machine_ = *machine;
   }
-  world_.schedule_after_disk(node_, [this] { begin(); });
+  world_.schedule_after_disk(node_, [this] { start_raft(); });
 }
 
-void RaftServer::begin() {
+void RaftServer::start_raft() {
   if (is_verbose) {
     log_verbose(fmt::format("starts: {}, term {}, voted {}, identity {}, last {}, snapshot {}, {} entries",
                             to_string(recovered_.certainty), recovered_.vote.term, recovered_.vote.candidate,
@@ -258,7 +258,7 @@ void RaftServer::send_outputs() {
     const env::Lane lane = lane_of(outgoing.message.body);
     const bool votes = std::holds_alternative<raft::VoteRequest>(outgoing.message.body) ||
                        std::holds_alternative<raft::VoteReply>(outgoing.message.body);
-    if (outgoing.after <= durable_) {
+    if (outgoing.after <= durable_sequence_) {
       if (votes) check_.note_sent(outgoing.message);
       send(to, lane, frame_of(outgoing.message));
     } else {
@@ -327,7 +327,7 @@ void RaftServer::on_frame(NodeId, ByteView frame) {
     reply.sequence = reader.varint();
     reply.kind = static_cast<ClientReply::Kind>(reader.fixed<uint8_t>());
     reply.index = LogIndex(reader.varint());
-    reply.result.effective = true;
+    reply.result.took_effect = true;
     reply.result.success = reader.fixed<uint8_t>() == 1;
     reply.result.before = reader.fixed<uint64_t>();
     if (reader.finished()) host_.on_reply(reply);
@@ -362,17 +362,17 @@ void RaftServer::on_batch_durable(WriteSequence sequence) {
   writing_ = false;
   ++batches_;
   last_batch_confirmed_ = false;
-  durable_ = sequence;
+  durable_sequence_ = sequence;
   check_.note_durable(id_);
-  while (!deferred_messages_.empty() && deferred_messages_.front().after <= durable_) {
+  while (!deferred_messages_.empty() && deferred_messages_.front().after <= durable_sequence_) {
     DeferredMessage held = std::move(deferred_messages_.front());
     deferred_messages_.pop_front();
     if (held.vote) check_.note_sent(*held.vote);
     send(held.to, held.lane, std::move(held.frame));
   }
-  if (pending_install_ && install_after_ <= durable_) install();
+  if (pending_install_ && install_after_ <= durable_sequence_) install_snapshot();
   if (dead_) return;
-  if (compact_after_.value() > 0 && compact_after_ <= durable_) {
+  if (compact_after_.value() > 0 && compact_after_ <= durable_sequence_) {
     compact_after_ = WriteSequence();
     const LogIndex keep =
         older_snapshot_.last.index.value() > 0 ? older_snapshot_.last.index : newest_snapshot_.last.index;
@@ -467,47 +467,47 @@ void RaftServer::take_snapshot() {
   if ((!due && !snapshot_wanted_) || now() < snapshot_not_before_) return;
   // Do not snapshot beyond a gap in the log, where the leader has not confirmed the terms.
   if (raft_->log().last_contiguous_index() < at) return;
-  const SnapshotMetadata mark{.last = raft_->log().position_at(at), .membership = raft_->membership_at(at)};
+  const SnapshotMetadata metadata{.last = raft_->log().position_at(at), .membership = raft_->membership_at(at)};
   // The initial membership is in no log entry. A server that joined later cannot take a snapshot until it has received
   // a configuration entry.
-  if (mark.membership.empty()) {
+  if (metadata.membership.empty()) {
     REACHED(sim_raft_members_not_known_yet);
     return;
   }
-  if (const Status written = snapshots_.write(mark, machine_.encode_state()); !written) {
+  if (const Status written = snapshots_.write(metadata, machine_.encode_state()); !written) {
     if (continue_or_crash(written.error())) snapshot_not_before_ = now() + kNoSpaceRetryDelay;
     return;
   }
   snapshotting_ = true;
   snapshot_wanted_ = false;
-  world_.schedule_after_disk(node_, [this, mark] {
+  world_.schedule_after_disk(node_, [this, metadata] {
     if (dead_) return;
     snapshotting_ = false;
-    on_snapshot_durable(mark);
+    on_snapshot_durable(metadata);
   });
 }
 
-void RaftServer::on_snapshot_durable(const SnapshotMetadata& mark) {
-  if (mark.last.index <= raft_->snapshot().last.index) {
+void RaftServer::on_snapshot_durable(const SnapshotMetadata& metadata) {
+  if (metadata.last.index <= raft_->snapshot().last.index) {
     // A snapshot received from a peer has superseded this one.
-    if (mark.last != raft_->snapshot().last) {
-      if (const Status removed = snapshots_.remove(mark.last); !removed) (void)continue_or_crash(removed.error());
+    if (metadata.last != raft_->snapshot().last) {
+      if (const Status removed = snapshots_.remove(metadata.last); !removed) (void)continue_or_crash(removed.error());
     }
     return;
   }
   older_snapshot_ = newest_snapshot_;
-  newest_snapshot_ = mark;
+  newest_snapshot_ = metadata;
   const LogIndex keep_from = older_snapshot_.last.index.next();
-  step_once(raft::Compact{.mark = mark, .keep_from = keep_from});
+  step_once(raft::Compact{.metadata = metadata, .keep_from = keep_from});
   if (dead_) return;
   // Older snapshots are deleted once this log write is durable.
   if (output_.write) compact_after_ = output_.write->sequence;
   arm_timer();
 }
 
-void RaftServer::install() {
-  const SnapshotMetadata mark = *pending_install_;
-  const Result<std::string> state = snapshots_.load(mark.last);
+void RaftServer::install_snapshot() {
+  const SnapshotMetadata metadata = *pending_install_;
+  const Result<std::string> state = snapshots_.load(metadata.last);
   Result<RegisterMachine> machine = fail(ErrorCode::kMalformed, "not read");
   if (state) machine = RegisterMachine::decode_state(*state);
   if (!machine) {
@@ -515,22 +515,23 @@ void RaftServer::install() {
     return;
   }
   pending_install_.reset();
-  ASSERT_CMP(machine->applied(), ==, mark.last.index);
+  ASSERT_CMP(machine->applied(), ==, metadata.last.index);
   machine_ = *machine;
-  check_.note_state(id_, mark.last.index, machine_.digest());
-  newest_snapshot_ = mark;
+  check_.note_state(id_, metadata.last.index, machine_.digest());
+  newest_snapshot_ = metadata;
   older_snapshot_ = {};
-  if (const Status removed = snapshots_.remove_before(mark.last.index); !removed && !continue_or_crash(removed.error()))
+  if (const Status removed = snapshots_.remove_before(metadata.last.index);
+      !removed && !continue_or_crash(removed.error()))
     return;
   apply();
 }
 
 bool RaftServer::fill_chunk(raft::SnapshotChunk& chunk, std::string& bytes) {
-  Result<SnapshotStore::Chunk> piece = snapshots_.read(chunk.mark.last, chunk.offset, knobs_.chunk_bytes);
+  Result<SnapshotStore::Chunk> piece = snapshots_.read(chunk.metadata.last, chunk.offset, knobs_.chunk_bytes);
   if (!piece && piece.error().code == ErrorCode::kOutOfRange) {
     // The peer's offset is beyond the end of the file, so restart the transfer.
     chunk.offset = 0;
-    piece = snapshots_.read(chunk.mark.last, 0, knobs_.chunk_bytes);
+    piece = snapshots_.read(chunk.metadata.last, 0, knobs_.chunk_bytes);
   }
   if (!piece) {
     if (piece.error().code == ErrorCode::kCrashed || piece.error().code == ErrorCode::kIo) {
@@ -540,8 +541,8 @@ bool RaftServer::fill_chunk(raft::SnapshotChunk& chunk, std::string& bytes) {
     // The local snapshot is damaged, so take a new one.
     REACHED(sim_raft_damaged_snapshot_asked_for);
     snapshot_wanted_ = true;
-    world_.schedule_after_disk(node_, [this, mark = chunk.mark] {
-      if (!dead_) step(raft::SnapshotUnreadable{.mark = mark});
+    world_.schedule_after_disk(node_, [this, metadata = chunk.metadata] {
+      if (!dead_) step(raft::SnapshotUnreadable{.metadata = metadata});
     });
     return false;
   }
@@ -553,7 +554,7 @@ bool RaftServer::fill_chunk(raft::SnapshotChunk& chunk, std::string& bytes) {
 
 void RaftServer::store_chunk(const raft::ChunkToStore& chunk) {
   if (pending_install_) return;  // install one snapshot at a time; the sender retries dropped chunks
-  Result<bool> whole = snapshots_.receive(chunk.mark, chunk.offset, chunk.total, chunk.bytes);
+  Result<bool> whole = snapshots_.receive(chunk.metadata, chunk.offset, chunk.total, chunk.bytes);
   if (!whole) {
     if (whole.error().code != ErrorCode::kMalformed && whole.error().code != ErrorCode::kUnreadable) {
       (void)continue_or_crash(whole.error());
@@ -561,16 +562,17 @@ void RaftServer::store_chunk(const raft::ChunkToStore& chunk) {
     }
     whole = false;
   }
-  const uint64_t offset = *whole ? chunk.total : snapshots_.received(chunk.mark.last);
-  world_.schedule_after_disk(node_, [this, from = chunk.from, mark = chunk.mark, offset, complete = *whole] {
+  const uint64_t offset = *whole ? chunk.total : snapshots_.received(chunk.metadata.last);
+  world_.schedule_after_disk(node_, [this, from = chunk.from, metadata = chunk.metadata, offset, complete = *whole] {
     if (dead_) return;
     // Another transfer may have completed while this chunk was being written.
-    step(raft::ChunkStored{.from = from, .mark = mark, .offset = offset, .complete = complete && !pending_install_});
-    const bool kept = mark.last == newest_snapshot_.last || mark.last == older_snapshot_.last || snapshotting_ ||
-                      (pending_install_ && pending_install_->last == mark.last);
+    step(raft::ChunkStored{
+        .from = from, .metadata = metadata, .offset = offset, .complete = complete && !pending_install_});
+    const bool kept = metadata.last == newest_snapshot_.last || metadata.last == older_snapshot_.last ||
+                      snapshotting_ || (pending_install_ && pending_install_->last == metadata.last);
     if (complete && !dead_ && !kept) {
       REACHED(sim_raft_transfer_too_late);
-      if (const Status removed = snapshots_.remove(mark.last); !removed) (void)continue_or_crash(removed.error());
+      if (const Status removed = snapshots_.remove(metadata.last); !removed) (void)continue_or_crash(removed.error());
     }
   });
 }
@@ -612,7 +614,7 @@ void RaftServer::applied(const Entry& entry, const ApplyResult& result) {
       if (proposal.origin.is_set()) continue;
       REACHED(sim_raft_proposal_overwritten);
       answer.kind = ClientReply::Kind::kRefused;
-    } else if (!result.effective) {
+    } else if (!result.took_effect) {
       continue;  // a duplicate; only the original gets a reply
     }
     reply(proposal.origin, answer);

@@ -113,7 +113,7 @@ class RaftServer final : public env::NetworkReceiver {
   // Returns true if the server can continue after `error`. Otherwise it stops the process.
   bool continue_or_crash(const Error& error);
 
-  void begin();
+  void start_raft();
   void step(const raft::Input& input);
   void step_once(const raft::Input& input);
   void check_step(const raft::Invariants::State& before, bool judged);
@@ -131,12 +131,12 @@ class RaftServer final : public env::NetworkReceiver {
   void schedule_empty_batch();
   void schedule_scrub();
   void scrub();
-  void install();
+  void install_snapshot();
 
   void apply();
   void applied(const Entry& entry, const ApplyResult& result);
   void take_snapshot();
-  void on_snapshot_durable(const SnapshotMetadata& mark);
+  void on_snapshot_durable(const SnapshotMetadata& metadata);
 
   void propose(const Command& command, NodeId origin);
   void reply(NodeId origin, const ClientReply& reply);
@@ -163,7 +163,7 @@ class RaftServer final : public env::NetworkReceiver {
   bool writing_ = false;
   bool last_batch_confirmed_ = true;  // an empty batch has been written or scheduled after the last batch
   uint64_t batches_ = 0;
-  WriteSequence durable_;
+  WriteSequence durable_sequence_;
 
   SnapshotMetadata newest_snapshot_;  // the newer of the two retained snapshots
   SnapshotMetadata older_snapshot_;

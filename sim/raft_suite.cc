@@ -15,7 +15,7 @@ RunResult run(RunContext& context, bool hostile) {
   RunResult result;
   SwarmLimits limits = SwarmLimits::everything();
   SwarmParameters parameters = draw_swarm(context.seed, limits);
-  if (hostile) parameters.bounded = true;
+  if (hostile) parameters.is_damage_bounded = true;
   if (context.setting("calm", 0) != 0) parameters = fault_free_parameters(context.seed, context.setting("nodes", 3));
   RaftKnobs knobs = draw_knobs(parameters);
   if (context.setting("calm", 0) != 0) {

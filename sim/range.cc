@@ -42,14 +42,14 @@ void send_to_parent(int descriptor, ByteView body) {
   write_all(descriptor, record);
 }
 
-constexpr uint8_t kBegun = 1;
-constexpr uint8_t kSeedEndedRecord = 2;
-constexpr uint8_t kCrashed = 3;
+constexpr uint8_t kSeedStartedTag = 1;
+constexpr uint8_t kSeedEndedTag = 2;
+constexpr uint8_t kSeedCrashedTag = 3;
 
 std::string encode(const RunResult& result) {
   std::string body;
   ByteWriter writer(body);
-  writer.fixed(kSeedEndedRecord);
+  writer.fixed(kSeedEndedTag);
   writer.varint(result.seed);
   writer.fixed(static_cast<uint8_t>(result.verdict));
   writer.sized(result.message);
@@ -110,7 +110,7 @@ void on_assertion(const std::string& message) {
   if (crash_report.worker_pipe >= 0) {
     std::string body;
     ByteWriter writer(body);
-    writer.fixed(kCrashed);
+    writer.fixed(kSeedCrashedTag);
     writer.varint(crash_report.seed);
     writer.sized(message);
     send_to_parent(crash_report.worker_pipe, body);
@@ -142,7 +142,7 @@ RunResult run_one(const RangeOptions& options, uint64_t seed) {
   RunContext context = options.context;
   context.seed = seed;
   RunResult result = run_seed(*options.suite, context);
-  if (!options.twice || result.verdict != Verdict::kOk) return result;
+  if (!options.check_determinism || result.verdict != Verdict::kOk) return result;
   const RunResult again = run_seed(*options.suite, context);
   if (again.digest == result.digest && again.verdict == result.verdict) return result;
   result.verdict = Verdict::kDiverged;
@@ -168,7 +168,7 @@ struct Worker {
     crash_report.seed = seed;
     std::string begun;
     ByteWriter writer(begun);
-    writer.fixed(kBegun);
+    writer.fixed(kSeedStartedTag);
     writer.varint(seed);
     send_to_parent(pipe, begun);
     send_to_parent(pipe, encode(run_one(options, seed)));
@@ -203,11 +203,11 @@ void parse_records(Worker& worker, std::map<uint64_t, RunResult>& results) {
     ByteReader reader(ByteView(worker.received).substr(at + 4, size));
     at += 4 + size;
     const auto kind = reader.fixed<uint8_t>();
-    if (kind == kBegun) {
+    if (kind == kSeedStartedTag) {
       worker.seed = reader.varint();
       worker.is_running_seed = true;
       worker.next = worker.seed + worker.stride;
-    } else if (kind == kSeedEndedRecord) {
+    } else if (kind == kSeedEndedTag) {
       RunResult result = decode(reader);
       worker.is_running_seed = false;
       results[result.seed] = std::move(result);
@@ -290,7 +290,7 @@ struct Summary {
   uint64_t acknowledged = 0;
   uint64_t events = 0;
   Duration simulated{};
-  FaultCounters fires;
+  FaultCounters faults_fired;
   FaultCounters seeds;
   std::vector<uint64_t> marks;
   uint64_t digest = 0;
@@ -316,7 +316,7 @@ Summary summarize(const RangeOptions& options, const std::map<uint64_t, RunResul
     digest.add(result.digest);
     for (size_t i = 0; i < kFaultKindCount; ++i) {
       const auto kind = static_cast<FaultKind>(i);
-      sum.fires[kind] += result.faults[kind];
+      sum.faults_fired[kind] += result.faults[kind];
       sum.seeds[kind] += result.faults[kind] > 0 ? 1 : 0;
     }
     for (size_t i = 0; i < result.marks.size(); ++i) sum.marks[i] += result.marks[i];
@@ -325,9 +325,9 @@ Summary summarize(const RangeOptions& options, const std::map<uint64_t, RunResul
   for (size_t i = 0; i < kFaultKindCount; ++i) {
     const auto kind = static_cast<FaultKind>(i);
     if (!options.suite->expected[kind]) continue;
-    if (sum.fires[kind] < options.min_fires_per_fault || sum.seeds[kind] < options.min_seeds_per_fault) {
+    if (sum.faults_fired[kind] < options.min_fires_per_fault || sum.seeds[kind] < options.min_seeds_per_fault) {
       sum.uncovered.push_back(
-          fmt::format("fault {} fired {} times in {} seeds", to_string(kind), sum.fires[kind], sum.seeds[kind]));
+          fmt::format("fault {} fired {} times in {} seeds", to_string(kind), sum.faults_fired[kind], sum.seeds[kind]));
     }
   }
   for (size_t i = 0; i < marks.size(); ++i) {
@@ -373,8 +373,8 @@ void print_summary(const RangeOptions& options, const std::map<uint64_t, RunResu
   fmt::print("{:<24}{:>12}{:>8}\n", "fault", "fired", "seeds");
   for (size_t i = 0; i < kFaultKindCount; ++i) {
     const auto kind = static_cast<FaultKind>(i);
-    if (sum.fires[kind] == 0 && !options.suite->expected[kind]) continue;
-    fmt::print("{:<24}{:>12}{:>8}\n", to_string(kind), sum.fires[kind], sum.seeds[kind]);
+    if (sum.faults_fired[kind] == 0 && !options.suite->expected[kind]) continue;
+    fmt::print("{:<24}{:>12}{:>8}\n", to_string(kind), sum.faults_fired[kind], sum.seeds[kind]);
   }
   const std::vector<const Mark*> marks = sorted_marks();
   if (!marks.empty()) fmt::print("{:<44}{:>12}\n", "mark", "reached");
@@ -390,7 +390,8 @@ void print_summary(const RangeOptions& options, const std::map<uint64_t, RunResu
         sum.digest);
     for (size_t i = 0; i < kFaultKindCount; ++i) {
       const auto kind = static_cast<FaultKind>(i);
-      json += fmt::format(R"({}"{}":[{},{}])", i == 0 ? "" : ",", to_string(kind), sum.fires[kind], sum.seeds[kind]);
+      json +=
+          fmt::format(R"({}"{}":[{},{}])", i == 0 ? "" : ",", to_string(kind), sum.faults_fired[kind], sum.seeds[kind]);
     }
     json += "},\"marks\":{";
     // Merge coverage marks that have the same name.
@@ -434,7 +435,7 @@ std::string reproduction_command(const RangeOptions& options, uint64_t seed) {
   std::string command = fmt::format("{} {} --seed {} --seconds {}", options.program, options.suite->name, seed,
                                     options.context.time.count() / 1'000'000'000);
   for (const auto& [name, value] : options.context.settings) command += fmt::format(" --set {}={}", name, value);
-  if (options.twice) command += " --twice";
+  if (options.check_determinism) command += " --twice";
   return command;
 }
 

@@ -20,7 +20,7 @@ struct RangeOptions {
   uint64_t first = 1;
   uint64_t last = 1;
   uint64_t jobs = 1;
-  bool twice = false;  // run each seed again and compare
+  bool check_determinism = false;  // run each seed again and compare
   bool coverage = false;
   uint64_t min_fires_per_fault = 1;  // each expected kind of fault must fire at least this often
   uint64_t min_seeds_per_fault = 1;  // each expected kind of fault must fire in at least this many seeds

@@ -50,9 +50,13 @@ struct Outcome {
   Verdict verdict;
   std::string output;
 };
-Outcome run(uint64_t first, uint64_t last, uint64_t jobs, bool twice = false, bool coverage = false) {
-  RangeOptions options{
-      .suite = &kSuite, .first = first, .last = last, .jobs = jobs, .twice = twice, .coverage = coverage};
+Outcome run(uint64_t first, uint64_t last, uint64_t jobs, bool check_determinism = false, bool coverage = false) {
+  RangeOptions options{.suite = &kSuite,
+                       .first = first,
+                       .last = last,
+                       .jobs = jobs,
+                       .check_determinism = check_determinism,
+                       .coverage = coverage};
   options.program = "simulate";
   testing::internal::CaptureStdout();
   const Verdict verdict = run_range(options);

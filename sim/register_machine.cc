@@ -46,7 +46,7 @@ ApplyResult RegisterMachine::apply(const Entry& entry) {
   if (command->sequence <= sequences_[command->client]) return {};
   sequences_[command->client] = command->sequence;
   uint64_t& register_index = registers_[command->register_index];
-  ApplyResult result{.effective = true, .success = true, .before = register_index};
+  ApplyResult result{.took_effect = true, .success = true, .before = register_index};
   switch (command->kind) {
     case CommandKind::kPut:
       register_index = command->value;

@@ -41,9 +41,9 @@ struct Command {
 [[nodiscard]] Result<Command> decode_command(ByteView bytes);
 
 struct ApplyResult {
-  bool effective = false;  // false for a duplicate, an outdated command or an entry without a command
-  bool success = false;    // whether a compare-and-set found the expected value
-  uint64_t before = 0;     // the register's previous value
+  bool took_effect = false;  // false for a duplicate, an outdated command or an entry without a command
+  bool success = false;      // whether a compare-and-set found the expected value
+  uint64_t before = 0;       // the register's previous value
   friend bool operator==(const ApplyResult&, const ApplyResult&) = default;
 };
 

@@ -121,7 +121,7 @@ void run_two_phases(World& world, Nemesis& nemesis, const TwoPhases& phases, Run
     result.events = world.scheduler().events_run();
   };
   nemesis.start();
-  const Instant safe_until = began + phases.safety;
+  const Instant safe_until = began + phases.safety_duration;
   while (world.now() < safe_until) {
     world.run_for(std::min(phases.poll_interval, Duration(safe_until - world.now())));
     if (look() || (phases.should_stop_early && phases.should_stop_early())) return finish();

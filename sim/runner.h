@@ -96,7 +96,7 @@ void add_suite(Suite suite);
 // --- The safety and liveness phases
 
 struct TwoPhases {
-  Duration safety = std::chrono::seconds(60);
+  Duration safety_duration = std::chrono::seconds(60);
   // After healing, the cluster must converge within liveness_max plus extra_liveness_time(). The optional callback
   // allows for the size of the state and is called once, at healing.
   Duration liveness_max = std::chrono::seconds(30);

@@ -67,7 +67,7 @@ EventHandle Scheduler::add(Instant at, Gate* gate, Callback callback) {
 
 void Scheduler::push(Instant at, uint32_t slot) {
   heap_.push_back({at, sequence_++, slot});
-  std::ranges::push_heap(heap_, later);
+  std::ranges::push_heap(heap_, is_later);
 }
 
 void Scheduler::release(uint32_t slot) {
@@ -96,13 +96,13 @@ void Scheduler::remove_cancelled_events() {
     release(entry.slot);
     return true;
   });
-  std::ranges::make_heap(heap_, later);
+  std::ranges::make_heap(heap_, is_later);
   cancelled_count_ = 0;
 }
 
 bool Scheduler::run_one(Instant end) {
   while (!heap_.empty() && heap_.front().at <= end) {
-    std::ranges::pop_heap(heap_, later);
+    std::ranges::pop_heap(heap_, is_later);
     const Entry entry = heap_.back();
     heap_.pop_back();
     Slot& slot = slots_[entry.slot];

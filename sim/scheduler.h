@@ -168,7 +168,7 @@ class Scheduler {
   };
 
   EventHandle add(Instant at, Gate* gate, Callback callback);
-  static bool later(const Entry& a, const Entry& b) { return a.at != b.at ? a.at > b.at : a.sequence > b.sequence; }
+  static bool is_later(const Entry& a, const Entry& b) { return a.at != b.at ? a.at > b.at : a.sequence > b.sequence; }
   void push(Instant at, uint32_t slot);
   void release(uint32_t slot);
   void remove_cancelled_events();

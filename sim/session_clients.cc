@@ -126,7 +126,7 @@ void SessionClients::mutate_pools() {
   const std::string value = NodeCheck::kRepeatableValuePrefix + context_.cluster.next_value();
   v1::PoolSettings settings;
   settings.set_delay_ms(static_cast<uint32_t>(to_milliseconds(context_.knobs.pool_delay)));
-  settings.set_rejoin_ms(static_cast<uint32_t>(to_milliseconds(context_.knobs.pool_rejoin)));
+  settings.set_rejoin_ms(static_cast<uint32_t>(to_milliseconds(context_.knobs.pool_rejoin_delay)));
   context_.cluster.call(context_.cluster.pick_server(), [=](NodeServer& server) {
     const auto ignore_response = [](const NodeResponse&) {};
     const auto write = [&server, ignore_response](const std::string& command) {

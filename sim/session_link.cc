@@ -92,8 +92,8 @@ void SessionLink::cut(Lane& lane) {
 // Closes the server's side after the messages in flight have arrived.
 void SessionLink::close_at_server(Duration after) {
   if (!is_server_alive()) return;
-  const Instant at = std::max(to_server_.last, world_.now()) + after;
-  to_server_.last = at;
+  const Instant at = std::max(to_server_.last_arrival, world_.now()) + after;
+  to_server_.last_arrival = at;
   to_server_.steps.emplace_back(at, [this] {
     if (stream_ != 0) cluster_.server(node_)->close_session_stream(stream_);
     stream_ = 0;
@@ -102,8 +102,8 @@ void SessionLink::close_at_server(Duration after) {
 }
 
 void SessionLink::notify_link_down(Duration after) {
-  const Instant at = std::max(to_client_.last, world_.now()) + after;
-  to_client_.last = at;
+  const Instant at = std::max(to_client_.last_arrival, world_.now()) + after;
+  to_client_.last_arrival = at;
   to_client_.steps.emplace_back(at, [this] {
     to_client_.steps.clear();
     if (Client* client = std::exchange(client_, nullptr)) client->on_link_down();
@@ -113,21 +113,21 @@ void SessionLink::notify_link_down(Duration after) {
 
 // --- Message delivery
 
-Instant SessionLink::arrival(Lane& lane) {
-  lane.last = std::max(lane.last, world_.now() + kDelayMin + random_.exponential(kDelayMean));
-  return lane.last;
+Instant SessionLink::next_arrival_time(Lane& lane) {
+  lane.last_arrival = std::max(lane.last_arrival, world_.now() + kDelayMin + random_.exponential(kDelayMean));
+  return lane.last_arrival;
 }
 
 void SessionLink::push_to_server(std::function<void()> step) {
   if (to_server_.is_cut || !is_server_alive()) return;
-  const Instant at = arrival(to_server_);
+  const Instant at = next_arrival_time(to_server_);
   to_server_.steps.emplace_back(at, std::move(step));
   schedule_at_server(at);
 }
 
 void SessionLink::push_to_client(std::function<void()> step) {
   if (to_client_.is_cut) return;
-  const Instant at = arrival(to_client_);
+  const Instant at = next_arrival_time(to_client_);
   to_client_.steps.emplace_back(at, std::move(step));
   schedule_at_client(at);
 }

@@ -25,7 +25,7 @@ class SessionLink final : public SessionSink, public std::enable_shared_from_thi
     virtual void on_link_response(const v1::SessionResponse& response) = 0;
     // This is the last callback of the link.
     virtual void on_link_down() = 0;
-    // A paused client receives nothing. Call pump() after resuming it.
+    // A paused client receives nothing. Call deliver_arrived() after resuming it.
     [[nodiscard]] virtual bool is_paused() const = 0;
     // Returns when `node` becomes reachable again, or zero if it is reachable.
     [[nodiscard]] virtual Instant unreachable_until(size_t node) const = 0;
@@ -41,7 +41,7 @@ class SessionLink final : public SessionSink, public std::enable_shared_from_thi
   // Breaks the stream as a network failure would.
   void break_connection();
   // Delivers the messages that have arrived to the client.
-  void pump() { pump_to_client(); }
+  void deliver_arrived() { pump_to_client(); }
 
   // SessionSink
   void on_response(v1::SessionResponse&& response) override;
@@ -50,11 +50,11 @@ class SessionLink final : public SessionSink, public std::enable_shared_from_thi
  private:
   struct Lane {
     std::deque<std::pair<Instant, std::function<void()>>> steps;  // pending deliveries with their arrival times
-    Instant last{};
+    Instant last_arrival{};
     bool is_cut = false;
   };
 
-  [[nodiscard]] Instant arrival(Lane& lane);
+  [[nodiscard]] Instant next_arrival_time(Lane& lane);
   void push_to_server(std::function<void()> step);
   void push_to_client(std::function<void()> step);
   void schedule_at_server(Instant at);

@@ -27,7 +27,7 @@ std::string SessionOperator::next_note() {
 void SessionOperator::do_random_action(SessionOwner& owner) {
   const uint64_t draw = random_.below(16);
   if (draw == 0) {
-    kill(owner.id());
+    kill_session(owner.id());
   } else if (const std::optional<client::HeldClaim> held = owner.draw_held_claim(); held && draw < 9) {
     // Sometimes use a wrong token, which must have no effect.
     const int64_t token = random_.chance(1, 10) ? held->token - 1 : held->token;
@@ -42,7 +42,7 @@ void SessionOperator::do_random_action(SessionOwner& owner) {
 }
 
 // Kills a session using the lease expiry command.
-void SessionOperator::kill(int64_t session) {
+void SessionOperator::kill_session(int64_t session) {
   ++context_.result.counts["kills of sessions asked for"];
   context_.log_verbose(fmt::format("{:x} is to be killed", session));
   context_.layers.operators().note_kill_request(session);
@@ -99,17 +99,18 @@ void SessionOperator::inspect_owner(const ForcedRelease& force, NodeServer& serv
   }
   const Duration time = std::chrono::milliseconds(lease->ttl_ms);
   if (!claim->is_session) {
-    wait(force, node, *claim, time);
+    await_forced_release(force, node, *claim, time);
     return;
   }
   server.command({.kind = CommandKind::kInternal}, layers::encode_release_request(*claim, force.reason),
                  [this, force, node, claim = *claim, time](const NodeResponse& answer) {
-                   if (is_done(answer)) wait(force, node, claim, time);
+                   if (is_done(answer)) await_forced_release(force, node, claim, time);
                  });
 }
 
 // Waits out the grace period on the server. The forced release is abandoned if the server stops.
-void SessionOperator::wait(const ForcedRelease& force, size_t node, const layers::OwnedClaim& claim, Duration time) {
+void SessionOperator::await_forced_release(const ForcedRelease& force, size_t node, const layers::OwnedClaim& claim,
+                                           Duration time) {
   if (force.is_abandoned) return;
   context_.world.scheduler().schedule(context_.world.machine(node).gate, context_.world.now() + time,
                                       [this, force, node, claim] {

@@ -30,11 +30,11 @@ class SessionOperator {
     bool is_abandoned = false;  // the call is cancelled during the grace period
   };
 
-  void kill(int64_t session);
+  void kill_session(int64_t session);
   void request(const std::string& name);
   void force_release(ForcedRelease force);
   void inspect_owner(const ForcedRelease& force, NodeServer& server, size_t node, const keyspace::View& view);
-  void wait(const ForcedRelease& force, size_t node, const layers::OwnedClaim& claim, Duration time);
+  void await_forced_release(const ForcedRelease& force, size_t node, const layers::OwnedClaim& claim, Duration time);
   void write_forced_release(const ForcedRelease& force, NodeServer& server, const layers::OwnedClaim& claim);
   // Returns a text that is unique within the run.
   [[nodiscard]] std::string next_note();

@@ -103,7 +103,7 @@ void SessionOwner::schedule(Duration after, std::function<void()> step) {
                                       });
 }
 
-void SessionOwner::note(uint64_t operation, OperationSpec spec) {
+void SessionOwner::record_operation(uint64_t operation, OperationSpec spec) {
   static constexpr std::string_view kKinds[] = {"acquire", "campaign", "release", "transfer", "proclaim", "group"};
   context_.log_verbose(fmt::format("{:x} begins {}: {} {}", id(), operation, kKinds[static_cast<size_t>(spec.kind)],
                                    fmt::join(spec.names, " ")));
@@ -179,21 +179,22 @@ void SessionOwner::acquire() {
   // Round to milliseconds, the resolution of the protocol.
   options.lock_delay = milliseconds(to_milliseconds(options.lock_delay));
   OperationSpec spec{.names = options.names, .try_once = options.try_once, .lock_delay = options.lock_delay};
-  note(core_.acquire(process_.now(), std::move(options)), std::move(spec));
+  record_operation(core_.acquire(process_.now(), std::move(options)), std::move(spec));
 }
 
 // Starts more operations than a session may have in flight.
 void SessionOwner::acquire_many() {
   for (size_t i = 0; i < kBurstOperations; ++i) {
     const std::string name = fmt::format("many{}", i);
-    note(core_.acquire(process_.now(), {.names = {name}, .try_once = true}), {.names = {name}, .try_once = true});
+    record_operation(core_.acquire(process_.now(), {.names = {name}, .try_once = true}),
+                     {.names = {name}, .try_once = true});
   }
 }
 
 void SessionOwner::acquire_final_lock() {
   acquired_final_lock_ = true;
   const std::string name = context_.draw_lock();
-  note(core_.acquire(process_.now(), {.names = {name}}), {.names = {name}});
+  record_operation(core_.acquire(process_.now(), {.names = {name}}), {.names = {name}});
 }
 
 void SessionOwner::campaign() {
@@ -201,8 +202,8 @@ void SessionOwner::campaign() {
   const std::string value = NodeCheck::kRepeatableValuePrefix + context_.cluster.next_value();
   // Make equal priorities common, so that age also decides elections, and include a negative priority.
   const int32_t priority = random_.coin() ? 0 : static_cast<int32_t>(random_.below(5)) - 1;
-  note(core_.campaign(process_.now(), name, value, priority),
-       {.kind = OperationSpec::Kind::kCampaign, .names = {name}, .value = value, .priority = priority});
+  record_operation(core_.campaign(process_.now(), name, value, priority),
+                   {.kind = OperationSpec::Kind::kCampaign, .names = {name}, .value = value, .priority = priority});
 }
 
 // Joins a group under one of a few member names, so that members often replace each other.
@@ -210,8 +211,8 @@ void SessionOwner::join() {
   const std::string group = fmt::format("group{}", random_.below(context_.knobs.groups));
   const std::string member = fmt::format("m{}", random_.below(4));
   const std::string value = NodeCheck::kRepeatableValuePrefix + context_.cluster.next_value();
-  note(core_.join(process_.now(), group, member, value, random_.coin()),
-       {.kind = OperationSpec::Kind::kMember, .names = {client::member_name(group, member)}});
+  record_operation(core_.join(process_.now(), group, member, value, random_.coin()),
+                   {.kind = OperationSpec::Kind::kMember, .names = {client::member_name(group, member)}});
 }
 
 void SessionOwner::change_membership() {
@@ -220,10 +221,11 @@ void SessionOwner::change_membership() {
   const auto [name, token] = *one;
   if (random_.coin()) {
     const std::string value = NodeCheck::kRepeatableValuePrefix + context_.cluster.next_value();
-    note(core_.update_member(process_.now(), name, value), {.kind = OperationSpec::Kind::kMember, .names = {name}});
+    record_operation(core_.update_member(process_.now(), name, value),
+                     {.kind = OperationSpec::Kind::kMember, .names = {name}});
   } else {
     memberships_.erase(one);
-    note(core_.leave(process_.now(), name, token), {.kind = OperationSpec::Kind::kMember, .names = {name}});
+    record_operation(core_.leave(process_.now(), name, token), {.kind = OperationSpec::Kind::kMember, .names = {name}});
   }
 }
 
@@ -250,7 +252,7 @@ void SessionOwner::cancel_random_operation() {
 void SessionOwner::observe_random_election() {
   const std::string name = random_.chance(3, 4) ? context_.draw_election() : context_.draw_lock();
   if (observed_.erase(name) == 1) {
-    context_.layers.note_stopped(id(), name);
+    context_.layers.note_stopped_observing(id(), name);
     core_.stop_observing(process_.now(), name);
   } else {
     observed_.insert(name);
@@ -263,8 +265,8 @@ void SessionOwner::proclaim_random_election() {
   for (const auto& [name, held] : held_) {
     if (!held.leads || random_.coin()) continue;
     const std::string value = NodeCheck::kRepeatableValuePrefix + context_.cluster.next_value();
-    note(core_.proclaim(process_.now(), name, held.token, value),
-         {.kind = OperationSpec::Kind::kProclaim, .names = {name}, .value = value});
+    record_operation(core_.proclaim(process_.now(), name, held.token, value),
+                     {.kind = OperationSpec::Kind::kProclaim, .names = {name}, .value = value});
     return;
   }
 }
@@ -282,11 +284,11 @@ void SessionOwner::release_claim(const std::string& name, int64_t token) {
   if (leads && random_.chance(1, 3)) {
     transfer_leadership(name, token);
   } else if (leads) {
-    note(core_.resign(process_.now(), name, token),
-         {.kind = OperationSpec::Kind::kRelease, .names = {name}, .token = token});
+    record_operation(core_.resign(process_.now(), name, token),
+                     {.kind = OperationSpec::Kind::kRelease, .names = {name}, .token = token});
   } else {
-    note(core_.release(process_.now(), name, token),
-         {.kind = OperationSpec::Kind::kRelease, .names = {name}, .token = token});
+    record_operation(core_.release(process_.now(), name, token),
+                     {.kind = OperationSpec::Kind::kRelease, .names = {name}, .token = token});
   }
 }
 
@@ -305,8 +307,8 @@ void SessionOwner::transfer_leadership(const std::string& name, int64_t token) {
     if (candidacy.first == name && candidate != this && random_.coin()) to = candidate->id();
   }
   ++context_.result.counts["transfers asked of leaders"];
-  note(core_.transfer(process_.now(), name, token, to),
-       {.kind = OperationSpec::Kind::kTransfer, .names = {name}, .token = token});
+  record_operation(core_.transfer(process_.now(), name, token, to),
+                   {.kind = OperationSpec::Kind::kTransfer, .names = {name}, .token = token});
 }
 
 // --- Session events

@@ -100,10 +100,10 @@ class SessionOwner final : public LayersCheck::ClientView, public PoolWorker::Ow
   [[nodiscard]] Instant now() override { return process_.now(); }
   void schedule(Duration after, std::function<void()> step) override;
   void note_pool_operation(uint64_t operation, const std::string& name) override {
-    note(operation, {.kind = OperationSpec::Kind::kMember, .names = {name}});
+    record_operation(operation, {.kind = OperationSpec::Kind::kMember, .names = {name}});
   }
 
-  void note(uint64_t operation, OperationSpec spec);
+  void record_operation(uint64_t operation, OperationSpec spec);
   void do_random_action();
   void start_random_operation();
   void acquire();

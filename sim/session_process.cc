@@ -39,30 +39,30 @@ NodeClock draw_clock(const Scheduler& scheduler, Random& random) {
 
 SessionProcess::SessionProcess(SessionContext& context, size_t number, Random random)
     : context_(context),
-      number_(number),
+      process_index_(number),
       random_(random),
       clock_(draw_clock(context.world.scheduler(), random_)),
       response_timeout_(random_.between(milliseconds(300), Duration(seconds(3)))) {}
 
 void SessionProcess::start() {
   while (owners_.size() < context_.knobs.sessions_per_client) add_session();
-  after(random_.exponential(kPauseMean), [this] { connect(); });
+  run_after(random_.exponential(kPauseMean), [this] { connect(); });
   schedule_fault();
 }
 
 void SessionProcess::begin_liveness_phase() {
   faults_stopped_ = true;
-  unreachable_.clear();
+  unreachable_until_.clear();
   resume();
   for (const auto& owner : owners_) owner->begin_liveness_phase();
   switch_server();
 }
 
 std::string SessionProcess::describe() const {
-  return fmt::format("client {} of server {}{}", number_, server_, is_up_ ? "" : ", not connected");
+  return fmt::format("client {} of server {}{}", process_index_, server_, is_up_ ? "" : ", not connected");
 }
 
-void SessionProcess::after(Duration pause, std::function<void()> what) {
+void SessionProcess::run_after(Duration pause, std::function<void()> what) {
   context_.world.scheduler().schedule(context_.world.now() + pause, std::move(what));
 }
 
@@ -98,7 +98,7 @@ void SessionProcess::replace_sessions() {
     return true;
   });
   for (size_t gone = owners_.size(); gone < before; ++gone) {
-    after(random_.exponential(kPauseMean), [this] {
+    run_after(random_.exponential(kPauseMean), [this] {
       if (context_.closing || owners_.size() >= context_.knobs.sessions_per_client) return;
       step([this] { add_session(); });
     });
@@ -138,7 +138,7 @@ void SessionProcess::connect() {
 }
 
 void SessionProcess::reconnect() {
-  after(random_.between(milliseconds(5), Duration(milliseconds(300))), [this] { connect(); });
+  run_after(random_.between(milliseconds(5), Duration(milliseconds(300))), [this] { connect(); });
 }
 
 void SessionProcess::switch_server() {
@@ -172,8 +172,8 @@ void SessionProcess::on_link_down() {
 }
 
 Instant SessionProcess::unreachable_until(size_t node) const {
-  const auto found = unreachable_.find(node);
-  return found == unreachable_.end() ? Instant() : found->second;
+  const auto found = unreachable_until_.find(node);
+  return found == unreachable_until_.end() ? Instant() : found->second;
 }
 
 void SessionProcess::on_link_response(const v1::SessionResponse& response) {
@@ -241,19 +241,19 @@ void SessionProcess::send_as_unary_call(const v1::SessionRequest& request) {
   identity.set_incarnation(known == incarnations_.end() ? 1 : known->second);
   auto call = std::make_shared<SessionCall>(context_.world, context_.cluster, random_.fork(), node);
   call->begin(identity, request);
-  after(random_.exponential(milliseconds(100)),
-        [this, call, session = request.session(), sequence = request.sequence()] {
-          call->end();
-          step([this, session, sequence] {
-            SessionOwner* asked = find(session);
-            if (asked == nullptr) return;
-            v1::SessionResponse unknown;
-            unknown.set_session(session);
-            unknown.set_sequence(sequence);
-            unknown.mutable_error()->set_reason("UNKNOWN_OUTCOME");
-            asked->core().on_response(now(), unknown);
-          });
-        });
+  run_after(random_.exponential(milliseconds(100)),
+            [this, call, session = request.session(), sequence = request.sequence()] {
+              call->end();
+              step([this, session, sequence] {
+                SessionOwner* asked = find(session);
+                if (asked == nullptr) return;
+                v1::SessionResponse unknown;
+                unknown.set_session(session);
+                unknown.set_sequence(sequence);
+                unknown.mutable_error()->set_reason("UNKNOWN_OUTCOME");
+                asked->core().on_response(now(), unknown);
+              });
+            });
 }
 
 void SessionProcess::resend_request() {
@@ -302,7 +302,7 @@ void SessionProcess::handle_keep_alive_response(const v1::SessionResponse& respo
     owner->core().on_keep_alive_result(now(), sent.sent, kept);
   }
   // After a failure, sometimes try another server.
-  if (failed && random_.chance(1, 3)) after(Duration(), [this] { switch_server(); });
+  if (failed && random_.chance(1, 3)) run_after(Duration(), [this] { switch_server(); });
 }
 
 // --- Timers
@@ -341,7 +341,7 @@ void SessionProcess::wake() {
 
 void SessionProcess::schedule_fault() {
   if (context_.knobs.client_fault_interval == Duration()) return;
-  after(random_.exponential(context_.knobs.client_fault_interval), [this] {
+  run_after(random_.exponential(context_.knobs.client_fault_interval), [this] {
     if (faults_stopped_) return;
     inject_fault();
     schedule_fault();
@@ -389,14 +389,14 @@ void SessionProcess::inject_fault() {
 
 void SessionProcess::cut_off(size_t node) {
   ++context_.result.counts["clients cut off from a server"];
-  unreachable_[node] = context_.world.now() + random_.exponential(seconds(2));
+  unreachable_until_[node] = context_.world.now() + random_.exponential(seconds(2));
 }
 
 void SessionProcess::pause(Duration time) {
   if (std::exchange(is_paused_, true)) return;
   ++context_.result.counts["clients paused"];
   arm_timer();
-  after(time, [this, number = ++pause_count_] {
+  run_after(time, [this, number = ++pause_count_] {
     if (number == pause_count_) resume();
   });
 }
@@ -406,7 +406,7 @@ void SessionProcess::resume() {
   if (!std::exchange(is_paused_, false)) return;
   ++pause_count_;
   if (random_.coin()) wake();
-  if (const std::shared_ptr<SessionLink> link = link_) link->pump();
+  if (const std::shared_ptr<SessionLink> link = link_) link->deliver_arrived();
   for (const std::function<void()>& what : std::exchange(deferred_steps_, {})) what();
   wake();
 }

@@ -47,7 +47,7 @@ class SessionProcess final : public SessionLink::Client, public SessionOwner::Pr
     std::vector<int64_t> sessions;
   };
 
-  void after(Duration pause, std::function<void()> what);
+  void run_after(Duration pause, std::function<void()> what);
   [[nodiscard]] SessionOwner* find(int64_t session);
   void add_session();
   void replace_sessions();
@@ -77,7 +77,7 @@ class SessionProcess final : public SessionLink::Client, public SessionOwner::Pr
   void restart();
 
   SessionContext& context_;
-  const size_t number_;
+  const size_t process_index_;
   Random random_;
   NodeClock clock_;
   const Duration response_timeout_;
@@ -86,7 +86,7 @@ class SessionProcess final : public SessionLink::Client, public SessionOwner::Pr
   size_t server_ = SIZE_MAX;
   bool is_up_ = false;
   Instant connecting_since_{};
-  std::map<size_t, Instant> unreachable_;  // the true time until which each server is unreachable
+  std::map<size_t, Instant> unreachable_until_;  // the true time until which each server is unreachable
   std::map<uint64_t, KeepAlive> keep_alives_;
   uint64_t last_keep_alive_ = 0;
   // unanswered requests that are safe to resend

@@ -56,7 +56,7 @@ Verdict run_single(const RangeOptions& options, uint64_t seed, const Replay* rep
   context.seed = seed;
   report_crashes(options, seed);
   RunResult result = run_seed(*options.suite, context, replay);
-  if (options.twice && result.verdict == Verdict::kOk) {
+  if (options.check_determinism && result.verdict == Verdict::kOk) {
     const RunResult again = run_seed(*options.suite, context, replay);
     if (again.digest != result.digest) {
       result.verdict = Verdict::kDiverged;
@@ -125,7 +125,7 @@ int simulate_main(int argc, char** argv) {
   CLI::Option* single = app.add_option("--seed", seed, "run a single seed without forking");
   app.add_option("--seconds", seconds, "simulated seconds of fault injection")->check(CLI::Range(1, 1'000'000));
   app.add_option("--jobs", options.jobs, "worker processes")->check(CLI::Range(1, 256));
-  app.add_flag("--twice", options.twice, "run each seed twice and compare digests");
+  app.add_flag("--twice", options.check_determinism, "run each seed twice and compare digests");
   app.add_flag("--json", options.json, "print one JSON object as the last line");
   app.add_flag("--coverage", options.coverage, "fail if an expected fault or mark never happened");
   app.add_option("--coverage-fires", options.min_fires_per_fault, "how often each expected fault must fire");

@@ -55,7 +55,7 @@ bool parse_name(std::string_view name, std::string_view kind, Position& last) {
   return second.ec == std::errc() && second.ptr == name.data() + name.size();
 }
 
-constexpr std::string_view kWhole = "snapshot-";
+constexpr std::string_view kCompleteFilePrefix = "snapshot-";
 constexpr std::string_view kPartialFileKind = "partial-";
 
 bool is_gone(const Status& status) {
@@ -68,7 +68,7 @@ std::string SnapshotStore::name_of(Position last, std::string_view kind) {
   return fmt::format("{}{}-{}", kind, last.index, last.term);
 }
 
-Result<std::string> SnapshotStore::check(const std::string& path, Position last, SnapshotMetadata* mark) {
+Result<std::string> SnapshotStore::read_and_verify(const std::string& path, Position last, SnapshotMetadata* metadata) {
   ASSIGN_OR_RETURN(const auto file, disk_.open(path, {}));
   ASSIGN_OR_RETURN(const uint64_t size, file->size());
   if (size == 0 || size % kSectorBytes != 0) return fail(ErrorCode::kMalformed, "{}: {} bytes", path, size);
@@ -92,17 +92,17 @@ Result<std::string> SnapshotStore::check(const std::string& path, Position last,
   ByteReader reader(content);
   const ByteView membership = reader.sized();
   ASSIGN_OR_RETURN(const Membership members, Membership::decode(membership));
-  if (mark != nullptr) *mark = {.last = last, .membership = members};
+  if (metadata != nullptr) *metadata = {.last = last, .membership = members};
   return std::string(reader.rest());
 }
 
 Result<std::vector<SnapshotMetadata>> SnapshotStore::open() {
-  std::vector<SnapshotMetadata> marks;
+  std::vector<SnapshotMetadata> stored_snapshots;
   partial_transfers_.clear();
   ASSIGN_OR_RETURN(const std::vector<std::string> names, disk_.list(""));
   for (const std::string& name : names) {
     Position last;
-    const bool whole = parse_name(name, kWhole, last);
+    const bool whole = parse_name(name, kCompleteFilePrefix, last);
     const bool partial = !whole && parse_name(name, kPartialFileKind, last);
     if (!whole && !partial) {
       if (name.ends_with(".new")) {
@@ -120,9 +120,9 @@ Result<std::vector<SnapshotMetadata>> SnapshotStore::open() {
       REACHED(sim_snapshot_transfer_found);
       continue;
     }
-    SnapshotMetadata mark;
-    if (Result<std::string> state = check(name, last, &mark)) {
-      marks.push_back(mark);
+    SnapshotMetadata metadata;
+    if (Result<std::string> state = read_and_verify(name, last, &metadata)) {
+      stored_snapshots.push_back(metadata);
     } else if (state.error().code == ErrorCode::kCrashed || state.error().code == ErrorCode::kIo) {
       return std::unexpected(state.error());
     } else {
@@ -131,23 +131,23 @@ Result<std::vector<SnapshotMetadata>> SnapshotStore::open() {
     }
   }
   RETURN_IF_ERROR(disk_.sync_directory(""));
-  std::ranges::sort(marks, {}, [](const SnapshotMetadata& mark) { return mark.last.index; });
-  return marks;
+  std::ranges::sort(stored_snapshots, {}, [](const SnapshotMetadata& metadata) { return metadata.last.index; });
+  return stored_snapshots;
 }
 
-Status SnapshotStore::write(const SnapshotMetadata& mark, ByteView state) {
-  ASSERT(!mark.membership.empty());
+Status SnapshotStore::write(const SnapshotMetadata& metadata, ByteView state) {
+  ASSERT(!metadata.membership.empty());
   std::string content;
   std::string membership;
-  mark.membership.encode(membership);
+  metadata.membership.encode(membership);
   ByteWriter writer(content);
   writer.sized(membership);
   writer.raw(state);
-  const std::string name = name_of(mark.last, kWhole);
+  const std::string name = name_of(metadata.last, kCompleteFilePrefix);
   const std::string beside = name + ".new";
   auto write_beside = [&]() -> Status {
     ASSIGN_OR_RETURN(auto file, disk_.open(beside, {.mode = env::OpenMode::kCreate}));
-    RETURN_IF_ERROR(file->write(0, encode_snapshot_file(mark.last, content)));
+    RETURN_IF_ERROR(file->write(0, encode_snapshot_file(metadata.last, content)));
     return file->sync();
   };
   if (Status written = write_beside(); !written) {
@@ -162,11 +162,11 @@ Status SnapshotStore::write(const SnapshotMetadata& mark, ByteView state) {
 }
 
 Result<std::string> SnapshotStore::load(Position last) {
-  return check(name_of(last, kWhole), last, nullptr);
+  return read_and_verify(name_of(last, kCompleteFilePrefix), last, nullptr);
 }
 
 Result<SnapshotStore::Chunk> SnapshotStore::read(Position last, uint64_t offset, uint64_t bytes_max) {
-  const std::string name = name_of(last, kWhole);
+  const std::string name = name_of(last, kCompleteFilePrefix);
   ASSIGN_OR_RETURN(const auto file, disk_.open(name, {}));
   Chunk piece;
   ASSIGN_OR_RETURN(piece.total, file->size());
@@ -187,7 +187,7 @@ Result<SnapshotStore::Chunk> SnapshotStore::read(Position last, uint64_t offset,
 }
 
 Status SnapshotStore::remove(Position last) {
-  const Status removed = disk_.remove(name_of(last, kWhole));
+  const Status removed = disk_.remove(name_of(last, kCompleteFilePrefix));
   return is_gone(removed) ? Status() : removed;
 }
 
@@ -195,7 +195,7 @@ Status SnapshotStore::remove_before(LogIndex index) {
   ASSIGN_OR_RETURN(const std::vector<std::string> names, disk_.list(""));
   for (const std::string& name : names) {
     Position last;
-    const bool whole = parse_name(name, kWhole, last) && last.index < index;
+    const bool whole = parse_name(name, kCompleteFilePrefix, last) && last.index < index;
     const bool partial = !whole && parse_name(name, kPartialFileKind, last) && last.index <= index;
     if (!whole && !partial) continue;
     if (partial) partial_transfers_.erase(last);
@@ -209,9 +209,9 @@ uint64_t SnapshotStore::received(Position last) const {
   return it == partial_transfers_.end() ? 0 : it->second;
 }
 
-Result<bool> SnapshotStore::receive(const SnapshotMetadata& mark, uint64_t offset, uint64_t total, ByteView bytes) {
-  const std::string name = name_of(mark.last, kPartialFileKind);
-  const uint64_t have = received(mark.last);
+Result<bool> SnapshotStore::receive(const SnapshotMetadata& metadata, uint64_t offset, uint64_t total, ByteView bytes) {
+  const std::string name = name_of(metadata.last, kPartialFileKind);
+  const uint64_t have = received(metadata.last);
   if (offset != have && have <= total) return false;
   if (have == 0) {
     while (partial_transfers_.size() >= kTransfersMax) {
@@ -227,29 +227,29 @@ Result<bool> SnapshotStore::receive(const SnapshotMetadata& mark, uint64_t offse
     if (!file && file.error().code == ErrorCode::kNotFound) {
       file = disk_.open(name, {.mode = env::OpenMode::kCreate});
       // If the file disappeared during the transfer, start over.
-      if (have > 0) partial_transfers_[mark.last] = 0;
+      if (have > 0) partial_transfers_[metadata.last] = 0;
       if (have > 0 && file) return false;
     }
     if (!file) return std::unexpected(file.error());
     RETURN_IF_ERROR((*file)->write(offset, bytes));
     RETURN_IF_ERROR((*file)->sync());
-    partial_transfers_[mark.last] = have + bytes.size();
+    partial_transfers_[metadata.last] = have + bytes.size();
     if (have + bytes.size() < total) return false;
   }
   SnapshotMetadata found;
-  Result<std::string> state = check(name, mark.last, &found);
-  if (state && !(found == mark)) state = fail(ErrorCode::kMalformed, "{}: another membership", name);
+  Result<std::string> state = read_and_verify(name, metadata.last, &found);
+  if (state && !(found == metadata)) state = fail(ErrorCode::kMalformed, "{}: another membership", name);
   if (!state) {
     if (state.error().code == ErrorCode::kCrashed || state.error().code == ErrorCode::kIo) {
       return std::unexpected(state.error());
     }
     REACHED(sim_snapshot_transfer_damaged);
-    partial_transfers_.erase(mark.last);
+    partial_transfers_.erase(metadata.last);
     if (Status removed = disk_.remove(name); !is_gone(removed)) return std::unexpected(removed.error());
     return fail(ErrorCode::kMalformed, "{}", state.error().message);
   }
-  partial_transfers_.erase(mark.last);
-  RETURN_IF_ERROR(disk_.rename(name, name_of(mark.last, kWhole)));
+  partial_transfers_.erase(metadata.last);
+  RETURN_IF_ERROR(disk_.rename(name, name_of(metadata.last, kCompleteFilePrefix)));
   RETURN_IF_ERROR(disk_.sync_directory(""));
   return true;
 }

@@ -21,7 +21,7 @@ class SnapshotStore {
   Result<std::vector<SnapshotMetadata>> open();
 
   // Writes a new snapshot. On kNoSpace, no file is left behind.
-  Status write(const SnapshotMetadata& mark, ByteView state);
+  Status write(const SnapshotMetadata& metadata, ByteView state);
   // Returns the snapshot's state. Fails with kMalformed, kUnreadable or kNotFound.
   Result<std::string> load(Position last);
   // A verified chunk of a snapshot file. `total` is the size of the whole file.
@@ -38,12 +38,12 @@ class SnapshotStore {
   [[nodiscard]] uint64_t received(Position last) const;
   // Stores the next chunk of an incoming snapshot and ignores chunks at other offsets. Returns true once the file is
   // complete, verified and renamed. On kMalformed the transfer must restart.
-  Result<bool> receive(const SnapshotMetadata& mark, uint64_t offset, uint64_t total, ByteView bytes);
+  Result<bool> receive(const SnapshotMetadata& metadata, uint64_t offset, uint64_t total, ByteView bytes);
 
  private:
   static std::string name_of(Position last, std::string_view kind);
-  // Verifies every sector of the file, then returns the state and sets `mark`.
-  Result<std::string> check(const std::string& path, Position last, SnapshotMetadata* mark);
+  // Verifies every sector of the file, then returns the state and sets `metadata`.
+  Result<std::string> read_and_verify(const std::string& path, Position last, SnapshotMetadata* metadata);
 
   env::Disk& disk_;
   std::map<Position, uint64_t> partial_transfers_;  // the bytes received so far for each transfer

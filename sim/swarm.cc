@@ -118,7 +118,7 @@ SwarmParameters draw_swarm(uint64_t seed, const SwarmLimits& limits) {
   for (size_t n = limits.nodes_min; n <= limits.nodes_max && n < 8; ++n) weights[n] = kSizeWeights[n];
   SwarmParameters parameters = fault_free_parameters(seed, random.weighted(weights));
   parameters.knobs_seed = random.next();
-  parameters.bounded = !random.chance(limits.unbounded_percent, 100);
+  parameters.is_damage_bounded = !random.chance(limits.unbounded_percent, 100);
 
   // Runs enable few, half or most of the fault kinds, with equal probability.
   static constexpr uint64_t kOnPercent[] = {15, 50, 80};
@@ -159,7 +159,7 @@ SwarmParameters draw_swarm(uint64_t seed, const SwarmLimits& limits) {
   std::vector<size_t> order(parameters.nodes);
   std::iota(order.begin(), order.end(), size_t{0});
   random.shuffle(std::span<size_t>(order));
-  const size_t damageable = parameters.bounded ? (parameters.nodes - 1) / 2 : parameters.nodes;
+  const size_t damageable = parameters.is_damage_bounded ? (parameters.nodes - 1) / 2 : parameters.nodes;
   for (size_t i = 0; i < damageable; ++i) parameters.damageable[order[i]] = true;
   return parameters;
 }
@@ -182,10 +182,11 @@ std::vector<size_t> shuffle_damageable_last(const SwarmParameters& parameters, R
 std::string describe(const SwarmParameters& parameters) {
   std::string text = fmt::format(
       "nodes={} regime={} delay={}us+{}us sync={}us tick={}ms episode={}ms restart={}ms queue={} damageable=",
-      parameters.nodes, parameters.bounded ? "bounded" : "unbounded", parameters.network.delay_min.count() / 1000,
-      parameters.network.delay_mean.count() / 1000, parameters.disk.sync_mean.count() / 1000,
-      to_milliseconds(parameters.nemesis.tick_mean), to_milliseconds(parameters.nemesis.mean_fault_duration),
-      to_milliseconds(parameters.nemesis.mean_downtime), parameters.network.queue_frames_max);
+      parameters.nodes, parameters.is_damage_bounded ? "bounded" : "unbounded",
+      parameters.network.delay_min.count() / 1000, parameters.network.delay_mean.count() / 1000,
+      parameters.disk.sync_mean.count() / 1000, to_milliseconds(parameters.nemesis.tick_mean),
+      to_milliseconds(parameters.nemesis.mean_fault_duration), to_milliseconds(parameters.nemesis.mean_downtime),
+      parameters.network.queue_frames_max);
   for (bool damageable : parameters.damageable) text += damageable ? '1' : '0';
   for (size_t i = 0; i < kFaultKindCount; ++i) {
     const auto kind = static_cast<FaultKind>(i);

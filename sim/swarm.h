@@ -28,10 +28,10 @@ struct SwarmParameters {
   NetworkOptions network;
   DiskOptions disk;
   NemesisOptions nemesis;
-  // The machines that may lose durable data. In a `bounded` run they are a minority, so a good copy of everything
-  // survives and liveness is checked. Otherwise all machines may, and only safety is checked.
+  // The machines that may lose durable data. In a `is_damage_bounded` run they are a minority, so a good copy of
+  // everything survives and liveness is checked. Otherwise all machines may, and only safety is checked.
   std::vector<bool> damageable;
-  bool bounded = true;
+  bool is_damage_bounded = true;
   // An independent seed for the suite's own settings, such as batch sizes, queue limits and snapshot intervals.
   uint64_t knobs_seed = 0;
 };

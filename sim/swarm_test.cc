@@ -20,7 +20,7 @@ TEST(Swarm, TheSeedChoosesAllAndSeedsDiffer) {
     worlds.insert(describe(drawn));
     size_t damageable = 0;
     for (bool each : drawn.damageable) damageable += each ? 1 : 0;
-    EXPECT_TRUE(!drawn.bounded || 2 * damageable < drawn.nodes);
+    EXPECT_TRUE(!drawn.is_damage_bounded || 2 * damageable < drawn.nodes);
     for (size_t i = 0; i < kFaultKindCount; ++i) {
       const auto kind = static_cast<FaultKind>(i);
       on[kind] += drawn.enabled[kind] ? 1 : 0;

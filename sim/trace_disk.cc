@@ -55,16 +55,16 @@ class TraceFile final : public env::File {
   }
   Status write(uint64_t offset, ByteView bytes) override {
     RETURN_IF_ERROR(put(offset, bytes));
-    return disk_.begin("write");
+    return disk_.begin_call("write");
   }
   Status write_durable(uint64_t offset, ByteView bytes) override {
     RETURN_IF_ERROR(put(offset, bytes));
-    RETURN_IF_ERROR(disk_.begin("write_durable"));
+    RETURN_IF_ERROR(disk_.begin_call("write_durable"));
     make_durable();
     return {};
   }
   Status sync() override {
-    RETURN_IF_ERROR(disk_.begin("sync"));
+    RETURN_IF_ERROR(disk_.begin_call("sync"));
     make_durable();
     return {};
   }
@@ -72,7 +72,7 @@ class TraceFile final : public env::File {
   Status resize(uint64_t bytes) override {
     inode_->current.resize(bytes, '\0');
     inode_->unsynced_size = true;
-    return disk_.begin("resize");
+    return disk_.begin_call("resize");
   }
 
  private:
@@ -111,7 +111,7 @@ TraceDisk::TraceDisk(const TraceImage& image)
   }
 }
 
-Status TraceDisk::begin(std::string_view call) {
+Status TraceDisk::begin_call(std::string_view call) {
   ++calls_;
   if (calls_until_failure_ >= 0) {
     const bool fails = calls_until_failure_ == 0;
@@ -166,7 +166,7 @@ size_t TraceDisk::unsynced() const {
   return pieces;
 }
 
-TraceImage TraceDisk::build(const std::vector<bool>& kept, size_t torn, size_t cut, bool keep_front) const {
+TraceImage TraceDisk::build_image(const std::vector<bool>& kept, size_t torn, size_t cut, bool keep_front) const {
   ASSERT_CMP(kept.size(), ==, unsynced());
   size_t piece = 0;
   Names names = durable_names_;
@@ -209,11 +209,11 @@ TraceImage TraceDisk::build(const std::vector<bool>& kept, size_t torn, size_t c
 }
 
 TraceImage TraceDisk::crash(const std::vector<bool>& kept) const {
-  return build(kept, kNoPiece, 0, true);
+  return build_image(kept, kNoPiece, 0, true);
 }
 
 TraceImage TraceDisk::crash_torn(const std::vector<bool>& kept, size_t torn, size_t cut, bool keep_front) const {
-  return build(kept, torn, cut, keep_front);
+  return build_image(kept, torn, cut, keep_front);
 }
 
 TraceImage TraceDisk::current() const {
@@ -234,7 +234,7 @@ Result<std::unique_ptr<env::File>> TraceDisk::open(std::string_view path, env::O
   auto inode = std::make_shared<Inode>();
   changes_.push_back({.kind = NameChange::Kind::kCreate, .path = std::string(path), .inode = inode});
   apply(changes_.back(), names_, directories_);
-  RETURN_IF_ERROR(begin("create"));
+  RETURN_IF_ERROR(begin_call("create"));
   return std::make_unique<TraceFile>(*this, inode, path);
 }
 
@@ -244,7 +244,7 @@ Status TraceDisk::rename(std::string_view from, std::string_view to) {
   changes_.push_back(
       {.kind = NameChange::Kind::kRename, .path = std::string(from), .to = std::string(to), .inode = found->second});
   apply(changes_.back(), names_, directories_);
-  return begin("rename");
+  return begin_call("rename");
 }
 
 Status TraceDisk::remove(std::string_view path) {
@@ -252,18 +252,18 @@ Status TraceDisk::remove(std::string_view path) {
   if (found == names_.end()) return fail(ErrorCode::kNotFound, "remove {}: no such file", path);
   changes_.push_back({.kind = NameChange::Kind::kRemove, .path = std::string(path), .inode = found->second});
   apply(changes_.back(), names_, directories_);
-  return begin("remove");
+  return begin_call("remove");
 }
 
 Status TraceDisk::create_directory(std::string_view path) {
   if (directories_.contains(std::string(path))) return fail(ErrorCode::kAlreadyExists, "mkdir {}: exists", path);
   changes_.push_back({.kind = NameChange::Kind::kDirectory, .path = std::string(path)});
   apply(changes_.back(), names_, directories_);
-  return begin("create_directory");
+  return begin_call("create_directory");
 }
 
 Status TraceDisk::sync_directory(std::string_view path) {
-  RETURN_IF_ERROR(begin("sync_directory"));
+  RETURN_IF_ERROR(begin_call("sync_directory"));
   std::vector<NameChange> left;
   for (const NameChange& change : changes_) {
     if (directory_of(change.path) == path) {

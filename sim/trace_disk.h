@@ -83,11 +83,11 @@ class TraceDisk final : public env::Disk {
   };
   using Names = std::map<std::string, std::shared_ptr<Inode>>;
 
-  Status begin(std::string_view call);
+  Status begin_call(std::string_view call);
   [[nodiscard]] uint64_t used() const;
   static void apply(const NameChange& change, Names& names, std::set<std::string>& directories);
   [[nodiscard]] std::vector<std::shared_ptr<Inode>> unsynced_inodes() const;
-  [[nodiscard]] TraceImage build(const std::vector<bool>& kept, size_t torn, size_t cut, bool keep_front) const;
+  [[nodiscard]] TraceImage build_image(const std::vector<bool>& kept, size_t torn, size_t cut, bool keep_front) const;
 
   Names durable_names_;
   Names names_;

@@ -363,7 +363,7 @@ RunResult run(RunContext& context, bool acknowledges_early) {
   world.start_all();
   std::vector<bool> core;
   run_two_phases(world, nemesis,
-                 {.safety = context.time,
+                 {.safety_duration = context.time,
                   .violation = [&] { return check.violation(); },
                   .on_healed =
                       [&](const std::vector<bool>& healed) {

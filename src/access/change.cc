@@ -25,8 +25,8 @@ ErrorId Change::disable() {
 }
 
 ErrorId Change::initialise(User root) {
-  root.roles.emplace(kRoot, state_.root_role);
-  if (rules_.role(kRoot) == nullptr) write(role_key(kRoot), encode(Role{.id = state_.root_role}));
+  root.roles.emplace(kRoot, state_.root_role_id);
+  if (rules_.role(kRoot) == nullptr) write_record(role_key(kRoot), encode(Role{.id = state_.root_role_id}));
   state_.enabled = true;
   revokes_access_ = true;
   return add_user(kRoot, std::move(root));
@@ -39,24 +39,24 @@ ErrorId Change::add_user(std::string_view name, User user) {
   if (name.size() > kNameBytesMax) return ErrorId::kAuthNameTooLong;
   if (rules_.user(name) != nullptr) return ErrorId::kUserExists;
   if (rules_.users().size() >= kUsersMax) return ErrorId::kTooManyUsers;
-  user.since = state_.revision;
-  return write(user_key(name), encode(user));
+  user.credentials_revision = state_.revision;
+  return write_record(user_key(name), encode(user));
 }
 
 ErrorId Change::delete_user(std::string_view name) {
   if (state_.enabled && name == kRoot) return ErrorId::kInvalidAuthManagement;
   if (rules_.user(name) == nullptr) return ErrorId::kUserNotFound;
   revokes_access_ = true;
-  return write(user_key(name), {});
+  return write_record(user_key(name), {});
 }
 
 ErrorId Change::sign_out(std::string_view name, const std::optional<std::string>& password_hash) {
   std::optional<User> user = find_user(name);
   if (!user) return ErrorId::kUserNotFound;
   if (password_hash && !user->no_password) user->password_hash = *password_hash;
-  user->since = state_.revision;
+  user->credentials_revision = state_.revision;
   revokes_access_ = true;
-  return write(user_key(name), encode(*user));
+  return write_record(user_key(name), encode(*user));
 }
 
 ErrorId Change::grant_role(std::string_view name, const std::string& role) {
@@ -66,7 +66,7 @@ ErrorId Change::grant_role(std::string_view name, const std::string& role) {
   if (!id) return ErrorId::kRoleNotFound;
   if (!user->roles.emplace(role, *id).second) return ErrorId::kNone;
   if (user->roles.size() > kRolesPerUserMax) return ErrorId::kTooManyRoles;
-  return write(user_key(name), encode(*user));
+  return write_record(user_key(name), encode(*user));
 }
 
 ErrorId Change::revoke_role(std::string_view name, const std::string& role) {
@@ -75,7 +75,7 @@ ErrorId Change::revoke_role(std::string_view name, const std::string& role) {
   if (!user) return ErrorId::kUserNotFound;
   if (user->roles.erase(role) == 0) return ErrorId::kRoleNotGranted;
   revokes_access_ = true;
-  return write(user_key(name), encode(*user));
+  return write_record(user_key(name), encode(*user));
 }
 
 std::optional<User> Change::find_user(std::string_view name) const {
@@ -93,15 +93,15 @@ ErrorId Change::add_role(std::string_view name) {
   if (name.size() > kNameBytesMax) return ErrorId::kAuthNameTooLong;
   if (rules_.role(name) != nullptr) return ErrorId::kRoleExists;
   if (rules_.roles().size() >= kRolesMax) return ErrorId::kTooManyRoles;
-  return write(role_key(name), encode(Role{.id = name == kRoot ? state_.root_role : state_.revision}));
+  return write_record(role_key(name), encode(Role{.id = name == kRoot ? state_.root_role_id : state_.revision}));
 }
 
 ErrorId Change::delete_role(std::string_view name) {
   if (state_.enabled && name == kRoot) return ErrorId::kInvalidAuthManagement;
   if (rules_.role(name) == nullptr) return ErrorId::kRoleNotFound;
-  if (name == kRoot) state_.root_role = state_.revision;
+  if (name == kRoot) state_.root_role_id = state_.revision;
   revokes_access_ = true;
-  return write(role_key(name), {});
+  return write_record(role_key(name), {});
 }
 
 ErrorId Change::grant_permission(std::string_view name, const Permission& permission) {
@@ -121,7 +121,7 @@ ErrorId Change::grant_permission(std::string_view name, const Permission& permis
   }
   std::string value = encode(role);
   if (role.permissions.size() > kPermissionsMax || value.size() > kRoleBytesMax) return ErrorId::kTooManyPermissions;
-  return write(role_key(name), std::move(value));
+  return write_record(role_key(name), std::move(value));
 }
 
 ErrorId Change::revoke_permission(std::string_view name, ByteView key, ByteView range_end) {
@@ -131,12 +131,12 @@ ErrorId Change::revoke_permission(std::string_view name, ByteView key, ByteView 
   const auto is_meant = [&](const Permission& each) { return each.key == key && each.range_end == range_end; };
   if (std::erase_if(role.permissions, is_meant) == 0) return ErrorId::kPermissionNotGranted;
   revokes_access_ = true;
-  return write(role_key(name), encode(role));
+  return write_record(role_key(name), encode(role));
 }
 
 // ---- The command ----
 
-ErrorId Change::write(const std::string& key, std::string value) {
+ErrorId Change::write_record(const std::string& key, std::string value) {
   records_[key] = std::move(value);
   ++state_.revision;
   return ErrorId::kNone;
@@ -144,13 +144,13 @@ ErrorId Change::write(const std::string& key, std::string value) {
 
 keyspace::InternalCommand Change::command() {
   using Kind = keyspace::InternalOperation::Kind;
-  records_[std::string(kStateRecord)] = encode(state_);
+  records_[std::string(kStateRecordKey)] = encode(state_);
   if (revokes_access_ && state_.enabled) {
-    records_[std::string(keyspace::kRulesRecord)] = keyspace::encode_number_record(rules_.number() + 1);
+    records_[std::string(keyspace::kRulesRecord)] = keyspace::encode_number_record(rules_.version() + 1);
   }
   keyspace::InternalCommand out;
   out.guards.push_back(
-      {.kind = keyspace::Guard::Kind::kRecordAt, .key = kStateRecord, .number = rules_.changed_at().value()});
+      {.kind = keyspace::Guard::Kind::kRecordAt, .key = kStateRecordKey, .number = rules_.changed_at().value()});
   for (const auto& [key, value] : records_) {
     out.operations.push_back(
         {.kind = value.empty() ? Kind::kRecordDelete : Kind::kRecordPut, .key = key, .value = value});

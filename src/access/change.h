@@ -44,7 +44,7 @@ class Change {
   // Returns a copy of the user without the roles that have been deleted.
   [[nodiscard]] std::optional<User> find_user(std::string_view name) const;
   // An empty value deletes the record.
-  ErrorId write(const std::string& key, std::string value);
+  ErrorId write_record(const std::string& key, std::string value);
 
   const Rules& rules_;
   State state_;

@@ -13,7 +13,7 @@ using keyspace::CommandKind;
 using keyspace::ErrorId;
 using keyspace::KeyRange;
 
-constexpr std::string_view kReservedKeys = "/.conclave/";
+constexpr std::string_view kReservedKeyPrefix = "/.conclave/";
 // Keys can be a megabyte long, so they are truncated for the log.
 constexpr size_t kDescribedBytesMax = 128;
 
@@ -36,8 +36,8 @@ class Prefix {
 
 // A user who may read REST or REST/ may also read /.conclave/KIND/REST, such as the owner of an item.
 bool covers_reserved(const keyspace::KeySet& readable, KeyRange range) {
-  if (!range.begin.starts_with(kReservedKeys)) return false;
-  const size_t slash = range.begin.find('/', kReservedKeys.size());
+  if (!range.begin.starts_with(kReservedKeyPrefix)) return false;
+  const size_t slash = range.begin.find('/', kReservedKeyPrefix.size());
   if (slash == ByteView::npos) return false;
   const ByteView kind = range.begin.substr(0, slash + 1);
   range.begin.remove_prefix(kind.size());
@@ -65,7 +65,7 @@ std::string empty_description() {
 }  // namespace
 
 template <class IsMet, class Describe>
-Check& Check::need(IsMet is_met, Describe description) {
+Check& Check::require(IsMet is_met, Describe description) {
   if (!allows() || allows_everything() || (rights_ != nullptr && is_met())) return *this;
   error_ = rights_ == nullptr ? unknown_user_error_ : ErrorId::kPermissionDenied;
   unmet_requirement_ = description();
@@ -74,125 +74,125 @@ Check& Check::need(IsMet is_met, Describe description) {
 
 // ---- The caller ----
 
-Check& Check::need_valid_credentials() {
-  return unknown_user_error_ == ErrorId::kInvalidAuthToken ? need_user() : *this;
+Check& Check::require_valid_credentials() {
+  return unknown_user_error_ == ErrorId::kInvalidAuthToken ? require_user() : *this;
 }
 
-Check& Check::need_user() {
-  return need([] { return true; }, empty_description);
+Check& Check::require_user() {
+  return require([] { return true; }, empty_description);
 }
 
-Check& Check::need_root() {
-  return need([] { return false; }, empty_description);
+Check& Check::require_root() {
+  return require([] { return false; }, empty_description);
 }
 
-Check& Check::need_user_named(std::string_view user) {
-  return need([&] { return rights_->name == user; }, empty_description);
+Check& Check::require_user_named(std::string_view user) {
+  return require([&] { return rights_->name == user; }, empty_description);
 }
 
-Check& Check::need_role(std::string_view role) {
-  return need([&] { return std::ranges::count(rights_->roles, role) > 0; }, empty_description);
+Check& Check::require_role(std::string_view role) {
+  return require([&] { return std::ranges::count(rights_->roles, role) > 0; }, empty_description);
 }
 
 // ---- Keys ----
 
-Check& Check::need_read(const KeyRange& range) {
-  return need([&] { return rights_->readable.covers(range) || covers_reserved(rights_->readable, range); },
-              [&] { return describe("read", range); });
+Check& Check::require_read(const KeyRange& range) {
+  return require([&] { return rights_->readable.covers(range) || covers_reserved(rights_->readable, range); },
+                 [&] { return describe("read", range); });
 }
 
-Check& Check::need_write(const KeyRange& range) {
-  return need([&] { return rights_->writable.covers(range); }, [&] { return describe("write", range); });
+Check& Check::require_write(const KeyRange& range) {
+  return require([&] { return rights_->writable.covers(range); }, [&] { return describe("write", range); });
 }
 
-Check& Check::need_read_prefix(ByteView prefix) {
-  return allows_everything() ? *this : need_read(Prefix(prefix).range());
+Check& Check::require_read_prefix(ByteView prefix) {
+  return allows_everything() ? *this : require_read(Prefix(prefix).range());
 }
 
-Check& Check::need_read_name(ByteView name) {
-  return allows_everything() ? *this : need_read(Prefix::below(name).range());
+Check& Check::require_read_name(ByteView name) {
+  return allows_everything() ? *this : require_read(Prefix::below(name).range());
 }
 
-Check& Check::need_write_name(ByteView name) {
-  return allows_everything() ? *this : need_write(Prefix::below(name).range());
+Check& Check::require_write_name(ByteView name) {
+  return allows_everything() ? *this : require_write(Prefix::below(name).range());
 }
 
 // ---- Leases and sessions ----
 
-Check& Check::need_read_lease(LeaseId lease) {
-  return need([&] { return keyspace::may_use_lease(*tables_, lease, rights_->user, rights_->readable); },
-              [&] { return describe("read", lease); });
+Check& Check::require_read_lease(LeaseId lease) {
+  return require([&] { return keyspace::may_use_lease(*tables_, lease, rights_->user, rights_->readable); },
+                 [&] { return describe("read", lease); });
 }
 
-Check& Check::need_write_lease(LeaseId lease) {
+Check& Check::require_write_lease(LeaseId lease) {
   const auto is_met = [&] {
     if (!lease_keys_) lease_keys_.emplace();
     return keyspace::may_use_lease(*tables_, lease, rights_->user, rights_->writable, &*lease_keys_);
   };
-  return need(is_met, [&] { return describe("write", lease); });
+  return require(is_met, [&] { return describe("write", lease); });
 }
 
-Check& Check::need_list_lease(const keyspace::Lease& lease) {
+Check& Check::require_list_lease(const keyspace::Lease& lease) {
   const bool is_readable = rights_ != nullptr && keyspace::covers_lease(rights_->readable, lease);
-  return is_readable ? *this : need_read_lease(lease.id);
+  return is_readable ? *this : require_read_lease(lease.id);
 }
 
-Check& Check::need_session(SessionId session) {
+Check& Check::require_session(SessionId session) {
   if (allows_everything()) return *this;
   const UserId owner = keyspace::user_of_session(*tables_, session);
-  if (owner == 0) return need_valid_credentials();
-  return need([&] { return rights_->user == owner; }, [&] { return fmt::format("session {}", session.value()); });
+  if (owner == 0) return require_valid_credentials();
+  return require([&] { return rights_->user == owner; }, [&] { return fmt::format("session {}", session.value()); });
 }
 
 // ---- Commands ----
 
-void Check::need_put(const keyspace::PutRequest& put) {
-  need_write({.begin = put.key});
-  if (put.prev_kv) need_read({.begin = put.key});
-  if (put.lease != 0) need_write_lease(LeaseId(put.lease));
+void Check::require_put(const keyspace::PutRequest& put) {
+  require_write({.begin = put.key});
+  if (put.prev_kv) require_read({.begin = put.key});
+  if (put.lease != 0) require_write_lease(LeaseId(put.lease));
 }
 
-void Check::need_delete(const keyspace::DeleteRangeRequest& request) {
+void Check::require_delete(const keyspace::DeleteRangeRequest& request) {
   const KeyRange range = KeyRange::of(request.key, request.range_end);
-  need_write(range);
-  if (request.prev_kv) need_read(range);
+  require_write(range);
+  if (request.prev_kv) require_read(range);
 }
 
 // A program lists the parts of both branches and of all nested transactions together, so none can be missed.
-void Check::need_transaction(const keyspace::Program& program) {
-  need_valid_credentials();
-  for (const keyspace::Compare& compare : program.compares) need_read(KeyRange::of(compare.key, compare.range_end));
-  for (const keyspace::RangeRequest& range : program.ranges) need_read(KeyRange::of(range.key, range.range_end));
-  for (const keyspace::PutRequest& put : program.puts) need_put(put);
-  for (const keyspace::DeleteRangeRequest& request : program.deletes) need_delete(request);
+void Check::require_transaction(const keyspace::Program& program) {
+  require_valid_credentials();
+  for (const keyspace::Compare& compare : program.compares) require_read(KeyRange::of(compare.key, compare.range_end));
+  for (const keyspace::RangeRequest& range : program.ranges) require_read(KeyRange::of(range.key, range.range_end));
+  for (const keyspace::PutRequest& put : program.puts) require_put(put);
+  for (const keyspace::DeleteRangeRequest& request : program.deletes) require_delete(request);
 }
 
-Check& Check::need_command(CommandKind kind, ByteView canonical) {
+Check& Check::require_command(CommandKind kind, ByteView canonical) {
   if (allows_everything()) return *this;
   // Bytes that cannot be parsed cannot be checked, so they are refused.
   const auto parse = [&](auto& request) {
-    if (keyspace::parse(canonical, request) != ErrorId::kNone) need_root();
+    if (keyspace::parse(canonical, request) != ErrorId::kNone) require_root();
     return allows();
   };
   switch (kind) {
     case CommandKind::kPut:
-      if (keyspace::PutRequest put; parse(put)) need_put(put);
+      if (keyspace::PutRequest put; parse(put)) require_put(put);
       break;
     case CommandKind::kDeleteRange:
-      if (keyspace::DeleteRangeRequest request; parse(request)) need_delete(request);
+      if (keyspace::DeleteRangeRequest request; parse(request)) require_delete(request);
       break;
     case CommandKind::kTxn:
-      if (keyspace::Program program; parse(program)) need_transaction(program);
+      if (keyspace::Program program; parse(program)) require_transaction(program);
       break;
     case CommandKind::kLeaseRevoke:
-      if (keyspace::LeaseRevokeRequest request; parse(request)) need_write_lease(LeaseId(request.id));
+      if (keyspace::LeaseRevokeRequest request; parse(request)) require_write_lease(LeaseId(request.id));
       break;
     case CommandKind::kCompact:
-      need_root();
+      require_root();
       break;
     case CommandKind::kLeaseGrant:
     case CommandKind::kSessionOpen:
-      need_user();
+      require_user();
       break;
     case CommandKind::kLeaseExpire:
     case CommandKind::kInternal:

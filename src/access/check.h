@@ -22,49 +22,49 @@ class Check {
       : tables_(&tables), rights_(rights), unknown_user_error_(if_unknown) {}
 
   // No credentials are needed, but invalid ones are refused.
-  Check& need_valid_credentials();
-  Check& need_user();
-  Check& need_root();
-  Check& need_user_named(std::string_view user);
-  Check& need_role(std::string_view role);
+  Check& require_valid_credentials();
+  Check& require_user();
+  Check& require_root();
+  Check& require_user_named(std::string_view user);
+  Check& require_role(std::string_view role);
 
-  Check& need_read(const keyspace::KeyRange& range);
-  Check& need_write(const keyspace::KeyRange& range);
-  Check& need_read_prefix(ByteView prefix);
+  Check& require_read(const keyspace::KeyRange& range);
+  Check& require_write(const keyspace::KeyRange& range);
+  Check& require_read_prefix(ByteView prefix);
   // These require access to all keys below NAME/, which make up a lock, election, group, pool or queue.
-  Check& need_read_name(ByteView name);
-  Check& need_write_name(ByteView name);
+  Check& require_read_name(ByteView name);
+  Check& require_write_name(ByteView name);
 
-  Check& need_read_lease(LeaseId lease);
-  Check& need_write_lease(LeaseId lease);
-  // Like need_read_lease(), but another user's session passes if its keys are readable.
-  Check& need_list_lease(const keyspace::Lease& lease);
+  Check& require_read_lease(LeaseId lease);
+  Check& require_write_lease(LeaseId lease);
+  // Like require_read_lease(), but another user's session passes if its keys are readable.
+  Check& require_list_lease(const keyspace::Lease& lease);
   // Requires that the caller is the session's user. A session without a user is protected only by its secret.
-  Check& need_session(SessionId session);
+  Check& require_session(SessionId session);
 
   // Requires access to every key that an etcd command could read or write, in both branches of a transaction. Native
   // commands need nothing here, because their requests have already been checked.
-  Check& need_command(keyspace::CommandKind kind, ByteView canonical);
+  Check& require_command(keyspace::CommandKind kind, ByteView canonical);
 
   [[nodiscard]] bool allows() const { return error_ == keyspace::ErrorId::kNone; }
   [[nodiscard]] keyspace::ErrorId error() const { return error_; }
   // Describes the failed requirement for the audit trail, for example "write [a, b)".
-  [[nodiscard]] const std::string& unmet() const { return unmet_requirement_; }
+  [[nodiscard]] const std::string& unmet_requirement() const { return unmet_requirement_; }
   // Returns true if access control is disabled or the caller is root, so that checking can be skipped.
   [[nodiscard]] bool allows_everything() const {
     return tables_ == nullptr || (rights_ != nullptr && rights_->is_root);
   }
   // Null if access control is disabled or the caller is no known user.
   [[nodiscard]] const Rights* rights() const { return rights_; }
-  // Returns the permitted key ranges that satisfied need_write_lease(), or nullopt if no lease was checked.
+  // Returns the permitted key ranges that satisfied require_write_lease(), or nullopt if no lease was checked.
   [[nodiscard]] const std::optional<keyspace::KeySet>& lease_keys() const { return lease_keys_; }
 
  private:
   template <class IsMet, class Describe>
-  Check& need(IsMet is_met, Describe description);
-  void need_put(const keyspace::PutRequest& put);
-  void need_delete(const keyspace::DeleteRangeRequest& request);
-  void need_transaction(const keyspace::Program& program);
+  Check& require(IsMet is_met, Describe description);
+  void require_put(const keyspace::PutRequest& put);
+  void require_delete(const keyspace::DeleteRangeRequest& request);
+  void require_transaction(const keyspace::Program& program);
 
   const keyspace::Tables* tables_ = nullptr;
   const Rights* rights_ = nullptr;

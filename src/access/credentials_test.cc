@@ -47,7 +47,7 @@ TEST(Passwords, HashesWithThePrefixOfGoAreAcceptedUnlessTheyTakeTooLong) {
 
 TEST(Tokens, NoByteCanBeChangedAndNoOtherKeyFits) {
   const std::string key(kPrivateKeyBytes, 'k');
-  const TokenClaims claims{.key = LeaseId(7), .user = 99, .since = 300};
+  const TokenClaims claims{.key = LeaseId(7), .user = 99, .credentials_revision = 300};
   const std::string token = sign_token(claims, key);
   EXPECT_EQ(parse_token(token), claims);
   EXPECT_TRUE(verify_token(token, public_key_of(key)));

@@ -21,11 +21,11 @@ uint64_t read_up_to(ByteReader& reader, uint64_t most) {
 }  // namespace
 
 std::string user_key(std::string_view name) {
-  return std::string(kUserRecords).append(name);
+  return std::string(kUserRecordPrefix).append(name);
 }
 
 std::string role_key(std::string_view name) {
-  return std::string(kRoleRecords).append(name);
+  return std::string(kRoleRecordPrefix).append(name);
 }
 
 std::string encode(const State& state) {
@@ -33,7 +33,7 @@ std::string encode(const State& state) {
   ByteWriter writer(bytes);
   writer.varint(state.enabled ? 1 : 0);
   writer.varint(state.revision);
-  writer.varint(state.root_role);
+  writer.varint(state.root_role_id);
   return bytes;
 }
 
@@ -41,7 +41,7 @@ bool decode(ByteView bytes, State& out) {
   ByteReader reader = begin_reading(bytes);
   out.enabled = read_up_to(reader, 1) == 1;
   out.revision = reader.varint();
-  out.root_role = reader.varint();
+  out.root_role_id = reader.varint();
   return reader.finished();
 }
 
@@ -49,7 +49,7 @@ std::string encode(const User& user) {
   std::string bytes(1, kVersion);
   ByteWriter writer(bytes);
   writer.varint(user.id);
-  writer.varint(user.since);
+  writer.varint(user.credentials_revision);
   writer.varint(user.no_password ? 1 : 0);
   writer.sized(user.password_hash);
   writer.varint(user.roles.size());
@@ -63,7 +63,7 @@ std::string encode(const User& user) {
 bool decode(ByteView bytes, User& out) {
   ByteReader reader = begin_reading(bytes);
   out.id = reader.varint();
-  out.since = reader.varint();
+  out.credentials_revision = reader.varint();
   out.no_password = read_up_to(reader, 1) == 1;
   out.password_hash = reader.sized();
   out.roles.clear();

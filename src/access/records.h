@@ -14,7 +14,7 @@
 namespace conclave::access {
 
 // From this feature level on, every server checks access (node/features.h).
-inline constexpr uint64_t kAccessLevel = 5;
+inline constexpr uint64_t kAccessFeatureLevel = 5;
 
 inline constexpr size_t kUsersMax = 10'000;
 inline constexpr size_t kRolesMax = 10'000;
@@ -24,9 +24,9 @@ inline constexpr size_t kRolesPerUserMax = 1000;
 inline constexpr size_t kPermissionsMax = 1000;
 inline constexpr size_t kRoleBytesMax = size_t{1} << 20;
 
-inline constexpr std::string_view kStateRecord = "auth/state";
-inline constexpr std::string_view kUserRecords = "auth/user/";
-inline constexpr std::string_view kRoleRecords = "auth/role/";
+inline constexpr std::string_view kStateRecordKey = "auth/state";
+inline constexpr std::string_view kUserRecordPrefix = "auth/user/";
+inline constexpr std::string_view kRoleRecordPrefix = "auth/role/";
 
 // The name of the user that must exist, and of the role that allows everything.
 inline constexpr std::string_view kRoot = "root";
@@ -41,14 +41,14 @@ struct State {
   bool enabled = false;
   uint64_t revision = 1;  // etcd's authRevision
   // The id of the role root, which can be granted without having been added.
-  uint64_t root_role = 0;
+  uint64_t root_role_id = 0;
   friend bool operator==(const State&, const State&) = default;
 };
 
 struct User {
   UserId id = 0;
   // The auth revision of the last password change or sign-out. A token is valid only if it contains this value.
-  uint64_t since = 0;
+  uint64_t credentials_revision = 0;
   bool no_password = false;  // the user is identified by a certificate only
   std::string password_hash;
   // Maps role names to role ids. A grant counts only while the role has that id, so deleting a role need not update

@@ -9,7 +9,7 @@ namespace conclave::access {
 void Rules::load(const keyspace::Tables& tables) {
   *this = Rules();
   const auto& records = tables.records();
-  for (const std::string_view prefix : {kStateRecord, kUserRecords, kRoleRecords}) {
+  for (const std::string_view prefix : {kStateRecordKey, kUserRecordPrefix, kRoleRecordPrefix}) {
     for (auto at = records.lower_bound(prefix); at != records.end() && at->first.starts_with(prefix); ++at) {
       on_record(tables, at->first);
     }
@@ -18,22 +18,23 @@ void Rules::load(const keyspace::Tables& tables) {
 
 // A record that cannot be decoded grants nothing.
 bool Rules::on_record(const keyspace::Tables& tables, ByteView key) {
-  if (key != kStateRecord && !key.starts_with(kUserRecords) && !key.starts_with(kRoleRecords)) return false;
+  if (key != kStateRecordKey && !key.starts_with(kUserRecordPrefix) && !key.starts_with(kRoleRecordPrefix))
+    return false;
   const keyspace::Record* const record = tables.visible_record(key);
   const ByteView value = record == nullptr ? ByteView() : record->value;
-  if (key == kStateRecord) {
+  if (key == kStateRecordKey) {
     if (!decode(value, state_)) state_ = {.enabled = record != nullptr};
     changed_at_ = record == nullptr ? LogIndex() : record->written_at;
-    number_ = tables.rules();
-  } else if (key.starts_with(kUserRecords)) {
-    const std::string name(key.substr(kUserRecords.size()));
+    version_ = tables.rules();
+  } else if (key.starts_with(kUserRecordPrefix)) {
+    const std::string name(key.substr(kUserRecordPrefix.size()));
     if (const auto before = users_.extract(name)) names_.erase(before.mapped().id);
     if (User decoded; decode(value, decoded)) {
       names_[decoded.id] = name;
       users_[name] = std::move(decoded);
     }
   } else {
-    const std::string name(key.substr(kRoleRecords.size()));
+    const std::string name(key.substr(kRoleRecordPrefix.size()));
     if (!decode(value, roles_[name])) roles_.erase(name);
   }
   rights_.clear();
@@ -51,7 +52,7 @@ const Role* Rules::role(std::string_view name) const {
 }
 
 std::optional<uint64_t> Rules::role_id(std::string_view name) const {
-  if (name == kRoot) return state_.root_role;
+  if (name == kRoot) return state_.root_role_id;
   const Role* const found = role(name);
   return found == nullptr ? std::nullopt : std::optional(found->id);
 }
@@ -62,7 +63,7 @@ const Rights* Rules::rights(UserId id) const {
   const auto name = names_.find(id);
   if (name == names_.end()) return nullptr;
   const User& record = users_.at(name->second);
-  Rights& all = rights_[id] = {.name = name->second, .user = id, .since = record.since};
+  Rights& all = rights_[id] = {.name = name->second, .user = id, .credentials_revision = record.credentials_revision};
   for (const auto& [granted, granted_id] : record.roles) {
     if (role_id(granted) != granted_id) continue;
     all.roles.push_back(granted);

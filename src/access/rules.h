@@ -20,7 +20,7 @@ namespace conclave::access {
 struct Rights {
   std::string name;
   UserId user = 0;
-  uint64_t since = 0;
+  uint64_t credentials_revision = 0;
   bool is_root = false;
   std::vector<std::string> roles;  // sorted by name
   keyspace::KeySet readable;
@@ -35,7 +35,7 @@ class Rules {
 
   [[nodiscard]] bool enabled() const { return state_.enabled; }
   // Returns the version of the access rules, which increases whenever a permission is revoked.
-  [[nodiscard]] uint64_t number() const { return number_; }
+  [[nodiscard]] uint64_t version() const { return version_; }
   [[nodiscard]] const State& state() const { return state_; }
   [[nodiscard]] LogIndex changed_at() const { return changed_at_; }
 
@@ -50,7 +50,7 @@ class Rules {
 
  private:
   State state_;
-  uint64_t number_ = 0;
+  uint64_t version_ = 0;
   LogIndex changed_at_;
   std::map<std::string, User, std::less<>> users_;
   std::map<std::string, Role, std::less<>> roles_;

@@ -19,11 +19,12 @@ constexpr uint8_t kVersion = 1;
 constexpr size_t kPublicKeyBytes = 32;
 constexpr size_t kSignatureBytes = 64;
 
-using Key = std::unique_ptr<EVP_PKEY, decltype(&EVP_PKEY_free)>;
-using Digest = std::unique_ptr<EVP_MD_CTX, decltype(&EVP_MD_CTX_free)>;
+using EvpKeyPtr = std::unique_ptr<EVP_PKEY, decltype(&EVP_PKEY_free)>;
+using DigestContextPtr = std::unique_ptr<EVP_MD_CTX, decltype(&EVP_MD_CTX_free)>;
 
-Key load_private_key(ByteView bytes) {
-  Key key(EVP_PKEY_new_raw_private_key(EVP_PKEY_ED25519, nullptr, input_bytes(bytes), bytes.size()), EVP_PKEY_free);
+EvpKeyPtr load_private_key(ByteView bytes) {
+  EvpKeyPtr key(EVP_PKEY_new_raw_private_key(EVP_PKEY_ED25519, nullptr, input_bytes(bytes), bytes.size()),
+                EVP_PKEY_free);
   ASSERT(key != nullptr);
   return key;
 }
@@ -46,9 +47,9 @@ std::string sign_token(const TokenClaims& claims, ByteView private_key) {
   ByteWriter writer(bytes);
   writer.fixed(static_cast<uint64_t>(claims.key.value()));
   writer.fixed(claims.user);
-  writer.varint(claims.since);
-  const Key key = load_private_key(private_key);
-  const Digest digest(EVP_MD_CTX_new(), EVP_MD_CTX_free);
+  writer.varint(claims.credentials_revision);
+  const EvpKeyPtr key = load_private_key(private_key);
+  const DigestContextPtr digest(EVP_MD_CTX_new(), EVP_MD_CTX_free);
   std::string signature(kSignatureBytes, '\0');
   size_t size = signature.size();
   ASSERT(EVP_DigestSignInit(digest.get(), nullptr, nullptr, nullptr, key.get()) == 1);
@@ -63,7 +64,7 @@ std::optional<TokenClaims> parse_token(std::string_view token) {
   TokenClaims claims;
   claims.key = LeaseId(static_cast<int64_t>(reader.fixed<uint64_t>()));
   claims.user = reader.fixed<uint64_t>();
-  claims.since = reader.varint();
+  claims.credentials_revision = reader.varint();
   reader.raw(kSignatureBytes);
   return reader.finished() ? std::optional(claims) : std::nullopt;
 }
@@ -72,9 +73,10 @@ bool verify_token(std::string_view token, ByteView public_key) {
   const std::string bytes = from_base64(token).value_or("");
   if (bytes.size() <= kSignatureBytes || public_key.size() != kPublicKeyBytes) return false;
   const size_t signed_size = bytes.size() - kSignatureBytes;
-  const Key key(EVP_PKEY_new_raw_public_key(EVP_PKEY_ED25519, nullptr, input_bytes(public_key), public_key.size()),
-                EVP_PKEY_free);
-  const Digest digest(EVP_MD_CTX_new(), EVP_MD_CTX_free);
+  const EvpKeyPtr key(
+      EVP_PKEY_new_raw_public_key(EVP_PKEY_ED25519, nullptr, input_bytes(public_key), public_key.size()),
+      EVP_PKEY_free);
+  const DigestContextPtr digest(EVP_MD_CTX_new(), EVP_MD_CTX_free);
   const bool is_valid = key != nullptr &&
                         EVP_DigestVerifyInit(digest.get(), nullptr, nullptr, nullptr, key.get()) == 1 &&
                         EVP_DigestVerify(digest.get(), input_bytes(bytes) + signed_size, kSignatureBytes,

@@ -18,7 +18,7 @@ inline constexpr size_t kPrivateKeyBytes = 32;
 struct TokenClaims {
   LeaseId key;  // the signing key, identified by the lease of its record
   UserId user = 0;
-  uint64_t since = 0;
+  uint64_t credentials_revision = 0;
   friend bool operator==(const TokenClaims&, const TokenClaims&) = default;
 };
 

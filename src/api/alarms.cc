@@ -120,7 +120,7 @@ bool Alarms::is_active(AlarmKind kind) const {
   return std::ranges::any_of(active_, [kind](const Alarm& alarm) { return alarm.kind == kind; });
 }
 
-bool Alarms::fits(const keyspace::Keyspace& keyspace, size_t bytes, QuotaClass quota_class) const {
+bool Alarms::fits_quota(const keyspace::Keyspace& keyspace, size_t bytes, QuotaClass quota_class) const {
   const uint64_t reserve = quota_class == QuotaClass::kCoordination ? kCoordinationReserveBytes : 0;
   return quota_bytes_ == 0 || live_bytes(keyspace) + bytes <= quota_bytes_ + reserve;
 }
@@ -129,14 +129,14 @@ ErrorId Alarms::refusal_of(const keyspace::Keyspace& keyspace, CommandKind kind,
                            QuotaClass quota_class) {
   // Fast path: with no alarm and plenty of room, the command need not be parsed.
   const size_t at_most = canonical.size() + keyspace::kTxnTotalMax * kKeyOverhead;
-  if (active_.empty() && fits(keyspace, at_most, QuotaClass::kData)) return ErrorId::kNone;
+  if (active_.empty() && fits_quota(keyspace, at_most, QuotaClass::kData)) return ErrorId::kNone;
   if (is_active(AlarmKind::kCorrupt)) return ErrorId::kCorrupt;
   const size_t growth = estimate_growth_bytes(kind, canonical);
   if (growth == 0) return ErrorId::kNone;
   if (kind == CommandKind::kInternal && writes_user_data(canonical)) quota_class = QuotaClass::kData;
   // NOSPACE does not block writes that may use the reserve.
   if ((quota_class == QuotaClass::kCoordination || !is_active(AlarmKind::kNoSpace)) &&
-      fits(keyspace, growth, quota_class))
+      fits_quota(keyspace, growth, quota_class))
     return ErrorId::kNone;
   REACHED(quota_refused);
   quota_exceeded_ = quota_exceeded_ || !is_active(AlarmKind::kNoSpace);

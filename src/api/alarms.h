@@ -71,7 +71,7 @@ class Alarms {
   [[nodiscard]] bool take_quota_exceeded() { return std::exchange(quota_exceeded_, false); }
 
  private:
-  [[nodiscard]] bool fits(const keyspace::Keyspace& keyspace, size_t bytes, QuotaClass quota_class) const;
+  [[nodiscard]] bool fits_quota(const keyspace::Keyspace& keyspace, size_t bytes, QuotaClass quota_class) const;
 
   std::vector<Alarm> active_;  // sorted by kind and member
   uint64_t quota_bytes_ = kQuotaBytesDefault;

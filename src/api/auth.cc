@@ -25,13 +25,13 @@ class AuthenticateCall final : public UnaryCall {
     if (!parse(message, request)) return;
     login_ = {.user = request.name(), .password = request.password(), .client = wire().client()};
     // A flood of guesses is refused before it costs the other servers anything.
-    if (rules().enabled() && !logins().is_login_cached(login_) && logins().refuses(login_)) {
+    if (rules().enabled() && !logins().is_login_cached(login_) && logins().throttle_if_overloaded(login_)) {
       fail(ErrorId::kTooManyRequests);
     } else {
       read();
     }
   }
-  void ready() override {
+  void on_state_readable() override {
     const access::User* const user = rules().user(login_.user);
     if (!rules().enabled()) {
       fail(ErrorId::kAuthNotEnabled);
@@ -40,7 +40,7 @@ class AuthenticateCall final : public UnaryCall {
       fail(ErrorId::kNoPasswordUser);
     } else if (user != nullptr && logins().is_login_cached(login_)) {
       on_password_checked(user->password_hash);
-    } else if (logins().refuses(login_)) {
+    } else if (logins().throttle_if_overloaded(login_)) {
       fail(ErrorId::kTooManyRequests);
     } else {
       password_check_ = logins().verify(login_, [this](const std::string& hash) { on_password_checked(hash); });
@@ -85,7 +85,7 @@ class AuthQueryCall final : public UnaryCall {
 
  protected:
   void on_request(ByteView) override { read(); }
-  void ready() override {
+  void on_state_readable() override {
     switch (method()) {
       case Method::kAuthStatus:
         return respond_with_status();
@@ -98,7 +98,7 @@ class AuthQueryCall final : public UnaryCall {
       case Method::kRoleGet:
         return respond_with_role();
       default:
-        return explain();
+        return explain_access();
     }
   }
 
@@ -149,15 +149,15 @@ class AuthQueryCall final : public UnaryCall {
     respond(response);
   }
 
-  void explain() {
+  void explain_access() {
     v1::ExplainAccess request;
     if (!parse(kept_request(), request)) return;
     const access::Rights* const rights = rules().rights(request.user());
     if (rights == nullptr) return fail(ErrorId::kUserNotFound);
     const KeyRange range = KeyRange::of(request.key(), request.range_end());
     access::Check check(context().keyspace().tables(), rights);
-    if (request.read()) check.need_read(range);
-    if (request.write()) check.need_write(range);
+    if (request.read()) check.require_read(range);
+    if (request.write()) check.require_write(range);
     v1::AccessExplanation explanation;
     explanation.set_allowed(check.allows());
     explanation.set_enabled(rules().enabled());

@@ -28,7 +28,7 @@ constexpr Duration kFeatureLevelPollInterval = std::chrono::milliseconds(50);
 class ChangeCall : public UnaryCall, public TimerTarget {
  public:
   using UnaryCall::UnaryCall;
-  void on_timer(Instant) final { ready(); }
+  void on_timer(Instant) final { on_state_readable(); }
 
  protected:
   [[nodiscard]] virtual ErrorId plan(Change& change) = 0;
@@ -87,13 +87,13 @@ class ChangeCall : public UnaryCall, public TimerTarget {
   }
 
  private:
-  void ready() final {
+  void on_state_readable() final {
     Change change(rules());
     if (const ErrorId error = plan(change); error != ErrorId::kNone) {
       fail(error);
     } else if (change.is_empty()) {
       succeed();
-    } else if (context().replica().feature_level() >= access::kAccessLevel) {
+    } else if (context().replica().feature_level() >= access::kAccessFeatureLevel) {
       write_as_root(change.command());
     } else if (feature_level_polls_++ < kFeatureLevelTimeout / kFeatureLevelPollInterval) {
       context().timers().set(*this, context().now() + kFeatureLevelPollInterval);
@@ -103,7 +103,7 @@ class ChangeCall : public UnaryCall, public TimerTarget {
     }
   }
   void applied(const keyspace::Reply& reply) final {
-    if (reply.error == ErrorId::kGuardFailed) return ready();
+    if (reply.error == ErrorId::kGuardFailed) return on_state_readable();
     if (reply.error != ErrorId::kNone) return fail(reply.error);
     succeed();
   }

@@ -97,7 +97,7 @@ void Call::on_half_close() {
 
 access::Check Call::check_access(ByteView message) {
   access::Check check = check_caller();
-  add_needs(check, method_, message);
+  add_access_requirements(check, method_, message);
   return check;
 }
 
@@ -122,8 +122,8 @@ void Call::record_denial(const access::Check& check) {
   ++context_.metrics().denials[static_cast<size_t>(method_)];
   if (!is_open()) return;
   const bool is_known = check.error() == keyspace::ErrorId::kPermissionDenied;
-  context_.audit().record_refusal(context_.now(),
-                                  audit_event(check.rights(), check.unmet(), is_known ? "denied" : "unauthenticated"));
+  context_.audit().record_refusal(
+      context_.now(), audit_event(check.rights(), check.unmet_requirement(), is_known ? "denied" : "unauthenticated"));
 }
 
 void Call::on_denied(keyspace::ErrorId error) {
@@ -168,7 +168,7 @@ void UnaryCall::on_admitted(ByteView message) {
     fail(keyspace::ErrorId::kNoLeader);
     return;
   }
-  rules_version_at_admission_ = rules().number();
+  rules_version_at_admission_ = rules().version();
   on_request(message);
 }
 
@@ -179,7 +179,7 @@ void UnaryCall::on_requests_end() {
 
 void UnaryCall::on_applied(node::RequestId, const keyspace::Reply& reply) {
   request_id_ = 0;
-  is_fresh_ = true;
+  has_fresh_state_ = true;
   if (reply.error != keyspace::ErrorId::kAuthOldRevision) return applied(reply);
   REACHED(access_write_checked_again);
   ++retries_;
@@ -193,13 +193,13 @@ void UnaryCall::on_kept_alive(node::RequestId, std::span<const int64_t> ttl_ms) 
 
 void UnaryCall::on_ready(node::RequestId) {
   request_id_ = 0;
-  if (std::exchange(is_fresh_, is_fresh_ || has_started_read_round_)) return ready();
+  if (std::exchange(has_fresh_state_, has_fresh_state_ || has_started_read_round_)) return on_state_readable();
   // Permission to read a range depends only on the access rules, so no second check is needed if they are unchanged.
-  if (method() == Method::kRange && rules().number() == rules_version_at_admission_) return ready();
+  if (method() == Method::kRange && rules().version() == rules_version_at_admission_) return on_state_readable();
   // Permissions may have changed during the read round, so check them again.
   if (const access::Check check = recheck_access(); check.allows()) {
-    ready();
-  } else if (is_fresh_) {
+    on_state_readable();
+  } else if (has_fresh_state_) {
     deny(check);
   } else {
     read();
@@ -220,7 +220,7 @@ void UnaryCall::applied(const keyspace::Reply&) {
   UNREACHABLE();
 }
 
-void UnaryCall::ready() {
+void UnaryCall::on_state_readable() {
   UNREACHABLE();
 }
 
@@ -284,7 +284,7 @@ void UnaryCall::read() {
 
 void UnaryCall::read_local() {
   ASSERT(request_id_ == 0);
-  if (context().replica().has_caught_up()) return ready();
+  if (context().replica().has_caught_up()) return on_state_readable();
   request_id_ = context().requests().register_waiter(*this);
   context().requests().read_local(request_id_);
 }

@@ -111,7 +111,7 @@ class UnaryCall : public Call {
  protected:
   virtual void on_request(ByteView message) = 0;
   virtual void applied(const keyspace::Reply& reply);
-  virtual void ready();
+  virtual void on_state_readable();
   virtual void on_lease_time(int64_t left_ms);
   virtual void changed();
   virtual void refused(keyspace::ErrorId error) { fail(error); }
@@ -124,7 +124,7 @@ class UnaryCall : public Call {
   // Proposes a command that the handler has already submitted to the gate.
   void propose(const Gate::Admission& admission, const keyspace::CommandHeader& header, ByteView body);
   void read();
-  // Starts a read of the local state without contacting the leader. ready() may be called immediately.
+  // Starts a read of the local state without contacting the leader. on_state_readable() may be called immediately.
   void read_local();
   void read_at_least(Revision revision);
   // Works like read_local(), but first waits for the revision in the conclave-min-revision header if there is one.
@@ -143,7 +143,7 @@ class UnaryCall : public Call {
   void check_and_propose(const keyspace::CommandHeader& header, ByteView body);
 
   bool has_request_ = false;
-  bool is_fresh_ = false;  // a read round or an applied entry has shown that the state is no older than the call
+  bool has_fresh_state_ = false;  // a read round or an applied entry has shown that the state is no older than the call
   bool has_started_read_round_ = false;
   uint64_t rules_version_at_admission_ = 0;
   // The quota class of the pending write. It is unset for administrative writes, which bypass the quota.

@@ -11,17 +11,17 @@ namespace conclave::api {
 
 struct Caller {
   enum class Kind : uint8_t {
-    kNobody,
-    kInvalid,      // credentials that no later state can make valid
-    kToken,        // `secret` is a token that has not been verified yet
-    kPassword,     // `name` and `secret` came by HTTP Basic and have not been verified yet
-    kCertificate,  // a client certificate identifies the user called `name`
-    kLogin,        // verified as `user`; valid until that user changes the password or is signed out
-    kConfirmed,    // verified as `user`; valid as long as that user exists
+    kAnonymous,
+    kInvalid,        // credentials that no later state can make valid
+    kToken,          // `secret` is a token that has not been verified yet
+    kPassword,       // `name` and `secret` came by HTTP Basic and have not been verified yet
+    kCertificate,    // a client certificate identifies the user called `name`
+    kVerifiedLogin,  // verified as `user`; valid until that user changes the password or is signed out
+    kVerifiedUser,   // verified as `user`; valid as long as that user exists
   };
-  Kind kind = Kind::kNobody;
+  Kind kind = Kind::kAnonymous;
   access::UserId user = 0;
-  uint64_t since = 0;  // the user's credential revision at the time of the login
+  uint64_t credentials_revision = 0;  // the user's credential revision at the time of the login
   std::string name;
   std::string secret;
 };

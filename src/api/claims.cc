@@ -36,14 +36,14 @@ class Claims::Claim final : public Waiter, public TimerTarget {
 
   void begin();
   void cancel();
-  void decide(ClaimQueue::Outcome outcome);
+  void on_queue_outcome(ClaimQueue::Outcome outcome);
 
   void on_applied(node::RequestId, const keyspace::Reply& reply) override;
   void on_refused(node::RequestId, ErrorId error) override;
   void on_timer(Instant now) override;
 
  private:
-  enum class Stage : uint8_t { kLease, kPut, kWait, kRelease };
+  enum class Stage : uint8_t { kGrantingLease, kPut, kWaitingInQueue, kReleasing };
 
   Context& context() { return claims_.context_; }
   void write(const Permit& permit, const keyspace::CommandHeader& header, ByteView body);
@@ -51,16 +51,16 @@ class Claims::Claim final : public Waiter, public TimerTarget {
   [[nodiscard]] std::optional<Permit> admit();
   void grant_lease();
   [[nodiscard]] std::string encode() const;
-  void put();
+  void put_claim_key();
   void on_put(Revision revision);
   void release();
   void refuse(ErrorId error);
-  void end() { claims_.claims_.erase(id_); }
+  void destroy_claim() { claims_.claims_.erase(id_); }
 
   Claims& claims_;
   Id id_;
   Owner* owner_;  // null once the caller has cancelled
-  Stage stage_ = Stage::kLease;
+  Stage stage_ = Stage::kGrantingLease;
   std::string prefix_;
   std::string name_;
   std::string value_;
@@ -86,7 +86,7 @@ void Claims::Claim::begin() {
   if (!has_lease) lease_ = context().choose_lease();
   key_ = layers::claim_key(name_, lease_);
   if (has_lease) {
-    put();
+    put_claim_key();
   } else {
     grant_lease();
   }
@@ -99,7 +99,7 @@ std::optional<Permit> Claims::Claim::admit() {
     return std::nullopt;
   }
   access::Check check = owner_->check_caller();
-  check.need_read_name(name_).need_write_name(name_);
+  check.require_read_name(name_).require_write_name(name_);
   const Gate::Admission admission = context().gate().admit(
       context().keyspace(), check,
       {.kind = CommandKind::kTxn, .canonical = claim, .quota_class = QuotaClass::kCoordination, .retries = retries_});
@@ -120,7 +120,7 @@ void Claims::Claim::grant_lease() {
   write(*permit, {.kind = CommandKind::kLeaseGrant, .lease = lease_, .ttl_ms = seconds * 1000}, body);
 }
 
-void Claims::Claim::put() {
+void Claims::Claim::put_claim_key() {
   stage_ = Stage::kPut;
   if (const std::optional<Permit> permit = admit()) write(*permit, {.kind = CommandKind::kTxn}, encode());
 }
@@ -129,16 +129,16 @@ void Claims::Claim::on_applied(node::RequestId, const keyspace::Reply& reply) {
   request_id_ = 0;
   if (reply.error == ErrorId::kAuthOldRevision && owner_ != nullptr) {
     ++retries_;
-    return stage_ == Stage::kLease ? grant_lease() : put();
+    return stage_ == Stage::kGrantingLease ? grant_lease() : put_claim_key();
   }
   switch (stage_) {
-    case Stage::kLease:
+    case Stage::kGrantingLease:
       if (owner_ == nullptr) {
-        end();  // the new lease has no keys and will simply expire
+        destroy_claim();  // the new lease has no keys and will simply expire
       } else if (reply.error != ErrorId::kNone) {
         refuse(reply.error);
       } else {
-        put();
+        put_claim_key();
       }
       return;
     case Stage::kPut:
@@ -148,10 +148,10 @@ void Claims::Claim::on_applied(node::RequestId, const keyspace::Reply& reply) {
         on_put(reply.revision);
       }
       return;
-    case Stage::kRelease:
-      end();
+    case Stage::kReleasing:
+      destroy_claim();
       return;
-    case Stage::kWait:
+    case Stage::kWaitingInQueue:
       break;
   }
   UNREACHABLE();
@@ -168,16 +168,16 @@ void Claims::Claim::on_put(Revision revision) {
     if (own->create == revision && own->version == 1) {
       release();
     } else {
-      end();  // the key existed before this call, so it belongs to another call
+      destroy_claim();  // the key existed before this call, so it belongs to another call
     }
     return;
   }
-  stage_ = Stage::kWait;
+  stage_ = Stage::kWaitingInQueue;
   const ClaimQueue::Outcome outcome = claims_.queue_.wait(view, id_, prefix_, key_, create_revision_);
-  if (outcome != ClaimQueue::Outcome::kWaiting) decide(outcome);
+  if (outcome != ClaimQueue::Outcome::kWaiting) on_queue_outcome(outcome);
 }
 
-void Claims::Claim::decide(ClaimQueue::Outcome outcome) {
+void Claims::Claim::on_queue_outcome(ClaimQueue::Outcome outcome) {
   Owner& owner = *std::exchange(owner_, nullptr);
   if (outcome == ClaimQueue::Outcome::kGranted) {
     owner.on_claim_granted(
@@ -185,17 +185,17 @@ void Claims::Claim::decide(ClaimQueue::Outcome outcome) {
   } else {
     owner.on_claim_lost(context().keyspace().lease(lease_).has_value());
   }
-  end();
+  destroy_claim();
 }
 
 void Claims::Claim::refuse(ErrorId error) {
   if (Owner* owner = std::exchange(owner_, nullptr)) owner->on_claim_refused(error);
-  end();
+  destroy_claim();
 }
 
 void Claims::Claim::on_refused(node::RequestId, ErrorId error) {
   request_id_ = 0;
-  if (stage_ != Stage::kRelease) {
+  if (stage_ != Stage::kReleasing) {
     refuse(error);
     return;
   }
@@ -206,13 +206,13 @@ void Claims::Claim::on_refused(node::RequestId, ErrorId error) {
 void Claims::Claim::cancel() {
   owner_ = nullptr;
   // If a command is in flight, its result handler does the clean-up.
-  if (stage_ != Stage::kWait) return;
+  if (stage_ != Stage::kWaitingInQueue) return;
   claims_.queue_.forget(id_);
   release();
 }
 
 void Claims::Claim::release() {
-  stage_ = Stage::kRelease;
+  stage_ = Stage::kReleasing;
   write(Permit::of_cluster(), {.kind = CommandKind::kTxn}, layers::encode_release(key_, create_revision_));
 }
 
@@ -226,7 +226,7 @@ void Claims::Claim::on_timer(Instant now) {
   if (own && own->create == create_revision_) {
     release();
   } else {
-    end();  // the claim has already been deleted
+    destroy_claim();  // the claim has already been deleted
   }
 }
 
@@ -264,7 +264,7 @@ void Claims::on_applied() {
     return;
   }
   queue_.on_applied(keyspace::KeyspaceView(keyspace), keyspace::last_applied_changes(keyspace));
-  take_decisions();
+  apply_queue_decisions();
 }
 
 void Claims::on_state_replaced() {
@@ -282,15 +282,15 @@ bool Claims::Recheck::run(uint32_t& units) {
   if (context.keyspace().is_busy()) return false;
   const bool done = claims_.queue_.recheck(keyspace::KeyspaceView(context.keyspace()), kClaimRechecksPerTurn);
   units = 0;
-  claims_.take_decisions();
+  claims_.apply_queue_decisions();
   return done;
 }
 
-void Claims::take_decisions() {
+void Claims::apply_queue_decisions() {
   for (const ClaimQueue::Decision& decision : queue_.take_decisions()) {
     const auto found = claims_.find(decision.waiter);
     ASSERT(found != claims_.end());
-    found->second->decide(decision.outcome);
+    found->second->on_queue_outcome(decision.outcome);
   }
 }
 

@@ -66,7 +66,7 @@ class Claims {
    private:
     Claims& claims_;
   };
-  void take_decisions();
+  void apply_queue_decisions();
   void recheck_all();
 
   Context& context_;

@@ -35,10 +35,10 @@ class MemberListCall final : public UnaryCall {
     if (request.linearizable()) {
       read();
     } else {
-      ready();
+      on_state_readable();
     }
   }
-  void ready() override {
+  void on_state_readable() override {
     std::string response = context().response();
     for (const etcdserverpb::Member& member : list_members(context())) {
       keyspace::append_message_field(response, 2, member.SerializeAsString());
@@ -89,7 +89,7 @@ class SettingsCall final : public UnaryCall {
     }
     write_as_root(command);
   }
-  void ready() override { respond(); }
+  void on_state_readable() override { respond(); }
   void applied(const keyspace::Reply& reply) override {
     if (reply.error == ErrorId::kNone) {
       respond();
@@ -170,11 +170,11 @@ class MembershipCall : public UnaryCall {
   // Called when the state is at least as recent as the start of the call.
   virtual void on_state_read() { UNREACHABLE(); }
   virtual void on_record_written() { UNREACHABLE(); }
-  virtual void change_refused(ErrorId error) { fail(error); }
+  virtual void on_member_change_refused(ErrorId error) { fail(error); }
   // Sends the response, based on the local state.
   virtual void respond() = 0;
 
-  void ready() final {
+  void on_state_readable() final {
     if (step_ == Step::kInitialRead) {
       on_state_read();
     } else {
@@ -202,7 +202,7 @@ class MembershipCall : public UnaryCall {
         fail(error);
         return;
       case Step::kChangeMembership:
-        change_refused(error);
+        on_member_change_refused(error);
         return;
       case Step::kRollBackRecord:
         fail(error_);
@@ -213,7 +213,7 @@ class MembershipCall : public UnaryCall {
         return;
     }
   }
-  void withdraw(NodeId id, ErrorId error) {
+  void roll_back_member_record(NodeId id, ErrorId error) {
     error_ = error;
     erase_record(id, Step::kRollBackRecord);
   }
@@ -299,12 +299,12 @@ class AdditionCall : public MembershipCall {
       read_and_respond();
     }
   }
-  void change_refused(ErrorId error) override {
+  void on_member_change_refused(ErrorId error) override {
     // Keep the record if the member exists or the change may still take effect.
     if (error == ErrorId::kTimeout || error == ErrorId::kMemberExists) {
       fail(error);
     } else {
-      withdraw(id(), error);
+      roll_back_member_record(id(), error);
     }
   }
 
@@ -418,7 +418,7 @@ class MemberChangeCall final : public MembershipCall {
       fail(ErrorId::kMemberNotFound);
     }
   }
-  void change_refused(ErrorId error) override {
+  void on_member_change_refused(ErrorId error) override {
     const bool is_promotion = change_.kind == node::MemberChangeKind::kPromote;
     if (is_promotion && context().role().is_leader()) ++context().metrics().promotions_refused[error];
     fail(error);

@@ -44,14 +44,14 @@ std::string Context::secret_bytes(size_t count) const {
 }
 
 bool Context::update_access_rules(const keyspace::Effects& effects) {
-  const uint64_t number = gate_.rules().number();
+  const uint64_t number = gate_.rules().version();
   const bool changed = gate_.on_applied(keyspace(), effects);
   notify_if_rules_changed(number);
   return changed;
 }
 
 void Context::notify_if_rules_changed(uint64_t number_before) {
-  if (gate_.rules().number() == number_before) return;
+  if (gate_.rules().version() == number_before) return;
   rules_listeners_.notify([](RulesListener& listener) { listener.on_rules_changed(); });
 }
 
@@ -93,7 +93,7 @@ void Context::on_state_replaced() {
 
 void Context::on_state_loaded() {
   alarms_.refresh(keyspace());
-  const uint64_t number = gate_.rules().number();
+  const uint64_t number = gate_.rules().version();
   gate_.load(keyspace());
   notify_if_rules_changed(number);
 }

@@ -168,7 +168,7 @@ class LeaderCall final : public UnaryCall, public RangeWork::Owner {
     prefix_end_ = layers::claim_prefix_end(prefix_);
     read();
   }
-  void ready() override { work_.start(layers::oldest_claim(prefix_, prefix_end_)); }
+  void on_state_readable() override { work_.start(layers::oldest_claim(prefix_, prefix_end_)); }
   void on_closed() override {
     work_.stop();
     UnaryCall::on_closed();
@@ -227,7 +227,7 @@ class ObserveCall final : public StreamCall, public StreamOwner, public Keyspace
     }
     mvccpb::KeyValue leader;
     (void)leader.ParseFromString(*oldest);
-    emit(*oldest, revision);
+    send_leader(*oldest, revision);
     watch(leader.key(), revision);
   }
   void on_range_refused(ErrorId error) override { fail(error); }
@@ -237,7 +237,7 @@ class ObserveCall final : public StreamCall, public StreamOwner, public Keyspace
     while (wire().queued_bytes() < kStreamBytesQueuedMax) {
       if (!stream_->next(units, response)) return stream_->has_more() && units == 0;
       // Handling the response can replace stream_ with a new watch.
-      if (!take(response)) return false;
+      if (!handle_watch_response(response)) return false;
       if (units == 0) return stream_->has_more();
     }
     return false;  // on_drained() resumes sending
@@ -276,14 +276,14 @@ class ObserveCall final : public StreamCall, public StreamOwner, public Keyspace
     stream_.reset();
   }
 
-  void emit(const std::string& key_value, Revision revision) {
+  void send_leader(const std::string& key_value, Revision revision) {
     std::string response = context().response(revision);
     keyspace::append_message_field(response, 2, key_value);
     wire().send(std::move(response));
   }
 
   // Returns false if the watch that produced the response has been closed.
-  bool take(const keyspace::WatchResponse& response) {
+  bool handle_watch_response(const keyspace::WatchResponse& response) {
     etcdserverpb::WatchResponse watched;
     ASSERT(watched.ParseFromString(response.body));
     if (watched.canceled()) {
@@ -295,7 +295,7 @@ class ObserveCall final : public StreamCall, public StreamOwner, public Keyspace
       if (key_.empty()) {
         if (event.type() != mvccpb::Event::PUT) continue;
         const Revision revision(event.kv().mod_revision());
-        emit(event.kv().SerializeAsString(), revision);
+        send_leader(event.kv().SerializeAsString(), revision);
         watch(event.kv().key(), revision);
         return false;
       }
@@ -303,7 +303,7 @@ class ObserveCall final : public StreamCall, public StreamOwner, public Keyspace
         find_leader();
         return false;
       }
-      emit(event.kv().SerializeAsString(), response.revision);
+      send_leader(event.kv().SerializeAsString(), response.revision);
     }
     return true;
   }

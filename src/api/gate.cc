@@ -60,7 +60,7 @@ bool Gate::on_applied(const keyspace::Keyspace& keyspace, const keyspace::Effect
 
 Caller Gate::identify(const net::ServerCall& wire) const {
   const net::ClientIdentity identity = wire.identity();
-  if (identity.is_local) return {.kind = Caller::Kind::kConfirmed, .user = access::kLocalUser};
+  if (identity.is_local) return {.kind = Caller::Kind::kVerifiedUser, .user = access::kLocalUser};
   std::string_view token = wire.header("token");
   if (token.empty()) {
     token = wire.header("authorization");
@@ -79,18 +79,18 @@ access::Check Gate::check(const keyspace::Keyspace& keyspace, Caller& caller) {
   const keyspace::Tables& tables = keyspace.tables();
   const access::Rights* rights = nullptr;
   switch (caller.kind) {
-    case Caller::Kind::kNobody:
+    case Caller::Kind::kAnonymous:
       return {tables, nullptr, ErrorId::kUserEmpty};
     case Caller::Kind::kCertificate:
       return {tables, rules_.rights(caller.name), ErrorId::kPermissionDenied};
     case Caller::Kind::kPassword:
       // Access control was enabled during the call. The password is verified when the client asks again.
       return {tables, nullptr, ErrorId::kAuthOldRevision};
-    case Caller::Kind::kLogin:
+    case Caller::Kind::kVerifiedLogin:
       rights = rules_.rights(caller.user);
-      if (rights != nullptr && rights->since != caller.since) rights = nullptr;
+      if (rights != nullptr && rights->credentials_revision != caller.credentials_revision) rights = nullptr;
       break;
-    case Caller::Kind::kConfirmed:
+    case Caller::Kind::kVerifiedUser:
       rights = rules_.rights(caller.user);
       break;
     case Caller::Kind::kToken:
@@ -104,14 +104,14 @@ access::Check Gate::check(const keyspace::Keyspace& keyspace, Caller& caller) {
 
 Gate::Admission Gate::admit(const keyspace::Keyspace& keyspace, access::Check& check, const Proposal& proposal) {
   // Access comes first, because a command that exceeds the quota raises an alarm.
-  if (check.need_command(proposal.kind, proposal.canonical).allows()) {
+  if (check.require_command(proposal.kind, proposal.canonical).allows()) {
     if (Admission fits = admit_unchecked(keyspace, proposal); !fits) return fits;
   }
   return permit_for(check, proposal.retries);
 }
 
 Gate::Admission Gate::admit_administration(access::Check& check, uint32_t retries) const {
-  return permit_for(check.need_root(), retries);
+  return permit_for(check.require_root(), retries);
 }
 
 Gate::Admission Gate::admit_unchecked(const keyspace::Keyspace& keyspace, const Proposal& proposal) {
@@ -130,7 +130,7 @@ Gate::Admission Gate::admit_unchecked(const keyspace::Keyspace& keyspace, const 
 Permit Gate::admit_decision() const {
   Permit permit;
   permit.is_checked_ = true;
-  permit.rules_ = rules_.number();
+  permit.rules_ = rules_.version();
   return permit;
 }
 

@@ -33,7 +33,8 @@ constexpr size_t kPageBytesMax = size_t{1} << 20;
 std::optional<std::string_view> validate_group_name(const std::string& group) {
   if (group.ends_with('/')) return "a group's name must not end with a slash";
   // The owners of a pool's items can be watched as a group.
-  if (group.starts_with(layers::kOwnedKeys)) return layers::validate_pool_name(group.substr(layers::kOwnedKeys.size()));
+  if (group.starts_with(layers::kOwnershipKeyPrefix))
+    return layers::validate_pool_name(group.substr(layers::kOwnershipKeyPrefix.size()));
   return layers::validate_name(group);
 }
 
@@ -87,13 +88,13 @@ class ViewGroupCall final : public UnaryCall, public Job, public KeyspaceListene
   using UnaryCall::UnaryCall;
 
   bool run(uint32_t& units) override {
-    const auto is_full = [this] { return view_.members_size() > count_ || read_->bytes() >= kPageBytesMax; };
+    const auto is_full = [this] { return view_.members_size() > page_size_ || read_->bytes() >= kPageBytesMax; };
     bool done = false;
     while (units > 0 && !done && !is_full()) done = read_->step(units, *view_.mutable_members());
     if (!done && !is_full()) return false;
-    view_.set_more(!done || view_.members_size() > count_);
-    if (view_.members_size() > count_) {
-      view_.mutable_members()->DeleteSubrange(count_, view_.members_size() - count_);
+    view_.set_more(!done || view_.members_size() > page_size_);
+    if (view_.members_size() > page_size_) {
+      view_.mutable_members()->DeleteSubrange(page_size_, view_.members_size() - page_size_);
     }
     answer(view_.SerializeAsString());
     return true;
@@ -110,11 +111,11 @@ class ViewGroupCall final : public UnaryCall, public Job, public KeyspaceListene
       fail(session_error(GrpcCode::kInvalidArgument, kInvalidRequestReason,
                          "at most 10,000 members fit into one page, and the number must not be negative"));
     } else {
-      count_ = static_cast<int>(request_.count() == 0 ? kDefaultPageSize : request_.count());
+      page_size_ = static_cast<int>(request_.count() == 0 ? kDefaultPageSize : request_.count());
       read();
     }
   }
-  void ready() override {
+  void on_state_readable() override {
     view_.set_number(request_.number() == 0 ? context().keyspace().revision().value() : request_.number());
     read_.emplace();
     const ErrorId error = read_->begin(context(), request_.group(), request_.after(), view_.number());
@@ -139,7 +140,7 @@ class ViewGroupCall final : public UnaryCall, public Job, public KeyspaceListene
   void fail(const v1::Error& error) { finish(status_of(error)); }
 
   v1::ViewGroup request_;
-  int count_ = 0;
+  int page_size_ = 0;
   v1::GroupView view_;
   std::optional<MembersRead> read_;
 };
@@ -154,7 +155,7 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
         slow_reader_timeout_(context, [this] { fail(ErrorId::kTimeout); }) {}
 
   void on_admitted(ByteView message) override {
-    if (!is_open() || stage_ != Stage::kNew) return;
+    if (!is_open() || stage_ != Stage::kAwaitingRequest) return;
     v1::WatchGroup request;
     if (!request.ParseFromArray(message.data(), static_cast<int>(message.size()))) {
       fail(session_error(ErrorId::kMalformed));
@@ -166,14 +167,15 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
       fail(session_error(ErrorId::kTooManyRequests));
     } else {
       group_ = request.group();
-      number_ = request.number();
+      last_sent_revision_ = request.number();
       stage_ = Stage::kAwaitingReadRound;
       read_request_id_ = context().requests().register_waiter(*this);
       context().requests().read(read_request_id_);
     }
   }
   void on_requests_end() override {
-    if (is_open() && stage_ == Stage::kNew) fail(GrpcCode::kUnimplemented, "the call ended without a request");
+    if (is_open() && stage_ == Stage::kAwaitingRequest)
+      fail(GrpcCode::kUnimplemented, "the call ended without a request");
   }
   void on_ready(node::RequestId) override {
     read_request_id_ = 0;
@@ -187,21 +189,21 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
   // ---- GroupWatcher ----
   void on_joined_feed(int64_t number) override {
     feed_start_revision_ = number;
-    if (number_ == 0 || number_ > number) {
+    if (last_sent_revision_ == 0 || last_sent_revision_ > number) {
       read_all_members();
-    } else if (number_ == number) {
-      go_live();
+    } else if (last_sent_revision_ == number) {
+      start_streaming_changes();
     } else {
       read_history();
     }
   }
   void on_change(const std::string& message, int64_t number) override {
-    if (stage_ == Stage::kLive && wire().queued_bytes() < kStreamBytesQueuedMax) {
+    if (stage_ == Stage::kStreamingChanges && wire().queued_bytes() < kStreamBytesQueuedMax) {
       send(message, number);
-    } else if (stage_ == Stage::kLive) {
+    } else if (stage_ == Stage::kStreamingChanges) {
       REACHED(group_watcher_behind);
       leave();
-      stage_ = Stage::kBehind;
+      stage_ = Stage::kPausedForSlowReader;
     } else if (!has_overflowed_) {
       buffered_bytes_ += message.size();
       buffered_changes_.emplace_back(message, number);
@@ -215,23 +217,23 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
 
   void on_drained() override {
     if (!is_open()) return;
-    if (stage_ == Stage::kBehind) join();
+    if (stage_ == Stage::kPausedForSlowReader) join();
     if (stage_ == Stage::kSendingMembers) context().jobs().start(*this);
-    if (stage_ == Stage::kHistory) context().streams().wake(*this);
+    if (stage_ == Stage::kReplayingHistory) context().streams().wake(*this);
   }
 
   // ---- Sending the full member list ----
   bool run(uint32_t& units) override {
     while (units > 0) {
       if (wire().queued_bytes() >= kStreamBytesQueuedMax) return true;  // on_drained() resumes sending
-      const bool done = members_read_->step(units, *part_.mutable_joined());
+      const bool done = members_read_->step(units, *pending_change_.mutable_joined());
       if (done) {
         members_read_.reset();
         send_part(false);
-        go_live();
+        start_streaming_changes();
         return true;
       }
-      if (part_.ByteSizeLong() >= kRangePartBytes) send_part(true);
+      if (pending_change_.ByteSizeLong() >= kRangePartBytes) send_part(true);
     }
     return false;
   }
@@ -260,7 +262,7 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
         for (const v1::GroupChange& change : changes_->take(feed_start_revision_))
           send(change.SerializeAsString(), change.number());
         end_history();
-        go_live();
+        start_streaming_changes();
         return false;
       }
       if (units == 0) return true;
@@ -280,13 +282,21 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
   }
 
  private:
-  enum class Stage : uint8_t { kNew, kAwaitingReadRound, kJoining, kSendingMembers, kHistory, kLive, kBehind };
+  enum class Stage : uint8_t {
+    kAwaitingRequest,
+    kAwaitingReadRound,
+    kJoiningFeed,
+    kSendingMembers,
+    kReplayingHistory,
+    kStreamingChanges,
+    kPausedForSlowReader
+  };
 
   using StreamCall::fail;
   void fail(const v1::Error& error) { finish(status_of(error)); }
 
   void join() {
-    stage_ = Stage::kJoining;
+    stage_ = Stage::kJoiningFeed;
     has_overflowed_ = false;
     is_subscribed_ = true;
     feeds_.join(group_, *this);
@@ -308,26 +318,26 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
       fail(ErrorId::kLeaderChanged);  // the revision was compacted; this error makes the client retry
       return;
     }
-    part_.set_whole(true);
+    pending_change_.set_whole(true);
     slow_reader_timeout_.begin();
     context().jobs().start(*this);
   }
   void send_part(bool more) {
-    part_.set_number(feed_start_revision_);
-    part_.set_more(more);
-    wire().send(std::exchange(part_, {}).SerializeAsString());
+    pending_change_.set_number(feed_start_revision_);
+    pending_change_.set_more(more);
+    wire().send(std::exchange(pending_change_, {}).SerializeAsString());
     slow_reader_timeout_.begin();
   }
 
   void read_history() {
-    stage_ = Stage::kHistory;
+    stage_ = Stage::kReplayingHistory;
     const std::string prefix = layers::claim_prefix(group_);
     const std::string end = layers::claim_prefix_end(prefix);
     changes_.emplace(prefix);
     history_bytes_ = 0;
     history_.emplace(context().keyspace().watches());
     context().streams().add(*history_, *this);
-    history_->create({.key = prefix, .range_end = end, .start_revision = number_ + 1, .prev_kv = true});
+    history_->create({.key = prefix, .range_end = end, .start_revision = last_sent_revision_ + 1, .prev_kv = true});
     history_->request_progress();
     context().streams().wake(*this);
     slow_reader_timeout_.begin();
@@ -339,27 +349,27 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
     changes_.reset();
   }
 
-  void go_live() {
+  void start_streaming_changes() {
     slow_reader_timeout_.stop();
-    number_ = feed_start_revision_;
+    last_sent_revision_ = feed_start_revision_;
     if (has_overflowed_) {
       leave();
       join();
       return;
     }
-    stage_ = Stage::kLive;
+    stage_ = Stage::kStreamingChanges;
     for (const auto& [message, number] : std::exchange(buffered_changes_, {})) send(message, number);
     buffered_bytes_ = 0;
   }
   void send(const std::string& message, int64_t number) {
-    number_ = number;
+    last_sent_revision_ = number;
     wire().send(message);
   }
 
   GroupFeeds& feeds_;
-  Stage stage_ = Stage::kNew;
+  Stage stage_ = Stage::kAwaitingRequest;
   std::string group_;
-  int64_t number_ = 0;               // the last revision that the client has received, or zero
+  int64_t last_sent_revision_ = 0;   // the last revision that the client has received, or zero
   int64_t feed_start_revision_ = 0;  // the feed delivers all changes after this revision
   node::RequestId read_request_id_ = 0;
   bool is_subscribed_ = false;
@@ -367,7 +377,7 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
   size_t buffered_bytes_ = 0;
   bool has_overflowed_ = false;  // the buffer of live changes overflowed
   std::optional<MembersRead> members_read_;
-  v1::GroupChange part_;
+  v1::GroupChange pending_change_;
   std::optional<keyspace::WatchStream> history_;
   std::optional<GroupChanges> changes_;
   size_t history_bytes_ = 0;  // the amount of history replayed so far

@@ -73,9 +73,9 @@ class HealthWatchCall final : public StreamCall {
   }
 
  private:
-  class Role final : public RoleListener {
+  class HealthRoleListener final : public RoleListener {
    public:
-    explicit Role(HealthWatchCall& call) : call_(call) {}
+    explicit HealthRoleListener(HealthWatchCall& call) : call_(call) {}
     void on_role_changed() override {
       if (serving_status_of(call_.context()) != call_.last_status_)
         call_.send_status(serving_status_of(call_.context()));
@@ -92,7 +92,7 @@ class HealthWatchCall final : public StreamCall {
     wire().send(response.SerializeAsString());
   }
 
-  Role role_listener_;
+  HealthRoleListener role_listener_;
   health::HealthCheckResponse::ServingStatus last_status_ = health::HealthCheckResponse::UNKNOWN;
   bool has_request_ = false;
 };

@@ -83,7 +83,7 @@ void Call::HeldRequests::verify_password() {
   const Login login{.user = call_.caller_.name, .password = call_.caller_.secret, .client = call_.wire().client()};
   if (context.logins().is_login_cached(login)) {
     on_password_checked(context.gate().rules().user(login.user)->password_hash);
-  } else if (context.logins().refuses(login)) {
+  } else if (context.logins().throttle_if_overloaded(login)) {
     call_.fail_before_handling(ErrorId::kTooManyRequests);
   } else if (covered_by_read_round_ == 0 && context.role().has_leader()) {
     start_read_round();
@@ -99,7 +99,9 @@ void Call::HeldRequests::verify_password() {
 void Call::HeldRequests::on_password_checked(const std::string& hash) {
   const access::User* const user = call_.conclude_login(call_.caller_.name, hash);
   call_.caller_ = user == nullptr ? Caller{.kind = Caller::Kind::kInvalid}
-                                  : Caller{.kind = Caller::Kind::kLogin, .user = user->id, .since = user->since};
+                                  : Caller{.kind = Caller::Kind::kVerifiedLogin,
+                                           .user = user->id,
+                                           .credentials_revision = user->credentials_revision};
 }
 
 }  // namespace conclave::api

@@ -123,7 +123,7 @@ Http::Http(Context& context, const SessionsHost& sessions) : context_(context), 
 
 Http::~Http() = default;
 
-void Http::probe(std::function<void(bool healthy, std::string_view reason)> done) {
+void Http::probe_health(std::function<void(bool healthy, std::string_view reason)> done) {
   if (!context_.role().has_leader()) {
     done(false, kNoLeader);
     return;
@@ -170,7 +170,7 @@ void Http::serve(const net::HttpRequest& request, std::function<void(net::HttpRe
     } else if (!context_.role().has_leader()) {
       notify(false, kNoLeader);
     } else {
-      probe([notify = std::move(notify)](bool healthy, std::string_view reason) {
+      probe_health([notify = std::move(notify)](bool healthy, std::string_view reason) {
         notify(healthy, healthy ? "" : fmt::format("RANGE ERROR:{}", reason));
       });
     }
@@ -193,7 +193,7 @@ void Http::serve(const net::HttpRequest& request, std::function<void(net::HttpRe
     if (!reads) {
       notify(true, "");
     } else {
-      probe(std::move(notify));
+      probe_health(std::move(notify));
     }
   }
 }

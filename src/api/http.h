@@ -24,7 +24,7 @@ class Http {
 
  private:
   class Probe;
-  void probe(std::function<void(bool healthy, std::string_view reason)> done);
+  void probe_health(std::function<void(bool healthy, std::string_view reason)> done);
 
   Context& context_;
   const SessionsHost& sessions_;

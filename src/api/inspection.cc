@@ -59,7 +59,7 @@ class DescribeSessionCall final : public InspectionCall {
       return true;
     }
     while (units > 0) {
-      spend(units, kClaimsPerStep * kWorkUnitsPerClaim);
+      spend_budget(units, kClaimsPerStep * kWorkUnitsPerClaim);
       if (!scan_->step(view(), kClaimsPerStep, *description_)) continue;
       answer(description_->SerializeAsString());
       return true;
@@ -95,11 +95,11 @@ class ListSessionsCall final : public InspectionCall {
     const auto& sessions = context().keyspace().tables().sessions();
     auto at = sessions.upper_bound(after_);
     for (; at != sessions.end() && units > 0; ++at) {
-      spend(units, 1);
+      spend_budget(units, 1);
       after_ = at->first;
       std::optional<v1::SessionDescription> session = layers::describe_session(view(), at->first);
       if (!session) continue;  // the session has ended and is still being removed
-      if (!check_caller().need_read_lease(at->second.lease).allows()) continue;
+      if (!check_caller().require_read_lease(at->second.lease).allows()) continue;
       if (list_.sessions_size() == count_) {
         list_.set_more(true);
         break;
@@ -212,7 +212,7 @@ class DescribeLockCall final : public NameCall<v1::DescribeLock> {
   bool run_step(uint32_t& units) override {
     if (!scan_) scan_.emplace(request().name());
     while (units > 0) {
-      spend(units, kKeysPerStep);
+      spend_budget(units, kKeysPerStep);
       if (!scan_->step(view(), kKeysPerStep)) continue;
       answer(scan_->lock(view()).SerializeAsString());
       return true;
@@ -235,7 +235,7 @@ class DescribeElectionCall final : public NameCall<v1::DescribeElection> {
       candidates_.emplace(request().name());
     }
     while (units > 0) {
-      spend(units, kKeysPerStep);
+      spend_budget(units, kKeysPerStep);
       if (!has_scanned_claims_) {
         has_scanned_claims_ = claim_scan_->step(view(), kKeysPerStep);
       } else if (candidates_->step(view(), kKeysPerStep)) {
@@ -261,8 +261,8 @@ class ListNamesCall : public InspectionCall {
   using InspectionCall::InspectionCall;
 
  protected:
-  [[nodiscard]] virtual layers::NameScan::What what() const = 0;
-  virtual void add(const layers::NameScan::Found& name, List& list) = 0;
+  [[nodiscard]] virtual layers::NameScan::NameKind name_kind() const = 0;
+  virtual void add(const layers::NameScan::FoundName& name, List& list) = 0;
 
   void on_request(ByteView message) final {
     Request request;
@@ -271,7 +271,7 @@ class ListNamesCall : public InspectionCall {
     if (!check(is_short, "a name has at most 512 bytes")) return;
     if (!check(request.count() <= layers::kListedNamesMax, "at most 1,000 names fit into one page")) return;
     scan_.emplace(
-        layers::NameScan::Options{.what = what(),
+        layers::NameScan::Options{.name_kind = name_kind(),
                                   .prefix = request.prefix(),
                                   .after = request.after(),
                                   .count = request.count() == 0 ? layers::kDefaultPageSize : request.count()});
@@ -279,16 +279,16 @@ class ListNamesCall : public InspectionCall {
   }
   bool run_step(uint32_t& units) final {
     while (units > 0 && !is_scan_complete_) {
-      spend(units, kKeysPerStep);
+      spend_budget(units, kKeysPerStep);
       if (!scan_->step(view(), kKeysPerStep)) continue;
       is_scan_complete_ = true;
-      found_ = scan_->found();
+      found_names_ = scan_->found();
     }
-    for (; listed_count_ < found_.size() && units > 0; ++listed_count_) {
-      spend(units, kWorkUnitsPerClaim);
-      add(found_[listed_count_], list_);
+    for (; listed_count_ < found_names_.size() && units > 0; ++listed_count_) {
+      spend_budget(units, kWorkUnitsPerClaim);
+      add(found_names_[listed_count_], list_);
     }
-    if (!is_scan_complete_ || listed_count_ < found_.size()) return false;
+    if (!is_scan_complete_ || listed_count_ < found_names_.size()) return false;
     list_.set_more(scan_->has_more());
     answer(list_.SerializeAsString());
     return true;
@@ -296,7 +296,7 @@ class ListNamesCall : public InspectionCall {
 
  private:
   std::optional<layers::NameScan> scan_;
-  std::vector<layers::NameScan::Found> found_;
+  std::vector<layers::NameScan::FoundName> found_names_;
   size_t listed_count_ = 0;
   bool is_scan_complete_ = false;
   List list_;
@@ -307,8 +307,8 @@ class ListLocksCall final : public ListNamesCall<v1::ListLocks, v1::LockList> {
   using ListNamesCall::ListNamesCall;
 
  protected:
-  layers::NameScan::What what() const override { return layers::NameScan::What::kLocks; }
-  void add(const layers::NameScan::Found& name, v1::LockList& list) override {
+  layers::NameScan::NameKind name_kind() const override { return layers::NameScan::NameKind::kLocks; }
+  void add(const layers::NameScan::FoundName& name, v1::LockList& list) override {
     *list.add_locks() = layers::describe_lock(view(), name);
   }
 };
@@ -318,8 +318,8 @@ class ListElectionsCall final : public ListNamesCall<v1::ListElections, v1::Elec
   using ListNamesCall::ListNamesCall;
 
  protected:
-  layers::NameScan::What what() const override { return layers::NameScan::What::kElections; }
-  void add(const layers::NameScan::Found& name, v1::ElectionList& list) override {
+  layers::NameScan::NameKind name_kind() const override { return layers::NameScan::NameKind::kElections; }
+  void add(const layers::NameScan::FoundName& name, v1::ElectionList& list) override {
     *list.add_elections() = layers::describe_election(view(), name);
   }
 };
@@ -381,7 +381,7 @@ class ForceReleaseCall final : public NameCall<v1::ForceReleaseLock>, public Tim
     if (!claim || claim->create != claim_->create) {
       end(true);
     } else if (now >= force_at_) {
-      force();
+      force_release();
     } else {
       context().timers().set(*this, std::min(now + kReleasePollInterval, force_at_));
     }
@@ -400,14 +400,14 @@ class ForceReleaseCall final : public NameCall<v1::ForceReleaseLock>, public Tim
     }
     const std::optional<keyspace::LeaseInfo> lease = view().lease(claim_->lease);
     if (request().now() || !lease) {
-      force();
+      force_release();
       return true;
     }
     grace_period_ = std::chrono::milliseconds(lease->ttl_ms);
     if (claim_->is_session) {
       write_command(layers::encode_release_request(*claim_, request().reason()));
     } else {
-      wait();
+      start_grace_period();
     }
     return true;
   }
@@ -423,7 +423,7 @@ class ForceReleaseCall final : public NameCall<v1::ForceReleaseLock>, public Tim
           {.event = "lock_forced", .name = request().name(), .token = request().token(), .reason = request().reason()});
       end(true);
     } else {
-      wait();
+      start_grace_period();
     }
   }
   void on_closed() override {
@@ -432,12 +432,12 @@ class ForceReleaseCall final : public NameCall<v1::ForceReleaseLock>, public Tim
   }
 
  private:
-  void wait() {
+  void start_grace_period() {
     was_release_requested_ = true;
     force_at_ = context().now() + grace_period_;
     context().timers().set(*this, context().now() + kReleasePollInterval);
   }
-  void force() {
+  void force_release() {
     REACHED(claim_forced);
     is_forced_ = true;
     write_command(layers::encode_forced_release(*claim_, request().reason()));

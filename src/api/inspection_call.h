@@ -21,12 +21,12 @@ class InspectionCall : public UnaryCall, public Job {
  protected:
   // Does one slice of work. Returns true once the call has responded or started its next asynchronous step.
   [[nodiscard]] virtual bool run_step(uint32_t& units) = 0;
-  void ready() final { begin(); }
+  void on_state_readable() final { begin(); }
   void begin() {
     if (!run(context().jobs().read_units())) context().jobs().start(*this);
   }
   [[nodiscard]] keyspace::KeyspaceView view() { return keyspace::KeyspaceView(context().keyspace()); }
-  static void spend(uint32_t& units, uint32_t used) { units -= std::min(units, used); }
+  static void spend_budget(uint32_t& units, uint32_t used) { units -= std::min(units, used); }
 
   using UnaryCall::fail;
   void fail(const v1::Error& error) {

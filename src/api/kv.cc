@@ -36,13 +36,13 @@ class WriteCall : public UnaryCall {
     } else if (try_serve_locally(canonical)) {
       return;
     } else {
-      accepted(canonical);
+      on_write_validated(canonical);
       write({.kind = kind_}, canonical);
     }
   }
   // Lets a subclass serve a read-only request without the log. Returns true if it has taken over the request.
   [[nodiscard]] virtual bool try_serve_locally(ByteView) { return false; }
-  virtual void accepted(ByteView) {}
+  virtual void on_write_validated(ByteView) {}
   void applied(const keyspace::Reply& reply) override {
     if (reply.error != ErrorId::kNone) {
       fail(reply.error);
@@ -88,7 +88,7 @@ class TxnCall final : public WriteCall, public Job, public KeyspaceListener {
     read_serializable();
     return true;
   }
-  void ready() override {
+  void on_state_readable() override {
     read_.emplace(context().keyspace().store(), program_);
     context().keyspace_listeners().add(*this);
     if (!run(context().jobs().read_units())) context().jobs().start(*this);
@@ -121,7 +121,7 @@ class CompactCall final : public WriteCall, public Job {
   [[nodiscard]] bool allows_low_priority() const override { return false; }
 
  protected:
-  void accepted(ByteView canonical) override {
+  void on_write_validated(ByteView canonical) override {
     keyspace::CompactionRequest request;
     physical_ = keyspace::parse(canonical, request) == ErrorId::kNone && request.physical;
   }
@@ -151,7 +151,7 @@ class RangeRequestCall : public UnaryCall {
   // Starts reading the current state. The request's bytes stay valid as long as the call.
   virtual void begin(const keyspace::RangeRequest& request) = 0;
   // Lets a subclass adjust or reject a valid request. If it returns false, it must have ended the call.
-  virtual bool admits(keyspace::RangeRequest&) { return true; }
+  virtual bool prepare_request(keyspace::RangeRequest&) { return true; }
 
   void on_request(ByteView message) final {
     // The parsed request points into these bytes, so they are copied for the duration of the read.
@@ -164,7 +164,7 @@ class RangeRequestCall : public UnaryCall {
     }
     if (error != ErrorId::kNone) {
       fail(error);
-    } else if (!admits(request_)) {
+    } else if (!prepare_request(request_)) {
       return;
     } else if (request_.serializable) {
       read_serializable();
@@ -174,7 +174,7 @@ class RangeRequestCall : public UnaryCall {
       read();
     }
   }
-  void ready() final { begin(request_); }
+  void on_state_readable() final { begin(request_); }
 
  private:
   keyspace::RangeRequest request_;
@@ -227,7 +227,7 @@ class RangeStreamCall final : public RangeRequestCall, public Job, public Keyspa
   }
 
  protected:
-  bool admits(keyspace::RangeRequest& request) override {
+  bool prepare_request(keyspace::RangeRequest& request) override {
     // Like etcd, ignore the sort target if no sort order is given.
     if (request.sort_order == keyspace::SortOrder::kNone) request.sort_target = keyspace::SortTarget::kKey;
     const bool filters = request.min_mod_revision != 0 || request.max_mod_revision != 0 ||
@@ -320,13 +320,13 @@ bool RangeWork::run(uint32_t& units) {
     units -= share - left;
     if (done) {
       stop();
-      take_piece();
+      flush_piece();
       if (term_ != context_.role().status().term)
         pieces_.front().replace(0, header_bytes_, context_.response(revision_));
       owner_.on_range(std::exchange(pieces_, {}), revision_);
       return true;
     }
-    if (piece_.size() >= kRangePartBytes) take_piece();
+    if (piece_.size() >= kRangePartBytes) flush_piece();
   }
   context_.range_bytes() += bytes_ + piece_.capacity() - bytes_counted_;
   bytes_counted_ = bytes_ + piece_.capacity();
@@ -339,7 +339,7 @@ bool RangeWork::run(uint32_t& units) {
   return true;
 }
 
-void RangeWork::take_piece() {
+void RangeWork::flush_piece() {
   bytes_ += piece_.capacity();
   pieces_.push_back(std::exchange(piece_, {}));
 }

@@ -31,7 +31,7 @@ class RangeWork final : public Job, public KeyspaceListener {
   void on_state_replaced() override;
 
  private:
-  void take_piece();
+  void flush_piece();
 
   Context& context_;
   Owner& owner_;

@@ -452,7 +452,7 @@ TEST_F(KvTest, AWriteOfUnknownOutcomeTimesOut) {
 
 // ---- RangeStream ----
 
-etcdserverpb::RangeRequest everything() {
+etcdserverpb::RangeRequest range_of_all_keys() {
   etcdserverpb::RangeRequest request;
   request.set_key(std::string(1, '\0'));
   request.set_range_end(std::string(1, '\0'));
@@ -461,7 +461,7 @@ etcdserverpb::RangeRequest everything() {
 
 TEST_F(KvTest, AStreamedRangeIsTheRangeInParts) {
   for (int i = 0; i < 300; ++i) cluster_.put("k" + std::to_string(1000 + i), std::string(1000, 'v'));
-  etcdserverpb::RangeRequest request = everything();
+  etcdserverpb::RangeRequest request = range_of_all_keys();
   request.set_limit(250);
   auto stream = cluster_.open("/etcdserverpb.KV/RangeStream");
   stream->send_request(request);
@@ -492,27 +492,27 @@ TEST_F(KvTest, AStreamedRangeIsTheRangeInParts) {
 TEST_F(KvTest, WhatAStreamedRangeRefuses) {
   cluster_.put("a", "1");
   EXPECT_EQ(outcome("RangeStream", etcdserverpb::RangeRequest()), "3 etcdserver: key is not provided");
-  etcdserverpb::RangeRequest request = everything();
+  etcdserverpb::RangeRequest request = range_of_all_keys();
   request.set_revision(9);
   EXPECT_EQ(outcome("RangeStream", request), "11 etcdserver: mvcc: required revision is a future revision");
-  request = everything();
+  request = range_of_all_keys();
   request.set_sort_order(etcdserverpb::RangeRequest::ASCEND);
   EXPECT_EQ(outcome("RangeStream", request), "OK") << "in key order it is";
   const std::string refusal = "12 RangeStream does not support custom sort orders";
   request.set_sort_order(etcdserverpb::RangeRequest::DESCEND);
   EXPECT_EQ(outcome("RangeStream", request), refusal);
-  request = everything();
+  request = range_of_all_keys();
   request.set_sort_target(etcdserverpb::RangeRequest::MOD);
   request.set_sort_order(etcdserverpb::RangeRequest::ASCEND);
   EXPECT_EQ(outcome("RangeStream", request), refusal);
-  request = everything();
+  request = range_of_all_keys();
   request.set_min_create_revision(1);
   EXPECT_EQ(outcome("RangeStream", request), "12 RangeStream does not support revision filters");
 }
 
 TEST_F(KvTest, AStreamedRangeWithoutAnOrderIsInThatOfItsKeysWhateverItIsSortedBy) {
   for (const char* key : {"b", "c", "a"}) cluster_.put(key, "1");
-  etcdserverpb::RangeRequest request = everything();
+  etcdserverpb::RangeRequest request = range_of_all_keys();
   request.set_sort_target(etcdserverpb::RangeRequest::MOD);
   request.set_limit(2);
   const auto stream = cluster_.call("/etcdserverpb.KV/RangeStream", request);
@@ -527,7 +527,7 @@ TEST_F(KvTest, AStreamedRangeWaitsForItsReaderAndNotForEver) {
   for (int i = 0; i < 900; ++i) cluster_.put("k" + std::to_string(1000 + i), std::string(1000, 'v'));
   auto stream = cluster_.open("/etcdserverpb.KV/RangeStream");
   stream->is_slow = true;
-  stream->send_request(everything());
+  stream->send_request(range_of_all_keys());
   cluster_.settle();
   EXPECT_EQ(stream->outcome(), "open");
   EXPECT_LT(stream->queued_bytes(), 512U << 10) << "no more than a stream may have unsent";
@@ -542,7 +542,7 @@ TEST_F(KvTest, AStreamedRangeWaitsForItsReaderAndNotForEver) {
 
   auto read = cluster_.open("/etcdserverpb.KV/RangeStream");
   read->is_slow = true;
-  read->send_request(everything());
+  read->send_request(range_of_all_keys());
   for (int i = 0; i < 10 && !read->ended(); ++i) {
     cluster_.settle();
     read->drain();
@@ -550,7 +550,7 @@ TEST_F(KvTest, AStreamedRangeWaitsForItsReaderAndNotForEver) {
   EXPECT_EQ(read->outcome(), "OK");
   auto cancelled = cluster_.open("/etcdserverpb.KV/RangeStream");
   cancelled->is_slow = true;
-  cancelled->send_request(everything());
+  cancelled->send_request(range_of_all_keys());
   cluster_.settle();
   cancelled->cancel();
   cluster_.remove("a", "z");

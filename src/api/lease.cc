@@ -21,7 +21,7 @@ using keyspace::CommandKind;
 using keyspace::ErrorId;
 
 // The cluster uses leases of its own as timers. Renewing or revoking one would change when a delayed task becomes due.
-bool is_hidden(const keyspace::Keyspace& keyspace, LeaseId id) {
+bool is_internal_lease(const keyspace::Keyspace& keyspace, LeaseId id) {
   const keyspace::Lease* const lease = keyspace.tables().visible_lease(id);
   return lease != nullptr && keyspace::is_cluster_lease(*lease);
 }
@@ -65,7 +65,7 @@ class RevokeCall final : public UnaryCall {
     ErrorId error = keyspace::normalise(CommandKind::kLeaseRevoke, message, storage, canonical);
     keyspace::LeaseRevokeRequest request;
     if (error == ErrorId::kNone) error = keyspace::parse(canonical, request);
-    if (error == ErrorId::kNone && is_hidden(context().keyspace(), LeaseId(request.id)))
+    if (error == ErrorId::kNone && is_internal_lease(context().keyspace(), LeaseId(request.id)))
       error = ErrorId::kLeaseNotFound;
     if (error != ErrorId::kNone) {
       fail(error);
@@ -94,15 +94,16 @@ class KeepAliveCall final : public StreamCall {
       fail(ErrorId::kMalformed);
       return;
     }
-    if (waiting_.size() + unsent_.size() >= kKeepAlivesWaitingMax) {
+    if (pending_renewals_.size() + unsent_renewals_.size() >= kKeepAlivesWaitingMax) {
       REACHED(keep_alives_refused);
       fail(ErrorId::kTooManyRequests);
       return;
     }
     const LeaseId lease(request.id());
     const node::RequestId request_id = context().requests().register_waiter(*this);
-    waiting_.push_back({.request_id = request_id, .lease = lease, .revision = context().keyspace().revision()});
-    if (is_hidden(context().keyspace(), lease)) {
+    pending_renewals_.push_back(
+        {.request_id = request_id, .lease = lease, .revision = context().keyspace().revision()});
+    if (is_internal_lease(context().keyspace(), lease)) {
       context().requests().forget(request_id);
       constexpr int64_t kNoTimeLeft[] = {0};
       return on_kept_alive(request_id, kNoTimeLeft);
@@ -110,7 +111,7 @@ class KeepAliveCall final : public StreamCall {
     context().requests().keep_alive(request_id, {lease});
   }
   void on_requests_end() override {
-    ended_ = true;
+    half_closed_ = true;
     if (is_open()) send_answers();
   }
   // Called when a slow client has caught up.
@@ -119,19 +120,19 @@ class KeepAliveCall final : public StreamCall {
   }
   void on_kept_alive(node::RequestId request_id, std::span<const int64_t> ttl_ms) override {
     // The linear search is cheap, because the oldest request nearly always completes first.
-    const auto found = std::ranges::find(waiting_, request_id, &PendingRenewal::request_id);
-    ASSERT(found != waiting_.end());
+    const auto found = std::ranges::find(pending_renewals_, request_id, &PendingRenewal::request_id);
+    ASSERT(found != pending_renewals_.end());
     found->request_id = 0;
     found->ttl_ms = ttl_ms.front();
-    while (!waiting_.empty() && waiting_.front().request_id == 0) {
-      unsent_.push_back(waiting_.front());
-      waiting_.pop_front();
+    while (!pending_renewals_.empty() && pending_renewals_.front().request_id == 0) {
+      unsent_renewals_.push_back(pending_renewals_.front());
+      pending_renewals_.pop_front();
     }
     send_answers();
   }
   void on_refused(node::RequestId request_id, ErrorId error) override {
-    const auto found = std::ranges::find(waiting_, request_id, &PendingRenewal::request_id);
-    ASSERT(found != waiting_.end());
+    const auto found = std::ranges::find(pending_renewals_, request_id, &PendingRenewal::request_id);
+    ASSERT(found != pending_renewals_.end());
     found->request_id = 0;
     fail(error);
   }
@@ -140,24 +141,24 @@ class KeepAliveCall final : public StreamCall {
   // Each keep-alive is checked when it arrives.
   bool is_still_authorized() override { return true; }
   void on_closed() override {
-    for (const PendingRenewal& waiting : waiting_) context().requests().forget(waiting.request_id);
-    waiting_.clear();
-    unsent_.clear();
+    for (const PendingRenewal& waiting : pending_renewals_) context().requests().forget(waiting.request_id);
+    pending_renewals_.clear();
+    unsent_renewals_.clear();
     StreamCall::on_closed();
   }
 
  private:
   // Sends completed responses until the connection is full.
   void send_answers() {
-    while (!unsent_.empty() && wire().queued_bytes() < kStreamBytesQueuedMax) {
-      const PendingRenewal& first = unsent_.front();
+    while (!unsent_renewals_.empty() && wire().queued_bytes() < kStreamBytesQueuedMax) {
+      const PendingRenewal& first = unsent_renewals_.front();
       std::string message = context().response(first.revision);
       keyspace::append_int64_field(message, 2, first.lease.value());
       keyspace::append_int64_field(message, 3, first.ttl_ms / 1000);
-      unsent_.pop_front();
+      unsent_renewals_.pop_front();
       wire().send(std::move(message));
     }
-    if (ended_ && waiting_.empty() && unsent_.empty()) finish({});
+    if (half_closed_ && pending_renewals_.empty() && unsent_renewals_.empty()) finish({});
   }
 
   struct PendingRenewal {
@@ -168,9 +169,9 @@ class KeepAliveCall final : public StreamCall {
     Revision revision;
     int64_t ttl_ms = 0;
   };
-  std::deque<PendingRenewal> waiting_;
-  std::deque<PendingRenewal> unsent_;  // completed renewals, in request order
-  bool ended_ = false;
+  std::deque<PendingRenewal> pending_renewals_;
+  std::deque<PendingRenewal> unsent_renewals_;  // completed renewals, in request order
+  bool half_closed_ = false;
 };
 
 // A lease's keys are listed in slices, so a long list is not a consistent snapshot.
@@ -205,8 +206,8 @@ class TimeToLiveCall final : public UnaryCall, public Job {
     with_keys_ = request.keys();
     read();
   }
-  void ready() override {
-    if (context().keyspace().lease(lease_) && !is_hidden(context().keyspace(), lease_)) {
+  void on_state_readable() override {
+    if (context().keyspace().lease(lease_) && !is_internal_lease(context().keyspace(), lease_)) {
       // Only the leader knows the remaining time.
       request_lease_time(lease_);
     } else {
@@ -255,11 +256,11 @@ class LeasesCall final : public UnaryCall, public Job {
   bool run(uint32_t& units) override {
     access::Check check = check_caller();
     while (units > 0 && !has_scanned_all_) {
-      const std::vector<keyspace::LeaseInfo> leases = context().keyspace().leases(after_, kLeasesPerStep);
+      const std::vector<keyspace::LeaseInfo> leases = context().keyspace().leases(last_scanned_lease_, kLeasesPerStep);
       for (const keyspace::LeaseInfo& lease : leases) {
         const keyspace::Lease& whole = *context().keyspace().tables().visible_lease(lease.id);
         if (keyspace::is_cluster_lease(whole)) continue;
-        if (!check.need_list_lease(whole).allows()) {
+        if (!check.require_list_lease(whole).allows()) {
           deny(check);
           return true;
         }
@@ -268,7 +269,7 @@ class LeasesCall final : public UnaryCall, public Job {
       }
       units -= std::min(units, static_cast<uint32_t>(leases.size()) + 1);
       has_scanned_all_ = leases.size() < kLeasesPerStep;
-      if (!has_scanned_all_) after_ = leases.back().id;
+      if (!has_scanned_all_) last_scanned_lease_ = leases.back().id;
     }
     std::string status;
     for (; units > 0 && !expiries_.empty(); --units) {
@@ -284,7 +285,7 @@ class LeasesCall final : public UnaryCall, public Job {
 
  protected:
   void on_request(ByteView) override { read(); }
-  void ready() override {
+  void on_state_readable() override {
     started_at_ = context().now();
     if (!run(context().jobs().read_units())) context().jobs().start(*this);
   }
@@ -297,7 +298,7 @@ class LeasesCall final : public UnaryCall, public Job {
   using LeaseExpiry =
       std::pair<int64_t, LeaseId>;  // a lease's remaining milliseconds at the start of the call, and its id
   Instant started_at_{};
-  LeaseId after_{INT64_MIN};
+  LeaseId last_scanned_lease_{INT64_MIN};
   bool has_scanned_all_ = false;
   std::priority_queue<LeaseExpiry, std::vector<LeaseExpiry>, std::greater<>> expiries_;
   std::string body_;

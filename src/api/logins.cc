@@ -66,34 +66,35 @@ bool Logins::is_login_cached(const Login& login) {
   const auto& [host, user] = attempt.source;
   if (cached_logins_.at(user).hosts.contains(host)) return true;
   if (due_at(attempt) > context_.now() || attempts_of(attempt.source) > 0) return false;
-  remember(attempt);
+  cache_login(attempt);
   return true;
 }
 
-bool Logins::refuses(const Login& login) {
+bool Logins::throttle_if_overloaded(const Login& login) {
   const Attempt attempt = attempt_of(login);
   if (const Attempt* const same = find_identical_attempt(attempt); same != nullptr) {
     if (same->waiters.size() < kWaitersPerAttemptMax) return false;
   } else if (const auto queue = queues_.find(attempt.source.first);
-             queued_ < kAttemptsMax && (queue == queues_.end() || queue->second.size() < kAttemptsPerHostMax) &&
+             queued_attempts_ < kAttemptsMax &&
+             (queue == queues_.end() || queue->second.size() < kAttemptsPerHostMax) &&
              attempts_of(attempt.source) < kAttemptsPerSourceMax) {
     return false;
   }
   // Record a penalty, so that is_login_cached() does not answer this source's next guess immediately.
   if (attempts_of(attempt.source) == 0) {
     Penalty& penalty = penalty_of(attempt.source);
-    penalty.until = std::max(penalty.until, context_.now() + kInitialDelay);
+    penalty.blocked_until = std::max(penalty.blocked_until, context_.now() + kInitialDelay);
   }
   ++context_.metrics().logins_throttled;
   return true;
 }
 
-Logins::WaitId Logins::verify(const Login& login, Done done) {
+Logins::WaitId Logins::verify(const Login& login, HashCallback done) {
   return enqueue(attempt_of(login), std::move(done));
 }
 
-std::optional<Logins::WaitId> Logins::hash(const std::string& password, Done done) {
-  const Source source(kNewPasswordPseudoHost, "");
+std::optional<Logins::WaitId> Logins::hash(const std::string& password, HashCallback done) {
+  const HostAndUser source(kNewPasswordPseudoHost, "");
   if (attempts_of(source) >= kAttemptsPerHostMax) return std::nullopt;
   const std::string salt = context_.secret_bytes(access::kSaltBytes);
   return enqueue({.source = source,
@@ -113,35 +114,35 @@ Logins::Attempt* Logins::find_identical_attempt(const Attempt& attempt) {
   return found == queue->second.end() ? nullptr : &*found;
 }
 
-size_t Logins::attempts_of(const Source& source) const {
+size_t Logins::attempts_of(const HostAndUser& source) const {
   const auto queue = queues_.find(source.first);
   return queue == queues_.end() ? 0 : std::ranges::count(queue->second, source, &Attempt::source);
 }
 
-Logins::WaitId Logins::enqueue(Attempt attempt, Done done) {
+Logins::WaitId Logins::enqueue(Attempt attempt, HashCallback done) {
   Attempt* queued = find_identical_attempt(attempt);
   if (queued == nullptr) {
     std::list<Attempt>& queue = queues_[attempt.source.first];
     queued = &queue.emplace_back(std::move(attempt));
-    ++queued_;
+    ++queued_attempts_;
     context_.timers().set(*this, next_start_);
   }
   queued->waiters.push_back(++last_wait_id_);
-  waiting_.emplace(last_wait_id_, std::move(done));
+  callbacks_by_wait_.emplace(last_wait_id_, std::move(done));
   return last_wait_id_;
 }
 
 Instant Logins::due_at(const Attempt& attempt) const {
-  const auto until = [this](const Source& source) {
+  const auto blocked_until = [this](const HostAndUser& source) {
     const auto penalty = penalties_.find(source);
-    return penalty == penalties_.end() ? Instant() : penalty->second.until;
+    return penalty == penalties_.end() ? Instant() : penalty->second.blocked_until;
   };
-  return std::max(until(attempt.source), until(Source(attempt.source.first, kAnyUser)));
+  return std::max(blocked_until(attempt.source), blocked_until(HostAndUser(attempt.source.first, kAnyUser)));
 }
 
 // Starts the next attempt that is due. Hosts are served round-robin.
 void Logins::on_timer(Instant now) {
-  if (is_running_) return;
+  if (is_hashing_) return;
   Instant earliest = kNever;
   auto queue = queues_.upper_bound(last_host_);
   for (size_t left = queues_.size(); left > 0; --left, ++queue) {
@@ -156,7 +157,7 @@ void Logins::on_timer(Instant now) {
 
 void Logins::start(Instant now, std::list<Attempt>::iterator attempt) {
   last_host_ = attempt->source.first;
-  is_running_ = true;
+  is_hashing_ = true;
   next_start_ = now;
   if (matches_cached_login(*attempt)) return finish(attempt, std::string(attempt->hash));
   const auto hash = std::make_shared<std::string>(attempt->hash);
@@ -180,33 +181,33 @@ void Logins::finish(std::list<Attempt>::iterator attempt, const std::string& has
   const auto queue = queues_.find(done.source.first);
   queue->second.erase(attempt);
   if (hash.empty() && queue->second.size() >= kFloodAttempts) {
-    penalty_of(Source(done.source.first, kAnyUser)).until = context_.now() + kFloodPause;
+    penalty_of(HostAndUser(done.source.first, kAnyUser)).blocked_until = context_.now() + kFloodPause;
     // Drop attempts whose callers have left. Otherwise a finished flood would delay its host for minutes.
-    queued_ -= std::erase_if(queue->second, [this](const Attempt& other) {
-      return std::ranges::none_of(other.waiters, [this](WaitId id) { return waiting_.contains(id); });
+    queued_attempts_ -= std::erase_if(queue->second, [this](const Attempt& other) {
+      return std::ranges::none_of(other.waiters, [this](WaitId id) { return callbacks_by_wait_.contains(id); });
     });
   }
   if (queue->second.empty()) queues_.erase(queue);
-  --queued_;
-  is_running_ = false;
+  --queued_attempts_;
+  is_hashing_ = false;
   if (hash.empty()) {
     Penalty& penalty = penalty_of(done.source);
     penalty.delay = std::clamp(2 * penalty.delay, kInitialDelay, kDelayMax);
-    penalty.until = context_.now() + penalty.delay;
+    penalty.blocked_until = context_.now() + penalty.delay;
     next_start_ += kGuessInterval;
   } else if (!done.fingerprint.empty()) {
-    remember(done);
+    cache_login(done);
     penalties_.erase(done.source);
   }
-  if (queued_ > 0) context_.timers().set(*this, next_start_);
+  if (queued_attempts_ > 0) context_.timers().set(*this, next_start_);
   for (const WaitId id : done.waiters) {
-    if (const auto waiter = waiting_.extract(id)) waiter.mapped()(hash);
+    if (const auto waiter = callbacks_by_wait_.extract(id)) waiter.mapped()(hash);
   }
 }
 
 // ---- The login cache and penalties ----
 
-void Logins::remember(const Attempt& attempt) {
+void Logins::cache_login(const Attempt& attempt) {
   if (++cached_host_count_ > kRememberedHostsMax) {
     cached_logins_.clear();
     cached_host_count_ = 1;
@@ -216,11 +217,11 @@ void Logins::remember(const Attempt& attempt) {
   known.hosts.insert(attempt.source.first);
 }
 
-Logins::Penalty& Logins::penalty_of(const Source& source) {
+Logins::Penalty& Logins::penalty_of(const HostAndUser& source) {
   // A guesser who fills the table to get rid of its penalty pays 65,536 requests for one guess.
   if (penalties_.size() >= kPenaltiesMax) penalties_.clear();
   Penalty& penalty = penalties_[source];
-  if (penalty.until + kPenaltyResetTime < context_.now()) penalty = {};
+  if (penalty.blocked_until + kPenaltyResetTime < context_.now()) penalty = {};
   return penalty;
 }
 

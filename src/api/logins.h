@@ -31,27 +31,27 @@ class Logins final : public TimerTarget {
   using WaitId = uint64_t;
   // Receives the hash that the password matched, or an empty string for a wrong password. The user may have changed the
   // password in the meantime.
-  using Done = std::function<void(const std::string& hash)>;
+  using HashCallback = std::function<void(const std::string& hash)>;
 
   explicit Logins(Context& context) : context_(context) {}
 
   // Returns true if the password is known to be correct without running bcrypt.
   [[nodiscard]] bool is_login_cached(const Login& login);
   // Returns true if too many attempts are already queued. Such a refusal counts as a failed attempt.
-  [[nodiscard]] bool refuses(const Login& login);
+  [[nodiscard]] bool throttle_if_overloaded(const Login& login);
   // Queues a login for verification. `done` is never called before this function returns.
-  [[nodiscard]] WaitId verify(const Login& login, Done done);
+  [[nodiscard]] WaitId verify(const Login& login, HashCallback done);
   // Hashes a new password. Returns nullopt if the queue is full.
-  [[nodiscard]] std::optional<WaitId> hash(const std::string& password, Done done);
+  [[nodiscard]] std::optional<WaitId> hash(const std::string& password, HashCallback done);
   // Drops only the callback. The attempt continues, so that a guesser cannot avoid the penalty by disconnecting.
-  void cancel(WaitId id) { waiting_.erase(id); }
+  void cancel(WaitId id) { callbacks_by_wait_.erase(id); }
 
   void on_timer(Instant now) override;
 
  private:
-  using Source = std::pair<std::string, std::string>;  // the client's host and the user name
+  using HostAndUser = std::pair<std::string, std::string>;  // the client's host and the user name
   struct Attempt {
-    Source source;
+    HostAndUser source;
     std::string password;
     std::string hash;         // the stored hash, or the cost and salt for a new password
     std::string fingerprint;  // empty when hashing a new password
@@ -59,7 +59,7 @@ class Logins final : public TimerTarget {
   };
   struct Penalty {
     Duration delay{};
-    Instant until{};
+    Instant blocked_until{};
   };
   struct CachedLogin {
     std::string fingerprint;
@@ -68,26 +68,26 @@ class Logins final : public TimerTarget {
 
   [[nodiscard]] Attempt attempt_of(const Login& login);
   [[nodiscard]] Attempt* find_identical_attempt(const Attempt& attempt);
-  [[nodiscard]] size_t attempts_of(const Source& source) const;
+  [[nodiscard]] size_t attempts_of(const HostAndUser& source) const;
   [[nodiscard]] bool matches_cached_login(const Attempt& attempt) const;
   [[nodiscard]] Instant due_at(const Attempt& attempt) const;
-  WaitId enqueue(Attempt attempt, Done done);
+  WaitId enqueue(Attempt attempt, HashCallback done);
   void start(Instant now, std::list<Attempt>::iterator attempt);
   void finish(std::list<Attempt>::iterator attempt, const std::string& hash);
-  void remember(const Attempt& attempt);
-  Penalty& penalty_of(const Source& source);
+  void cache_login(const Attempt& attempt);
+  Penalty& penalty_of(const HostAndUser& source);
 
   Context& context_;
   std::string fingerprint_key_;                       // generated on first use
   std::string decoy_hash_;                            // makes an unknown user take as long as a wrong password
   std::map<std::string, std::list<Attempt>> queues_;  // by host; the running attempt stays in its queue
-  size_t queued_ = 0;
+  size_t queued_attempts_ = 0;
   std::string last_host_;
-  bool is_running_ = false;
+  bool is_hashing_ = false;
   Instant next_start_{};
-  std::map<WaitId, Done> waiting_;
+  std::map<WaitId, HashCallback> callbacks_by_wait_;
   WaitId last_wait_id_ = 0;
-  std::map<Source, Penalty> penalties_;
+  std::map<HostAndUser, Penalty> penalties_;
   std::map<std::string, CachedLogin> cached_logins_;  // by user name
   size_t cached_host_count_ = 0;
 };

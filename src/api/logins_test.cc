@@ -11,7 +11,7 @@ namespace {
 using namespace std::chrono_literals;
 using testing::FakeCall;
 
-const std::string kWrong = "3 etcdserver: authentication failed, invalid user ID or password";
+const std::string kWrongPasswordError = "3 etcdserver: authentication failed, invalid user ID or password";
 const std::string kTooMany = "8 etcdserver: too many requests";
 
 class LoginsTest : public testing::AccessFixture {
@@ -34,13 +34,13 @@ class LoginsTest : public testing::AccessFixture {
 };
 
 TEST_F(LoginsTest, TheDelayAfterAWrongPasswordDoublesUpToThirtySeconds) {
-  EXPECT_EQ(authenticate("ann", "guess")->outcome(), kWrong);
+  EXPECT_EQ(authenticate("ann", "guess")->outcome(), kWrongPasswordError);
   for (const auto delay : {1s, 2s, 4s, 8s, 16s, 30s, 30s}) {
     const auto guess = authenticate("ann", "guess");
     cluster_.advance(delay - 100ms);
     EXPECT_EQ(guess->outcome(), "open");
     cluster_.advance(100ms);
-    EXPECT_EQ(guess->outcome(), kWrong);
+    EXPECT_EQ(guess->outcome(), kWrongPasswordError);
   }
   EXPECT_EQ(authenticate("ann", "ann")->outcome(), "OK") << "a remembered login never waits";
 }
@@ -84,7 +84,7 @@ TEST_F(LoginsTest, AFloodOfNamesHoldsUpOnlyItsOwnHostAndOnlyWhileItLasts) {
 TEST_F(LoginsTest, AnOldPasswordIsNotRemembered) {
   call_expecting_ok("root", kUserChangePassword, "name: 'ann' password: 'new'");
   EXPECT_EQ(outcome("ann", kPut, "key: 'a/1'"), testing::kInvalidToken);
-  EXPECT_EQ(authenticate("ann", "ann")->outcome(), kWrong);
+  EXPECT_EQ(authenticate("ann", "ann")->outcome(), kWrongPasswordError);
   EXPECT_EQ(put_by_basic("ann:ann"), testing::kInvalidToken);
   EXPECT_EQ(put_by_basic("ann:new"), "OK");
   EXPECT_EQ(put_by_basic("bob:bob"), testing::kDenied);
@@ -97,7 +97,7 @@ TEST_F(LoginsTest, PasswordsThatCannotWorkAreRefused) {
   EXPECT_TRUE(outcome("root", kUserAdd, "name: 'u' hashedPassword: 'YQ=='").starts_with("3 hashedPassword is not"));
   EXPECT_TRUE(outcome("root", kAuthInit, "").starts_with("3 the password is empty"));
   call_expecting_ok("root", kUserAdd, "name: 'u'");
-  EXPECT_EQ(authenticate("u", "")->outcome(), kWrong);
+  EXPECT_EQ(authenticate("u", "")->outcome(), kWrongPasswordError);
 }
 
 TEST_F(LoginsTest, AHashFromElsewhereLogsIn) {

@@ -69,10 +69,10 @@ class AlarmCall final : public UnaryCall {
     }
     read();
   }
-  void ready() override {
+  void on_state_readable() override {
     const bool some = request_.alarm() != etcdserverpb::NONE;
     if (request_.action() == etcdserverpb::AlarmRequest::GET) {
-      respond([&](const Alarm& alarm) { return !some || alarm.kind == kind(); });
+      respond([&](const Alarm& alarm) { return !some || alarm.kind == requested_alarm_kind(); });
       return;
     }
     // Refuse unknown members, so that alarm records cannot accumulate without limit.
@@ -90,7 +90,7 @@ class AlarmCall final : public UnaryCall {
       respond([this](const Alarm& alarm) { return matches_request(alarm); });
       return;
     }
-    key_ = alarm_record_key(kind(), member);
+    key_ = alarm_record_key(requested_alarm_kind(), member);
     keyspace::InternalCommand command;
     if (raises) {
       command.operations.push_back(
@@ -113,12 +113,12 @@ class AlarmCall final : public UnaryCall {
   }
 
  private:
-  // The request must name an alarm type.
-  [[nodiscard]] AlarmKind kind() const {
+  // Call this only if the request's alarm type is not NONE.
+  [[nodiscard]] AlarmKind requested_alarm_kind() const {
     return request_.alarm() == etcdserverpb::CORRUPT ? AlarmKind::kCorrupt : AlarmKind::kNoSpace;
   }
   [[nodiscard]] bool matches_request(const Alarm& alarm) const {
-    return alarm.kind == kind() && alarm.member.value() == request_.memberid();
+    return alarm.kind == requested_alarm_kind() && alarm.member.value() == request_.memberid();
   }
   [[nodiscard]] bool is_alarm_active() {
     return std::ranges::any_of(context().alarms().active(),
@@ -185,7 +185,7 @@ class HashKvCall final : public UnaryCall, public Job, public KeyspaceListener {
   using UnaryCall::UnaryCall;
   bool run(uint32_t& units) override {
     keyspace::Keyspace& keyspace = context().keyspace();
-    if (!pinned_) {
+    if (!is_revision_pinned_) {
       if (keyspace.is_busy()) return false;
       const int64_t current = keyspace.revision().value();
       if (revision_ > current) {
@@ -199,7 +199,7 @@ class HashKvCall final : public UnaryCall, public Job, public KeyspaceListener {
       if (revision_ <= 0) revision_ = current;
       compact_revision_ = keyspace.compacted();
       keyspace.store().pin(revision_);
-      pinned_ = true;
+      is_revision_pinned_ = true;
       context().keyspace_listeners().add(*this);
     }
     const keyspace::KeyTree& tree = keyspace.store().tree();
@@ -231,7 +231,7 @@ class HashKvCall final : public UnaryCall, public Job, public KeyspaceListener {
     if (!run(context().jobs().read_units())) context().jobs().start(*this);
   }
   void on_closed() override {
-    if (std::exchange(pinned_, false)) {
+    if (std::exchange(is_revision_pinned_, false)) {
       context().keyspace().store().unpin(revision_);
       context().keyspace_listeners().remove(*this);
     }
@@ -251,7 +251,7 @@ class HashKvCall final : public UnaryCall, public Job, public KeyspaceListener {
   int64_t compact_revision_ = 0;
   std::string next_key_;
   uint64_t hash_ = 0;
-  bool pinned_ = false;
+  bool is_revision_pinned_ = false;
 };
 
 // Responds once the target is the leader. The transfer starts from a timer, so that Raft never sees a time later than

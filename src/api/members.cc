@@ -11,7 +11,7 @@ namespace conclave::api {
 namespace {
 
 // Polling for a leader costs no messages, so it is frequent: clients of a new cluster are waiting for the addresses.
-constexpr Duration kLeaderRetry = std::chrono::milliseconds(20);
+constexpr Duration kLeaderRetryDelay = std::chrono::milliseconds(20);
 constexpr std::string_view kUrlOverrideRecords = "member-moved/";
 
 etcdserverpb::Member to_member(const MemberAttributes& attributes) {
@@ -92,7 +92,7 @@ void MemberPublisher::schedule_retry() {
 
 void MemberPublisher::on_timer(Instant) {
   if (!context_.role().has_leader() || !context_.replica().raft().membership().contains(context_.options().self)) {
-    context_.timers().set(*this, context_.now() + kLeaderRetry);
+    context_.timers().set(*this, context_.now() + kLeaderRetryDelay);
     return;
   }
   // Use a linearizable read, because the state at start-up may have an outdated record.

@@ -9,12 +9,12 @@
 namespace conclave::api {
 namespace {
 
-struct Row {
+struct MethodInfo {
   std::string_view path;
   ServedBy served_by;
   Access access;
 };
-constexpr Row kMethodTable[] = {
+constexpr MethodInfo kMethodTable[] = {
 #define X(identifier, path, served_by, access) {path, ServedBy::served_by, Access::access},
     CONCLAVE_API_METHODS(X)
 #undef X

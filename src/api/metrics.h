@@ -19,7 +19,7 @@
 namespace conclave::api {
 
 struct Metrics {
-  static constexpr size_t kCodes = 17;  // the number of gRPC status codes
+  static constexpr size_t kGrpcCodeCount = 17;  // the number of gRPC status codes
   // The default latency buckets of gRPC's Prometheus exporters. Existing alert rules depend on these bounds.
   static constexpr Duration kLatencyBounds[] = {
       std::chrono::milliseconds(5),   std::chrono::milliseconds(10),   std::chrono::milliseconds(25),
@@ -30,7 +30,7 @@ struct Metrics {
     std::array<uint64_t, std::size(kLatencyBounds) + 1> calls{};
     Duration sum{};
   };
-  std::array<std::array<uint64_t, kCodes>, kMethodCount> requests{};
+  std::array<std::array<uint64_t, kGrpcCodeCount>, kMethodCount> requests{};
   std::array<uint64_t, kMethodCount> started{};
   std::array<LatencyHistogram, kMethodCount> latencies{};  // excludes calls that the client cancelled
   uint64_t leader_changes = 0;
@@ -50,7 +50,7 @@ struct Metrics {
   std::map<keyspace::ErrorId, uint64_t> promotions_refused;
 
   void count(Method method, uint32_t code, Duration took) {
-    if (code >= kCodes) code = 2;  // count invalid codes as UNKNOWN
+    if (code >= kGrpcCodeCount) code = 2;  // count invalid codes as UNKNOWN
     ++requests[static_cast<size_t>(method)][code];
     LatencyHistogram& handled = latencies[static_cast<size_t>(method)];
     size_t bucket = 0;

@@ -21,7 +21,7 @@ constexpr std::string_view kCodeNames[] = {
     "NotFound", "AlreadyExists",  "PermissionDenied", "ResourceExhausted", "FailedPrecondition",
     "Aborted",  "OutOfRange",     "Unimplemented",    "Internal",          "Unavailable",
     "DataLoss", "Unauthenticated"};
-static_assert(std::size(kCodeNames) == Metrics::kCodes);
+static_assert(std::size(kCodeNames) == Metrics::kGrpcCodeCount);
 
 double seconds(Duration duration) {
   return std::chrono::duration<double>(duration).count();
@@ -46,7 +46,7 @@ void add_calls(const Metrics& metrics, std::string& out) {
     if (metrics.started[method] == 0) continue;
     const std::string labels = method_labels(static_cast<Method>(method));
     started += fmt::format("grpc_server_started_total{{{}}} {}\n", labels, metrics.started[method]);
-    for (size_t code = 0; code < Metrics::kCodes; ++code) {
+    for (size_t code = 0; code < Metrics::kGrpcCodeCount; ++code) {
       const uint64_t count = metrics.requests[method][code];
       if (count == 0) continue;
       handled += fmt::format("grpc_server_handled_total{{grpc_code=\"{}\",{}}} {}\n", kCodeNames[code], labels, count);
@@ -236,14 +236,14 @@ void add_pools(const layers::Pools& pools, std::string& out) {
   if (pools.term() == Term()) return;
   const auto add = [&](std::string_view name, std::string_view help, auto lines) {
     out += fmt::format("# HELP conclave_pool_{0} {1}\n# TYPE conclave_pool_{0} gauge\n", name, help);
-    pools.each([&](const std::string& pool, const layers::Planner& planner) { lines(label(pool), planner); });
+    pools.for_each([&](const std::string& pool, const layers::Planner& planner) { lines(label(pool), planner); });
   };
   add("items", "Items of a pool.", [&](const std::string& pool, const layers::Planner& planner) {
     out += fmt::format("conclave_pool_items{{pool=\"{}\"}} {}\n", pool, planner.items());
   });
   add("items_asked_back", "Items that are to change their worker.",
       [&](const std::string& pool, const layers::Planner& planner) {
-        out += fmt::format("conclave_pool_items_asked_back{{pool=\"{}\"}} {}\n", pool, planner.asked_back());
+        out += fmt::format("conclave_pool_items_asked_back{{pool=\"{}\"}} {}\n", pool, planner.recalled_count());
       });
   add("items_unserved", "Items that have no worker, by the reason.",
       [&](const std::string& pool, const layers::Planner& planner) {
@@ -264,7 +264,7 @@ void add_queues(const layers::Queues& queues, Instant now, std::string& out) {
   if (queues.term() == Term()) return;
   using Summary = layers::Queues::Summary;
   std::vector<std::pair<std::string, Summary>> all;
-  queues.each([&](const std::string& queue, const Summary& standing) { all.emplace_back(label(queue), standing); });
+  queues.for_each([&](const std::string& queue, const Summary& standing) { all.emplace_back(label(queue), standing); });
   const auto add = [&](std::string_view name, std::string_view help, auto lines) {
     out += fmt::format("# HELP conclave_queue_{0} {1}\n# TYPE conclave_queue_{0} gauge\n", name, help);
     for (const auto& [queue, standing] : all) lines(queue, standing);
@@ -277,7 +277,7 @@ void add_queues(const layers::Queues& queues, Instant now, std::string& out) {
         "conclave_queue_tasks{{queue=\"{0}\",state=\"waiting\"}} {1}\n"
         "conclave_queue_tasks{{queue=\"{0}\",state=\"running\"}} {2}\n"
         "conclave_queue_tasks{{queue=\"{0}\",state=\"later\"}} {3}\n",
-        queue, standing.waiting, standing.running, standing.later);
+        queue, standing.waiting, standing.running, standing.delayed);
   });
   add("workers", "Sessions that take tasks from a queue.", [&](const std::string& queue, const Summary& standing) {
     out += fmt::format("conclave_queue_workers{{queue=\"{}\"}} {}\n", queue, standing.workers);
@@ -288,7 +288,7 @@ void add_queues(const layers::Queues& queues, Instant now, std::string& out) {
   add("longest_run_seconds", "For how long a worker has had a task, at most.",
       [&](const std::string& queue, const Summary& standing) {
         out += fmt::format("conclave_queue_longest_run_seconds{{queue=\"{}\"}} {:.1f}\n", queue,
-                           seconds_since(standing.longest_token));
+                           seconds_since(standing.longest_running_token));
       });
 }
 
@@ -428,7 +428,7 @@ std::string metrics_text(Context& context, const SessionsHost& sessions) {
   out += "# HELP conclave_requests_total Calls ended by this server, by method and gRPC code.\n";
   out += "# TYPE conclave_requests_total counter\n";
   for (size_t method = 0; method < kMethodCount; ++method) {
-    for (size_t code = 0; code < Metrics::kCodes; ++code) {
+    for (size_t code = 0; code < Metrics::kGrpcCodeCount; ++code) {
       const uint64_t count = context.metrics().requests[method][code];
       if (count == 0) continue;
       out += fmt::format("conclave_requests_total{{method=\"{}\",code=\"{}\"}} {}\n",

@@ -10,8 +10,8 @@ namespace conclave::api {
 
 // Adds the permissions that one request needs to `check`. A malformed request needs none, because its handler refuses
 // it.
-void add_needs(access::Check& check, Method method, ByteView message);
+void add_access_requirements(access::Check& check, Method method, ByteView message);
 // Adds the permissions that a session operation needs to `check`.
-void add_needs(access::Check& check, const v1::SessionRequest& request);
+void add_access_requirements(access::Check& check, const v1::SessionRequest& request);
 
 }  // namespace conclave::api

@@ -20,7 +20,7 @@ namespace {
 using keyspace::GrpcCode;
 using layers::Planner;
 
-constexpr uint32_t kListedMax = 1000;
+constexpr uint32_t kPageEntriesMax = 1000;
 // CreatePool polls this often for the feature level that pools need.
 constexpr int kFeatureLevelPollsMax = 40;
 constexpr Duration kFeatureLevelPollInterval = std::chrono::milliseconds(50);
@@ -33,7 +33,7 @@ v1::Error pool_not_found_error(const std::string& name) {
 
 void add_counts(const Planner& planner, v1::PoolDescription& out) {
   out.set_items(static_cast<int64_t>(planner.items()));
-  out.set_asked_back(static_cast<int64_t>(planner.asked_back()));
+  out.set_asked_back(static_cast<int64_t>(planner.recalled_count()));
   const Planner::Counts counts = planner.unserved();
   for (size_t why = 0; why < counts.size(); ++why) {
     size_t items = counts[why];
@@ -106,16 +106,17 @@ class CreatePoolCall final : public PoolCall<v1::CreatePool>, public TimerTarget
   }
   bool needs_pool() const override { return false; }
   bool run_pool_step(uint32_t&, const v1::PoolSettings& settings) override {
-    if (context().replica().feature_level() < layers::kPoolsLevel && ++feature_level_polls_ <= kFeatureLevelPollsMax) {
+    if (context().replica().feature_level() < layers::kPoolsFeatureLevel &&
+        ++feature_level_polls_ <= kFeatureLevelPollsMax) {
       // A new cluster reaches the feature level within moments, so wait for it.
       context().timers().set(*this, context().now() + kFeatureLevelPollInterval);
-    } else if (context().replica().feature_level() < layers::kPoolsLevel) {
+    } else if (context().replica().feature_level() < layers::kPoolsFeatureLevel) {
       fail(session_error(GrpcCode::kFailedPrecondition, "NOT_YET", "not all servers of the cluster know pools"));
     } else if (layers::is_queue(view(), pool())) {
       fail(session_error(GrpcCode::kFailedPrecondition, "IS_A_QUEUE", fmt::format("{} is a queue", pool())));
     } else if (!view().get(layers::pool_key(pool()))) {
       size_t count = 0;
-      pools().each([&](const std::string&, const Planner&) { ++count; });
+      pools().for_each([&](const std::string&, const Planner&) { ++count; });
       if (count >= layers::kPoolsMax) {
         fail(session_error(GrpcCode::kResourceExhausted, "TOO_MANY_POOLS", "the limit of 1,000 pools is reached"));
       } else {
@@ -163,7 +164,7 @@ class DescribePoolCall final : public PoolCall<v1::DescribePool> {
   bool run_pool_step(uint32_t& units, const v1::PoolSettings& settings) override {
     const Planner* const known = planner();
     if (known == nullptr) {
-      spend(units, units);
+      spend_budget(units, units);
       return false;  // the pool is still loading, so try again in the next turn
     }
     v1::PoolDescription out;
@@ -186,8 +187,8 @@ class DescribePoolCall final : public PoolCall<v1::DescribePool> {
     out.set_items(worker.held);
     out.set_asked_back(worker.leaving);
     out.set_weight(worker.weight);
-    out.set_has_left(!worker.serves);
-    if (!worker.serves) return out;
+    out.set_has_left(!worker.is_registered);
+    if (!worker.is_registered) return out;
     layers::WorkerRecord record;
     const keyspace::KeyspaceView state = view();
     const keyspace::Record* const found = state.record(layers::worker_record_key(pool(), worker.name));
@@ -204,7 +205,7 @@ class ListItemsCall final : public PoolCall<v1::ListItems> {
 
  protected:
   bool validate_request() override {
-    return check(request().count() <= kListedMax, "at most 1,000 items fit into one page");
+    return check(request().count() <= kPageEntriesMax, "at most 1,000 items fit into one page");
   }
   bool run_pool_step(uint32_t& units, const v1::PoolSettings&) override {
     const std::string prefix = layers::item_key(pool(), {});
@@ -212,10 +213,10 @@ class ListItemsCall final : public PoolCall<v1::ListItems> {
       scan_from_ = prefix + request().after() + (request().after().empty() ? "" : std::string(1, '\0'));
     const keyspace::KeyspaceView state = view();
     while (units > 0) {
-      spend(units, kKeysPerStep * kWorkUnitsPerItem);
+      spend_budget(units, kKeysPerStep * kWorkUnitsPerItem);
       const std::optional<std::string> next = layers::scan_below(
           state, prefix, scan_from_, kKeysPerStep,
-          [&](ByteView item, const keyspace::KeyValue& key) { return key.lease.is_set() || add(state, item); });
+          [&](ByteView item, const keyspace::KeyValue& key) { return key.lease.is_set() || add_to_page(state, item); });
       if (!next) {
         answer(list_.SerializeAsString());
         return true;
@@ -227,7 +228,7 @@ class ListItemsCall final : public PoolCall<v1::ListItems> {
 
  private:
   // Adds an item to the page. Returns false if the page is already full.
-  [[nodiscard]] bool add(const keyspace::KeyspaceView& state, ByteView item) {
+  [[nodiscard]] bool add_to_page(const keyspace::KeyspaceView& state, ByteView item) {
     v1::PoolItem out;
     out.set_item(std::string(is_utf8(item) ? item : "(no text)"));
     const std::optional<layers::OwnedItem> owner = layers::owner_of_item(state, pool(), item);
@@ -238,7 +239,7 @@ class ListItemsCall final : public PoolCall<v1::ListItems> {
       out.set_worker(owner->worker);
       out.set_token(owner->token.value());
       out.set_next(owner->next);
-      out.set_late(summary && summary->is_late);
+      out.set_late(summary && summary->is_recall_overdue);
     } else if (known == nullptr) {
       out.set_why(v1::BEING_LOOKED_AT);
     } else if (!summary) {
@@ -250,7 +251,7 @@ class ListItemsCall final : public PoolCall<v1::ListItems> {
       out.set_why(is_over ? v1::BEING_PLACED : summary->why);
       if (!is_over && summary->until != kNever) out.set_for_ms(to_milliseconds(summary->until - now));
     }
-    const int most = static_cast<int>(request().count() == 0 ? kListedMax : request().count());
+    const int most = static_cast<int>(request().count() == 0 ? kPageEntriesMax : request().count());
     if (list_.items_size() == most) {
       list_.set_more(true);
       return false;
@@ -277,17 +278,18 @@ class MoveItemCall final : public PoolCall<v1::MoveItem> {
     } else if (!owner) {
       fail(session_error(GrpcCode::kFailedPrecondition, "NOT_OWNED",
                          fmt::format("{} of {} has no owner to recall it from", item, pool())));
-    } else if (moved_.set_from(owner->worker); owner->worker == request().to() || owner->next == request().to()) {
+    } else if (move_response_.set_from(owner->worker);
+               owner->worker == request().to() || owner->next == request().to()) {
       done();
     } else {
       write_command(layers::encode_move(*owner, request().to()));
     }
     return true;
   }
-  void done() override { answer(moved_.SerializeAsString()); }
+  void done() override { answer(move_response_.SerializeAsString()); }
 
  private:
-  v1::ItemMoved moved_;
+  v1::ItemMoved move_response_;
 };
 
 class DrainWorkerCall final : public PoolCall<v1::DrainWorker> {
@@ -308,7 +310,7 @@ class DrainWorkerCall final : public PoolCall<v1::DrainWorker> {
     v1::WorkerDrained drained;
     if (const Planner* const known = planner()) {
       known->for_each_worker([&](const Planner::Worker& worker) {
-        if (worker.serves && worker.name == request().worker()) drained.set_items(worker.held);
+        if (worker.is_registered && worker.name == request().worker()) drained.set_items(worker.held);
       });
     }
     answer(drained.SerializeAsString());
@@ -323,17 +325,17 @@ class ListPoolsCall final : public InspectionCall {
  protected:
   void on_request(ByteView message) override {
     if (!parse_request(message, request_)) return;
-    if (check(request_.count() <= kListedMax, "at most 1,000 pools fit into one page")) read();
+    if (check(request_.count() <= kPageEntriesMax, "at most 1,000 pools fit into one page")) read();
   }
   bool run_step(uint32_t&) override {
-    const int most = static_cast<int>(request_.count() == 0 ? kListedMax : request_.count());
+    const int most = static_cast<int>(request_.count() == 0 ? kPageEntriesMax : request_.count());
     const std::string from =
         layers::pool_key(request_.after()) + (request_.after().empty() ? "" : std::string(1, '\0'));
     v1::PoolList list;
-    (void)view().scan(keyspace::KeyRange::of(from, layers::claim_prefix_end(layers::kPoolKeys)), 2 * kListedMax,
-                      [&](const keyspace::KeyValue& key) {
-                        const std::string name(key.key.substr(layers::kPoolKeys.size()));
-                        if (!check_caller().need_read_name(name).allows()) return true;
+    (void)view().scan(keyspace::KeyRange::of(from, layers::claim_prefix_end(layers::kPoolKeyPrefix)),
+                      2 * kPageEntriesMax, [&](const keyspace::KeyValue& key) {
+                        const std::string name(key.key.substr(layers::kPoolKeyPrefix.size()));
+                        if (!check_caller().require_read_name(name).allows()) return true;
                         if (list.pools_size() == most) {
                           list.set_more(true);
                           return false;

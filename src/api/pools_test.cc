@@ -60,7 +60,7 @@ class PoolsTest : public ::testing::Test {
 
   Cluster cluster_;
   UnaryClient calls_{cluster_, 7};
-  UnaryClient others_{cluster_, 8};
+  UnaryClient other_client_{cluster_, 8};
 };
 
 TEST_F(PoolsTest, ItemsAreServedAndDescribed) {
@@ -94,8 +94,8 @@ TEST_F(PoolsTest, OperatorsMoveDrainAndDelete) {
   EXPECT_EQ(create("orders")->outcome(), "OK");
   cluster_.put("orders/a", "");
   EXPECT_EQ(serve(calls_, "w1"), "OK");
-  EXPECT_EQ(others_.open(), "OK");
-  EXPECT_EQ(serve(others_, "w2"), "OK");
+  EXPECT_EQ(other_client_.open(), "OK");
+  EXPECT_EQ(serve(other_client_, "w2"), "OK");
   cluster_.settle();
   EXPECT_TRUE(move("a", "w3").find("NO_WORKER") != std::string::npos);
   EXPECT_TRUE(move("b", "w2").find("NOT_OWNED") != std::string::npos);
@@ -120,7 +120,7 @@ TEST_F(PoolsTest, OperatorsMoveDrainAndDelete) {
   end.set_name("orders");
   EXPECT_EQ(cluster_.call("/conclave.v1.Pools/Delete", end)->outcome(), "OK");
   EXPECT_TRUE(create("orders")->outcome().find("POOL_DIFFERS") != std::string::npos);
-  EXPECT_EQ(give_back(others_, "a", items().items(0).token()), "OK");
+  EXPECT_EQ(give_back(other_client_, "a", items().items(0).token()), "OK");
   cluster_.settle();
   v1::DescribePool gone;
   gone.set_name("orders");

@@ -21,21 +21,21 @@ constexpr uint32_t kListedMax = 1000;
 constexpr uint32_t kKeysPerStep = 128;
 constexpr uint32_t kWorkUnitsPerTask = 4;
 // These limit one Retry command, which copies the payloads of dead tasks.
-constexpr size_t kRetriedBytes = size_t{1} << 20;
-constexpr size_t kRetriedMax = 128;
+constexpr size_t kRetryBatchBytes = size_t{1} << 20;
+constexpr size_t kRetryBatchTasksMax = 128;
 
 v1::QueueDescription describe(const Queues& queues, const keyspace::KeyspaceView& view, Instant now,
                               const std::string& name) {
   v1::QueueDescription out;
   out.set_name(name);
-  const std::string dead = layers::item_key(layers::dead_queue(name), {});
+  const std::string dead = layers::item_key(layers::dead_letter_queue_name(name), {});
   const std::string end = layers::claim_prefix_end(dead);
   out.set_dead(view.count(keyspace::KeyRange::of(dead, end)));
   const std::optional<Queues::Summary> summary = queues.summary(name);
   if (!summary) return out;
   out.set_waiting(static_cast<int64_t>(summary->waiting));
   out.set_running(static_cast<int64_t>(summary->running));
-  out.set_later(static_cast<int64_t>(summary->later));
+  out.set_later(static_cast<int64_t>(summary->delayed));
   out.set_workers(static_cast<int64_t>(summary->workers));
   if (summary->oldest != Revision()) out.set_oldest_ms(to_milliseconds(queues.age_of(now, summary->oldest)));
   const std::string owned = layers::owned_key(name, summary->longest);
@@ -98,7 +98,7 @@ class DescribeQueueCall final : public QueueCall<v1::DescribeQueue> {
   bool run_step(uint32_t& units) override {
     if (!check_queue()) return true;
     if (!queues().summary(queue())) {
-      spend(units, units);
+      spend_budget(units, units);
       return false;  // the queue is still loading, so try again in the next turn
     }
     answer(describe(queues(), view(), context().now(), queue()).SerializeAsString());
@@ -117,10 +117,10 @@ class ListTasksCall final : public QueueCall<v1::ListTasks> {
       scan_from_ = prefix + request().after() + (request().after().empty() ? "" : std::string(1, '\0'));
     const keyspace::KeyspaceView state = view();
     while (units > 0) {
-      spend(units, kKeysPerStep * kWorkUnitsPerTask);
+      spend_budget(units, kKeysPerStep * kWorkUnitsPerTask);
       const std::optional<std::string> next = layers::scan_below(
           state, prefix, scan_from_, kKeysPerStep, [&](ByteView name, const keyspace::KeyValue& key) {
-            return key.lease.is_set() || !layers::is_item_name(name) || add(state, name, key);
+            return key.lease.is_set() || !layers::is_item_name(name) || add_to_page(state, name, key);
           });
       if (!next) {
         answer(list_.SerializeAsString());
@@ -133,7 +133,7 @@ class ListTasksCall final : public QueueCall<v1::ListTasks> {
 
  private:
   // Adds a task to the page. Returns false if the page is already full.
-  [[nodiscard]] bool add(const keyspace::KeyspaceView& state, ByteView name, const keyspace::KeyValue& key) {
+  [[nodiscard]] bool add_to_page(const keyspace::KeyspaceView& state, ByteView name, const keyspace::KeyValue& key) {
     const int most = static_cast<int>(request().count() == 0 ? kListedMax : request().count());
     if (list_.tasks_size() == most) {
       list_.set_more(true);
@@ -169,11 +169,11 @@ class RetryTasksCall final : public QueueCall<v1::RetryTasks> {
   bool run_step(uint32_t& units) override {
     const keyspace::KeyspaceView state = view();
     while (units > 0) {
-      spend(units, kKeysPerStep * kWorkUnitsPerTask);
+      spend_budget(units, kKeysPerStep * kWorkUnitsPerTask);
       next_.reset();
       layers::CommandBuilder command;
       retries_in_flight_ = 0;
-      for (const std::string& name : names(state)) {
+      for (const std::string& name : next_retry_batch(state)) {
         if (layers::add_retry(state, queue(), name, command)) ++retries_in_flight_;
       }
       if (retries_in_flight_ > 0) {
@@ -191,28 +191,28 @@ class RetryTasksCall final : public QueueCall<v1::RetryTasks> {
 
  private:
   // Returns the next batch of task names to retry.
-  [[nodiscard]] std::vector<std::string> names(const keyspace::KeyspaceView& state) {
+  [[nodiscard]] std::vector<std::string> next_retry_batch(const keyspace::KeyspaceView& state) {
     if (!request().task().empty()) return {request().task()};
     std::vector<std::string> out;
     if (is_scanning_failures_) {
       const std::string prefix = layers::task_record_key(queue(), {});
-      state.scan_records(prefix, scan_from_, kRetriedMax, [&](ByteView key, const keyspace::Record&) {
+      state.scan_records(prefix, scan_from_, kRetryBatchTasksMax, [&](ByteView key, const keyspace::Record&) {
         out.emplace_back(key.substr(prefix.size()));
         return true;
       });
-      if (out.size() == kRetriedMax) next_ = prefix + out.back() + '\0';
+      if (out.size() == kRetryBatchTasksMax) next_ = prefix + out.back() + '\0';
       return out;
     }
-    const std::string prefix = layers::item_key(layers::dead_queue(queue()), {});
+    const std::string prefix = layers::item_key(layers::dead_letter_queue_name(queue()), {});
     size_t bytes = 0;
     next_ = layers::scan_below(state, prefix, scan_from_.empty() ? prefix : scan_from_, kKeysPerStep,
                                [&](ByteView name, const keyspace::KeyValue& key) {
-                                 if (bytes > kRetriedBytes) return false;
+                                 if (bytes > kRetryBatchBytes) return false;
                                  bytes += key.value.size();
                                  out.emplace_back(name);
                                  return true;
                                });
-    if (bytes > kRetriedBytes) next_ = prefix + out.back() + '\0';
+    if (bytes > kRetryBatchBytes) next_ = prefix + out.back() + '\0';
     return out;
   }
   // Moves on to the next batch. If there is none, it sends the response and returns false.
@@ -250,7 +250,7 @@ class DeleteQueueCall final : public QueueCall<v1::DeleteQueue> {
     if (!check_queue()) return true;
     const std::optional<Queues::Summary> summary = queues().summary(queue());
     if (!summary) {
-      spend(units, units);
+      spend_budget(units, units);
       return false;
     }
     if (summary->workers > 0 || summary->running > 0) {
@@ -279,11 +279,11 @@ class ListQueuesCall final : public InspectionCall {
     const int most = static_cast<int>(request_.count() == 0 ? kListedMax : request_.count());
     const std::string from =
         layers::queue_key(request_.after()) + (request_.after().empty() ? "" : std::string(1, '\0'));
-    const std::string end = layers::claim_prefix_end(layers::kQueueKeys);
+    const std::string end = layers::claim_prefix_end(layers::kQueueKeyPrefix);
     v1::QueueList list;
     (void)view().scan(keyspace::KeyRange::of(from, end), 2 * kListedMax, [&](const keyspace::KeyValue& key) {
-      const std::string name(key.key.substr(layers::kQueueKeys.size()));
-      if (!check_caller().need_read_name(name).allows()) return true;
+      const std::string name(key.key.substr(layers::kQueueKeyPrefix.size()));
+      if (!check_caller().require_read_name(name).allows()) return true;
       if (list.queues_size() == most) {
         list.set_more(true);
         return false;

@@ -44,7 +44,7 @@ class QueuesTest : public ::testing::Test {
     return calls_.operate("Queues/Done", request)->outcome();
   }
   template <class Answer, class Request>
-  Answer ask(const std::string& method, Request request) {
+  Answer call_method(const std::string& method, Request request) {
     if constexpr (requires { request.set_queue(""); }) {
       request.set_queue("emails");
     } else {
@@ -55,7 +55,7 @@ class QueuesTest : public ::testing::Test {
 
   Cluster cluster_;
   UnaryClient calls_{cluster_, 7};
-  UnaryClient others_{cluster_, 8};
+  UnaryClient other_client_{cluster_, 8};
 };
 
 TEST_F(QueuesTest, TasksAreTakenAndDone) {
@@ -70,7 +70,7 @@ TEST_F(QueuesTest, TasksAreTakenAndDone) {
   EXPECT_EQ(taken.tasks(0).task().value(), "hello");
   cluster_.put("emails/b", "");
   cluster_.settle();
-  EXPECT_EQ(ask<v1::QueueDescription>("Describe", v1::DescribeQueue()).waiting(), 1) << "it takes no more";
+  EXPECT_EQ(call_method<v1::QueueDescription>("Describe", v1::DescribeQueue()).waiting(), 1) << "it takes no more";
   // A second Take returns the task that the session already has.
   const auto again = take(calls_)->answer<v1::TasksTaken>();
   ASSERT_EQ(again.tasks_size(), 1);
@@ -89,7 +89,7 @@ TEST_F(QueuesTest, WhoWaitsInVainIsGivenNothingAfterwards) {
   cluster_.settle();
   cluster_.put("emails/a", "");
   cluster_.settle();
-  EXPECT_EQ(ask<v1::QueueDescription>("Describe", v1::DescribeQueue()).waiting(), 1);
+  EXPECT_EQ(call_method<v1::QueueDescription>("Describe", v1::DescribeQueue()).waiting(), 1);
 }
 
 TEST_F(QueuesTest, OperatorsSeeWhatFailedAndHaveItTriedAgain) {
@@ -97,15 +97,15 @@ TEST_F(QueuesTest, OperatorsSeeWhatFailedAndHaveItTriedAgain) {
   cluster_.put("emails/b", "");
   const auto first = take(calls_)->answer<v1::TasksTaken>();
   EXPECT_EQ(failed(first.tasks(0))->answer<v1::TaskEnded>().again(), true);
-  const auto tasks = ask<v1::TaskList>("Tasks", v1::ListTasks());
+  const auto tasks = call_method<v1::TaskList>("Tasks", v1::ListTasks());
   ASSERT_EQ(tasks.tasks_size(), 2);
   EXPECT_EQ(tasks.tasks(0).state(), v1::LATER);
   EXPECT_EQ(tasks.tasks(0).attempts(), 1U);
   EXPECT_EQ(tasks.tasks(0).error(), "no such address");
-  EXPECT_EQ(ask<v1::QueueDescription>("Describe", v1::DescribeQueue()).later(), 1);
-  EXPECT_EQ(ask<v1::TasksRetried>("Retry", v1::RetryTasks()).tasks(), 1);
+  EXPECT_EQ(call_method<v1::QueueDescription>("Describe", v1::DescribeQueue()).later(), 1);
+  EXPECT_EQ(call_method<v1::TasksRetried>("Retry", v1::RetryTasks()).tasks(), 1);
   cluster_.settle();
-  EXPECT_EQ(ask<v1::QueueDescription>("Describe", v1::DescribeQueue()).waiting(), 2);
+  EXPECT_EQ(call_method<v1::QueueDescription>("Describe", v1::DescribeQueue()).waiting(), 2);
   v1::RetryTasks one;
   one.set_queue("emails");
   one.set_task("b");
@@ -118,9 +118,9 @@ TEST_F(QueuesTest, OperatorsSeeWhatFailedAndHaveItTriedAgain) {
     (void)failed(taken.tasks(0), 0);
     cluster_.settle();
   }
-  EXPECT_EQ(ask<v1::QueueDescription>("Describe", v1::DescribeQueue()).dead(), 1);
-  EXPECT_EQ(ask<v1::TasksRetried>("Retry", v1::RetryTasks()).tasks(), 1);
-  EXPECT_EQ(ask<v1::TaskList>("Tasks", v1::ListTasks()).tasks_size(), 2);
+  EXPECT_EQ(call_method<v1::QueueDescription>("Describe", v1::DescribeQueue()).dead(), 1);
+  EXPECT_EQ(call_method<v1::TasksRetried>("Retry", v1::RetryTasks()).tasks(), 1);
+  EXPECT_EQ(call_method<v1::TaskList>("Tasks", v1::ListTasks()).tasks_size(), 2);
 }
 
 TEST_F(QueuesTest, AQueueIsForgottenOnceNobodyUsesIt) {
@@ -138,10 +138,10 @@ TEST_F(QueuesTest, AQueueIsForgottenOnceNobodyUsesIt) {
 
 // The job runs for four hours of simulated time.
 TEST_F(QueuesTest, AJobStaysWithItsWorkerForAsLongAsThatLives) {
-  EXPECT_EQ(others_.open(), "OK");
+  EXPECT_EQ(other_client_.open(), "OK");
   cluster_.put("emails/a", "");
   const auto taken = take(calls_)->answer<v1::TasksTaken>();
-  const auto rival = take(others_);
+  const auto rival = take(other_client_);
   const auto keep_alive = [&](UnaryClient& calls) {
     v1::KeepSession request;
     *request.mutable_identity() = calls.identity();
@@ -150,12 +150,12 @@ TEST_F(QueuesTest, AJobStaysWithItsWorkerForAsLongAsThatLives) {
   for (Duration passed{}; passed < 4h; passed += 5s) {
     cluster_.advance(5s);
     ASSERT_EQ(keep_alive(calls_), "OK");
-    ASSERT_EQ(keep_alive(others_), "OK");
+    ASSERT_EQ(keep_alive(other_client_), "OK");
     ASSERT_EQ(rival->outcome(), "open");
   }
   for (int i = 0; i < 3 && rival->outcome() == "open"; ++i) {
     cluster_.advance(4s);
-    EXPECT_EQ(keep_alive(others_), "OK");
+    EXPECT_EQ(keep_alive(other_client_), "OK");
   }
   ASSERT_EQ(rival->outcome(), "OK") << "the worker is gone";
   EXPECT_GT(rival->answer<v1::TasksTaken>().tasks(0).task().token(), taken.tasks(0).task().token());
@@ -215,7 +215,7 @@ TEST_F(QueuesTest, TheLeaseOfADelayDoesNotExistForEtcdClients) {
   EXPECT_EQ(call("LeaseKeepAlive")->answer<etcdserverpb::LeaseKeepAliveResponse>().ttl(), 0);
   EXPECT_EQ(call("LeaseTimeToLive")->answer<etcdserverpb::LeaseTimeToLiveResponse>().ttl(), -1);
   EXPECT_EQ(call("LeaseRevoke")->outcome(), "5 etcdserver: requested lease not found");
-  EXPECT_EQ(ask<v1::QueueDescription>("Describe", v1::DescribeQueue()).later(), 1);
+  EXPECT_EQ(call_method<v1::QueueDescription>("Describe", v1::DescribeQueue()).later(), 1);
 }
 
 }  // namespace

@@ -49,7 +49,7 @@ void ReplicaRequests::forget(node::RequestId request_id) {
 void ReplicaRequests::write(node::RequestId request_id, const Permit& permit, keyspace::CommandHeader header,
                             ByteView body) {
   slots_[static_cast<uint32_t>(request_id)].is_checked = permit.is_checked();
-  permit.stamp(header, gate_.rules().number());
+  permit.stamp(header, gate_.rules().version());
   replica_.write(clock_.now(), request_id, header, body);
 }
 

@@ -18,7 +18,7 @@ using layers::kReservedKeys;
 }
 
 // Returns whether a put, delete or either branch of a transaction would write reserved keys. A delete that merely spans
-// the reserved range counts only if that range contains keys.
+// the reserved range counts only if a reserved key exists.
 [[nodiscard]] bool writes_reserved(const keyspace::Keyspace& keyspace, keyspace::CommandKind kind, ByteView canonical);
 
 }  // namespace conclave::api

@@ -8,19 +8,20 @@
 namespace conclave::api {
 namespace {
 
-using What = v1::SessionRequest::WhatCase;
+using OperationKind = v1::SessionRequest::WhatCase;
 
 // Responses to Open, Attach and Close are matched by session alone. All others also have a sequence number.
-bool has_sequence(What operation) {
-  return operation != What::kOpen && operation != What::kAttach && operation != What::kClose;
+bool has_sequence(OperationKind operation) {
+  return operation != OperationKind::kOpen && operation != OperationKind::kAttach && operation != OperationKind::kClose;
 }
-bool attaches(What operation) {
-  return operation == What::kOpen || operation == What::kAttach;
+bool attaches_session(OperationKind operation) {
+  return operation == OperationKind::kOpen || operation == OperationKind::kAttach;
 }
 // Returns whether requests of this kind are tracked until their response.
-bool expects_response(What operation) {
-  return operation != What::kKeepAlive && operation != What::kDetach && operation != What::kObserve &&
-         operation != What::kStopObserving && operation != What::WHAT_NOT_SET;
+bool expects_response(OperationKind operation) {
+  return operation != OperationKind::kKeepAlive && operation != OperationKind::kDetach &&
+         operation != OperationKind::kObserve && operation != OperationKind::kStopObserving &&
+         operation != OperationKind::WHAT_NOT_SET;
 }
 
 }  // namespace
@@ -49,37 +50,38 @@ void SessionStreams::deliver() {
   delivering_ = false;
 }
 
-size_t SessionStreams::unanswered(StreamId stream) const {
+size_t SessionStreams::unanswered_count(StreamId stream) const {
   const auto found = streams_.find(stream);
-  return found == streams_.end() ? 0 : found->second.waiting.size();
+  return found == streams_.end() ? 0 : found->second.pending_operations.size();
 }
 
-size_t SessionStreams::attaching(StreamId stream) const {
+size_t SessionStreams::pending_attach_count(StreamId stream) const {
   const auto found = streams_.find(stream);
-  return found == streams_.end() ? 0 : found->second.attaching;
+  return found == streams_.end() ? 0 : found->second.pending_attach_count;
 }
 
 bool SessionStreams::track_request(StreamId id, const v1::SessionRequest& request) {
   Stream& stream = streams_.at(id);
   if (request.has_detach()) abandon_operations(stream, request.session());
-  const What operation = request.what_case();
+  const OperationKind operation = request.what_case();
   if (!expects_response(operation)) return true;
-  if (stream.waiting.size() >= kSessionOperationsMax) {
+  if (stream.pending_operations.size() >= kSessionOperationsMax) {
     REACHED(session_operations_refused);
-    count(operation, kOverloadedReason);
+    count_operation(operation, kOverloadedReason);
     return false;
   }
-  if (attaches(operation)) ++stream.attaching;
-  stream.waiting.emplace(std::pair(request.session(), has_sequence(operation) ? request.sequence() : 0), operation);
+  if (attaches_session(operation)) ++stream.pending_attach_count;
+  stream.pending_operations.emplace(std::pair(request.session(), has_sequence(operation) ? request.sequence() : 0),
+                                    operation);
   return true;
 }
 
 // Forgets the pending operations of a session that has left the stream, because they will get no response.
 void SessionStreams::abandon_operations(Stream& stream, int64_t session) {
-  const auto first = stream.waiting.lower_bound({session, 1});
-  const auto last = stream.waiting.upper_bound({session, UINT64_MAX});
-  for (auto at = first; at != last; ++at) count(at->second, "UNANSWERED");
-  stream.waiting.erase(first, last);
+  const auto first = stream.pending_operations.lower_bound({session, 1});
+  const auto last = stream.pending_operations.upper_bound({session, UINT64_MAX});
+  for (auto at = first; at != last; ++at) count_operation(at->second, "UNANSWERED");
+  stream.pending_operations.erase(first, last);
 }
 
 // Matches a response with its request. Notifications match no request and are ignored.
@@ -89,14 +91,14 @@ void SessionStreams::track_response(Stream& stream, const v1::SessionResponse& r
       !response.has_closed()) {
     return;
   }
-  const auto found = stream.waiting.find({response.session(), response.sequence()});
-  if (found == stream.waiting.end()) return;
-  if (attaches(found->second)) --stream.attaching;
-  count(found->second, response.has_error() ? std::string_view(response.error().reason()) : "OK");
-  stream.waiting.erase(found);
+  const auto found = stream.pending_operations.find({response.session(), response.sequence()});
+  if (found == stream.pending_operations.end()) return;
+  if (attaches_session(found->second)) --stream.pending_attach_count;
+  count_operation(found->second, response.has_error() ? std::string_view(response.error().reason()) : "OK");
+  stream.pending_operations.erase(found);
 }
 
-void SessionStreams::count(What operation, std::string_view outcome) {
+void SessionStreams::count_operation(OperationKind operation, std::string_view outcome) {
   Outcomes& outcomes = outcomes_[v1::SessionRequest::descriptor()->FindFieldByNumber(operation)->name()];
   ++outcomes.try_emplace(std::string(outcome)).first->second;
 }

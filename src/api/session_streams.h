@@ -40,9 +40,9 @@ class SessionStreams {
   void deliver();
 
   // Counts the stream's unanswered requests, except keep-alives.
-  [[nodiscard]] size_t unanswered(StreamId stream) const;
+  [[nodiscard]] size_t unanswered_count(StreamId stream) const;
   // Counts the stream's unanswered Open and Attach requests.
-  [[nodiscard]] size_t attaching(StreamId stream) const;
+  [[nodiscard]] size_t pending_attach_count(StreamId stream) const;
   // The total backlog of all streams whose clients read slowly.
   [[nodiscard]] size_t& held_bytes() { return held_bytes_; }
   [[nodiscard]] size_t held_bytes() const { return held_bytes_; }
@@ -56,13 +56,13 @@ class SessionStreams {
     Call* call = nullptr;
     // The unanswered requests, by session and sequence number. Open, Attach and Close have sequence number zero and are
     // answered in order.
-    std::multimap<std::pair<int64_t, uint64_t>, v1::SessionRequest::WhatCase> waiting;
-    size_t attaching = 0;
+    std::multimap<std::pair<int64_t, uint64_t>, v1::SessionRequest::WhatCase> pending_operations;
+    size_t pending_attach_count = 0;
   };
 
   void track_response(Stream& stream, const v1::SessionResponse& response);
   void abandon_operations(Stream& stream, int64_t session);
-  void count(v1::SessionRequest::WhatCase operation, std::string_view outcome);
+  void count_operation(v1::SessionRequest::WhatCase operation, std::string_view outcome);
 
   std::map<StreamId, Stream> streams_;
   std::deque<std::pair<StreamId, v1::SessionResponse>> outbox_;

@@ -53,7 +53,7 @@ v1::Error error_of(const v1::SessionEnded& ended) {
   }
 }
 
-v1::Error overloaded(std::string_view why) {
+v1::Error overloaded_error(std::string_view why) {
   return session_error(GrpcCode::kResourceExhausted, kOverloadedReason, why);
 }
 
@@ -76,7 +76,7 @@ class PushCall : public StreamCall, public SessionsHost::Listener {
   // Ends the call and returns false if there are too many streams.
   [[nodiscard]] bool open_stream() {
     stream_ = host_.open(*this, this);
-    if (!stream_) fail(overloaded("this server has too many session streams"));
+    if (!stream_) fail(overloaded_error("this server has too many session streams"));
     return stream_.has_value();
   }
   using StreamCall::fail;
@@ -96,7 +96,7 @@ class PushCall : public StreamCall, public SessionsHost::Listener {
     const bool is_one_of_many = held > kStreamBytesQueuedMax && host_.streams().held_bytes() > kSessionStreamsBytesMax;
     if (held <= kSessionStreamBytesMax && !is_one_of_many) return true;
     REACHED(session_stream_not_read);
-    fail(overloaded(kSlowReaderMessage));
+    fail(overloaded_error(kSlowReaderMessage));
     return false;
   }
   void on_closed() override {
@@ -120,12 +120,12 @@ class SessionStreamCall final : public PushCall {
   void on_admitted(ByteView message) override {
     if (!is_open() || (!stream() && !open_stream())) return;
     if (requests_.empty() && can_process_request()) {
-      take(message);
+      handle_request(message);
       return;
     }
     if (requests_.size() >= kSessionRequestsWaitingMax) {
       REACHED(session_requests_refused);
-      fail(overloaded(kSlowReaderMessage));
+      fail(overloaded_error(kSlowReaderMessage));
       return;
     }
     requests_.emplace_back(message);
@@ -143,7 +143,7 @@ class SessionStreamCall final : public PushCall {
   void on_response(v1::SessionResponse&& response) override {
     // End the stream if the observer has lost its permission. The client reconnects, and its new Observe is refused.
     if (response.has_leadership() && !response.has_error() &&
-        !check_caller().need_read_name(response.leadership().name()).allows()) {
+        !check_caller().require_read_name(response.leadership().name()).allows()) {
       fail(ErrorId::kLeaderChanged);
       return;
     }
@@ -164,9 +164,9 @@ class SessionStreamCall final : public PushCall {
  private:
   [[nodiscard]] bool can_process_request() {
     return wire().queued_bytes() < kStreamBytesQueuedMax &&
-           host().streams().attaching(*stream()) < kSessionAttachmentsMax;
+           host().streams().pending_attach_count(*stream()) < kSessionAttachmentsMax;
   }
-  void take(ByteView message) {
+  void handle_request(ByteView message) {
     v1::SessionRequest request;
     if (!request.ParseFromArray(message.data(), static_cast<int>(message.size()))) {
       fail(session_error(ErrorId::kMalformed));
@@ -182,14 +182,14 @@ class SessionStreamCall final : public PushCall {
       const std::string message = std::move(requests_.front());
       requests_.pop_front();
       request_bytes_ -= message.size();
-      take(message);
+      handle_request(message);
     }
     is_processing_ = false;
     if (is_open() && account_backlog()) end_if_answered();
   }
   void end_if_answered() {
     if (!half_closed_ || !requests_.empty() || keep_alives_ > 0) return;
-    if (!stream() || host().streams().unanswered(*stream()) == 0) finish({});
+    if (!stream() || host().streams().unanswered_count(*stream()) == 0) finish({});
   }
 
   std::deque<std::string> requests_;  // requests that are queued by flow control
@@ -335,7 +335,7 @@ class SessionCall : public UnaryCall, public SessionsHost::Listener {
  private:
   [[nodiscard]] bool open_stream() {
     stream_ = host_.open(*this, this);
-    if (!stream_) fail(overloaded("this server has too many session streams"));
+    if (!stream_) fail(overloaded_error("this server has too many session streams"));
     return stream_.has_value();
   }
 
@@ -482,7 +482,7 @@ class WaitingCall : public SessionCall {
   virtual void granted(const std::vector<v1::ClaimState>& claims) = 0;
 
  private:
-  [[nodiscard]] bool wants(const std::string& name) {
+  [[nodiscard]] bool requests_name(const std::string& name) {
     const auto& names = request().acquire().names();
     return request().has_campaign() ? request().campaign().name() == name : std::ranges::count(names, name) > 0;
   }
@@ -492,7 +492,7 @@ class WaitingCall : public SessionCall {
   }
   void on_grant(const v1::Granted& granted) {
     if (!is_claimed_) {
-      if (wants(granted.name())) early_grants_[granted.name()] = granted.token();
+      if (requests_name(granted.name())) early_grants_[granted.name()] = granted.token();
       return;
     }
     for (v1::ClaimState& claim : claims_) {
@@ -583,19 +583,19 @@ class TakeCall final : public SessionCall, public TimerTarget {
     const v1::Items& items = response.items();
     if (std::ranges::count(request().consume().queues(), items.pool()) == 0) return;
     for (const v1::OwnedItem& task : items.yours()) {
-      v1::TakenTask& taken = *taken_.add_tasks();
+      v1::TakenTask& taken = *taken_tasks_.add_tasks();
       taken.set_queue(items.pool());
       *taken.mutable_task() = task;
     }
     if (items.whole() && !items.more()) listed_queues_.insert(items.pool());
     stop_if_done();
   }
-  void applied(const keyspace::Reply&) override { answer(taken_.SerializeAsString()); }
+  void applied(const keyspace::Reply&) override { answer(taken_tasks_.SerializeAsString()); }
   void refused(ErrorId error) override {
     if (is_hung_up_) return;
     // The session already owns these tasks, so return them despite the error.
-    if (taken_.tasks_size() > 0) {
-      answer(taken_.SerializeAsString());
+    if (taken_tasks_.tasks_size() > 0) {
+      answer(taken_tasks_.SerializeAsString());
     } else {
       fail(session_error(error));
     }
@@ -615,14 +615,14 @@ class TakeCall final : public SessionCall, public TimerTarget {
   void stop_if_done() {
     const bool is_known =
         !listed_queues_.empty() && listed_queues_.size() == static_cast<size_t>(request().consume().queues_size());
-    if (is_known && (has_timed_out_ || taken_.tasks_size() > 0)) stop_consuming();
+    if (is_known && (has_timed_out_ || taken_tasks_.tasks_size() > 0)) stop_consuming();
   }
   // If a task was assigned, the same command has already deleted the consumer's record.
   void stop_consuming() {
     if (std::exchange(is_stopping_, true)) return;
     const std::string record = layers::consumer_record_key(LeaseId(request().session()));
     if (context().keyspace().record(record) == nullptr && !is_hung_up_) {
-      answer(taken_.SerializeAsString());
+      answer(taken_tasks_.SerializeAsString());
       return;
     }
     const std::string command = layers::CommandBuilder().erase_record(record).build();
@@ -630,7 +630,7 @@ class TakeCall final : public SessionCall, public TimerTarget {
             {.kind = keyspace::CommandKind::kInternal}, command);
   }
 
-  v1::TasksTaken taken_;
+  v1::TasksTaken taken_tasks_;
   std::set<std::string> listed_queues_;  // the queues whose task lists have arrived
   bool has_timed_out_ = false;
   bool is_stopping_ = false;

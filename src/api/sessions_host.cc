@@ -204,7 +204,7 @@ access::Check SessionsHost::check_caller(StreamId stream) {
 std::optional<layers::Refusal> SessionsHost::check_access(StreamId stream, const v1::SessionRequest& request,
                                                           bool is_fresh) {
   access::Check check = check_caller(stream);
-  add_needs(check, request);
+  add_access_requirements(check, request);
   if (!check.allows()) {
     if (Call* const call = streams_.call_of(stream); call != nullptr && is_fresh) call->record_denial(check);
     return layers::refusal_of(check.error());
@@ -230,7 +230,7 @@ bool SessionsHost::may_work(SessionId session, ByteView name) {
   if (!rules.enabled()) return true;
   const keyspace::Tables& tables = context_.keyspace().tables();
   access::Check check(tables, rules.rights(keyspace::user_of_session(tables, session)));
-  return check.need_read_name(name).need_write_name(name).allows();
+  return check.require_read_name(name).require_write_name(name).allows();
 }
 
 // ---- The remaining functions of SessionsBackend ----
@@ -249,7 +249,7 @@ std::string SessionsHost::hash_of(ByteView secret) const {
 
 void SessionsHost::send(StreamId stream, v1::SessionResponse&& response) {
   // A worker that lost its right still learns which items it has to give back, but not their values.
-  if (response.has_items() && !check_caller(stream).need_read_name(response.items().pool()).allows()) {
+  if (response.has_items() && !check_caller(stream).require_read_name(response.items().pool()).allows()) {
     for (v1::OwnedItem& item : *response.mutable_items()->mutable_yours()) {
       item.clear_value();
       item.set_large(true);

@@ -22,10 +22,10 @@ class Sha256 {
   [[nodiscard]] std::string finish();
 
  private:
-  struct Free {
+  struct DigestContextDeleter {
     void operator()(EVP_MD_CTX* context) const { EVP_MD_CTX_free(context); }
   };
-  std::unique_ptr<EVP_MD_CTX, Free> context_;
+  std::unique_ptr<EVP_MD_CTX, DigestContextDeleter> context_;
 };
 
 }  // namespace conclave::api

@@ -25,7 +25,7 @@ void StreamCall::on_rules_changed() {
 }
 
 void StreamCall::on_caller_checked() {
-  const bool has_token = caller().kind == Caller::Kind::kLogin || caller().kind == Caller::Kind::kToken;
+  const bool has_token = caller().kind == Caller::Kind::kVerifiedLogin || caller().kind == Caller::Kind::kToken;
   if (!has_token || std::exchange(has_started_confirmation_, true)) return;
   token_confirmation_.request_id = context().requests().register_waiter(token_confirmation_);
   context().requests().read(token_confirmation_.request_id);
@@ -33,7 +33,7 @@ void StreamCall::on_caller_checked() {
 
 void StreamCall::TokenConfirmation::on_ready(node::RequestId) {
   request_id = 0;
-  if (call_.check_caller().rights() != nullptr) call_.caller().kind = Caller::Kind::kConfirmed;
+  if (call_.check_caller().rights() != nullptr) call_.caller().kind = Caller::Kind::kVerifiedUser;
 }
 
 // If the read round fails, the stream's next request starts another.

@@ -14,13 +14,13 @@ void StreamPump::remove(keyspace::WatchStream& stream) {
   owners_.erase(found);
   if (!owner->queued_) return;
   owner->queued_ = false;
-  std::erase(ready_, owner);
+  std::erase(ready_owners_, owner);
 }
 
 void StreamPump::wake(StreamOwner& owner) {
   if (owner.queued_) return;
   owner.queued_ = true;
-  ready_.push_back(&owner);
+  ready_owners_.push_back(&owner);
 }
 
 bool StreamPump::wake(const keyspace::WatchStream& stream) {
@@ -32,9 +32,9 @@ bool StreamPump::wake(const keyspace::WatchStream& stream) {
 
 void StreamPump::run(keyspace::WatchHub& hub, uint32_t units) {
   for (const keyspace::WatchStream* stream : hub.take_ready()) (void)wake(*stream);
-  while (units > 0 && !ready_.empty()) {
-    StreamOwner* owner = ready_.front();
-    ready_.pop_front();
+  while (units > 0 && !ready_owners_.empty()) {
+    StreamOwner* owner = ready_owners_.front();
+    ready_owners_.pop_front();
     owner->queued_ = false;
     const uint32_t share = std::min(units, kFairShareUnits);
     uint32_t left = share;

@@ -33,12 +33,12 @@ class StreamPump {
 
   // Runs the scheduled streams and those that `hub` reports as ready, round-robin.
   void run(keyspace::WatchHub& hub, uint32_t units);
-  [[nodiscard]] bool has_work() const { return !ready_.empty(); }
+  [[nodiscard]] bool has_work() const { return !ready_owners_.empty(); }
   [[nodiscard]] size_t size() const { return owners_.size(); }
 
  private:
   std::unordered_map<const keyspace::WatchStream*, StreamOwner*> owners_;
-  std::deque<StreamOwner*> ready_;
+  std::deque<StreamOwner*> ready_owners_;
 };
 
 }  // namespace conclave::api

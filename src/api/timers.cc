@@ -4,7 +4,7 @@ namespace conclave::api {
 
 void Timers::set(TimerTarget& target, Instant at) {
   stop(target);
-  target.timer_ = {at, ++serial_};
+  target.timer_ = {at, ++timer_sequence_};
   timers_.emplace(*target.timer_, &target);
 }
 

@@ -30,7 +30,7 @@ class Timers {
 
  private:
   std::map<std::pair<Instant, uint64_t>, TimerTarget*> timers_;
-  uint64_t serial_ = 0;
+  uint64_t timer_sequence_ = 0;
 };
 
 }  // namespace conclave::api

@@ -8,26 +8,27 @@
 namespace conclave::api {
 namespace {
 
-constexpr Duration kSigningTime = std::chrono::hours(24);
+constexpr Duration kKeySigningPeriod = std::chrono::hours(24);
 constexpr Duration kKeyTtl = std::chrono::hours(48);
 constexpr Duration kRenewalInterval = std::chrono::hours(1);
 
 }  // namespace
 
 std::optional<std::string> TokenKeys::sign(const access::User& user) {
-  const bool is_published = context_.keyspace().record(access::token_key_record(key_)) != nullptr;
+  const bool is_published = context_.keyspace().record(access::token_key_record(key_lease_)) != nullptr;
   if (!is_published || context_.now() >= signs_until_) return std::nullopt;
-  return access::sign_token({.key = key_, .user = user.id, .since = user.since}, private_key_);
+  return access::sign_token({.key = key_lease_, .user = user.id, .credentials_revision = user.credentials_revision},
+                            private_key_);
 }
 
 TokenKeys::WaitId TokenKeys::await_key(std::function<void(keyspace::ErrorId)> done) {
-  waiting_.emplace(++last_wait_id_, std::move(done));
+  key_waiters_.emplace(++last_wait_id_, std::move(done));
   context_.request_turn();
   return last_wait_id_;
 }
 
 void TokenKeys::turn_end(Instant now) {
-  if (!waiting_.empty() && publish_request_id_ == 0) publish(now);
+  if (!key_waiters_.empty() && publish_request_id_ == 0) publish_key(now);
   VerifiedTokens& tokens = context_.gate().tokens();
   if (std::vector<LeaseId> used = tokens.take_used_keys(); !used.empty()) {
     context_.requests().keep_alive(context_.requests().register_waiter(*this), std::move(used));
@@ -39,13 +40,13 @@ void TokenKeys::turn_end(Instant now) {
   }
 }
 
-void TokenKeys::publish(Instant now) {
-  key_ = context_.choose_lease();
+void TokenKeys::publish_key(Instant now) {
+  key_lease_ = context_.choose_lease();
   private_key_ = context_.secret_bytes(access::kPrivateKeyBytes);
-  signs_until_ = now + kSigningTime;
+  signs_until_ = now + kKeySigningPeriod;
   layers::CommandBuilder command;
-  command.grant(key_, to_milliseconds(kKeyTtl))
-      .put_record(access::token_key_record(key_), access::public_key_of(private_key_), key_);
+  command.grant(key_lease_, to_milliseconds(kKeyTtl))
+      .put_record(access::token_key_record(key_lease_), access::public_key_of(private_key_), key_lease_);
   publish_request_id_ = context_.requests().register_waiter(*this);
   context_.requests().write(publish_request_id_, Permit::of_cluster(), {.kind = keyspace::CommandKind::kInternal},
                             command.build());
@@ -62,8 +63,8 @@ void TokenKeys::on_refused(node::RequestId request_id, keyspace::ErrorId error) 
 
 void TokenKeys::on_published(keyspace::ErrorId error) {
   publish_request_id_ = 0;
-  for (const WaitId last = last_wait_id_; !waiting_.empty() && waiting_.begin()->first <= last;) {
-    waiting_.extract(waiting_.begin()).mapped()(error);
+  for (const WaitId last = last_wait_id_; !key_waiters_.empty() && key_waiters_.begin()->first <= last;) {
+    key_waiters_.extract(key_waiters_.begin()).mapped()(error);
   }
 }
 

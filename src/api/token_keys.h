@@ -20,7 +20,7 @@ class TokenKeys final : public Waiter {
   [[nodiscard]] std::optional<std::string> sign(const access::User& user);
   // Calls `done` asynchronously once a key has been published, or with an error if publishing failed.
   [[nodiscard]] WaitId await_key(std::function<void(keyspace::ErrorId)> done);
-  void cancel(WaitId id) { waiting_.erase(id); }
+  void cancel(WaitId id) { key_waiters_.erase(id); }
 
   void turn_end(Instant now);
 
@@ -29,15 +29,15 @@ class TokenKeys final : public Waiter {
   void on_refused(node::RequestId request_id, keyspace::ErrorId error) override;
 
  private:
-  void publish(Instant now);
+  void publish_key(Instant now);
   void on_published(keyspace::ErrorId error);
 
   Context& context_;
-  LeaseId key_;
+  LeaseId key_lease_;
   std::string private_key_;
   Instant signs_until_{};
   node::RequestId publish_request_id_ = 0;
-  std::map<WaitId, std::function<void(keyspace::ErrorId)>> waiting_;
+  std::map<WaitId, std::function<void(keyspace::ErrorId)>> key_waiters_;
   WaitId last_wait_id_ = 0;
   Instant next_renewals_{};
 };

@@ -7,7 +7,8 @@ namespace {
 constexpr size_t kTokensMax = 2 * 7 * access::kUsersMax;
 
 Caller login_of(const access::TokenClaims& claims) {
-  return {.kind = Caller::Kind::kLogin, .user = claims.user, .since = claims.since};
+  return {
+      .kind = Caller::Kind::kVerifiedLogin, .user = claims.user, .credentials_revision = claims.credentials_revision};
 }
 
 }  // namespace

@@ -17,10 +17,10 @@ namespace conclave::api {
 
 class VerifiedTokens {
  public:
-  // Returns a kLogin caller if the token is cached, and an unverified kToken caller otherwise.
+  // Returns a kVerifiedLogin caller if the token is cached, and an unverified kToken caller otherwise.
   [[nodiscard]] Caller caller_of(std::string_view token) const;
-  // Verifies a kToken caller and changes it to kLogin or kInvalid. If the signing key is unknown, the caller stays
-  // unverified, because this server may lag.
+  // Verifies a kToken caller and changes it to kVerifiedLogin or kInvalid. If the signing key is unknown, the caller
+  // stays unverified, because this server may lag.
   void verify(const keyspace::Keyspace& keyspace, Caller& caller);
   void clear();
   // Returns the signing keys of newly verified tokens. Each key is returned once until clear() is called.

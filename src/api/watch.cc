@@ -77,8 +77,8 @@ class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceLi
   bool is_still_authorized() override {
     access::Check check = check_caller();
     if (check.allows_everything()) return true;
-    stream_->each_range([&check](const keyspace::KeyRange& range) { check.need_read(range); });
-    for (const Request& request : waiting_) add_needs(check, Method::kWatch, request.message);
+    stream_->each_range([&check](const keyspace::KeyRange& range) { check.require_read(range); });
+    for (const Request& request : queued_requests_) add_access_requirements(check, Method::kWatch, request.message);
     return check.allows();
   }
   void on_closed() override {
@@ -88,7 +88,7 @@ class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceLi
     slow_reader_timeout_.stop();
     context().requests().forget(std::exchange(catch_up_request_id_, 0));
     stream_.reset();
-    waiting_.clear();
+    queued_requests_.clear();
     StreamCall::on_closed();
   }
 
@@ -112,18 +112,18 @@ class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceLi
   };
 
   void receive(ByteView message, ErrorId denial) {
-    if (waiting_.empty() && accepts_requests()) {
-      take(message, denial);
+    if (queued_requests_.empty() && accepts_requests()) {
+      handle_request(message, denial);
       return;
     }
     if (!is_open()) return;
-    waiting_bytes_ += message.size();
-    if (waiting_.size() >= kWatchRequestsWaitingMax || waiting_bytes_ > kWatchRequestBytesWaitingMax) {
+    queued_request_bytes_ += message.size();
+    if (queued_requests_.size() >= kWatchRequestsWaitingMax || queued_request_bytes_ > kWatchRequestBytesWaitingMax) {
       REACHED(watch_requests_refused);
       fail(ErrorId::kTooManyRequests);
       return;
     }
-    waiting_.push_back({.message = std::string(message), .denial = denial});
+    queued_requests_.push_back({.message = std::string(message), .denial = denial});
   }
 
   bool send_events(uint32_t& units) {
@@ -152,11 +152,11 @@ class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceLi
     return catch_up_request_id_ == 0 && stream_->accepts_requests();
   }
   void process_queued_requests() {
-    while (is_open() && !waiting_.empty() && accepts_requests()) {
-      const Request request = std::move(waiting_.front());
-      waiting_.pop_front();
-      waiting_bytes_ -= request.message.size();
-      take(request.message, request.denial);
+    while (is_open() && !queued_requests_.empty() && accepts_requests()) {
+      const Request request = std::move(queued_requests_.front());
+      queued_requests_.pop_front();
+      queued_request_bytes_ -= request.message.size();
+      handle_request(request.message, request.denial);
     }
   }
 
@@ -169,7 +169,7 @@ class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceLi
     }
   }
 
-  void take(ByteView message, ErrorId denial) {
+  void handle_request(ByteView message, ErrorId denial) {
     if (denial != ErrorId::kNone) return stream_->refuse(cancel_reason_of(denial));
     etcdserverpb::WatchRequest request;
     if (!request.ParseFromArray(message.data(), static_cast<int>(message.size()))) {
@@ -214,8 +214,8 @@ class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceLi
   ProgressTimer progress_timer_;
   SlowReaderTimeout slow_reader_timeout_;
   node::RequestId catch_up_request_id_ = 0;
-  std::deque<Request> waiting_;
-  size_t waiting_bytes_ = 0;
+  std::deque<Request> queued_requests_;
+  size_t queued_request_bytes_ = 0;
 };
 
 // Refuses a stream that exceeds kWatchStreamsMax.

@@ -294,7 +294,7 @@ TEST_F(WatchTest, ManyStreamsShareATurn) {
     cluster_.turn(server);
     while (!server.writes.empty()) {
       server.replica->on_storage(cluster_.clock.instant,
-                                 node::Persisted{.group = Cluster::kGroup, .sequence = server.writes.front()});
+                                 node::WritePersisted{.group = Cluster::kGroup, .sequence = server.writes.front()});
       server.writes.pop_front();
     }
     const auto served = std::ranges::count_if(streams, [](const auto& stream) { return stream->sent.size() == 2; });

@@ -103,7 +103,7 @@ class AccessCommands {
     return kOk;
   }
 
-  int why() {
+  int explain_access() {
     const std::string& action = arguments_.action;
     Keys keys = keys_of(arguments_);
     if (action == "lock" || action == "elect") {
@@ -405,7 +405,7 @@ void add_access(CLI::App& app, int& exit_code) {
   verb("enable", "enable access control; the user root must exist", &AccessCommands::enable);
   verb("disable", "allow everything to everybody; users and roles are kept", &AccessCommands::disable);
   verb("status", "show whether access control is enabled", &AccessCommands::status).output();
-  verb("why", "explain whether a user may do something; exit code 1 if not", &AccessCommands::why)
+  verb("why", "explain whether a user may do something; exit code 1 if not", &AccessCommands::explain_access)
       .user()
       .action("ACTION", {"get", "put", "del", "watch", "lock", "elect", "read", "write", "readwrite"})
       .keys()

@@ -30,13 +30,13 @@ double milliseconds(Duration duration) {
 
 // The warm-up is not measured. It lets connections open and caches fill.
 Duration warm_up_duration(const BenchOptions& options) {
-  return std::clamp<Duration>(options.length / 10, 200ms, 2s);
+  return std::clamp<Duration>(options.run_duration / 10, 200ms, 2s);
 }
 
 void print(const BenchOptions& options, const BenchMeter& meter, bool json) {
-  const double seconds = std::chrono::duration<double>(options.length).count();
+  const double seconds = std::chrono::duration<double>(options.run_duration).count();
   const double rate = static_cast<double>(meter.operations) / seconds;
-  const auto at = [&](double share) { return milliseconds(meter.latency.at(share)); };
+  const auto at = [&](double share) { return milliseconds(meter.latency.quantile(share)); };
   fmt::print("{}: {:.0f}/s in {:.1f} s; p50 {:.3f} ms, p90 {:.3f}, p99 {:.3f}, p99.9 {:.3f}, max {:.3f}; {} errors\n",
              options.workload, rate, seconds, at(0.5), at(0.9), at(0.99), at(0.999), milliseconds(meter.latency.max()),
              meter.errors);
@@ -62,7 +62,7 @@ int run(const BenchOptions& options, bool json, std::unique_ptr<BenchLoad> (*mak
       load->begin();
       const Instant from = loop.now() + warm_up_duration(options);
       loop.call_at(from, [&] { context.meter().measuring = true; });
-      loop.call_at(from + options.length, [&] {
+      loop.call_at(from + options.run_duration, [&] {
         context.meter().measuring = false;
         loop.stop();
       });
@@ -108,7 +108,7 @@ struct Arguments {
 
 }  // namespace
 
-void BenchMeter::failed(const net::GrpcStatus& status) {
+void BenchMeter::record_failure(const net::GrpcStatus& status) {
   if (first_error.empty()) first_error = fmt::format("{} (gRPC code {})", status.message, status.code);
   if (measuring) ++errors;
   // The session loads rewrite the error message, so check the status code too.
@@ -130,7 +130,7 @@ void BenchContext::call(size_t client, std::string_view path, std::string_view r
   channel(client).call(path, request, kCallTimeout,
                        [this, next = std::move(next)](const net::GrpcStatus& status, ByteView response) mutable {
                          if (status.ok()) return next(true, response);
-                         meter_.failed(status);
+                         meter_.record_failure(status);
                          loop_.call_at(loop_.now() + kPauseAfterFailure,
                                        [next = std::move(next)]() mutable { next(false, {}); });
                        });
@@ -165,7 +165,7 @@ void add_bench(CLI::App& app, int& exit_code) {
   const auto verb = [&](const char* name, const char* text, std::unique_ptr<BenchLoad> (*make)(BenchContext&)) {
     CLI::App* added = bench->add_subcommand(name, text);
     add_connection_flags(*added, arguments->common);
-    add_duration(*added, "--for", options.length, "how long to measure, after a short warm-up (default 10s)");
+    add_duration(*added, "--for", options.run_duration, "how long to measure, after a short warm-up (default 10s)");
     added->add_option("--connections", options.connections, "connections, spread over the endpoints (default 16)")
         ->check(CLI::Range(1, 10'000));
     added->add_flag("--json", arguments->json, "print the results as one line of JSON");
@@ -178,7 +178,7 @@ void add_bench(CLI::App& app, int& exit_code) {
       BenchOptions& given = arguments->options;
       given.endpoints = std::move(*parsed);
       if (given.workload.empty()) given.workload = name;
-      if (given.length <= Duration::zero()) {
+      if (given.run_duration <= Duration::zero()) {
         exit_code = report({kUsage, "--for must be positive", ""});
         return;
       }
@@ -213,7 +213,7 @@ void add_bench(CLI::App& app, int& exit_code) {
   locks->add_option("--workload", options.workload, "own or contended")->check(CLI::IsMember({"own", "contended"}));
   CLI::App* queue = verb("queue", "put and complete tasks, with 64 in flight per worker", make_queue_load);
   queue->add_option("--clients", options.clients, "workers (default 16)")->check(CLI::Range(1, 10'000));
-  queue->add_option("--waiting", options.waiting, "the number of tasks kept waiting (default 1000)")
+  queue->add_option("--waiting", options.backlog_tasks, "the number of tasks kept waiting (default 1000)")
       ->check(CLI::Range(0, 10'000'000));
   queue->add_option("--value-bytes", options.value_bytes, "the task size in bytes (default 64)")
       ->check(CLI::Range(0, 1 << 16));

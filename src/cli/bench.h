@@ -21,11 +21,11 @@ struct BenchOptions {
   std::string workload;
   size_t clients = 16;
   size_t connections = 16;
-  Duration length = std::chrono::seconds(10);
+  Duration run_duration = std::chrono::seconds(10);
   size_t keys = 100'000;
   size_t value_bytes = 64;
   size_t watchers = 1000;
-  size_t waiting = 1000;  // the number of tasks kept waiting in the queue
+  size_t backlog_tasks = 1000;  // the number of tasks kept waiting in the queue
   uint64_t seed = 1;
 };
 
@@ -43,7 +43,7 @@ struct BenchMeter {
     ++operations;
     latency.add(took);
   }
-  void failed(const net::GrpcStatus& status);
+  void record_failure(const net::GrpcStatus& status);
 };
 
 // The loop, channels and meter that the clients of a run share. It is not thread-safe.

@@ -27,7 +27,7 @@ constexpr std::string_view kWatchPath = "/etcdserverpb.Watch/Watch";
 
 // The leases must outlast the run, because they are never renewed.
 int64_t lease_seconds(const BenchOptions& options) {
-  return 120 + std::chrono::ceil<std::chrono::seconds>(options.length).count();
+  return 120 + std::chrono::ceil<std::chrono::seconds>(options.run_duration).count();
 }
 
 // Returns a positive lease id that is very unlikely to be in use.
@@ -226,12 +226,13 @@ class WatchLoad final : public BenchLoad {
         context_.options().watchers,
         [this](size_t index, std::function<void()> done) {
           auto call = context_.channel(index).open(
-              kWatchPath, {.on_message =
-                               [this, created = false, done = std::move(done)](ByteView message) mutable {
-                                 if (!std::exchange(created, true)) return done();
-                                 if (has_events(message)) on_delivered();
-                               },
-                           .on_finished = [this](const net::GrpcStatus& status) { context_.meter().failed(status); }});
+              kWatchPath,
+              {.on_message =
+                   [this, created = false, done = std::move(done)](ByteView message) mutable {
+                     if (!std::exchange(created, true)) return done();
+                     if (has_events(message)) on_delivered();
+                   },
+               .on_finished = [this](const net::GrpcStatus& status) { context_.meter().record_failure(status); }});
           call->send(request_);
           calls_.push_back(std::move(call));
         },

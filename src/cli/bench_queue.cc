@@ -35,7 +35,7 @@ class QueueLoad final : public BenchLoad {
     streams_.resize(std::min(context.options().connections, context.options().clients));
     for (size_t i = 0; i < context.options().clients; ++i) {
       const auto session = static_cast<int64_t>(random.next() >> 1 | 1);
-      workers_.push_back({.session = session, .opened = {}, .began = {}});
+      workers_.push_back({.session = session, .on_opened = {}, .start_times = {}});
       by_session_.emplace(session, i);
     }
   }
@@ -43,11 +43,12 @@ class QueueLoad final : public BenchLoad {
   void prepare(std::function<void()> ready) override {
     for (size_t i = 0; i < streams_.size(); ++i) {
       streams_[i] = context_.channel(i).open(
-          kSessionPath, {.on_message = [this](ByteView message) { on_message(message); },
-                         .on_finished = [this](const net::GrpcStatus& status) { context_.meter().failed(status); }});
+          kSessionPath,
+          {.on_message = [this](ByteView message) { on_message(message); },
+           .on_finished = [this](const net::GrpcStatus& status) { context_.meter().record_failure(status); }});
     }
-    const size_t waiting = context_.options().waiting + kCapacity * workers_.size();
-    context_.for_each((waiting + kPutBatchSize - 1) / kPutBatchSize,
+    const size_t backlog_tasks = context_.options().backlog_tasks + kCapacity * workers_.size();
+    context_.for_each((backlog_tasks + kPutBatchSize - 1) / kPutBatchSize,
                       [this](size_t index, std::function<void()> done) { put_task_batch(index, std::move(done)); },
                       [this, ready = std::move(ready)]() mutable {
                         ready_ = std::move(ready);
@@ -60,8 +61,8 @@ class QueueLoad final : public BenchLoad {
   struct Worker {
     int64_t session = 0;
     uint64_t sequence = 0;
-    std::function<void()> opened;
-    std::unordered_map<uint64_t, Instant> began;  // keyed by the sequence number of the task's done request
+    std::function<void()> on_opened;
+    std::unordered_map<uint64_t, Instant> start_times;  // keyed by the sequence number of the task's done request
   };
 
   [[nodiscard]] std::string next_task() { return fmt::format("{}/{:010}", queue_, ++task_count_); }
@@ -78,11 +79,11 @@ class QueueLoad final : public BenchLoad {
     context_.for_each(
         workers_.size(),
         [this](size_t index, std::function<void()> done) {
-          workers_[index].opened = std::move(done);
+          workers_[index].on_opened = std::move(done);
           v1::SessionRequest request;
           request.set_session(workers_[index].session);
           request.mutable_open()->set_secret(std::string(16, 's'));
-          request.mutable_open()->set_ttl_ms(to_milliseconds(2min + context_.options().length));
+          request.mutable_open()->set_ttl_ms(to_milliseconds(2min + context_.options().run_duration));
           request.mutable_open()->set_description("conclave bench queue");
           send(index, request);
         },
@@ -116,24 +117,25 @@ class QueueLoad final : public BenchLoad {
     if (found == by_session_.end()) return;
     Worker& worker = workers_[found->second];
     if (response.has_error() || response.has_ended()) {
-      context_.meter().failed({.code = response.error().code(), .message = "a session: " + response.error().message()});
-    } else if (response.has_opened() && worker.opened) {
-      std::exchange(worker.opened, nullptr)();
+      context_.meter().record_failure(
+          {.code = response.error().code(), .message = "a session: " + response.error().message()});
+    } else if (response.has_opened() && worker.on_opened) {
+      std::exchange(worker.on_opened, nullptr)();
     } else if (response.has_items()) {
-      for (const v1::OwnedItem& task : response.items().yours()) end(found->second, task);
+      for (const v1::OwnedItem& task : response.items().yours()) complete_task(found->second, task);
       if (response.items().yours_size() > 0 && ready_) std::exchange(ready_, nullptr)();
     } else if (response.has_task_ended()) {
-      const auto began = worker.began.extract(response.sequence());
-      if (!began.empty()) context_.meter().done(context_.now() - began.mapped());
+      const auto start_times = worker.start_times.extract(response.sequence());
+      if (!start_times.empty()) context_.meter().done(context_.now() - start_times.mapped());
       put(found->second);
     }
   }
-  void end(size_t index, const v1::OwnedItem& task) {
+  void complete_task(size_t index, const v1::OwnedItem& task) {
     v1::SessionRequest request = operation_of(workers_[index]);
     request.mutable_done()->set_queue(queue_);
     request.mutable_done()->set_task(task.item());
     request.mutable_done()->set_token(task.token());
-    workers_[index].began[request.sequence()] = context_.now();
+    workers_[index].start_times[request.sequence()] = context_.now();
     send(index, request);
   }
   void put(size_t client) {

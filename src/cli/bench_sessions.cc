@@ -44,8 +44,9 @@ class SessionLockLoad final : public BenchLoad {
   void prepare(std::function<void()> ready) override {
     for (size_t i = 0; i < streams_.size(); ++i) {
       streams_[i] = context_.channel(i).open(
-          kSessionPath, {.on_message = [this](ByteView message) { on_message(message); },
-                         .on_finished = [this](const net::GrpcStatus& status) { context_.meter().failed(status); }});
+          kSessionPath,
+          {.on_message = [this](ByteView message) { on_message(message); },
+           .on_finished = [this](const net::GrpcStatus& status) { context_.meter().record_failure(status); }});
     }
     context_.for_each(
         clients_.size(),
@@ -57,7 +58,7 @@ class SessionLockLoad final : public BenchLoad {
           v1::OpenSession& open = *request.mutable_open();
           open.set_session(client.session);
           open.set_secret(std::string(16, 's'));
-          open.set_ttl_ms(to_milliseconds(2min + context_.options().length));
+          open.set_ttl_ms(to_milliseconds(2min + context_.options().run_duration));
           open.set_description("conclave bench locks");
           send(client);
         },
@@ -77,20 +78,20 @@ class SessionLockLoad final : public BenchLoad {
     uint64_t sequence = 0;
     v1::SessionRequest request;  // the pending request, kept for retries
     int64_t token = 0;           // zero while the client waits for the lock
-    Instant from{};
+    Instant acquire_started_at{};
     std::function<void()> opened;
   };
 
   void send(Client& client) { streams_[client.stream]->send(client.request.SerializeAsString()); }
-  void operate(Client& client) {
+  void send_operation(Client& client) {
     client.request.Clear();
     client.request.set_session(client.session);
     client.request.set_sequence(++client.sequence);
   }
   void acquire(Client& client) {
-    client.from = context_.now();
+    client.acquire_started_at = context_.now();
     client.token = 0;
-    operate(client);
+    send_operation(client);
     client.request.mutable_acquire()->add_names(client.name);
     send(client);
   }
@@ -102,7 +103,7 @@ class SessionLockLoad final : public BenchLoad {
       const Instant now = context_.now();
       context_.meter().done(now - std::exchange(last_grant_, now));
     }
-    operate(client);
+    send_operation(client);
     client.request.mutable_release()->set_name(client.name);
     client.request.mutable_release()->set_token(token);
     send(client);
@@ -124,15 +125,15 @@ class SessionLockLoad final : public BenchLoad {
     } else if (response.has_granted()) {
       granted(client, response.granted().token());
     } else if (response.has_ended()) {
-      context_.meter().failed({.code = 14, .message = "a session was ended or handed over"});
+      context_.meter().record_failure({.code = 14, .message = "a session was ended or handed over"});
     } else if (response.has_released() && response.sequence() == client.sequence) {
-      if (!contended_) context_.meter().done(context_.now() - client.from);
+      if (!contended_) context_.meter().done(context_.now() - client.acquire_started_at);
       acquire(client);
     }
   }
   // Retries a request that was definitely not applied. After any other error, this client stops.
   void on_error(Client& client, const v1::SessionResponse& response) {
-    context_.meter().failed({.code = response.error().code(), .message = response.error().message()});
+    context_.meter().record_failure({.code = response.error().code(), .message = response.error().message()});
     const std::string& reason = response.error().reason();
     if (response.sequence() != client.request.sequence()) return;
     if (reason != client::reason::kNoQuorum && reason != client::reason::kOverloaded) return;

@@ -27,11 +27,11 @@ Result<void> ChildSupervisor::start(const std::string& name, std::vector<std::st
   const auto child =
       Child::start({.command = std::move(command), .environment = std::move(environment), .gets_terminal = false});
   if (!child) return std::unexpected(child.error());
-  running_[name] = {.pid = child->pid(), .limit = run_max_ > Duration() ? boot_now() + run_max_ : kNever};
+  running_[name] = {.pid = child->pid(), .run_deadline = run_max_ > Duration() ? boot_now() + run_max_ : kNever};
   return {};
 }
 
-void ChildSupervisor::end(RunningChild& running, int signal) {
+void ChildSupervisor::stop_child(RunningChild& running, int signal) {
   if (signal == SIGTERM && std::exchange(running.is_terminated, true)) return;
   if (signal == SIGKILL && std::exchange(running.is_killed, true)) return;
   kill(-running.pid, signal);
@@ -40,11 +40,11 @@ void ChildSupervisor::end(RunningChild& running, int signal) {
 
 void ChildSupervisor::terminate(const std::string& name) {
   const auto found = running_.find(name);
-  if (found != running_.end()) end(found->second, SIGTERM);
+  if (found != running_.end()) stop_child(found->second, SIGTERM);
 }
 
 void ChildSupervisor::kill_all() {
-  for (auto& [name, running] : running_) end(running, SIGKILL);
+  for (auto& [name, running] : running_) stop_child(running, SIGKILL);
 }
 
 std::vector<ChildSupervisor::ExitedChild> ChildSupervisor::reap_exited() {
@@ -68,12 +68,12 @@ std::vector<ChildSupervisor::ExitedChild> ChildSupervisor::reap_exited() {
 Instant ChildSupervisor::signal_overdue(Instant now) {
   Instant next = kNever;
   for (auto& [name, running] : running_) {
-    if (now >= running.limit) {
+    if (now >= running.run_deadline) {
       const bool was_warned = std::exchange(running.ran_too_long, true);
-      end(running, was_warned ? SIGKILL : SIGTERM);
-      running.limit = was_warned ? kNever : now + grace_;
+      stop_child(running, was_warned ? SIGKILL : SIGTERM);
+      running.run_deadline = was_warned ? kNever : now + grace_;
     }
-    next = std::min(next, running.limit);
+    next = std::min(next, running.run_deadline);
   }
   return next;
 }
@@ -92,8 +92,8 @@ Instant ChildSupervisor::enforce_deadlines(Instant now, Instant deadline) {
     if (!running.is_terminated) {
       print_progress(fmt::format("terminating '{}': the session could not be renewed in time", name));
     }
-    end(running, SIGTERM);
-    if (now >= kill_at) end(running, SIGKILL);
+    stop_child(running, SIGTERM);
+    if (now >= kill_at) stop_child(running, SIGKILL);
   }
   return now >= kill_at ? now + 100ms : kill_at;
 }

@@ -41,12 +41,12 @@ class ChildSupervisor {
  private:
   struct RunningChild {
     pid_t pid = 0;
-    Instant limit = kNever;
+    Instant run_deadline = kNever;
     bool ran_too_long = false;
     bool is_terminated = false;
     bool is_killed = false;
   };
-  static void end(RunningChild& running, int signal);
+  static void stop_child(RunningChild& running, int signal);
   // Returns when the next signal is due.
   [[nodiscard]] Instant signal_overdue(Instant now);
 

@@ -35,7 +35,7 @@ class ConfigTest : public ::testing::Test {
     }
     return {};
   }
-  [[nodiscard]] std::string where(const std::string& name) const {
+  [[nodiscard]] std::string source_of(const std::string& name) const {
     for (const Setting& setting : settings_) {
       if (setting.name == name) return setting.value + " from " + setting.where;
     }
@@ -56,23 +56,23 @@ TEST_F(ConfigTest, FlagsWinOverTheEnvironmentThatOverTheFileThatOverTheDefault) 
   EXPECT_EQ(parse("client_listen = 'f:1'\nsnapshot_log_mib = 7\n"), "");
   EXPECT_EQ(listen_, "e:1");
   EXPECT_EQ(mib_, 7U);
-  EXPECT_EQ(where("client_listen"), "e:1 from CONCLAVE_CLIENT_LISTEN");
-  EXPECT_EQ(where("snapshot_log_mib"), "7 from " + path_ + ":2");
-  EXPECT_EQ(where("insecure_plaintext"), "false from default");
+  EXPECT_EQ(source_of("client_listen"), "e:1 from CONCLAVE_CLIENT_LISTEN");
+  EXPECT_EQ(source_of("snapshot_log_mib"), "7 from " + path_ + ":2");
+  EXPECT_EQ(source_of("insecure_plaintext"), "false from default");
   EXPECT_EQ(parse("client_listen = 'f:1'\ninsecure_plaintext = true\n", "--client-listen c:1 --snapshot-log-mib 9"),
             "");
   EXPECT_EQ(listen_, "c:1");
   EXPECT_EQ(mib_, 9U);
   EXPECT_TRUE(plain_);
-  EXPECT_EQ(where("client_listen"), "c:1 from --client-listen");
-  EXPECT_EQ(where("insecure_plaintext"), "true from " + path_ + ":2");
+  EXPECT_EQ(source_of("client_listen"), "c:1 from --client-listen");
+  EXPECT_EQ(source_of("insecure_plaintext"), "true from " + path_ + ":2");
 }
 
 TEST_F(ConfigTest, AFlagMayBeSwitchedOffInTheEnvironment) {
   environment_["CONCLAVE_INSECURE_PLAINTEXT"] = "false";
   EXPECT_EQ(parse("insecure_plaintext = true"), "");
   EXPECT_FALSE(plain_);
-  EXPECT_EQ(where("snapshot_log_mib"), "64 from default");
+  EXPECT_EQ(source_of("snapshot_log_mib"), "64 from default");
 }
 
 TEST_F(ConfigTest, ErrorsNameTheirLine) {

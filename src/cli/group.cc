@@ -72,7 +72,7 @@ class HealthCheck {
   ~HealthCheck() { kill_check(); }
 
   [[nodiscard]] bool is_healthy() const { return is_healthy_; }
-  [[nodiscard]] Instant next() const { return command_.empty() ? kNever : next_check_at_; }
+  [[nodiscard]] Instant next_check_at() const { return command_.empty() ? kNever : next_check_at_; }
   // `ended` has the exit codes of reaped processes. Returns true if the health state has changed.
   [[nodiscard]] bool step(const std::map<pid_t, int>& ended) {
     if (command_.empty()) return false;
@@ -148,7 +148,7 @@ class JoinCommand {
       if (code) break;
       const Instant again =
           membership_ || !check_.is_healthy() || has_left_permanently_ ? kNever : boot_now() + kRetryDelay;
-      const Wakeup wakeup = waiter_.wait(std::min(check_.next(), again), !child_);
+      const Wakeup wakeup = waiter_.wait(std::min(check_.next_check_at(), again), !child_);
       if (is_termination_signal(wakeup.signal) || wakeup.input_ended) {
         // Leave the group before stopping the command, so that no new clients are sent to it.
         has_left_permanently_ = true;
@@ -202,19 +202,20 @@ class JoinCommand {
     membership_.reset();
     if (reason != client::reason::kReplaced && reason != client::reason::kDeleted) session_.reset();
     // When rejoining, wait for the name instead of taking it from another session.
-    if_free_ = true;
+    join_only_if_name_free_ = true;
   }
 
   std::optional<int> join() {
     if (!session_ && !open_session()) {
       if (refusal_) return give_up(*refusal_);
-      if (child_ || waits_for_alarm_ || boot_now() < connect_deadline_) return {};
+      if (child_ || is_blocked_by_cluster_alarm_ || boot_now() < connect_deadline_) return {};
       return report({kUnavailable, failure_, ""});
     }
     if (!pending_join_) {
       pending_join_ = std::make_shared<PendingResult>();
       session_->join(
-          arguments_.group, arguments_.member, arguments_.value, {.if_free = if_free_, .cancel = cancel_.get_token()},
+          arguments_.group, arguments_.member, arguments_.value,
+          {.if_free = join_only_if_name_free_, .cancel = cancel_.get_token()},
           [&waiter = waiter_, asked = pending_join_](std::expected<client::Membership, client::Error> answer) {
             {
               const std::lock_guard lock(asked->mutex);
@@ -230,7 +231,7 @@ class JoinCommand {
     pending_join_.reset();
     if (answer) {
       was_member_ = true;
-      waits_for_alarm_ = false;
+      is_blocked_by_cluster_alarm_ = false;
       membership_.emplace(std::move(*answer));
       on_end_.emplace(membership_->stop_token(), [this] { waiter_.notify(); });
       if (!child_)
@@ -255,7 +256,7 @@ class JoinCommand {
   // A member that is already running keeps retrying during a CORRUPT alarm. Returns whether that applies to `error`.
   bool wait_out_alarm(const client::Error& error) {
     if (error.reason != client::reason::kCorrupt || (!child_ && !was_member_)) return false;
-    if (!std::exchange(waits_for_alarm_, true))
+    if (!std::exchange(is_blocked_by_cluster_alarm_, true))
       print_progress(fmt::format("waiting for the cluster: {}", error.message));
     return true;
   }
@@ -303,11 +304,11 @@ class JoinCommand {
   std::optional<client::Session> session_;
   std::shared_ptr<PendingResult> pending_join_;
   bool was_member_ = false;
-  bool waits_for_alarm_ = false;
+  bool is_blocked_by_cluster_alarm_ = false;
   std::stop_source cancel_;
   std::optional<client::Membership> membership_;
   std::optional<std::stop_callback<std::function<void()>>> on_end_;
-  bool if_free_ = false;
+  bool join_only_if_name_free_ = false;
   bool has_left_permanently_ = false;
   bool reported_waiting_ = false;
   std::string failure_;

@@ -36,7 +36,7 @@ void Histogram::merge(const Histogram& other) {
   max_ = std::max(max_, other.max_);
 }
 
-Duration Histogram::at(double share) const {
+Duration Histogram::quantile(double share) const {
   if (count_ == 0) return Duration::zero();
   const auto wanted = static_cast<uint64_t>(std::ceil(std::clamp(share, 0.0, 1.0) * static_cast<double>(count_)));
   uint64_t seen = 0;

@@ -15,7 +15,7 @@ class Histogram {
   void merge(const Histogram& other);
   [[nodiscard]] uint64_t count() const { return count_; }
   // Returns the quantile for `share` (0 to 1), rounded up to its bucket's bound. It is zero for an empty histogram.
-  [[nodiscard]] Duration at(double share) const;
+  [[nodiscard]] Duration quantile(double share) const;
   // The maximum and the mean are exact.
   [[nodiscard]] Duration max() const { return Duration(static_cast<int64_t>(max_)); }
   [[nodiscard]] Duration mean() const;

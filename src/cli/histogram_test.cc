@@ -15,7 +15,7 @@ using namespace std::chrono_literals;
 TEST(Histogram, OfNothing) {
   const Histogram histogram;
   EXPECT_EQ(histogram.count(), 0U);
-  EXPECT_EQ(histogram.at(0.5), 0ns);
+  EXPECT_EQ(histogram.quantile(0.5), 0ns);
   EXPECT_EQ(histogram.max(), 0ns);
   EXPECT_EQ(histogram.mean(), 0ns);
 }
@@ -23,26 +23,26 @@ TEST(Histogram, OfNothing) {
 TEST(Histogram, SmallValuesAreExact) {
   Histogram histogram;
   for (int i = 1; i <= 100; ++i) histogram.add(Duration(i));
-  EXPECT_EQ(histogram.at(0.5), 50ns);
-  EXPECT_EQ(histogram.at(0.99), 99ns);
-  EXPECT_EQ(histogram.at(0.0), 1ns);
-  EXPECT_EQ(histogram.at(1.0), 100ns);
+  EXPECT_EQ(histogram.quantile(0.5), 50ns);
+  EXPECT_EQ(histogram.quantile(0.99), 99ns);
+  EXPECT_EQ(histogram.quantile(0.0), 1ns);
+  EXPECT_EQ(histogram.quantile(1.0), 100ns);
 }
 
 TEST(Histogram, ASingleValueIsEveryShare) {
   Histogram histogram;
   histogram.add(1234567ns);
-  EXPECT_EQ(histogram.at(0.001), 1234567ns);
-  EXPECT_EQ(histogram.at(0.999), 1234567ns);
+  EXPECT_EQ(histogram.quantile(0.001), 1234567ns);
+  EXPECT_EQ(histogram.quantile(0.999), 1234567ns);
 }
 
 TEST(Histogram, NegativeIsZeroAndHugeFits) {
   Histogram histogram;
   histogram.add(Duration(-5));
   histogram.add(Duration::max());
-  EXPECT_EQ(histogram.at(0.5), 0ns);
+  EXPECT_EQ(histogram.quantile(0.5), 0ns);
   EXPECT_EQ(histogram.max(), Duration::max());
-  EXPECT_EQ(histogram.at(1.0), Duration::max());
+  EXPECT_EQ(histogram.quantile(1.0), Duration::max());
 }
 
 TEST(Histogram, IsWithinOnePercentOfTheTruth) {
@@ -59,7 +59,7 @@ TEST(Histogram, IsWithinOnePercentOfTheTruth) {
   for (const double share : {0.01, 0.25, 0.5, 0.9, 0.99, 0.999}) {
     const auto index = static_cast<size_t>(share * static_cast<double>(values.size())) - 1;
     const auto truth = static_cast<double>(values[index]);
-    const auto found = static_cast<double>(histogram.at(share).count());
+    const auto found = static_cast<double>(histogram.quantile(share).count());
     EXPECT_GE(found, truth * 0.999) << share;
     EXPECT_LE(found, truth * 1.01) << share;
   }
@@ -78,7 +78,7 @@ TEST(Histogram, MergedIsAsIfAddedTogether) {
   }
   one.merge(two);
   EXPECT_EQ(one.count(), both.count());
-  EXPECT_EQ(one.at(0.5), both.at(0.5));
+  EXPECT_EQ(one.quantile(0.5), both.quantile(0.5));
   EXPECT_EQ(one.max(), both.max());
   EXPECT_EQ(one.mean(), both.mean());
 }

@@ -20,7 +20,7 @@ struct Arguments {
   bool json = false;
 };
 
-int failed(const Error& error) {
+int report_inspect_error(const Error& error) {
   fmt::print(stderr, "conclave: {} ({})\n", error.message, to_string(error.code));
   if (error.code == ErrorCode::kNotFound || error.code == ErrorCode::kMalformed) return kNegativeResult;
   return error.code == ErrorCode::kUnreadable ? kNegativeResult : kLocalIo;
@@ -48,7 +48,7 @@ void print_table(const wal::LogInspection& log) {
              "COMMIT", "SNAPSHOT", "VOTE TERM", "VOTE", "HOLES", "CERTAINTY");
   for (const wal::InspectedGroup& group : log.groups) {
     fmt::print("{:>8} {:>10} {:>10} {:>8} {:>8} {:>8} {:>10} {:>8} {:>7}  {}\n", group.state.group, group.first,
-               group.state.last.index, group.state.last.term, group.state.commit, group.state.mark.index,
+               group.state.last.index, group.state.last.term, group.state.commit, group.state.snapshot_last.index,
                group.state.vote.term, group.state.vote.candidate, group.holes.size(), to_string(group.state.certainty));
   }
   bool headed = false;
@@ -102,7 +102,7 @@ void print_json(const wal::LogInspection& log) {
     fields.field("last_index", json_number(group.state.last.index));
     fields.field("last_term", json_number(group.state.last.term));
     fields.field("commit_index", json_number(group.state.commit));
-    fields.field("snapshot_index", json_number(group.state.mark.index));
+    fields.field("snapshot_index", json_number(group.state.snapshot_last.index));
     fields.field("vote_term", json_number(group.state.vote.term));
     fields.field("vote_candidate", json_number(group.state.vote.candidate));
     fields.field("incarnation", json_number(group.state.vote.incarnation));
@@ -145,9 +145,9 @@ int inspect_wal(const Arguments& arguments) {
     if (own.filename() == wal::kLogDirectory) path = own.parent_path();
   }
   auto disk = env::PosixDisk::open_directory(path.string());
-  if (!disk) return failed(disk.error());
+  if (!disk) return report_inspect_error(disk.error());
   const auto log = wal::inspect_log(**disk);
-  if (!log) return failed(log.error());
+  if (!log) return report_inspect_error(log.error());
   if (arguments.json) {
     print_json(*log);
   } else {
@@ -194,9 +194,9 @@ void print_snapshots(const std::vector<InspectedSnapshot>& snapshots, bool json)
       if (snapshot.header) {
         fields.field("cluster", json_number(snapshot.header->cluster));
         fields.field("group", json_number(snapshot.header->group));
-        fields.field("index", json_number(snapshot.header->mark.last.index));
-        fields.field("term", json_number(snapshot.header->mark.last.term));
-        fields.field("membership", json_text(snapshot.header->mark.membership.describe()));
+        fields.field("index", json_number(snapshot.header->metadata.last.index));
+        fields.field("term", json_number(snapshot.header->metadata.last.term));
+        fields.field("membership", json_text(snapshot.header->metadata.membership.describe()));
       }
       fields.field("blocks", json_number(snapshot.blocks));
       fields.field("content_bytes", json_number(snapshot.content_bytes));
@@ -216,8 +216,8 @@ void print_snapshots(const std::vector<InspectedSnapshot>& snapshots, bool json)
       continue;
     }
     fmt::print("{:>8} {:>10} {:>8} {:>8} {:>14} {:>14}  {:<12} {}\n", snapshot.header->group,
-               snapshot.header->mark.last.index, snapshot.header->mark.last.term, snapshot.blocks,
-               snapshot.content_bytes, snapshot.file_bytes, snapshot.header->mark.membership.describe(), state);
+               snapshot.header->metadata.last.index, snapshot.header->metadata.last.term, snapshot.blocks,
+               snapshot.content_bytes, snapshot.file_bytes, snapshot.header->metadata.membership.describe(), state);
   }
 }
 
@@ -227,16 +227,16 @@ int inspect_snapshot(const Arguments& arguments) {
   std::vector<InspectedSnapshot> snapshots;
   if (std::filesystem::is_directory(path, ignored)) {
     auto disk = env::PosixDisk::open_directory(path.string());
-    if (!disk) return failed(disk.error());
+    if (!disk) return report_inspect_error(disk.error());
     const auto names = wal::list_snapshots(**disk);
-    if (!names) return failed(names.error());
+    if (!names) return report_inspect_error(names.error());
     for (const wal::SnapshotName& name : *names) snapshots.push_back(read_snapshot(**disk, wal::snapshot_path(name)));
   } else {
     const std::filesystem::path parent = path.has_parent_path() ? path.parent_path() : std::filesystem::path(".");
     auto disk = env::PosixDisk::open_directory(parent.string());
-    if (!disk) return failed(disk.error());
+    if (!disk) return report_inspect_error(disk.error());
     if (!std::filesystem::exists(path, ignored)) {
-      return failed({ErrorCode::kNotFound, fmt::format("{}: no such file", path.string())});
+      return report_inspect_error({ErrorCode::kNotFound, fmt::format("{}: no such file", path.string())});
     }
     snapshots.push_back(read_snapshot(**disk, path.filename().string()));
   }

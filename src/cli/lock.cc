@@ -111,8 +111,8 @@ class LockCommand {
     // Wake the main thread when the lock is lost.
     const std::stop_callback lost(hold.stop_token(), [this] { waiter_.notify(); });
     const int code = arguments_.command.empty() ? hold_until_stopped(hold) : run_command(hold);
-    // The command was killed along with the guardian, and may have requests in flight elsewhere. Exit without
-    // releasing, because the lock delay applies only if the session expires.
+    // If the command was killed along with its guardian process, its last requests may still reach other systems. The
+    // lock delay protects the next holder from those, but a release would skip it. So let the session expire instead.
     if (is_abandoned() && arguments_.lock_delay > Duration::zero()) std::_Exit(code);
     release(hold);
     return code;
@@ -137,7 +137,7 @@ class LockCommand {
     return Instant(hold.deadline().time_since_epoch());
   }
   // Returns a silent failure with the signal's exit code if the wait should be aborted.
-  [[nodiscard]] std::optional<Failure> interruption(const Wakeup& wakeup) {
+  [[nodiscard]] std::optional<Failure> failure_if_interrupted(const Wakeup& wakeup) {
     if (is_abandoned()) return Failure{static_cast<ExitCode>(128 + SIGKILL), "", ""};
     if (!is_termination_signal(wakeup.signal)) return {};
     return Failure{static_cast<ExitCode>(128 + wakeup.signal), "", ""};
@@ -147,9 +147,9 @@ class LockCommand {
   [[nodiscard]] bool is_abandoned() const { return guardian_ != nullptr && !guardian_->is_alive(); }
 
   // Describes the current holder as ": HOST pid PID: COMMAND (NOTE)", omitting unknown parts.
-  [[nodiscard]] std::string holder();
+  [[nodiscard]] std::string describe_current_holder();
   std::expected<void, Failure> open_session();
-  std::expected<client::Hold, client::Error> ask(std::optional<Failure>& ended);
+  std::expected<client::Hold, client::Error> request_lock(std::optional<Failure>& ended);
   std::expected<client::Hold, Failure> acquire();
   std::expected<void, Failure> wait_for_renewal(const client::Hold& hold);
   int hold_until_stopped(const client::Hold& hold);
@@ -171,7 +171,7 @@ class LockCommand {
   std::optional<client::Session> session_;
 };
 
-std::string LockCommand::holder() {
+std::string LockCommand::describe_current_holder() {
   const auto lock = client_.describe_lock(arguments_.name);
   if (!lock || !lock->owner) return "";
   const client::LockClaim& owner = *lock->owner;
@@ -208,11 +208,12 @@ std::expected<void, Failure> LockCommand::open_session() {
       reached_cluster_ = true;
       print_progress(fmt::format("waiting for the cluster: {}", failure.message));
     }
-    if (auto ended = interruption(waiter_.wait(now() + kRetryDelay))) return std::unexpected(std::move(*ended));
+    if (auto ended = failure_if_interrupted(waiter_.wait(now() + kRetryDelay)))
+      return std::unexpected(std::move(*ended));
   }
 }
 
-std::expected<client::Hold, client::Error> LockCommand::ask(std::optional<Failure>& ended) {
+std::expected<client::Hold, client::Error> LockCommand::request_lock(std::optional<Failure>& ended) {
   client::LockOptions options{.lock_delay = milliseconds_of(arguments_.lock_delay),
                               .note = arguments_.note,
                               .at_once = arguments_.is_shared ? client::kShared : arguments_.at_once};
@@ -232,7 +233,7 @@ std::expected<client::Hold, client::Error> LockCommand::ask(std::optional<Failur
                  });
   const Instant tell_at = now() + kWaitMessageDelay;
   while (!pending->is_answered()) {
-    if (!ended) ended = interruption(waiter_.wait(reported_waiting_ ? kNever : tell_at));
+    if (!ended) ended = failure_if_interrupted(waiter_.wait(reported_waiting_ ? kNever : tell_at));
     if (ended) {
       cancel.request_stop();
       (void)waiter_.wait(now() + kRetryDelay);
@@ -255,7 +256,7 @@ std::expected<client::Hold, Failure> LockCommand::acquire() {
       if (auto opened = open_session(); !opened) return std::unexpected(std::move(opened).error());
     }
     std::optional<Failure> ended;
-    auto answer = ask(ended);
+    auto answer = request_lock(ended);
     if (ended) return std::unexpected(std::move(*ended));
     if (answer) {
       if (auto fresh = wait_for_renewal(*answer); !fresh) return std::unexpected(std::move(fresh).error());
@@ -264,8 +265,9 @@ std::expected<client::Hold, Failure> LockCommand::acquire() {
     const client::Error& error = answer.error();
     if (error.reason == client::reason::kWouldBlock ||
         (error.reason == client::reason::kTimedOut && now() >= acquire_deadline_)) {
-      return std::unexpected(Failure{static_cast<ExitCode>(arguments_.not_acquired_code),
-                                     fmt::format("'{}' is held by somebody else{}", arguments_.name, holder()), ""});
+      return std::unexpected(
+          Failure{static_cast<ExitCode>(arguments_.not_acquired_code),
+                  fmt::format("'{}' is held by somebody else{}", arguments_.name, describe_current_holder()), ""});
     }
     if (client::is_access_refusal(error.reason)) return std::unexpected(access_failure(error.reason, error.message));
     if (error.kind == ErrorKind::kRejected) {
@@ -275,7 +277,8 @@ std::expected<client::Hold, Failure> LockCommand::acquire() {
     if (now() >= acquire_deadline_) return std::unexpected(Failure{kUnavailable, error.message, ""});
     // The session expired during an outage. Open a new one and queue again.
     if (error.kind == ErrorKind::kLost) session_.reset();
-    if (auto signalled = interruption(waiter_.wait(now() + kRetryDelay))) return std::unexpected(std::move(*signalled));
+    if (auto signalled = failure_if_interrupted(waiter_.wait(now() + kRetryDelay)))
+      return std::unexpected(std::move(*signalled));
   }
 }
 
@@ -285,7 +288,8 @@ std::expected<void, Failure> LockCommand::wait_for_renewal(const client::Hold& h
     if (hold.stop_token().stop_requested()) {
       return std::unexpected(Failure{kUnavailable, "the session ended before the lock could be used", ""});
     }
-    if (auto ended = interruption(waiter_.wait(now() + kRetryDelay))) return std::unexpected(std::move(*ended));
+    if (auto ended = failure_if_interrupted(waiter_.wait(now() + kRetryDelay)))
+      return std::unexpected(std::move(*ended));
   }
   return {};
 }

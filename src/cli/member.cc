@@ -26,8 +26,8 @@ using etcdserverpb::MemberListResponse;
 struct Arguments {
   // A membership change may wait for a previous change and for a leader, so this exceeds the server's own timeout.
   ConnectionFlags common{.timeout = std::chrono::seconds(15)};
-  std::string member;  // a name or an id
-  std::string added;   // NAME=HOST:PORT of the new or moved member
+  std::string member;        // a name or an id
+  std::string server_entry;  // NAME=HOST:PORT of the new or moved member
   bool learner = false;
   bool json = false;
 };
@@ -110,28 +110,31 @@ int list_members(Endpoints& endpoints, const Arguments& arguments) {
 }
 
 // Returns the command line that starts the new server.
-std::string start_command_line(const MemberListResponse& members, const server::JoinEntry& added, uint64_t cluster) {
+std::string start_command_line(const MemberListResponse& members, const server::JoinEntry& server_entry,
+                               uint64_t cluster) {
   std::string join;
   bool secure = false;
   for (const Member& member : members.members()) {
-    if (member.name().empty() || member.peerurls().empty() || member.name() == added.name) continue;
+    if (member.name().empty() || member.peerurls().empty() || member.name() == server_entry.name) continue;
     const std::string& url = member.peerurls(0);
     secure |= url.starts_with("https://");
     join += fmt::format("{}={},", member.name(), url.substr(url.find("//") + 2));
   }
-  std::string line = fmt::format("conclave start --name {} --join {}{}={} --cluster {:016x} --data {}", added.name,
-                                 join, added.name, added.address().text(), cluster, added.name);
-  if (secure) line += fmt::format(" --peer-cert peer-{0}.pem --peer-key peer-{0}.key --peer-ca ca.pem", added.name);
+  std::string line =
+      fmt::format("conclave start --name {} --join {}{}={} --cluster {:016x} --data {}", server_entry.name, join,
+                  server_entry.name, server_entry.address().text(), cluster, server_entry.name);
+  if (secure)
+    line += fmt::format(" --peer-cert peer-{0}.pem --peer-key peer-{0}.key --peer-ca ca.pem", server_entry.name);
   return line;
 }
 
 // Adds a member, optionally in place of `arguments.member`.
 int add(Endpoints& endpoints, const Arguments& arguments, bool replaces) {
-  const auto parsed = server::parse_join(arguments.added);
+  const auto parsed = server::parse_join(arguments.server_entry);
   if (!parsed) return report(usage_failure(parsed.error()));
   if (parsed->size() != 1) return report({kUsage, "one server at a time: NAME=HOST:PORT", ""});
-  const server::JoinEntry& added = parsed->front();
-  const std::string address = added.address().text();
+  const server::JoinEntry& server_entry = parsed->front();
+  const std::string address = server_entry.address().text();
   const Duration timeout = arguments.common.timeout;
   std::expected<v1::AddMemberResponse, Failure> answer;
   std::string gone;
@@ -143,13 +146,13 @@ int add(Endpoints& endpoints, const Arguments& arguments, bool replaces) {
     gone = name_of(*old);
     v1::ReplaceMemberRequest request;
     request.set_old_id(old->id());
-    request.set_name(added.name);
+    request.set_name(server_entry.name);
     request.set_address(address);
     answer = endpoints.ask<v1::AddMemberResponse>("/conclave.v1.Cluster/ReplaceMember", request,
                                                   RetryPolicy::kNonIdempotent, timeout);
   } else {
     v1::AddMemberRequest request;
-    request.set_name(added.name);
+    request.set_name(server_entry.name);
     request.set_address(address);
     request.set_learner(arguments.learner);
     answer = endpoints.ask<v1::AddMemberResponse>("/conclave.v1.Cluster/AddMember", request,
@@ -158,7 +161,7 @@ int add(Endpoints& endpoints, const Arguments& arguments, bool replaces) {
   if (!answer) return report(answer.error());
   const auto members = list(endpoints, timeout);
   if (!members) return report(members.error());
-  const std::string line = start_command_line(*members, added, answer->cluster_id());
+  const std::string line = start_command_line(*members, server_entry, answer->cluster_id());
   if (arguments.json) {
     JsonList fields;
     fields.field("cluster", json_text(fmt::format("{:x}", answer->cluster_id())));
@@ -170,15 +173,15 @@ int add(Endpoints& endpoints, const Arguments& arguments, bool replaces) {
   }
   print_progress(replaces
                      ? fmt::format("{} is out, {} is a member ({:x}) and votes once it has caught up; start it:", gone,
-                                   added.name, answer->id())
-                     : fmt::format("{} is a member ({:x}){}; start it:", added.name, answer->id(),
+                                   server_entry.name, answer->id())
+                     : fmt::format("{} is a member ({:x}){}; start it:", server_entry.name, answer->id(),
                                    arguments.learner ? " that does not vote" : " and votes once it has caught up"));
   fmt::print("{}\n", line);
   return kOk;
 }
 
 template <class Request, class Response>
-int change(Endpoints& endpoints, const Arguments& arguments, const char* path, const char* what) {
+int change_member(Endpoints& endpoints, const Arguments& arguments, const char* path, const char* what) {
   const auto members = list(endpoints, arguments.common.timeout);
   if (!members) return report(members.error());
   const auto member = find(*members, arguments.member);
@@ -198,7 +201,7 @@ int change(Endpoints& endpoints, const Arguments& arguments, const char* path, c
 
 // Updates the peer address of a member that has moved. The member's own --join may still have the old address.
 int update(Endpoints& endpoints, const Arguments& arguments) {
-  const auto parsed = server::parse_join(arguments.added);
+  const auto parsed = server::parse_join(arguments.server_entry);
   if (!parsed) return report(usage_failure(parsed.error()));
   if (parsed->size() != 1) return report({kUsage, "one member at a time: NAME=HOST:PORT", ""});
   const server::JoinEntry& wanted = parsed->front();
@@ -296,10 +299,10 @@ int transfer(Endpoints& endpoints, const Arguments& arguments) {
   return report({kUnavailable, "the leader is not among the endpoints, and its address is unknown", ""});
 }
 
-using Run = int (*)(Endpoints&, const Arguments&);
+using SubcommandHandler = int (*)(Endpoints&, const Arguments&);
 
 CLI::App* add_member_subcommand(CLI::App& parent, const char* name, const char* text,
-                                const std::shared_ptr<Arguments>& arguments, int& exit_code, Run run) {
+                                const std::shared_ptr<Arguments>& arguments, int& exit_code, SubcommandHandler run) {
   CLI::App* verb = parent.add_subcommand(name, text);
   add_connection_flags(*verb, arguments->common);
   add_output(*verb, arguments->json);
@@ -325,28 +328,30 @@ void add_member(CLI::App& app, int& exit_code) {
   CLI::App* verb =
       add_member_subcommand(*member, "add", "add a server, and print the command that starts it", arguments, exit_code,
                             [](Endpoints& endpoints, const Arguments& given) { return add(endpoints, given, false); });
-  verb->add_option("SERVER", arguments->added, "NAME=HOST:PORT, where the other servers reach it")->required();
+  verb->add_option("SERVER", arguments->server_entry, "NAME=HOST:PORT, where the other servers reach it")->required();
   verb->add_flag("--learner", arguments->learner, "add it as a learner, which does not vote until it is promoted");
   verb = add_member_subcommand(*member, "update", "change the peer address of a server that has moved", arguments,
                                exit_code, update);
-  verb->add_option("SERVER", arguments->added, "NAME=HOST:PORT; NAME may be its id")->required();
-  verb = add_member_subcommand(*member, "rm", "remove a server, which then shuts down", arguments, exit_code,
-                               [](Endpoints& endpoints, const Arguments& given) {
-                                 return change<etcdserverpb::MemberRemoveRequest, etcdserverpb::MemberRemoveResponse>(
-                                     endpoints, given, "/etcdserverpb.Cluster/MemberRemove", "is out");
-                               });
+  verb->add_option("SERVER", arguments->server_entry, "NAME=HOST:PORT; NAME may be its id")->required();
+  verb = add_member_subcommand(
+      *member, "rm", "remove a server, which then shuts down", arguments, exit_code,
+      [](Endpoints& endpoints, const Arguments& given) {
+        return change_member<etcdserverpb::MemberRemoveRequest, etcdserverpb::MemberRemoveResponse>(
+            endpoints, given, "/etcdserverpb.Cluster/MemberRemove", "is out");
+      });
   verb->add_option("MEMBER", arguments->member, "the member's name or id")->required();
-  verb = add_member_subcommand(*member, "promote", "promote a learner to a voter", arguments, exit_code,
-                               [](Endpoints& endpoints, const Arguments& given) {
-                                 return change<etcdserverpb::MemberPromoteRequest, etcdserverpb::MemberPromoteResponse>(
-                                     endpoints, given, "/etcdserverpb.Cluster/MemberPromote", "is a voter");
-                               });
+  verb = add_member_subcommand(
+      *member, "promote", "promote a learner to a voter", arguments, exit_code,
+      [](Endpoints& endpoints, const Arguments& given) {
+        return change_member<etcdserverpb::MemberPromoteRequest, etcdserverpb::MemberPromoteResponse>(
+            endpoints, given, "/etcdserverpb.Cluster/MemberPromote", "is a voter");
+      });
   verb->add_option("MEMBER", arguments->member, "the member's name or id")->required();
   verb = add_member_subcommand(
       *member, "replace", "remove one server and add another in a single change", arguments, exit_code,
       [](Endpoints& endpoints, const Arguments& given) { return add(endpoints, given, true); });
   verb->add_option("OLD", arguments->member, "the name or id of the server to remove")->required();
-  verb->add_option("SERVER", arguments->added, "NAME=HOST:PORT of the server to add")->required();
+  verb->add_option("SERVER", arguments->server_entry, "NAME=HOST:PORT of the server to add")->required();
 }
 
 void add_leader(CLI::App& app, int& exit_code) {

@@ -95,14 +95,14 @@ class ServeCommand {
     if (!worker) return report_pool_error(worker.error());
     while (true) {
       handle_item_events(*worker);
-      reap(*worker);
+      reap_exited_children(*worker);
       const Instant next = children_.enforce_deadlines(boot_now(), Instant(worker->deadline().time_since_epoch()));
       if (is_leaving_ && children_.count() == 0 && worker->items() == 0) break;
       if (is_refused_ && children_.count() == 0) break;
       if (!guardian_.is_alive()) break;
       // Poll while draining, because no event signals that the last returned item was confirmed.
       const Wakeup wakeup = waiter_.wait(is_leaving_ ? std::min(next, boot_now() + kDrainPollInterval) : next);
-      if (is_termination_signal(wakeup.signal)) leave(*worker);
+      if (is_termination_signal(wakeup.signal)) drain_or_kill(*worker);
     }
     guardian_.set_schedule({});
     return is_refused_ ? kPermission : kOk;
@@ -110,15 +110,15 @@ class ServeCommand {
 
  private:
   struct ItemEvent {
-    char what = 0;
+    char event_symbol = 0;
     client::WorkItem item;
   };
 
   // Called on the worker's thread.
-  void add(char what, const client::WorkItem& item) {
+  void add(char event_symbol, const client::WorkItem& item) {
     {
       const std::lock_guard lock(mutex_);
-      item_events_.push_back({.what = what, .item = item});
+      item_events_.push_back({.event_symbol = event_symbol, .item = item});
     }
     waiter_.notify();
   }
@@ -129,13 +129,13 @@ class ServeCommand {
       const std::lock_guard lock(mutex_);
       pending_events.swap(item_events_);
     }
-    for (const auto& [what, item] : pending_events) {
-      if (what != '+') waiting_.erase(item.name);
-      if (what == '+') {
+    for (const auto& [event_symbol, item] : pending_events) {
+      if (event_symbol != '+') items_to_start_.erase(item.name);
+      if (event_symbol == '+') {
         start(worker, item);
       } else if (children_.is_running(item.name)) {
         children_.terminate(item.name);
-      } else if (what == '?') {
+      } else if (event_symbol == '?') {
         worker.give_back(item.name);
       }
     }
@@ -144,7 +144,7 @@ class ServeCommand {
   void start(client::Worker& worker, const client::WorkItem& item) {
     if (children_.is_running(item.name)) {
       // The item's previous process is still running, so start the new one after it exits.
-      waiting_[item.name] = item;
+      items_to_start_[item.name] = item;
       return;
     }
     std::vector<std::string> environment{fmt::format("CONCLAVE_POOL={}", arguments_.pool),
@@ -160,10 +160,10 @@ class ServeCommand {
   }
 
   // Gives back the items whose processes have exited.
-  void reap(client::Worker& worker) {
+  void reap_exited_children(client::Worker& worker) {
     for (const ChildSupervisor::ExitedChild& ended : children_.reap_exited()) {
       if (!ended.was_terminated) print_progress(fmt::format("'{}' exited with code {}", ended.name, ended.code));
-      const auto next = waiting_.extract(ended.name);
+      const auto next = items_to_start_.extract(ended.name);
       if (!next.empty()) {
         start(worker, next.mapped());
       } else {
@@ -173,7 +173,7 @@ class ServeCommand {
   }
 
   // The first call drains the worker gracefully. A second call kills all processes.
-  void leave(client::Worker& worker) {
+  void drain_or_kill(client::Worker& worker) {
     if (!std::exchange(is_leaving_, true)) {
       worker.set_capacity(0);
       print_progress(fmt::format("handing over {} items", worker.items()));
@@ -185,8 +185,9 @@ class ServeCommand {
   const Arguments& arguments_;
   const EventWaiter& waiter_;
   const Guardian& guardian_;
-  ChildSupervisor children_;                         // by item
-  std::map<std::string, client::WorkItem> waiting_;  // items that were assigned again before their old process exited
+  ChildSupervisor children_;  // by item
+  std::map<std::string, client::WorkItem>
+      items_to_start_;  // items that were assigned again before their old process exited
   bool is_leaving_ = false;
   std::atomic<bool> is_refused_ = false;
   std::mutex mutex_;

@@ -124,14 +124,14 @@ class WorkCommand {
     if (!consumer) return report_queue_error(consumer.error());
     while (true) {
       while (const auto task = consumer->take(0ms)) start(*consumer, *task);
-      reap(*consumer);
+      reap_exited_children(*consumer);
       terminate_lost_tasks(*consumer);
       const Instant next = children_.enforce_deadlines(boot_now(), Instant(consumer->deadline().time_since_epoch()));
       if (is_leaving_ && children_.count() == 0) break;
       if (is_refused_ && children_.count() == 0) break;
       if (!guardian_.is_alive()) break;
       const Wakeup wakeup = waiter_.wait(is_leaving_ ? std::min(next, boot_now() + kDrainPollInterval) : next);
-      if (is_termination_signal(wakeup.signal)) leave(*consumer);
+      if (is_termination_signal(wakeup.signal)) drain_or_kill(*consumer);
     }
     guardian_.set_schedule({});
     return is_refused_ ? kPermission : kOk;
@@ -163,10 +163,10 @@ class WorkCommand {
     // A command that cannot be started does not count as a failed attempt of the task.
     print_progress(fmt::format("'{}' cannot be started: {}", name, child.error().message));
     (void)consumer.give_back(task);
-    leave(consumer);
+    drain_or_kill(consumer);
   }
 
-  void reap(client::Consumer& consumer) {
+  void reap_exited_children(client::Consumer& consumer) {
     for (const ChildSupervisor::ExitedChild& ended : children_.reap_exited()) {
       const client::Task task = tasks_.extract(ended.name).mapped();
       std::expected<void, client::Error> result;
@@ -198,7 +198,7 @@ class WorkCommand {
   }
 
   // The first call lets the running tasks finish. A second call kills them.
-  void leave(client::Consumer& consumer) {
+  void drain_or_kill(client::Consumer& consumer) {
     if (std::exchange(is_leaving_, true)) {
       children_.kill_all();
       return;

@@ -61,7 +61,7 @@ void print(const v1::SettingsResponse& answer, bool json) {
 }
 
 template <class Request>
-int ask(const Arguments& arguments, const char* path, const Request& request) {
+int call_and_print(const Arguments& arguments, const char* path, const Request& request) {
   auto parsed = load_endpoints(arguments.common);
   if (!parsed) return report(usage_failure(parsed.error()));
   Endpoints endpoints(std::move(*parsed));
@@ -85,7 +85,7 @@ void add_setting(CLI::App& app, int& exit_code) {
   CLI::App* scan_descendants = app.add_subcommand("settings", "show the cluster-wide settings");
   add_common_flags(*scan_descendants, arguments);
   scan_descendants->callback([arguments, &exit_code] {
-    exit_code = ask(*arguments, "/conclave.v1.Cluster/GetSettings", v1::GetSettingsRequest());
+    exit_code = call_and_print(*arguments, "/conclave.v1.Cluster/GetSettings", v1::GetSettingsRequest());
   });
   CLI::App* setting = app.add_subcommand("setting", "change a cluster-wide setting");
   setting->require_subcommand(1);
@@ -97,7 +97,7 @@ void add_setting(CLI::App& app, int& exit_code) {
   verb->callback([arguments, &exit_code] {
     v1::ChangeSettingsRequest request;
     request.mutable_settings()->set_clock_lease_reads(arguments->value == "on");
-    exit_code = ask(*arguments, "/conclave.v1.Cluster/ChangeSettings", request);
+    exit_code = call_and_print(*arguments, "/conclave.v1.Cluster/ChangeSettings", request);
   });
   CLI::App* quota = setting->add_subcommand("quota", "the memory limit for live keys and values on each server");
   add_common_flags(*quota, arguments);
@@ -107,7 +107,7 @@ void add_setting(CLI::App& app, int& exit_code) {
   quota->callback([arguments, &exit_code] {
     v1::ChangeSettingsRequest request;
     request.mutable_settings()->set_quota_bytes(arguments->bytes);
-    exit_code = ask(*arguments, "/conclave.v1.Cluster/ChangeSettings", request);
+    exit_code = call_and_print(*arguments, "/conclave.v1.Cluster/ChangeSettings", request);
   });
   CLI::App* level = setting->add_subcommand(
       "feature-level", "hold the level before an upgrade to allow a rollback; raise lets it rise again");
@@ -116,7 +116,7 @@ void add_setting(CLI::App& app, int& exit_code) {
   level->callback([arguments, &exit_code] {
     v1::ChangeSettingsRequest request;
     request.mutable_settings()->set_hold_feature_level(arguments->value == "hold");
-    exit_code = ask(*arguments, "/conclave.v1.Cluster/ChangeSettings", request);
+    exit_code = call_and_print(*arguments, "/conclave.v1.Cluster/ChangeSettings", request);
   });
 }
 

@@ -50,20 +50,20 @@ class Download {
  public:
   explicit Download(const std::string& path) : file_(path, std::ios::binary | std::ios::trunc) {}
 
-  void take(ByteView message) {
+  void on_chunk(ByteView message) {
     etcdserverpb::SnapshotResponse response;
     const bool is_good = response.ParseFromArray(message.data(), static_cast<int>(message.size()));
     if (is_good) file_.write(response.blob().data(), static_cast<std::streamsize>(response.blob().size()));
     const std::lock_guard lock(mutex_);
     bytes_ += response.blob().size();
-    if (!is_good) end({.code = 13, .message = "the answer could not be read"});
-    if (!file_) end({.code = 0, .message = "the file cannot be written: the disk may be full"});
+    if (!is_good) finish_download({.code = 13, .message = "the answer could not be read"});
+    if (!file_) finish_download({.code = 0, .message = "the file cannot be written: the disk may be full"});
     changed_.notify_one();
   }
   void finish(const net::GrpcStatus& status) {
     file_.close();
     const std::lock_guard lock(mutex_);
-    end(status);
+    finish_download(status);
     changed_.notify_one();
   }
   // Returns the stream's final status, or nullopt if the stream stalls.
@@ -79,7 +79,7 @@ class Download {
   [[nodiscard]] bool is_written() const { return !file_.fail(); }
 
  private:
-  void end(const net::GrpcStatus& status) {
+  void finish_download(const net::GrpcStatus& status) {
     if (!final_status_) final_status_ = status;
   }
 
@@ -147,7 +147,7 @@ int save(const Arguments& arguments) {
     call = endpoints.calls()
                .channel(reached.endpoint)
                .open("/etcdserverpb.Maintenance/Snapshot",
-                     {.on_message = [&](ByteView message) { download.take(message); },
+                     {.on_message = [&](ByteView message) { download.on_chunk(message); },
                       .on_finished = [&](const net::GrpcStatus& status) { download.finish(status); }});
     call->send({});
     call->half_close();
@@ -192,7 +192,7 @@ int verify(const Arguments& arguments) {
   return kOk;
 }
 
-int make_directory(const server::RestoreOptions& options) {
+int run_restore(const server::RestoreOptions& options) {
   const auto begun = server::restore(options);
   if (!begun) return fail_with(begun.error());
   fmt::print(
@@ -232,7 +232,7 @@ void add_snapshot(CLI::App& app, int& exit_code) {
   verb->add_option(
       "--join", options->join,
       "the new cluster's servers, NAME=HOST:PORT,...: the same on all of them; omit it for a single server");
-  verb->callback([options, &exit_code] { exit_code = make_directory(*options); });
+  verb->callback([options, &exit_code] { exit_code = run_restore(*options); });
 }
 
 }  // namespace conclave::cli

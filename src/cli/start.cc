@@ -90,9 +90,9 @@ Result<server::ServerOptions> server_options(const StartOptions& options) {
 void add_options(CLI::App& verb, StartOptions& options);
 
 // Reloads the configuration from the original command line and the current environment and file.
-class Configuration {
+class ConfigReloader {
  public:
-  Configuration(std::vector<GivenFlag> given_flags, std::vector<Setting> settings)
+  ConfigReloader(std::vector<GivenFlag> given_flags, std::vector<Setting> settings)
       : given_flags_(std::move(given_flags)), settings_(std::move(settings)) {}
 
   // If any part of the file is invalid, nothing changes.
@@ -105,10 +105,10 @@ class Configuration {
       replay_flags(again, given_flags_);
       settings = resolve_settings(again, process_environment);
     } catch (const CLI::ParseError& error) {
-      return refuse(error.what());
+      return reject_reload(error.what());
     }
-    if (const auto checked = server_options(options); !checked) return refuse(checked.error().message);
-    server::Reload reload{.log_level = level_of(options)};
+    if (const auto checked = server_options(options); !checked) return reject_reload(checked.error().message);
+    server::ReloadableSettings reload{.log_level = level_of(options)};
     // Compare with the settings at startup, not at the last reload, because those are still in effect.
     for (size_t i = 0; i < settings.size(); ++i) {
       const bool is_taken = settings[i].name == "log_level";
@@ -118,7 +118,7 @@ class Configuration {
   }
 
  private:
-  static void refuse(const std::string& why) {
+  static void reject_reload(const std::string& why) {
     server::log_error("reload_refused", "reload refused; keeping the current configuration", {{"error", why}});
   }
 
@@ -127,7 +127,7 @@ class Configuration {
 };
 
 // Handles SIGTERM, SIGINT and SIGHUP on a detached thread, which can do more than a signal handler may.
-void start_signal_thread(server::Server& server, const Configuration& configuration, const sigset_t& signals) {
+void start_signal_thread(server::Server& server, const ConfigReloader& configuration, const sigset_t& signals) {
   std::thread([&server, configuration, signals]() noexcept {
     while (true) {
       int signal = 0;
@@ -141,7 +141,7 @@ void start_signal_thread(server::Server& server, const Configuration& configurat
   }).detach();
 }
 
-int run(const StartOptions& options, const Configuration& configuration) {
+int run(const StartOptions& options, const ConfigReloader& configuration) {
   const auto wanted = server_options(options);
   if (!wanted) return report(wanted.error());
 
@@ -160,7 +160,7 @@ int run(const StartOptions& options, const Configuration& configuration) {
   auto server = start_when_host_resolves(*wanted, signals);
   if (!server) return report(server.error());
   const server::ReadyInfo info = (*server)->info();
-  if (info.alone) {
+  if (info.is_single_node) {
     std::fputs("conclave: a single-node cluster: it tolerates no failure. For several servers see --join.\n", stderr);
   }
   fmt::print("ready client={} peer={} name={} cluster={:016x}\n", info.client.text(), info.peer.text(), info.name,
@@ -282,7 +282,7 @@ void add_start(CLI::App& app, int& exit_code) {
   add_options(*start, *options);
   start->callback([start, options, &exit_code] {
     std::vector<GivenFlag> command_line_flags = given_flags(*start);
-    const Configuration configuration(std::move(command_line_flags), resolve_settings(*start, process_environment));
+    const ConfigReloader configuration(std::move(command_line_flags), resolve_settings(*start, process_environment));
     for (const std::string& line : misspelt_variables(*start)) print_progress(line);
     exit_code = run(*options, configuration);
   });

@@ -20,7 +20,7 @@ class Consumer::State final : public WorkingSession {
       : WorkingSession(std::move(io),
                        {.ttl = options.ttl,
                         .description = fmt::format("worker {} of {}", options.name, fmt::join(queues, ", ")),
-                        .told = options.told,
+                        .on_status = options.told,
                         .on_error = options.on_error}),
         queues_(std::move(queues)),
         options_(std::move(options)) {}
@@ -120,8 +120,8 @@ class Consumer::State final : public WorkingSession {
   void handle_event(const SessionEvent& event) override {
     {
       const std::lock_guard lock(mutex_);
-      if (const auto* const told = std::get_if<ItemsUpdated>(&event)) {
-        apply_changes(told->items.pool(), items_by_queue_[told->items.pool()].take(told->items));
+      if (const auto* const update = std::get_if<ItemsUpdated>(&event)) {
+        apply_changes(update->items.pool(), items_by_queue_[update->items.pool()].apply_update(update->items));
       } else if (const auto* const state = std::get_if<StateChanged>(&event)) {
         if (state->state != SessionState::kExpired && state->state != SessionState::kClosed) return;
         for (auto& [queue, book] : items_by_queue_) apply_changes(queue, book.lose_all());

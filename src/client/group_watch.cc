@@ -43,7 +43,7 @@ void GroupWatch::State::end() {
 }
 
 void GroupWatch::State::shut_down() {
-  io_->loop().cancel(timer_);
+  io_->loop().cancel(reopen_timer_);
   call_.reset();
 }
 
@@ -78,9 +78,9 @@ void GroupWatch::State::open() {
 }
 
 void GroupWatch::State::open_later() {
-  if (timer_ != 0) return;
-  timer_ = io_->loop().call_at(io_->loop().now() + kReopenDelay, [this] {
-    timer_ = 0;
+  if (reopen_timer_ != 0) return;
+  reopen_timer_ = io_->loop().call_at(io_->loop().now() + kReopenDelay, [this] {
+    reopen_timer_ = 0;
     endpoint_ = (endpoint_ + 1) % io_->calls().endpoints();
     open();
   });
@@ -103,7 +103,8 @@ void GroupWatch::State::fail(const net::GrpcStatus& status) {
 
 void GroupWatch::State::on_message(ByteView message) {
   v1::GroupChange change;
-  if (timer_ != 0 || !change.ParseFromArray(message.data(), static_cast<int>(message.size()))) return open_later();
+  if (reopen_timer_ != 0 || !change.ParseFromArray(message.data(), static_cast<int>(message.size())))
+    return open_later();
   was_refused_ = false;
   if (change.whole()) partial_view_.emplace(GroupChange{.whole = true});
   GroupChange told;
@@ -154,7 +155,7 @@ void Gathering::State::advance_to(int64_t number) {
   for (const auto& [name, member] : seen.present) seen.view_at_goal->members.push_back(member);
 }
 
-Gathering::Gathering(std::shared_ptr<Io> io, std::string group, Goal goal)
+Gathering::Gathering(std::shared_ptr<Io> io, std::string group, ViewPredicate goal)
     : io_(std::move(io)), state_(std::make_shared<State>(std::move(goal))), watch_([&] {
         auto watch = std::make_shared<GroupWatch::State>(
             io_, std::move(group), [state = state_](const GroupChange& change) { state->apply(change); },

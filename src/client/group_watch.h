@@ -57,7 +57,7 @@ class GroupWatch::State : public std::enable_shared_from_this<State> {
   std::unique_ptr<net::ClientCall> call_;
   std::string token_;         // the authentication token of the current stream
   bool was_refused_ = false;  // Access was refused since the last message.
-  net::TimerId timer_ = 0;
+  net::TimerId reopen_timer_ = 0;
 };
 
 // Tracks the present and former members of a group, so that a caller can wait for a condition on them.
@@ -70,8 +70,8 @@ class Gathering {
     std::optional<GroupView> view_at_goal;   // the first view that met the goal
   };
   // The goal is tested at every revision, so it is noticed even if it holds only for a moment.
-  using Goal = std::function<bool(const MemberHistory& seen)>;
-  Gathering(std::shared_ptr<Io> io, std::string group, Goal goal);
+  using ViewPredicate = std::function<bool(const MemberHistory& seen)>;
+  Gathering(std::shared_ptr<Io> io, std::string group, ViewPredicate goal);
 
   [[nodiscard]] std::expected<GroupView, Error> wait_for_goal(const WaitOptions& options);
   // Waits for a condition that stays true once it is met.
@@ -80,8 +80,8 @@ class Gathering {
 
  private:
   struct State {
-    explicit State(Goal awaited) : goal(std::move(awaited)) {}
-    const Goal goal;
+    explicit State(ViewPredicate awaited) : goal(std::move(awaited)) {}
+    const ViewPredicate goal;
     std::mutex mutex;
     std::condition_variable_any changed;
     MemberHistory seen;          // guarded by the mutex

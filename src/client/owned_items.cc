@@ -4,13 +4,13 @@
 
 namespace conclave::client {
 
-std::vector<OwnedItems::Change> OwnedItems::take(const v1::Items& items) {
+std::vector<OwnedItems::Change> OwnedItems::apply_update(const v1::Items& items) {
   std::vector<Change> out;
   for (const v1::OwnedItem& lost : items.lost()) {
     if (token_of(lost.item()) == lost.token()) lose(lost.item(), out);
   }
   for (const v1::OwnedItem& item : items.yours()) {
-    if (items.whole()) listed_.insert(item.item());
+    if (items.whole()) items_in_full_list_.insert(item.item());
     add(item, out);
   }
   for (const v1::OwnedItem& item : items.wanted()) {
@@ -21,10 +21,10 @@ std::vector<OwnedItems::Change> OwnedItems::take(const v1::Items& items) {
   if (!items.whole() || items.more()) return out;
   std::vector<std::string> gone;
   for (const auto& [name, item] : owned_) {
-    if (!listed_.contains(name)) gone.push_back(name);
+    if (!items_in_full_list_.contains(name)) gone.push_back(name);
   }
   for (const std::string& name : gone) lose(name, out);
-  listed_.clear();
+  items_in_full_list_.clear();
   return out;
 }
 
@@ -52,7 +52,7 @@ void OwnedItems::lose(const std::string& item, std::vector<Change>& out) {
 std::vector<OwnedItems::Change> OwnedItems::lose_all() {
   std::vector<Change> out;
   while (!owned_.empty()) lose(std::string(owned_.begin()->first), out);
-  listed_.clear();
+  items_in_full_list_.clear();
   returned_.clear();
   return out;
 }

@@ -31,7 +31,7 @@ class OwnedItems {
     Kind kind = Kind::kAssigned;
     PoolItem item;
   };
-  [[nodiscard]] std::vector<Change> take(const v1::Items& items);
+  [[nodiscard]] std::vector<Change> apply_update(const v1::Items& items);
   // Drops all items, because the session has ended or has left the pool.
   [[nodiscard]] std::vector<Change> lose_all();
 
@@ -51,7 +51,7 @@ class OwnedItems {
   std::map<std::string, PoolItem> owned_;
   std::set<std::string> recalled_;  // the owned items that are being recalled
   std::set<std::pair<std::string, int64_t>> returned_;
-  std::set<std::string> listed_;  // the items seen so far in a full list that has several parts
+  std::set<std::string> items_in_full_list_;  // the items seen so far in a full list that has several parts
 };
 
 }  // namespace conclave::client

@@ -55,12 +55,12 @@ std::string owner_key(const std::string& pool, const std::string& item) {
 class Router::State {
  public:
   void apply_owner_changes(const GroupChange& change) {
-    take(change, owners_, [](const Member& member) {
+    apply_change(change, owners_, [](const Member& member) {
       return Owner{.worker = member.value.substr(0, member.value.find(' ')), .address = {}, .token = member.since};
     });
   }
   void apply_worker_changes(const GroupChange& change) {
-    take(change, addresses_, [](const Member& member) { return member.value; });
+    apply_change(change, addresses_, [](const Member& member) { return member.value; });
   }
   void fail(const Error& error) {
     const std::lock_guard lock(mutex_);
@@ -90,7 +90,7 @@ class Router::State {
 
  private:
   template <class Of, class Read>
-  void take(const GroupChange& change, std::map<std::string, Of>& known, Read read) {
+  void apply_change(const GroupChange& change, std::map<std::string, Of>& known, Read read) {
     const std::lock_guard lock(mutex_);
     if (change.whole) known.clear();
     for (const Member& member : change.left) known.erase(member.name);

@@ -281,7 +281,7 @@ void SessionManager::process_output(ManagedSession& managed) {
     send_requests(managed);
   }
   managed.processing_output = false;
-  publish(managed);
+  update_session_view(managed);
   if (managed.closed && !managed.core.wants_stream()) finish_closing(managed, true);
   deadlines_.erase({managed.due, managed.id});
   managed.due = std::min(managed.core.next_deadline(), stream_.is_connected() ? managed.core.keep_alive_at() : kNever);
@@ -297,7 +297,7 @@ void SessionManager::send_requests(ManagedSession& managed) {
   for (const v1::SessionRequest& request : managed.core.take_requests()) stream_.send(request);
 }
 
-void SessionManager::publish(ManagedSession& managed) {
+void SessionManager::update_session_view(ManagedSession& managed) {
   const State state = public_state(managed.core.state());
   const int64_t until = to_nanoseconds(managed.core.safe_until());
   SessionView& view = *managed.view;
@@ -349,7 +349,7 @@ void SessionManager::on_state(ManagedSession& managed, const StateChanged& chang
     managed.view->reason = changed.reason;
   }
   // Publish the state first, because the callbacks below may query the session.
-  publish(managed);
+  update_session_view(managed);
   switch (changed.state) {
     case SessionState::kOpening:
       break;

@@ -75,7 +75,7 @@ class SessionManager final : public SessionStreamEvents {
   void dispatch_events(ManagedSession& managed, std::vector<SessionEvent> events);
   void refuse_observers(ManagedSession& managed, const std::string& name, const v1::Error& error);
   void on_state(ManagedSession& managed, const StateChanged& changed);
-  void publish(ManagedSession& managed);
+  void update_session_view(ManagedSession& managed);
   void finish_closing(ManagedSession& managed, bool confirmed);
   void close_in_background(ManagedSession& managed);
   void remove(int64_t session);

@@ -35,7 +35,7 @@ bool is_transient(std::string_view reason) {
 
 // ---- Starting and sending operations ----
 
-bool SessionOperations::is_free(const Operation& operation, OperationId self) const {
+bool SessionOperations::are_names_unreserved(const Operation& operation, OperationId self) const {
   if (!operation.claims) return true;
   for (const std::string& name : operation.names) {
     const auto busy = reserved_names_.find(name);
@@ -56,12 +56,13 @@ OperationId SessionOperations::add(Instant now, Operation operation) {
   Operation& added = operations_.emplace(id, std::move(operation)).first->second;
   added.started_at = now;
   if (session_.has_ended()) {
-    end(now, id, Outcome::kLost, reason::kSessionExpired, "the session has ended");
+    finish_operation(now, id, Outcome::kLost, reason::kSessionExpired, "the session has ended");
     return id;
   }
-  if (added.claims && !is_free(added, id)) {
+  if (added.claims && !are_names_unreserved(added, id)) {
     if (added.request.acquire().try_()) {
-      end(now, id, Outcome::kRejected, reason::kWouldBlock, "this session already holds or waits for the lock");
+      finish_operation(now, id, Outcome::kRejected, reason::kWouldBlock,
+                       "this session already holds or waits for the lock");
       return id;
     }
     added.stage = Stage::kBlocked;
@@ -103,8 +104,8 @@ OperationId SessionOperations::join(Instant now, v1::SessionRequest request, con
   if (!session_.has_ended() && (held_.contains(name) || is_wanted)) {
     const OperationId id = ++last_operation_;
     operations_.emplace(id, std::move(operation));
-    end(now, id, Outcome::kRejected, reason::kAlreadyMember,
-        "the session has already joined under that name, or is waiting to join");
+    finish_operation(now, id, Outcome::kRejected, reason::kAlreadyMember,
+                     "the session has already joined under that name, or is waiting to join");
     return id;
   }
   operation.claims = true;
@@ -121,7 +122,7 @@ void SessionOperations::begin_cancel(Instant now, OperationId id, Outcome outcom
   Operation& operation = operations_.at(id);
   // The operation was never sent, so it can end locally.
   if (operation.stage == Stage::kBlocked || operation.request.sequence() == 0) {
-    end(now, id, outcome, std::move(reason));
+    finish_operation(now, id, outcome, std::move(reason));
     return;
   }
   operation.cancelled_outcome = outcome;
@@ -138,7 +139,7 @@ void SessionOperations::begin_cancel(Instant now, OperationId id, Outcome outcom
   }
   cancel.names = operation.names;
   cancel.target = id;
-  cancel.silent = true;
+  cancel.suppress_outcome = true;
   // The original request is never resent. The response to the cancel decides its outcome.
   unanswered_.erase(operation.request.sequence());
   operation.cancel = last_operation_ + 1;
@@ -163,7 +164,7 @@ void SessionOperations::release_orphan(Instant now, const std::string& name, int
   reserved_names_.emplace(name, 0);
   const OperationId id = release_claim(now, name, token, std::move(request));
   const auto found = operations_.find(id);
-  if (found != operations_.end()) found->second.silent = true;
+  if (found != operations_.end()) found->second.suppress_outcome = true;
 }
 
 OperationId SessionOperations::transfer(Instant now, const std::string& name, int64_t token, int64_t to) {
@@ -374,12 +375,12 @@ bool SessionOperations::on_error(Instant now, uint64_t sequence, const v1::Error
     reset_sequence(operation);
     flush(now);
   } else if (reason == reason::kClaimLost) {
-    end(now, id, Outcome::kLost, reason, error.message());
+    finish_operation(now, id, Outcome::kLost, reason, error.message());
   } else if (operation.target != 0) {
     // A cancel should never be rejected. If it is, the claim is removed when the session ends.
-    end(now, id, Outcome::kUnknown, reason, error.message());
+    finish_operation(now, id, Outcome::kUnknown, reason, error.message());
   } else {
-    end(now, id, Outcome::kRejected, reason, error.message());
+    finish_operation(now, id, Outcome::kRejected, reason, error.message());
   }
   return false;
 }
@@ -443,7 +444,7 @@ void SessionOperations::check_granted(Instant now, OperationId id) {
   Operation& operation = operations_.at(id);
   if (operation.granted.size() < operation.names.size()) return;
   for (const auto& [name, token] : operation.granted) held_[name] = token;
-  end(now, id, Outcome::kDone);
+  finish_operation(now, id, Outcome::kDone);
 }
 
 // Fails a waiting operation that has lost one of its claims, and withdraws its other claims.
@@ -453,7 +454,7 @@ void SessionOperations::lose_operation(Instant now, OperationId id) {
   if (operation.names.size() > 1) {
     begin_cancel(now, id, Outcome::kLost, reason::kClaimLost);
   } else {
-    end(now, id, Outcome::kLost, reason::kClaimLost, "the claim was removed while it was waiting");
+    finish_operation(now, id, Outcome::kLost, reason::kClaimLost, "the claim was removed while it was waiting");
   }
 }
 
@@ -492,20 +493,20 @@ void SessionOperations::on_cancelled(Instant now, uint64_t sequence) {
   const OperationId id = find_by_sequence(sequence);
   if (id == 0 || operations_.at(id).target == 0) return;
   const OperationId target = operations_.at(id).target;
-  end(now, id, Outcome::kDone);
+  finish_operation(now, id, Outcome::kDone);
   const auto found = operations_.find(target);
   if (found == operations_.end()) return;
-  end(now, target, found->second.cancelled_outcome, found->second.cancelled_reason);
+  finish_operation(now, target, found->second.cancelled_outcome, found->second.cancelled_reason);
 }
 
 void SessionOperations::on_done(Instant now, uint64_t sequence, bool was_held) {
   const OperationId id = find_by_sequence(sequence);
   if (id == 0 || operations_.at(id).claims || operations_.at(id).target != 0) return;
-  end(now, id, Outcome::kDone, {}, {}, was_held);
+  finish_operation(now, id, Outcome::kDone, {}, {}, was_held);
 }
 
-void SessionOperations::end(Instant now, OperationId id, Outcome outcome, std::string reason, std::string message,
-                            bool was_held) {
+void SessionOperations::finish_operation(Instant now, OperationId id, Outcome outcome, std::string reason,
+                                         std::string message, bool was_held) {
   const auto found = operations_.find(id);
   Operation operation = std::move(found->second);
   operations_.erase(found);
@@ -542,8 +543,8 @@ void SessionOperations::end(Instant now, OperationId id, Outcome outcome, std::s
 }
 
 void SessionOperations::report_outcome(Operation& operation, OperationEnded ended) {
-  if (operation.silent) return;
-  operation.silent = true;
+  if (operation.suppress_outcome) return;
+  operation.suppress_outcome = true;
   outbox_.events.emplace_back(std::move(ended));
 }
 
@@ -554,14 +555,14 @@ void SessionOperations::free_names(Instant now, const std::vector<std::string>& 
     // Leave the name reserved if another operation has taken it over.
     if (of != 0 ? busy->second == of : !operations_.contains(busy->second)) reserved_names_.erase(busy);
   }
-  unblock(now);
+  start_unblocked_operations(now);
 }
 
-void SessionOperations::unblock(Instant now) {
+void SessionOperations::start_unblocked_operations(Instant now) {
   for (size_t i = 0; i < blocked_.size();) {
     const OperationId id = blocked_[i];
     Operation& operation = operations_.at(id);
-    if (!is_free(operation, id)) {
+    if (!are_names_unreserved(operation, id)) {
       ++i;
       continue;
     }
@@ -611,7 +612,7 @@ void SessionOperations::tick(Instant now) {
     begin_cancel(now, id, Outcome::kNotApplied, reason::kTimedOut);
   }
   for (auto& [id, operation] : operations_) {
-    if (operation.cancel == 0 || operation.cancel_deadline > now || operation.silent) continue;
+    if (operation.cancel == 0 || operation.cancel_deadline > now || operation.suppress_outcome) continue;
     REACHED(client_cancel_unanswered);
     operation.cancel_deadline = kNever;
     report_outcome(
@@ -629,7 +630,7 @@ Instant SessionOperations::next_deadline() const {
   for (const auto& [id, operation] : operations_) {
     if (operation.cancel == 0) {
       next = std::min(next, operation.deadline);
-    } else if (!operation.silent) {
+    } else if (!operation.suppress_outcome) {
       next = std::min(next, operation.cancel_deadline);
     }
     if (operation.stage == Stage::kReadyToSend && session_.attached && operation.retry_at != Instant::min()) {

@@ -78,7 +78,7 @@ class SessionOperations {
     Instant cancel_deadline = kNever;
     // For a cancel operation, the operation that it cancels.
     OperationId target = 0;
-    bool silent = false;  // The outcome is not reported to the caller.
+    bool suppress_outcome = false;  // The outcome is not reported to the caller.
     // For a transfer, the token being given up. It is restored if the transfer is refused, unless the claim was lost in
     // the meantime.
     int64_t transferred_token = 0;
@@ -86,12 +86,12 @@ class SessionOperations {
   };
 
   OperationId add(Instant now, Operation operation);
-  [[nodiscard]] bool is_free(const Operation& operation, OperationId self) const;
+  [[nodiscard]] bool are_names_unreserved(const Operation& operation, OperationId self) const;
   void free_names(Instant now, const std::vector<std::string>& names, OperationId of);
-  void unblock(Instant now);
+  void start_unblocked_operations(Instant now);
   void send(Operation& operation);
-  void end(Instant now, OperationId id, Outcome outcome, std::string reason = {}, std::string message = {},
-           bool was_held = false);
+  void finish_operation(Instant now, OperationId id, Outcome outcome, std::string reason = {}, std::string message = {},
+                        bool was_held = false);
   void report_outcome(Operation& operation, OperationEnded ended);
   void begin_cancel(Instant now, OperationId id, Outcome outcome, std::string reason);
   void release_orphan(Instant now, const std::string& name, int64_t token);

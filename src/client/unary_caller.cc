@@ -117,31 +117,31 @@ void UnaryCaller::finish(const std::shared_ptr<Call>& call, Answer answer) {
 
 void UnaryCaller::call(std::string_view path, std::string request, RetryPolicy retry_policy, Duration timeout,
                        Done done) {
-  begin(path, std::move(request), retry_policy, timeout, true, preferred_,
-        [this, done = std::move(done)](Answer answer) mutable {
-          if (is_shut_down_) return done(std::unexpected(client_closed()));
-          if (answer.status.ok()) return done(std::move(answer.message));
-          Error error{ErrorKind::kNotApplied,
-                      answer.status.code == kResourceExhausted ? reason::kOverloaded : reason::kNoServer,
-                      fmt::format("{}: {}", endpoints_[answer.endpoint].text(), answer.status.message)};
-          if (answer.may_have_happened) {
-            error.kind = ErrorKind::kOutcomeUnknown;
-            error.reason = reason::kUnknownOutcome;
-          } else if (is_final_error(answer.status)) {
-            error.kind = ErrorKind::kRejected;
-            error.reason = reason_of(answer.status);
-          }
-          done(std::unexpected(std::move(error)));
-        });
+  start_call(path, std::move(request), retry_policy, timeout, true, preferred_,
+             [this, done = std::move(done)](Answer answer) mutable {
+               if (is_shut_down_) return done(std::unexpected(client_closed()));
+               if (answer.status.ok()) return done(std::move(answer.message));
+               Error error{ErrorKind::kNotApplied,
+                           answer.status.code == kResourceExhausted ? reason::kOverloaded : reason::kNoServer,
+                           fmt::format("{}: {}", endpoints_[answer.endpoint].text(), answer.status.message)};
+               if (answer.may_have_happened) {
+                 error.kind = ErrorKind::kOutcomeUnknown;
+                 error.reason = reason::kUnknownOutcome;
+               } else if (is_final_error(answer.status)) {
+                 error.kind = ErrorKind::kRejected;
+                 error.reason = reason_of(answer.status);
+               }
+               done(std::unexpected(std::move(error)));
+             });
 }
 
 void UnaryCaller::call_fail_fast(std::string_view path, std::string request, RetryPolicy retry_policy, Duration timeout,
                                  AnswerCallback on_result) {
-  begin(path, std::move(request), retry_policy, timeout, false, preferred_, std::move(on_result));
+  start_call(path, std::move(request), retry_policy, timeout, false, preferred_, std::move(on_result));
 }
 
-void UnaryCaller::begin(std::string_view path, std::string request, RetryPolicy retry_policy, Duration timeout,
-                        bool waits_for_server, size_t endpoint, AnswerCallback on_result) {
+void UnaryCaller::start_call(std::string_view path, std::string request, RetryPolicy retry_policy, Duration timeout,
+                             bool waits_for_server, size_t endpoint, AnswerCallback on_result) {
   const auto call = std::make_shared<Call>(Call{
       .path = std::string(path),
       .request = std::move(request),
@@ -163,20 +163,20 @@ void UnaryCaller::log_in(size_t endpoint, Duration timeout, AnswerCallback on_re
   etcd::AuthenticateRequest request;
   request.set_name(credentials_->user);
   request.set_password(credentials_->password);
-  begin(kLoginPath, request.SerializeAsString(), RetryPolicy::kIdempotent, timeout, true, endpoint,
-        [this, on_result = std::move(on_result)](Answer answer) mutable {
-          if (is_shut_down_) return;
-          etcd::AuthenticateResponse response;
-          is_access_control_off_ = answer.status.message == kAccessControlOff;
-          if (is_access_control_off_) {
-            answer.status = {};
-          } else if (answer.status.ok() && response.ParseFromString(answer.message) && !response.token().empty()) {
-            set_token(response.token());
-          } else if (answer.status.ok()) {
-            answer.status = {kInternal, "the answer to a login contains no token"};
-          }
-          on_result(std::move(answer));
-        });
+  start_call(kLoginPath, request.SerializeAsString(), RetryPolicy::kIdempotent, timeout, true, endpoint,
+             [this, on_result = std::move(on_result)](Answer answer) mutable {
+               if (is_shut_down_) return;
+               etcd::AuthenticateResponse response;
+               is_access_control_off_ = answer.status.message == kAccessControlOff;
+               if (is_access_control_off_) {
+                 answer.status = {};
+               } else if (answer.status.ok() && response.ParseFromString(answer.message) && !response.token().empty()) {
+                 set_token(response.token());
+               } else if (answer.status.ok()) {
+                 answer.status = {kInternal, "the answer to a login contains no token"};
+               }
+               on_result(std::move(answer));
+             });
 }
 
 void UnaryCaller::log_in_for(const std::shared_ptr<Call>& call) {

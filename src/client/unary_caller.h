@@ -75,8 +75,8 @@ class UnaryCaller {
 
  private:
   struct Call;
-  void begin(std::string_view path, std::string request, RetryPolicy retry_policy, Duration timeout,
-             bool waits_for_server, size_t endpoint, AnswerCallback on_result);
+  void start_call(std::string_view path, std::string request, RetryPolicy retry_policy, Duration timeout,
+                  bool waits_for_server, size_t endpoint, AnswerCallback on_result);
   void set_token(std::string token);
   void log_in_for(const std::shared_ptr<Call>& call);
   void attempt(const std::shared_ptr<Call>& call);

@@ -26,7 +26,7 @@ class Worker::State final : public WorkingSession {
   State(std::shared_ptr<Io> io, std::string pool, WorkerOptions options)
       : WorkingSession(std::move(io), {.ttl = options.ttl,
                                        .description = fmt::format("worker {} of {}", options.name, pool),
-                                       .told = options.told,
+                                       .on_status = options.told,
                                        .on_error = options.on_error}),
         pool_(std::move(pool)),
         options_(std::move(options)) {}
@@ -49,7 +49,7 @@ class Worker::State final : public WorkingSession {
   void set_capacity(uint32_t capacity) {
     post_to_worker([this, capacity] {
       options_.capacity = capacity;
-      if (is_worker_) serve(false);
+      if (is_registered_) serve(false);
     });
   }
   bool drain(std::chrono::milliseconds timeout) {
@@ -82,7 +82,7 @@ class Worker::State final : public WorkingSession {
 
   void on_serve_result(const OperationEnded& ended, bool drains) {
     if (ended.outcome == Outcome::kDone) {
-      is_worker_ = true;
+      is_registered_ = true;
       report_status(fmt::format("serving '{}' as {}", pool_, options_.name));
       start();
       const std::lock_guard lock(mutex_);
@@ -93,7 +93,7 @@ class Worker::State final : public WorkingSession {
     if (is_starting() && ended.outcome == Outcome::kRejected) return stop_with_error(error_of(ended));
     // The end of the session and a takeover arrive as separate events.
     if (ended.outcome != Outcome::kRejected || ended.reason == reason::kNotMember) return;
-    if (is_access_refusal(ended.reason) && !is_worker_) return stop_with_error(error_of(ended));
+    if (is_access_refusal(ended.reason) && !is_registered_) return stop_with_error(error_of(ended));
     report_status(fmt::format("not serving '{}': {}", pool_, ended.message));
     if (!is_access_refusal(ended.reason)) return retry_registration_later();
     // The cluster itself drains a worker that has lost its permission.
@@ -104,13 +104,13 @@ class Worker::State final : public WorkingSession {
 
   void handle_event(const SessionEvent& event) override {
     std::vector<OwnedItems::Change> changes;
-    if (const auto* const told = std::get_if<ItemsUpdated>(&event)) {
+    if (const auto* const update = std::get_if<ItemsUpdated>(&event)) {
       const std::lock_guard lock(mutex_);
-      if (told->items.pool() == pool_) changes = items_.take(told->items);
+      if (update->items.pool() == pool_) changes = items_.apply_update(update->items);
       changed_.notify_all();
     } else if (const auto* const lost = std::get_if<ClaimLost>(&event)) {
       if (lost->name != worker_name(pool_, options_.name)) return;
-      is_worker_ = false;
+      is_registered_ = false;
       report_status(lost->by == 0 ? fmt::format("'{}' was taken out of '{}'", options_.name, pool_)
                                   : fmt::format("another worker has the name {}", options_.name));
       serve(true);
@@ -118,7 +118,7 @@ class Worker::State final : public WorkingSession {
       if (state->state != SessionState::kExpired && state->state != SessionState::kClosed) return;
       const std::lock_guard lock(mutex_);
       changes = items_.lose_all();
-      is_worker_ = false;
+      is_registered_ = false;
     }
     for (const OwnedItems::Change& change : changes) apply_item_change(change);
   }
@@ -158,9 +158,9 @@ class Worker::State final : public WorkingSession {
 
   const std::string pool_;
   WorkerOptions options_;
-  OwnedItems items_;         // guarded by mutex_; written only by the worker's thread
-  bool is_drained_ = false;  // The cluster has confirmed a capacity of zero. Guarded by mutex_.
-  bool is_worker_ = false;   // used only by the worker's thread
+  OwnedItems items_;            // guarded by mutex_; written only by the worker's thread
+  bool is_drained_ = false;     // The cluster has confirmed a capacity of zero. Guarded by mutex_.
+  bool is_registered_ = false;  // used only by the worker's thread
 };
 
 Worker::Worker(std::shared_ptr<State> state) : state_(std::move(state)) {}

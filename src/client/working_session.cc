@@ -171,7 +171,7 @@ void WorkingSession::stop_with_error(Error error) {
 }
 
 void WorkingSession::report_status(const std::string& text) {
-  if (options_.told && text != std::exchange(last_status_, text)) options_.told(text);
+  if (options_.on_status && text != std::exchange(last_status_, text)) options_.on_status(text);
 }
 
 }  // namespace conclave::client

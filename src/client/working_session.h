@@ -31,7 +31,7 @@ class WorkingSession : public std::enable_shared_from_this<WorkingSession> {
   struct Options {
     std::chrono::milliseconds ttl{};
     std::string description;
-    std::function<void(const std::string& text)> told;  // receives human-readable status messages
+    std::function<void(const std::string& text)> on_status;  // receives human-readable status messages
     std::function<void(const Error& error)> on_error;
   };
   WorkingSession(std::shared_ptr<Io> io, Options options);

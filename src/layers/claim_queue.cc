@@ -87,7 +87,7 @@ void ClaimQueue::remove_from_queue(WaiterId waiter, Waiter& state) {
   locks_.erase(lock.prefix);
 }
 
-void ClaimQueue::decide(WaiterId waiter, Outcome outcome) {
+void ClaimQueue::record_outcome(WaiterId waiter, Outcome outcome) {
   Waiter& state = waiters_.at(waiter);
   if (outcome == Outcome::kGranted && state.notify_until == NotifyUntil::kLost) {
     remove_from_queue(waiter, state);
@@ -115,10 +115,10 @@ void ClaimQueue::on_event(const keyspace::Version& event) {
 void ClaimQueue::finish_entry(const keyspace::View& view) {
   for (const WaiterId waiter : std::exchange(deleted_waiters_, {})) check_waiter(view, waiter);
   for (const std::string& prefix : std::exchange(released_locks_, {})) check_lock(view, prefix);
-  decide_shared(view);
+  grant_shared_claims(view);
 }
 
-void ClaimQueue::decide_shared(const keyspace::View& view) {
+void ClaimQueue::grant_shared_claims(const keyspace::View& view) {
   if (shared_queues_ == nullptr || !shared_queues_->has_work()) return;
   for (const std::string& key : shared_queues_->take_new_holders(view)) {
     const auto interest = dependents_.find(key);
@@ -134,13 +134,13 @@ void ClaimQueue::check_waiter(const keyspace::View& view, WaiterId waiter) {
   const Waiter& state = found->second;
   if (state.lock == nullptr) {
     const std::optional<keyspace::KeyValue> own = view.get(state.key);
-    if (!own || own->create != state.create) decide(waiter, Outcome::kLost);
+    if (!own || own->create != state.create) record_outcome(waiter, Outcome::kLost);
     return;
   }
   std::string owner;
   const Outcome outcome = evaluate_claim(view, *state.lock, state.key, state.create, owner);
   if (outcome != Outcome::kWaiting) {
-    decide(waiter, outcome);
+    record_outcome(waiter, outcome);
   } else {
     set_owner(*state.lock, std::move(owner));
   }

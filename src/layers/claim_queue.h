@@ -1,6 +1,6 @@
 // Notifies waiters when their claim is granted or lost. A claim is granted once it is the oldest for its lock, or as
-// shared_lock_queue.h describes for shared locks. Only the deletion of two keys matters to a waiter: its own claim and
-// the current owner's. A release therefore wakes one waiter, however many are queued.
+// shared_lock_queue.h describes for shared locks. When the owner's claim is deleted, only the next waiter in line is
+// notified, however many are queued. A waiter is also notified when its own claim is deleted.
 //
 // Grants are derived from the applied state and need no log entry, because the oldest claim stays oldest until it is
 // deleted (docs/internals/safety.md, rule 5). A claim is identified by its key and its create revision. The caller must
@@ -64,7 +64,7 @@ class ClaimQueue final : public keyspace::Observer {
   void on_event(const keyspace::Version& event);
   void finish_entry(const keyspace::View& view);
   // Grants the claims that have become holders of shared locks since the last call.
-  void decide_shared(const keyspace::View& view);
+  void grant_shared_claims(const keyspace::View& view);
   // Replaces on_applied() after a very large entry or a snapshot: every waiter is checked against the state, in
   // batches. Entries may be applied between batches. recheck() returns true when it has finished.
   void begin_recheck();
@@ -105,7 +105,7 @@ class ClaimQueue final : public keyspace::Observer {
   void set_owner(LockState& lock, std::string owner);
   void remove(WaiterId waiter);
   void remove_from_queue(WaiterId waiter, Waiter& state);
-  void decide(WaiterId waiter, Outcome outcome);
+  void record_outcome(WaiterId waiter, Outcome outcome);
   void check_waiter(const keyspace::View& view, WaiterId waiter);
   void check_lock(const keyspace::View& view, const std::string& prefix);
 

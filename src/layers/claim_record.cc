@@ -27,7 +27,7 @@ int32_t unzigzag(uint64_t value) {
 }  // namespace
 
 std::string claim_record_key(ByteView claim) {
-  return fmt::format("{}{}", kClaimRecords, claim);
+  return fmt::format("{}{}", kClaimRecordPrefix, claim);
 }
 
 std::string encode(const ClaimRecord& record) {
@@ -36,9 +36,9 @@ std::string encode(const ClaimRecord& record) {
   writer.fixed(static_cast<uint8_t>(record.kind));
   writer.varint(record.lock_delay_ms);
   writer.sized(record.note);
-  if (record.since == LogIndex()) return out;
+  if (record.campaign_index == LogIndex()) return out;
   writer.varint(zigzag(record.priority));
-  writer.varint(record.since.value());
+  writer.varint(record.campaign_index.value());
   return out;
 }
 
@@ -50,9 +50,9 @@ bool decode(ByteView bytes, ClaimRecord& out) {
   out.note = std::string(reader.sized());
   const bool was_candidate = reader.ok() && !reader.finished();
   const uint64_t priority = was_candidate ? reader.varint() : 0;
-  out.since = LogIndex(was_candidate ? reader.varint() : 0);
+  out.campaign_index = LogIndex(was_candidate ? reader.varint() : 0);
   if (!reader.finished() || kind > static_cast<uint8_t>(ClaimKind::kElection) || delay > kLockDelayMsMax ||
-      priority > UINT32_MAX || (was_candidate && out.since == LogIndex())) {
+      priority > UINT32_MAX || (was_candidate && out.campaign_index == LogIndex())) {
     return false;
   }
   out.kind = static_cast<ClaimKind>(kind);
@@ -62,12 +62,12 @@ bool decode(ByteView bytes, ClaimRecord& out) {
 }
 
 std::string candidate_record_key(ByteView name, SessionId session) {
-  return fmt::format("{}{}{}{:x}", kCandidateRecords, name, '\0', session.value());
+  return fmt::format("{}{}{}{:x}", kCandidateRecordPrefix, name, '\0', session.value());
 }
 
 bool decode_candidate_key(ByteView key, std::string& name, SessionId& session) {
-  if (!key.starts_with(kCandidateRecords)) return false;
-  key.remove_prefix(kCandidateRecords.size());
+  if (!key.starts_with(kCandidateRecordPrefix)) return false;
+  key.remove_prefix(kCandidateRecordPrefix.size());
   const size_t zero = key.find('\0');
   if (zero == ByteView::npos || zero == 0) return false;
   const std::optional<uint64_t> number = parse_hex(key.substr(zero + 1));
@@ -82,7 +82,7 @@ std::string encode(const CandidateRecord& record) {
   ByteWriter writer(out);
   writer.varint(zigzag(record.priority));
   writer.sized(record.value);
-  if (record.since != LogIndex()) writer.varint(record.since.value());
+  if (record.campaign_index != LogIndex()) writer.varint(record.campaign_index.value());
   return out;
 }
 
@@ -92,14 +92,14 @@ bool decode(ByteView bytes, CandidateRecord& out) {
   const uint64_t priority = reader.varint();
   out.value = std::string(reader.sized());
   const bool was_bound = reader.ok() && !reader.finished();
-  out.since = LogIndex(was_bound ? reader.varint() : 0);
-  if (!reader.finished() || priority > UINT32_MAX || (was_bound && out.since == LogIndex())) return false;
+  out.campaign_index = LogIndex(was_bound ? reader.varint() : 0);
+  if (!reader.finished() || priority > UINT32_MAX || (was_bound && out.campaign_index == LogIndex())) return false;
   out.priority = unzigzag(priority);
   return true;
 }
 
 std::string request_record_key(ByteView claim) {
-  return fmt::format("{}{}", kRequestRecords, claim);
+  return fmt::format("{}{}", kRequestRecordPrefix, claim);
 }
 
 std::string encode(const RequestRecord& record) {

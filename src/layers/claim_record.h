@@ -29,10 +29,10 @@ struct ClaimRecord {
   std::string note;
   // An election claim keeps its candidate's priority and age, in case it is turned back into a candidate record.
   int32_t priority = 0;
-  LogIndex since;
+  LogIndex campaign_index;
   friend bool operator==(const ClaimRecord&, const ClaimRecord&) = default;
 };
-inline constexpr std::string_view kClaimRecords = "claim/";
+inline constexpr std::string_view kClaimRecordPrefix = "claim/";
 [[nodiscard]] std::string claim_record_key(ByteView claim);
 [[nodiscard]] std::string encode(const ClaimRecord& record);
 [[nodiscard]] bool decode(ByteView bytes, ClaimRecord& out);
@@ -40,10 +40,10 @@ inline constexpr std::string_view kClaimRecords = "claim/";
 struct CandidateRecord {
   int32_t priority = 0;
   std::string value;
-  LogIndex since;  // the log index of the original campaign; zero if that is the entry that wrote this record
+  LogIndex campaign_index;  // the log index of the original campaign; zero if that is the entry that wrote this record
   friend bool operator==(const CandidateRecord&, const CandidateRecord&) = default;
 };
-inline constexpr std::string_view kCandidateRecords = "candidate/";
+inline constexpr std::string_view kCandidateRecordPrefix = "candidate/";
 [[nodiscard]] std::string candidate_record_key(ByteView name, SessionId session);
 [[nodiscard]] bool decode_candidate_key(ByteView key, std::string& name, SessionId& session);
 [[nodiscard]] std::string encode(const CandidateRecord& record);
@@ -55,7 +55,7 @@ struct RequestRecord {
   std::string note;
   friend bool operator==(const RequestRecord&, const RequestRecord&) = default;
 };
-inline constexpr std::string_view kRequestRecords = "request/";
+inline constexpr std::string_view kRequestRecordPrefix = "request/";
 [[nodiscard]] std::string request_record_key(ByteView claim);
 [[nodiscard]] std::string encode(const RequestRecord& record);
 [[nodiscard]] bool decode(ByteView bytes, RequestRecord& out);

@@ -33,7 +33,7 @@ std::string compare_create(ByteView key, keyspace::CompareResult result, Revisio
 
 }  // namespace
 
-void CommandBuilder::guard(uint8_t kind, ByteView key, uint64_t number) {
+void CommandBuilder::append_guard(uint8_t kind, ByteView key, uint64_t number) {
   ByteWriter writer(guards_);
   writer.fixed(kind);
   writer.sized(key);
@@ -41,8 +41,9 @@ void CommandBuilder::guard(uint8_t kind, ByteView key, uint64_t number) {
   ++guard_count_;
 }
 
-CommandBuilder& CommandBuilder::if_created(ByteView key, Revision create) {
-  guard(static_cast<uint8_t>(Guard::Kind::kCompare), compare_create(key, keyspace::CompareResult::kEqual, create), 0);
+CommandBuilder& CommandBuilder::if_create_revision(ByteView key, Revision create) {
+  append_guard(static_cast<uint8_t>(Guard::Kind::kCompare),
+               compare_create(key, keyspace::CompareResult::kEqual, create), 0);
   return *this;
 }
 CommandBuilder& CommandBuilder::if_on_lease(ByteView key, LeaseId lease) {
@@ -50,7 +51,7 @@ CommandBuilder& CommandBuilder::if_on_lease(ByteView key, LeaseId lease) {
   append_int64_field(compare, kTarget, static_cast<int64_t>(keyspace::CompareTarget::kLease));
   append_bytes_field(compare, kKey, key);
   append_int64_field(compare, kLease, lease.value());
-  guard(static_cast<uint8_t>(Guard::Kind::kCompare), compare, 0);
+  append_guard(static_cast<uint8_t>(Guard::Kind::kCompare), compare, 0);
   return *this;
 }
 CommandBuilder& CommandBuilder::if_written_at(ByteView key, Revision mod) {
@@ -58,24 +59,24 @@ CommandBuilder& CommandBuilder::if_written_at(ByteView key, Revision mod) {
   append_int64_field(compare, kTarget, static_cast<int64_t>(keyspace::CompareTarget::kMod));
   append_bytes_field(compare, kKey, key);
   append_int64_field(compare, kModRevision, mod.value());
-  guard(static_cast<uint8_t>(Guard::Kind::kCompare), compare, 0);
+  append_guard(static_cast<uint8_t>(Guard::Kind::kCompare), compare, 0);
   return *this;
 }
 CommandBuilder& CommandBuilder::if_none_created_after(ByteView prefix, ByteView prefix_end, Revision revision) {
-  guard(static_cast<uint8_t>(Guard::Kind::kCompare),
-        compare_create(prefix, keyspace::CompareResult::kLess, revision.next(), prefix_end), 0);
+  append_guard(static_cast<uint8_t>(Guard::Kind::kCompare),
+               compare_create(prefix, keyspace::CompareResult::kLess, revision.next(), prefix_end), 0);
   return *this;
 }
 CommandBuilder& CommandBuilder::if_record_at(ByteView key, LogIndex index) {
-  guard(static_cast<uint8_t>(Guard::Kind::kRecordAt), key, index.value());
+  append_guard(static_cast<uint8_t>(Guard::Kind::kRecordAt), key, index.value());
   return *this;
 }
 CommandBuilder& CommandBuilder::if_lease(LeaseId lease) {
-  guard(static_cast<uint8_t>(Guard::Kind::kLease), {}, static_cast<uint64_t>(lease.value()));
+  append_guard(static_cast<uint8_t>(Guard::Kind::kLease), {}, static_cast<uint64_t>(lease.value()));
   return *this;
 }
 CommandBuilder& CommandBuilder::if_no_lease(LeaseId lease) {
-  guard(static_cast<uint8_t>(Guard::Kind::kNoLease), {}, static_cast<uint64_t>(lease.value()));
+  append_guard(static_cast<uint8_t>(Guard::Kind::kNoLease), {}, static_cast<uint64_t>(lease.value()));
   return *this;
 }
 

@@ -12,7 +12,7 @@ class CommandBuilder {
  public:
   // ---- Guards. The reply identifies a failed guard by its zero-based position. ----
   // Requires that the key has this create revision. Revision zero requires that the key does not exist.
-  CommandBuilder& if_created(ByteView key, Revision create);
+  CommandBuilder& if_create_revision(ByteView key, Revision create);
   // Requires that the key exists and is attached to this lease.
   CommandBuilder& if_on_lease(ByteView key, LeaseId lease);
   // Requires that the key has this mod revision. Revision zero requires that the key does not exist.
@@ -46,7 +46,7 @@ class CommandBuilder {
     LeaseId lease;
     int64_t milliseconds = 0;
   };
-  void guard(uint8_t kind, ByteView key, uint64_t number);
+  void append_guard(uint8_t kind, ByteView key, uint64_t number);
   void append_operation(const Operation& operation);
 
   std::string guards_;

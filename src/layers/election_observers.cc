@@ -34,7 +34,7 @@ void ElectionObservers::observe(StreamId stream, SessionId session, const v1::Ob
   start_read_round({.stream = stream,
                     .session = session,
                     .name = request.name(),
-                    .seen = {request.token(), request.mod_revision()},
+                    .last_seen_leader = {request.token(), request.mod_revision()},
                     .wants_candidates = request.candidates()});
 }
 
@@ -47,14 +47,14 @@ void ElectionObservers::start_read_round(Request request) {
           REACHED(session_observer_asked_again);
           retries_.emplace_back(now + kRetryDelay, std::move(request));
         } else if (backend_.is_readable()) {
-          begin(request);
+          start_observing(request);
         } else {
           deferred_.push_back(std::move(request));
         }
       }));
 }
 
-void ElectionObservers::begin(const Request& request) {
+void ElectionObservers::start_observing(const Request& request) {
   StreamRegistry::Stream* const stream = registry_.find(request.stream);
   if (stream == nullptr) return;
   --stream->requests_in_flight;
@@ -84,7 +84,7 @@ void ElectionObservers::begin(const Request& request) {
     *leadership_message.mutable_candidates() = candidates_of(backend_.view(), elections_, request.name);
   }
   // If the leader that the client saw last is still current, the client has missed nothing.
-  const auto [token, mod_revision] = request.seen;
+  const auto [token, mod_revision] = request.last_seen_leader;
   const bool same = token != 0 && token == last.token() && mod_revision == last.mod_revision();
   leadership_message.set_skipped((token != 0 || mod_revision != 0) && !same);
   registry_.send(request.stream, std::move(out));
@@ -192,7 +192,7 @@ void ElectionObservers::run_deferred() {
   for (size_t count = deferred_.size(); count > 0; --count) {
     const Request request = std::move(deferred_.front());
     deferred_.pop_front();
-    begin(request);
+    start_observing(request);
   }
 }
 

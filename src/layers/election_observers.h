@@ -53,7 +53,7 @@ class ElectionObservers {
     StreamId stream = 0;
     SessionId session;
     std::string name;
-    std::pair<int64_t, int64_t> seen;  // the token and mod revision of the last leader that the client saw
+    std::pair<int64_t, int64_t> last_seen_leader;  // the token and mod revision of the last leader that the client saw
     bool wants_candidates = false;
   };
   struct Observed {
@@ -62,7 +62,7 @@ class ElectionObservers {
   };
 
   void start_read_round(Request request);
-  void begin(const Request& request);
+  void start_observing(const Request& request);
   void notify_if_changed(const std::string& name, Observed& observed, bool skipped);
   void send_candidates(Instant now);
 

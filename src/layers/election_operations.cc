@@ -35,7 +35,7 @@ Plan CampaignOperation::plan(const OperationContext& context) {
   const std::string record = candidate_record_key(name, context.session);
   const v1::Campaign& campaign = context.request.campaign();
   CommandBuilder command;
-  command.if_created(claim_key(name, lease), Revision())
+  command.if_create_revision(claim_key(name, lease), Revision())
       .if_record_at(record, LogIndex())
       .put_record(record, encode(CandidateRecord{.priority = campaign.priority(), .value = campaign.value()}), lease);
   return command;
@@ -61,7 +61,7 @@ Plan ProclaimOperation::plan(const OperationContext& context) {
   const LeaseId lease = lease_of(context.session);
   const std::string key = claim_key(context.names.front(), lease);
   CommandBuilder command;
-  command.if_created(key, Revision(proclaim.token())).put(key, proclaim.value(), lease);
+  command.if_create_revision(key, Revision(proclaim.token())).put(key, proclaim.value(), lease);
   return command;
 }
 
@@ -92,7 +92,7 @@ Plan EndTermOperation::plan(const OperationContext& context) {
   const bool transfers = context.request.has_transfer();
   const Revision token(token_of(context.request));
   CommandBuilder command;
-  command.if_created(key, token);
+  command.if_create_revision(key, token);
   erase_claim(command, view, context.session, name);
   const keyspace::Session* known = view.session(context.session);
   if (known != nullptr && known->was_applied(context.sequence)) return command;
@@ -102,7 +102,7 @@ Plan EndTermOperation::plan(const OperationContext& context) {
   if (leads && transfers && line.next && line.next->key == claim_key(name, lease_of(to))) {
     REACHED(term_transferred_to_the_bound);
     // New claims queue behind the successor's, so it stays next as long as it exists.
-    command.if_created(line.next->key, line.next->create);
+    command.if_create_revision(line.next->key, line.next->create);
     return command;
   }
   if (leads && line.claims == 1) {
@@ -111,7 +111,7 @@ Plan EndTermOperation::plan(const OperationContext& context) {
       const keyspace::Record* candidate = view.record(candidate_record_key(name, to));
       if (candidate != nullptr) next = candidate_of(to, *candidate);
     } else if (context.conflicts < kConflictRetriesMax && !elections_.is_rebuilding()) {
-      next = elections_.best(view, name, context.session);
+      next = elections_.best_candidate(view, name, context.session);
     }
     if (next) {
       const std::string prefix = claim_prefix(name);

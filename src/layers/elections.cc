@@ -22,20 +22,21 @@ constexpr size_t kCandidatesSkippedMax = 64;
 bool add_revert_to_candidate(CommandBuilder& command, const keyspace::View& view, const std::string& name,
                              const ElectionClaims& line) {
   const std::string prefix = claim_prefix(name);
-  const std::string key(line.bound->key);
-  const LeaseId lease = line.bound->lease;
+  const std::string key(line.queued_native_claim->key);
+  const LeaseId lease = line.queued_native_claim->lease;
   const std::string record_key = claim_record_key(key);
   ClaimRecord was;
   const keyspace::Record* record = view.record(record_key);
-  if (record == nullptr || !decode(record->value, was) || was.since == LogIndex()) return false;
-  command.if_created(line.owner->key, line.owner->create)
-      .if_created(key, line.bound->create)
+  if (record == nullptr || !decode(record->value, was) || was.campaign_index == LogIndex()) return false;
+  command.if_create_revision(line.owner->key, line.owner->create)
+      .if_create_revision(key, line.queued_native_claim->create)
       .if_none_created_after(prefix, claim_prefix_end(prefix), view.revision())
       .erase(key)
       .erase_record(record_key)
       .put_record(candidate_record_key(name, session_of(lease)),
-                  encode(CandidateRecord{
-                      .priority = was.priority, .value = std::string(line.bound->value), .since = was.since}),
+                  encode(CandidateRecord{.priority = was.priority,
+                                         .value = std::string(line.queued_native_claim->value),
+                                         .campaign_index = was.campaign_index}),
                   lease);
   return true;
 }
@@ -63,15 +64,15 @@ ElectionClaims election_claims_of(const keyspace::View& view, ByteView name) {
   view.scan_records(records, {}, kClaimRecordsScanMax, [&](ByteView key, const keyspace::Record& record) {
     ClaimRecord claim;
     if (!decode(record.value, claim) || claim.kind != ClaimKind::kElection) return true;
-    const ByteView claim_key = key.substr(kClaimRecords.size());
+    const ByteView claim_key = key.substr(kClaimRecordPrefix.size());
     if (!is_child(prefix, claim_key)) return true;
     const std::optional<keyspace::KeyValue> value = view.get(claim_key);
     if (!value || !is_on_its_lease(*value)) return true;
     ++of_sessions;
-    if (line.owner && line.owner->key != claim_key) line.bound = value;
+    if (line.owner && line.owner->key != claim_key) line.queued_native_claim = value;
     return true;
   });
-  line.foreign = line.claims > of_sessions;
+  line.has_etcd_claim = line.claims > of_sessions;
   return line;
 }
 
@@ -79,7 +80,7 @@ std::optional<Candidate> candidate_of(SessionId session, const keyspace::Record&
   CandidateRecord decoded;
   if (!decode(record.value, decoded)) return std::nullopt;
   return Candidate{.priority = decoded.priority,
-                   .since = decoded.since == LogIndex() ? record.written_at : decoded.since,
+                   .campaign_index = decoded.campaign_index == LogIndex() ? record.written_at : decoded.campaign_index,
                    .session = session,
                    .record_index = record.written_at};
 }
@@ -94,12 +95,13 @@ void add_election(CommandBuilder& command, const keyspace::View& view, const std
   // If the record cannot be decoded, the candidate is elected with an empty value.
   if (found == nullptr || !decode(found->value, record)) record = {};
   command.if_record_at(record_key, candidate.record_index)
-      .if_created(key, Revision())
+      .if_create_revision(key, Revision())
       .put(key, record.value, lease)
-      .put_record(
-          claim_record_key(key),
-          encode(ClaimRecord{.kind = ClaimKind::kElection, .priority = candidate.priority, .since = candidate.since}),
-          lease)
+      .put_record(claim_record_key(key),
+                  encode(ClaimRecord{.kind = ClaimKind::kElection,
+                                     .priority = candidate.priority,
+                                     .campaign_index = candidate.campaign_index}),
+                  lease)
       .erase_record(record_key);
 }
 
@@ -123,7 +125,7 @@ Elections::ElectionsByName::iterator Elections::forget(ElectionsByName::iterator
 bool Elections::rebuild(const keyspace::View& view, size_t records_max) {
   if (!rebuilding_) return true;
   std::vector<std::string> keys;
-  view.scan_records(kCandidateRecords, rebuild_from_, records_max, [&](ByteView key, const keyspace::Record&) {
+  view.scan_records(kCandidateRecordPrefix, rebuild_from_, records_max, [&](ByteView key, const keyspace::Record&) {
     keys.emplace_back(key);
     return true;
   });
@@ -176,7 +178,8 @@ size_t Elections::count(const std::string& name) const {
   return found == elections_by_name_.end() ? 0 : found->second.candidates.size();
 }
 
-std::optional<Candidate> Elections::best(const keyspace::View& view, const std::string& name, SessionId except) const {
+std::optional<Candidate> Elections::best_candidate(const keyspace::View& view, const std::string& name,
+                                                   SessionId except) const {
   const auto found = elections_by_name_.find(name);
   if (found == elections_by_name_.end()) return std::nullopt;
   size_t looked_at = 0;
@@ -204,7 +207,7 @@ void Elections::on_all_changed() {
   for (const auto& [name, state] : elections_by_name_) changed_.insert(name);
 }
 
-std::optional<Elections::Decision> Elections::decide(const keyspace::View& view) {
+std::optional<Elections::Decision> Elections::next_proposal(const keyspace::View& view) {
   while (has_decisions()) {
     const std::string name = *changed_.begin();
     changed_.erase(changed_.begin());
@@ -212,7 +215,7 @@ std::optional<Elections::Decision> Elections::decide(const keyspace::View& view)
     if (at == elections_by_name_.end()) continue;
     // on_proposal_finished() will queue this election again when the command in flight completes.
     if (at->second.in_flight) continue;
-    std::optional<std::string> command = command_for(view, name);
+    std::optional<std::string> command = build_next_command(view, name);
     if (!command) continue;
     at->second.in_flight = true;
     return Decision{.name = name, .command = std::move(*command)};
@@ -220,8 +223,8 @@ std::optional<Elections::Decision> Elections::decide(const keyspace::View& view)
   return std::nullopt;
 }
 
-std::optional<std::string> Elections::command_for(const keyspace::View& view, const std::string& name) const {
-  const std::optional<Candidate> candidate = best(view, name);
+std::optional<std::string> Elections::build_next_command(const keyspace::View& view, const std::string& name) const {
+  const std::optional<Candidate> candidate = best_candidate(view, name);
   if (!candidate) return std::nullopt;
   const ElectionClaims line = election_claims_of(view, name);
   CommandBuilder command;
@@ -229,10 +232,10 @@ std::optional<std::string> Elections::command_for(const keyspace::View& view, co
     const std::string prefix = claim_prefix(name);
     command.if_none_created_after(prefix, claim_prefix_end(prefix), view.revision());
     add_election(command, view, name, *candidate);
-  } else if (line.foreign && !line.bound) {
+  } else if (line.has_etcd_claim && !line.queued_native_claim) {
     REACHED(candidate_bound_behind_others);
     add_election(command, view, name, *candidate);
-  } else if (!line.foreign && line.bound) {
+  } else if (!line.has_etcd_claim && line.queued_native_claim) {
     if (!add_revert_to_candidate(command, view, name, line)) return std::nullopt;
     REACHED(candidate_is_bound_no_more);
   } else {

@@ -25,13 +25,13 @@ class CommandBuilder;
 
 struct Candidate {
   int32_t priority = 0;
-  LogIndex since;  // the log index of the campaign
+  LogIndex campaign_index;  // the log index of the campaign
   SessionId session;
   LogIndex record_index;  // the log index at which the candidate's record was last written
   // Orders the best candidate first.
   friend bool operator<(const Candidate& a, const Candidate& b) {
     if (a.priority != b.priority) return a.priority > b.priority;
-    if (a.since != b.since) return a.since < b.since;
+    if (a.campaign_index != b.campaign_index) return a.campaign_index < b.campaign_index;
     return a.session < b.session;
   }
 };
@@ -43,8 +43,8 @@ struct Candidate {
 struct ElectionClaims {
   std::optional<keyspace::KeyValue> owner;  // the oldest claim
   std::optional<keyspace::KeyValue> next;   // the second oldest claim; unset if there are too many keys to scan
-  bool foreign = false;                     // true if a client of etcd's recipe has a claim
-  std::optional<keyspace::KeyValue> bound;  // the claim of a native candidate that waits behind the owner
+  bool has_etcd_claim = false;              // true if a client of etcd's recipe has a claim
+  std::optional<keyspace::KeyValue> queued_native_claim;  // the claim of a native candidate that waits behind the owner
   int64_t claims = 0;
 };
 [[nodiscard]] ElectionClaims election_claims_of(const keyspace::View& view, ByteView name);
@@ -66,8 +66,8 @@ class Elections {
   [[nodiscard]] std::vector<Candidate> candidates(const std::string& name, size_t count) const;
   [[nodiscard]] size_t count(const std::string& name) const;
   // Returns the best candidate that has no claim yet, ignoring the session `except`.
-  [[nodiscard]] std::optional<Candidate> best(const keyspace::View& view, const std::string& name,
-                                              SessionId except = {}) const;
+  [[nodiscard]] std::optional<Candidate> best_candidate(const keyspace::View& view, const std::string& name,
+                                                        SessionId except = {}) const;
 
   // ---- The leader's decisions ----
   void set_leader_term(Term term);
@@ -82,7 +82,7 @@ class Elections {
   };
   // Returns the next command to propose, if this server is the leader. Report its completion with
   // on_proposal_finished().
-  [[nodiscard]] std::optional<Decision> decide(const keyspace::View& view);
+  [[nodiscard]] std::optional<Decision> next_proposal(const keyspace::View& view);
   void on_proposal_finished(const std::string& name);
   [[nodiscard]] bool has_decisions() const { return term_ != Term() && !rebuilding_ && !changed_.empty(); }
 
@@ -94,7 +94,8 @@ class Elections {
   using ElectionsByName = std::map<std::string, Election>;
   void remove(const std::string& name, SessionId session);
   ElectionsByName::iterator forget(ElectionsByName::iterator name);
-  [[nodiscard]] std::optional<std::string> command_for(const keyspace::View& view, const std::string& name) const;
+  [[nodiscard]] std::optional<std::string> build_next_command(const keyspace::View& view,
+                                                              const std::string& name) const;
 
   NameWatch& watch_;
   ElectionsByName elections_by_name_;  // the elections that have candidates or a command in flight

@@ -89,7 +89,7 @@ Plan JoinOperation::plan(const OperationContext& context) {
   if (own) {
     command.if_on_lease(key, own->lease);
   } else {
-    command.if_created(key, Revision());
+    command.if_create_revision(key, Revision());
   }
   command.put(key, join.value(), lease);
   return command;

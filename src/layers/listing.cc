@@ -131,7 +131,7 @@ bool ClaimScan::step(const View& view, size_t keys_max) {
   return !next;
 }
 
-int64_t ClaimScan::waiting(const std::optional<KeyValue>& owner) const {
+int64_t ClaimScan::waiter_count(const std::optional<KeyValue>& owner) const {
   return std::max<int64_t>(0, count_ - (owner ? 1 : 0));
 }
 
@@ -153,7 +153,7 @@ v1::LockDescription ClaimScan::lock(const View& view) const {
     if (static_cast<size_t>(out.waiters_size()) == kListedWaitersMax) break;
     *out.add_waiters() = lock_claim_of(view, *claim);
   }
-  out.set_waiting(std::max<int64_t>(waiting(owner), out.waiters_size()));
+  out.set_waiting(std::max<int64_t>(waiter_count(owner), out.waiters_size()));
   return out;
 }
 
@@ -175,11 +175,11 @@ v1::ElectionDescription ClaimScan::election(const View& view) const {
   v1::ElectionDescription out;
   out.set_name(name_);
   *out.mutable_leader() = leadership_of(view, name_);
-  out.set_claims_waiting(waiting(oldest_child(view, prefix_, prefix_end_)));
+  out.set_claims_waiting(waiter_count(oldest_child(view, prefix_, prefix_end_)));
   return out;
 }
 
-CandidateScan::CandidateScan(ByteView name) : name_(name), prefix_(kCandidateRecords) {
+CandidateScan::CandidateScan(ByteView name) : name_(name), prefix_(kCandidateRecordPrefix) {
   prefix_.append(name).push_back('\0');
   scan_from_ = prefix_;
 }
@@ -222,7 +222,7 @@ void CandidateScan::describe(const View& view, v1::ElectionDescription& out) con
 
 NameScan::NameScan(Options options)
     : options_(std::move(options)), scan_from_(std::max(options_.prefix, options_.after)) {
-  candidates_done_ = options_.what == What::kLocks;
+  candidates_done_ = options_.name_kind == NameKind::kLocks;
 }
 
 bool NameScan::step(const View& view, size_t keys_max) {
@@ -233,7 +233,7 @@ bool NameScan::step(const View& view, size_t keys_max) {
   bool stopped = false;
   const std::string end = options_.prefix.empty() ? std::string(1, '\0') : claim_prefix_end(options_.prefix);
   const std::optional<std::string> next = view.scan(KeyRange::of(scan_from_, end), keys_max, [&](const KeyValue& key) {
-    if (!bound_.empty() && key.key >= bound_) {
+    if (!scan_end_key_.empty() && key.key >= scan_end_key_) {
       stopped = true;
       return false;
     }
@@ -243,7 +243,7 @@ bool NameScan::step(const View& view, size_t keys_max) {
     if (found == nullptr && !is_on_its_lease(key)) return true;
     ClaimRecord record;
     const bool elects = found != nullptr && decode(found->value, record) && record.kind == ClaimKind::kElection;
-    if (elects != (options_.what == What::kElections) || validate_name(name)) return true;
+    if (elects != (options_.name_kind == NameKind::kElections) || validate_name(name)) return true;
     add(std::string(name), 1);
     return true;
   });
@@ -253,8 +253,8 @@ bool NameScan::step(const View& view, size_t keys_max) {
 
 // An election can have many candidates, so the scan skips to the next name after finding one.
 void NameScan::step_candidates(const View& view, size_t names_max) {
-  const std::string prefix = std::string(kCandidateRecords) + options_.prefix;
-  std::string from = std::string(kCandidateRecords) + scan_from_;
+  const std::string prefix = std::string(kCandidateRecordPrefix) + options_.prefix;
+  std::string from = std::string(kCandidateRecordPrefix) + scan_from_;
   if (scan_from_ == options_.after && !scan_from_.empty()) from.push_back('\1');
   for (size_t i = 0; i < names_max && !has_more(); ++i) {
     std::string name;
@@ -263,11 +263,11 @@ void NameScan::step_candidates(const View& view, size_t names_max) {
     view.scan_records(prefix, from, 1, [&](ByteView key, const Record&) {
       found = true;
       from.assign(key).push_back('\0');
-      if (decode_candidate_key(key, name, session)) from = std::string(kCandidateRecords) + name + '\1';
+      if (decode_candidate_key(key, name, session)) from = std::string(kCandidateRecordPrefix) + name + '\1';
       return false;
     });
     if (!found) break;
-    scan_from_ = from.substr(kCandidateRecords.size());
+    scan_from_ = from.substr(kCandidateRecordPrefix.size());
     if (name.empty()) continue;
     add(std::move(name), 0);
     if (i + 1 == names_max) return;
@@ -281,7 +281,7 @@ void NameScan::add(std::string name, int64_t claims) {
   at->second += claims;
   if (!is_new || names_.size() <= options_.count) return;
   if (names_.size() > options_.count + 1) names_.erase(std::prev(names_.end()));
-  bound_ = end_of(names_.rbegin()->first);
+  scan_end_key_ = end_of(names_.rbegin()->first);
 }
 
 // Key order differs from name order when one name is a prefix of another: "a/1" sorts after "a-b/1". The scan must
@@ -298,8 +298,8 @@ std::string NameScan::end_of(ByteView name) const {
   return end;
 }
 
-std::vector<NameScan::Found> NameScan::found() const {
-  std::vector<Found> out;
+std::vector<NameScan::FoundName> NameScan::found() const {
+  std::vector<FoundName> out;
   for (const auto& [name, claims] : names_) {
     if (out.size() == options_.count) break;
     out.push_back({.name = name, .claims = claims});
@@ -307,7 +307,7 @@ std::vector<NameScan::Found> NameScan::found() const {
   return out;
 }
 
-v1::LockDescription describe_lock(const View& view, const NameScan::Found& name) {
+v1::LockDescription describe_lock(const View& view, const NameScan::FoundName& name) {
   v1::LockDescription out;
   out.set_name(name.name);
   out.set_revision(view.revision().value());
@@ -318,7 +318,7 @@ v1::LockDescription describe_lock(const View& view, const NameScan::Found& name)
   return out;
 }
 
-v1::ElectionDescription describe_election(const View& view, const NameScan::Found& name) {
+v1::ElectionDescription describe_election(const View& view, const NameScan::FoundName& name) {
   v1::ElectionDescription out;
   out.set_name(name.name);
   *out.mutable_leader() = leadership_of(view, name.name);
@@ -348,7 +348,7 @@ bool SessionScan::step(const View& view, size_t claims_max, v1::SessionDescripti
       if (!add_claim(view, key, out)) return true;
     }
     claims_done_ = keys.size() < claims_max;
-    scan_from_ = claims_done_ ? std::string(kCandidateRecords) : keys.back() + '\0';
+    scan_from_ = claims_done_ ? std::string(kCandidateRecordPrefix) : keys.back() + '\0';
     return false;
   }
   size_t looked_at = 0;
@@ -358,7 +358,7 @@ bool SessionScan::step(const View& view, size_t claims_max, v1::SessionDescripti
     scan_from_.assign(key).push_back('\0');
     std::string name;
     SessionId candidate;
-    more = key.starts_with(kCandidateRecords) && static_cast<size_t>(out.claims_size()) < kListedClaimsMax;
+    more = key.starts_with(kCandidateRecordPrefix) && static_cast<size_t>(out.claims_size()) < kListedClaimsMax;
     if (!more || !decode_candidate_key(key, name, candidate)) return more;
     v1::Claim& claim = *out.add_claims();
     claim.set_name(name);

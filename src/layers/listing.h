@@ -63,7 +63,7 @@ class ClaimScan {
   [[nodiscard]] v1::ElectionDescription election(const keyspace::View& view) const;
 
  private:
-  [[nodiscard]] int64_t waiting(const std::optional<keyspace::KeyValue>& owner) const;
+  [[nodiscard]] int64_t waiter_count(const std::optional<keyspace::KeyValue>& owner) const;
   void describe_shared(const keyspace::View& view, v1::LockDescription& out) const;
 
   std::string name_;
@@ -98,20 +98,20 @@ class CandidateScan {
 // it has a claim or, for an election, a candidate.
 class NameScan {
  public:
-  enum class What : uint8_t { kLocks, kElections };
+  enum class NameKind : uint8_t { kLocks, kElections };
   struct Options {
-    What what = What::kLocks;
+    NameKind name_kind = NameKind::kLocks;
     std::string prefix;
     std::string after;
     size_t count = kDefaultPageSize;
   };
   explicit NameScan(Options options);
   bool step(const keyspace::View& view, size_t keys_max);
-  struct Found {
+  struct FoundName {
     std::string name;
     int64_t claims = 0;
   };
-  [[nodiscard]] std::vector<Found> found() const;
+  [[nodiscard]] std::vector<FoundName> found() const;
   [[nodiscard]] bool has_more() const { return names_.size() > options_.count; }
 
  private:
@@ -123,13 +123,13 @@ class NameScan {
   const Options options_;
   // the claim count of each name; one extra name shows that another page follows
   std::map<std::string, int64_t> names_;
-  std::string bound_;  // the key at which the scan can stop once the page is full
+  std::string scan_end_key_;  // the key at which the scan can stop once the page is full
   bool candidates_done_ = false;
   std::string scan_from_;
 };
 
-[[nodiscard]] v1::LockDescription describe_lock(const keyspace::View& view, const NameScan::Found& name);
-[[nodiscard]] v1::ElectionDescription describe_election(const keyspace::View& view, const NameScan::Found& name);
+[[nodiscard]] v1::LockDescription describe_lock(const keyspace::View& view, const NameScan::FoundName& name);
+[[nodiscard]] v1::ElectionDescription describe_election(const keyspace::View& view, const NameScan::FoundName& name);
 
 // ---- Sessions ----
 

@@ -47,7 +47,7 @@ class ListingTest : public testing::Test {
     apply(command);
     return key;
   }
-  void remember(const std::string& key, const ClaimRecord& record, int64_t lease) {
+  void put_claim_record(const std::string& key, const ClaimRecord& record, int64_t lease) {
     CommandBuilder command;
     command.put_record(claim_record_key(key), encode(record), LeaseId(lease));
     apply(command);
@@ -59,7 +59,7 @@ class ListingTest : public testing::Test {
                        LeaseId(static_cast<int64_t>(session)));
     apply(command);
   }
-  std::vector<NameScan::Found> list(const NameScan::Options& options, size_t step = 7, bool* more = nullptr) {
+  std::vector<NameScan::FoundName> list(const NameScan::Options& options, size_t step = 7, bool* more = nullptr) {
     NameScan scan(options);
     int steps = 0;
     while (!scan.step(view_, step)) {
@@ -89,7 +89,7 @@ TEST_F(ListingTest, ALineIsWhatStandsDirectlyBelow) {
   claim("orders/42", 1);
   claim("orders", 0xabc);
   claim("orders-old", 1);
-  remember(first, {.lock_delay_ms = 700, .note = "why"}, 2);
+  put_claim_record(first, {.lock_delay_ms = 700, .note = "why"}, 2);
   const v1::LockDescription description = lock("orders");
   EXPECT_EQ(description.owner().key(), "orders/2");
   EXPECT_EQ(description.owner().description(), "two");
@@ -128,7 +128,7 @@ TEST_F(ListingTest, WhatEndedBetweenTwoStepsIsNotTold) {
 TEST_F(ListingTest, ALockThatIsHeldBackIsNobodysByItsToken) {
   open(1);
   const std::string key = claim("l", 1);
-  remember(key, {.lock_delay_ms = 1000}, 1);
+  put_claim_record(key, {.lock_delay_ms = 1000}, 1);
   const int64_t token = view_.get(key)->create.value();
   EXPECT_TRUE(validity_of(view_, "l", token).valid());
   EXPECT_FALSE(validity_of(view_, "l", token + 1).valid());
@@ -201,7 +201,7 @@ TEST_F(ListingTest, WhatIsAClaimAndWhatIsNot) {
   grant(0xa);
   open(0xb);
   claim("lock", 0xa);
-  remember(claim("election", 0xb), {.kind = ClaimKind::kElection}, 0xb);
+  put_claim_record(claim("election", 0xb), {.kind = ClaimKind::kElection}, 0xb);
   CommandBuilder command;
   command
       .put("config/a", "", LeaseId())           // the key has no lease
@@ -212,16 +212,16 @@ TEST_F(ListingTest, WhatIsAClaimAndWhatIsNot) {
       .put("/.conclave/x/a", "", LeaseId(0xa))  // the key is reserved
       .put("\xff\xfe/a", "", LeaseId(0xa));     // the key is not UTF-8
   apply(command);
-  const auto locks = list({.what = NameScan::What::kLocks});
+  const auto locks = list({.name_kind = NameScan::NameKind::kLocks});
   ASSERT_EQ(locks.size(), 1U);
   EXPECT_EQ(locks[0].name, "lock");
-  const auto elections = list({.what = NameScan::What::kElections});
+  const auto elections = list({.name_kind = NameScan::NameKind::kElections});
   ASSERT_EQ(elections.size(), 1U);
   EXPECT_EQ(elections[0].name, "election");
   EXPECT_EQ(elections[0].claims, 1);
   add_candidate("waiting only", 0xb, 0);
-  EXPECT_EQ(list({.what = NameScan::What::kElections}).size(), 2U);
-  const auto after = list({.what = NameScan::What::kElections, .after = "election"});
+  EXPECT_EQ(list({.name_kind = NameScan::NameKind::kElections}).size(), 2U);
+  const auto after = list({.name_kind = NameScan::NameKind::kElections, .after = "election"});
   ASSERT_EQ(after.size(), 1U);
   EXPECT_EQ(describe_election(view_, after[0]).leader().token(), 0);
   EXPECT_EQ(describe_election(view_, elections[0]).leader().lease(), 0xb);
@@ -247,7 +247,7 @@ TEST_F(ListingTest, PagesOfNamesInAnyStep) {
       case 1: {
         const auto session = static_cast<int64_t>(random.below(4) + 1);
         if (!view_.get(claim_key(name, LeaseId(session)))) ++elections[name];
-        remember(claim(name, session), {.kind = ClaimKind::kElection}, session);
+        put_claim_record(claim(name, session), {.kind = ClaimKind::kElection}, session);
         break;
       }
       default:
@@ -255,10 +255,10 @@ TEST_F(ListingTest, PagesOfNamesInAnyStep) {
         elections.try_emplace(name, 0);
     }
   }
-  for (const auto& [what, names] :
-       {std::pair(NameScan::What::kLocks, locks), std::pair(NameScan::What::kElections, elections)}) {
+  for (const auto& [name_kind, names] :
+       {std::pair(NameScan::NameKind::kLocks, locks), std::pair(NameScan::NameKind::kElections, elections)}) {
     for (int i = 0; i < 3000; ++i) {
-      NameScan::Options options{.what = what, .count = random.below(12) + 1};
+      NameScan::Options options{.name_kind = name_kind, .count = random.below(12) + 1};
       for (uint64_t length = random.below(3); length > 0; --length) {
         options.prefix += kLetters[random.below(kLetters.size())];
       }
@@ -289,7 +289,7 @@ TEST_F(ListingTest, ASessionAndWhatItHas) {
   claim("owned", 7);
   claim("waited for", 8);
   claim("waited for", 7);
-  remember(claim("led", 7), {.kind = ClaimKind::kElection}, 7);
+  put_claim_record(claim("led", 7), {.kind = ClaimKind::kElection}, 7);
   for (int i = 0; i < 5; ++i) add_candidate(fmt::format("candidate {}", i), 7, 0);
   CommandBuilder command;
   command.put("something/else", "", LeaseId(7)).put_record("zzz", "of a later kind", LeaseId(7));

@@ -123,7 +123,7 @@ Plan AcquireOperation::plan(const OperationContext& context) {
     }
   }
   CommandBuilder command;
-  for (const std::string& name : context.names) command.if_created(claim_key(name, lease), Revision());
+  for (const std::string& name : context.names) command.if_create_revision(claim_key(name, lease), Revision());
   if (acquire.try_()) {
     for (const std::string& name : context.names) {
       const std::string prefix = claim_prefix(name);
@@ -162,7 +162,7 @@ Outcome AcquireOperation::on_guard_failed(const OperationContext& context, uint6
 Plan ReleaseOperation::plan(const OperationContext& context) {
   const std::string key = claim_key(context.names.front(), lease_of(context.session));
   CommandBuilder command;
-  command.if_created(key, Revision(context.request.release().token()));
+  command.if_create_revision(key, Revision(context.request.release().token()));
   erase_claim(command, backend_.view(), context.session, context.names.front());
   return command;
 }

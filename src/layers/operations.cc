@@ -79,12 +79,14 @@ void Operations::submit(Instant now, StreamId stream, const v1::SessionRequest& 
     known->is_withdrawn = false;
     if (known->request && request.again()) known->request->set_again(true);
     if (known->stage == Stage::kParked) {
-      known->awaited_key.clear();  // makes park() resend its response
+      // The client may have missed the notice that it is waiting. park() sends it only if no key is awaited yet.
+      known->awaited_key.clear();
       run(now, session, sequence);
       return;
     }
     if (known->stage != Stage::kQueued) return;  // the first attempt will send the response
-    registry_.send(stream, registry_.with_envelope(claims_.state_of(session, known->names), session, sequence));
+    registry_.send(stream,
+                   registry_.with_envelope(claims_.claim_state_response(session, known->names), session, sequence));
     return;
   }
   std::map<uint64_t, Entry>& entries = entries_[session];
@@ -159,7 +161,7 @@ void Operations::run(Instant now, SessionId session, uint64_t sequence) {
   }
   const Plan plan = entry->kind->plan(context_of(session, sequence, *entry));
   if (const auto* command = std::get_if<CommandBuilder>(&plan)) {
-    write(session, sequence, *entry, Stage::kWrite, *command);
+    propose_command(session, sequence, *entry, Stage::kWrite, *command);
   } else if (const auto* refusal = std::get_if<Refusal>(&plan)) {
     refuse_without_proposing(now, session, sequence, *entry, *refusal);
   } else if (std::holds_alternative<NeedsReadRound>(plan)) {
@@ -204,7 +206,7 @@ void Operations::park(Instant now, SessionId session, uint64_t sequence, Entry& 
 
 void Operations::wake(Instant now, const std::vector<std::string>& keys) {
   for (const std::string& key : keys) {
-    for (const auto& [session, sequence] : parked_.take(key)) {
+    for (const auto& [session, sequence] : parked_.take_waiting_for(key)) {
       const Entry* const entry = find(session, sequence);
       if (entry != nullptr && entry->stage == Stage::kParked) run(now, session, sequence);
     }
@@ -226,8 +228,8 @@ BackendRequestId Operations::register_callback(SessionId session, uint64_t seque
   });
 }
 
-void Operations::write(SessionId session, uint64_t sequence, Entry& entry, Stage stage, const CommandBuilder& command,
-                       uint64_t as_sequence) {
+void Operations::propose_command(SessionId session, uint64_t sequence, Entry& entry, Stage stage,
+                                 const CommandBuilder& command, uint64_t as_sequence) {
   entry.stage = stage;
   entry.incarnation = registry_.incarnation_of(session);
   const BackendRequestId request_id = entry.request_id = register_callback(session, sequence);
@@ -249,7 +251,7 @@ void Operations::refuse_without_proposing(Instant now, SessionId session, uint64
   }
   REACHED(session_refusal_marked);
   entry.refusal = refusal;
-  write(session, sequence, entry, Stage::kFencingBeforeRefusal, CommandBuilder());
+  propose_command(session, sequence, entry, Stage::kFencingBeforeRefusal, CommandBuilder());
 }
 
 // ---- Cancel ----
@@ -271,20 +273,20 @@ void Operations::run_cancel(Instant now, SessionId session, uint64_t sequence, E
         fail_cancelled(now, session, target);
         break;
     }
-  } else if (entry.request->cancel().member().empty() && claims_.has_all(session, entry.names)) {
+  } else if (entry.request->cancel().member().empty() && claims_.has_all_claims(session, entry.names)) {
     propose_claim_deletion(session, sequence, entry);
     return;
   }
   // We do not know whether the target was applied. Using up its sequence number reveals that, and prevents it from
   // being applied later.
   REACHED(session_cancel_marks);
-  write(session, sequence, entry, Stage::kFencingTarget, CommandBuilder(), target);
+  propose_command(session, sequence, entry, Stage::kFencingTarget, CommandBuilder(), target);
 }
 
 void Operations::propose_claim_deletion(SessionId session, uint64_t sequence, Entry& entry) {
   CommandBuilder command;
   claims_.erase(session, entry.request->cancel(), command);
-  write(session, sequence, entry, Stage::kDeletingClaims, command);
+  propose_command(session, sequence, entry, Stage::kDeletingClaims, command);
 }
 
 // Resumes the Cancel operations that were waiting for the result of the operation `target`.
@@ -487,7 +489,7 @@ void Operations::unregister(SessionId session, uint64_t sequence, const Entry& e
 
 // ---- Queued operations ----
 
-const std::vector<std::string>* Operations::waits_for(SessionId session, uint64_t sequence) const {
+const std::vector<std::string>* Operations::awaited_names(SessionId session, uint64_t sequence) const {
   const auto of_session = entries_.find(session);
   if (of_session == entries_.end()) return nullptr;
   const auto found = of_session->second.find(sequence);
@@ -496,7 +498,7 @@ const std::vector<std::string>* Operations::waits_for(SessionId session, uint64_
 }
 
 void Operations::end_wait(SessionId session, uint64_t sequence) {
-  ASSERT(waits_for(session, sequence) != nullptr);
+  ASSERT(awaited_names(session, sequence) != nullptr);
   erase(session, sequence);
 }
 

@@ -31,10 +31,10 @@ class ClaimTracker {
  public:
   virtual ~ClaimTracker() = default;
   [[nodiscard]] virtual size_t count_of(SessionId session) const = 0;
-  [[nodiscard]] virtual bool has_all(SessionId session, const std::vector<std::string>& names) const = 0;
+  [[nodiscard]] virtual bool has_all_claims(SessionId session, const std::vector<std::string>& names) const = 0;
   // Builds the response for a client that repeats a request while its claim is queued.
-  [[nodiscard]] virtual v1::SessionResponse state_of(SessionId session,
-                                                     const std::vector<std::string>& names) const = 0;
+  [[nodiscard]] virtual v1::SessionResponse claim_state_response(SessionId session,
+                                                                 const std::vector<std::string>& names) const = 0;
   // Appends deletions for everything that the cancelled operation may have created.
   virtual void erase(SessionId session, const v1::Cancel& cancel, CommandBuilder& command) const = 0;
   // Stops tracking those of the named claims that no longer exist.
@@ -57,12 +57,12 @@ class Operations {
     size_t per_session_max = 64;
     size_t claims_per_session_max = 1024;
   };
-  using What = v1::SessionRequest::WhatCase;
+  using RequestKind = v1::SessionRequest::WhatCase;
 
   Operations(const Options& options, SessionsBackend& backend, PendingRequests& pending, StreamRegistry& registry,
              ClaimTracker& claims)
       : options_(options), backend_(backend), pending_(pending), registry_(registry), claims_(claims) {}
-  void add(What what, std::unique_ptr<Operation> kind) { handlers_[what] = std::move(kind); }
+  void add(RequestKind what, std::unique_ptr<Operation> kind) { handlers_[what] = std::move(kind); }
 
   // The request's session must be attached to `stream`.
   void submit(Instant now, StreamId stream, const v1::SessionRequest& request);
@@ -70,7 +70,7 @@ class Operations {
   void withdraw(Instant now, StreamId stream, SessionId session, uint64_t sequence);
 
   // Returns the names that the operation is queued for, or null if it is not queued.
-  [[nodiscard]] const std::vector<std::string>* waits_for(SessionId session, uint64_t sequence) const;
+  [[nodiscard]] const std::vector<std::string>* awaited_names(SessionId session, uint64_t sequence) const;
   // Forgets a queued operation after its client has been notified of the grant or loss.
   void end_wait(SessionId session, uint64_t sequence);
 
@@ -133,8 +133,8 @@ class Operations {
 
   [[nodiscard]] BackendRequestId register_callback(SessionId session, uint64_t sequence);
   // Proposes the command under `as_sequence`, or under the operation's own sequence number if that is zero.
-  void write(SessionId session, uint64_t sequence, Entry& entry, Stage stage, const CommandBuilder& command,
-             uint64_t as_sequence = 0);
+  void propose_command(SessionId session, uint64_t sequence, Entry& entry, Stage stage, const CommandBuilder& command,
+                       uint64_t as_sequence = 0);
   void refuse_without_proposing(Instant now, SessionId session, uint64_t sequence, Entry& entry,
                                 const Refusal& refusal);
 
@@ -163,7 +163,7 @@ class Operations {
   PendingRequests& pending_;
   StreamRegistry& registry_;
   ClaimTracker& claims_;
-  std::map<What, std::unique_ptr<Operation>> handlers_;
+  std::map<RequestKind, std::unique_ptr<Operation>> handlers_;
   std::unordered_map<SessionId, std::map<uint64_t, Entry>> entries_;  // by session and sequence number
   std::deque<std::pair<SessionId, uint64_t>> deferred_;
   std::set<std::pair<Instant, std::pair<SessionId, uint64_t>>> wait_deadlines_;  // the deadlines of queued operations

@@ -7,7 +7,7 @@
 namespace conclave::layers {
 namespace {
 
-void add_request(CommandBuilder& command, const OwnedClaim& claim, bool forced, const std::string& note) {
+void add_release_request(CommandBuilder& command, const OwnedClaim& claim, bool forced, const std::string& note) {
   const RequestRecord record{.token = claim.create.value(), .forced = forced, .note = note};
   command.put_record(request_record_key(claim.key), encode(record), claim.lease);
 }
@@ -25,15 +25,15 @@ std::optional<OwnedClaim> owned_claim_of(const keyspace::View& view, ByteView na
 
 std::string encode_release_request(const OwnedClaim& claim, const std::string& note) {
   CommandBuilder command;
-  command.if_created(claim.key, claim.create);
-  add_request(command, claim, false, note);
+  command.if_create_revision(claim.key, claim.create);
+  add_release_request(command, claim, false, note);
   return command.build();
 }
 
 std::string encode_forced_release(const OwnedClaim& claim, const std::string& reason) {
   CommandBuilder command;
-  command.if_created(claim.key, claim.create);
-  if (claim.is_session) add_request(command, claim, true, reason);
+  command.if_create_revision(claim.key, claim.create);
+  if (claim.is_session) add_release_request(command, claim, true, reason);
   command.erase_record(claim_record_key(claim.key)).erase(claim.key);
   return command.build();
 }

@@ -9,7 +9,7 @@ void ParkedOperations::remove(const std::string& key, SessionAndSequence operati
   if (found->second.empty()) by_key_.erase(found);
 }
 
-std::set<ParkedOperations::SessionAndSequence> ParkedOperations::take(const std::string& key) {
+std::set<ParkedOperations::SessionAndSequence> ParkedOperations::take_waiting_for(const std::string& key) {
   auto found = by_key_.extract(key);
   if (found.empty()) return {};
   return std::move(found.mapped());

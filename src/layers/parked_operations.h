@@ -21,7 +21,7 @@ class ParkedOperations {
   void add(const std::string& key, SessionAndSequence operation) { by_key_[key].insert(operation); }
   void remove(const std::string& key, SessionAndSequence operation);
   // Removes and returns the operations that wait for `key`.
-  [[nodiscard]] std::set<SessionAndSequence> take(const std::string& key);
+  [[nodiscard]] std::set<SessionAndSequence> take_waiting_for(const std::string& key);
 
   void on_event(const keyspace::Version& event);
   // Returns the awaited keys that were deleted since the last call.

@@ -16,7 +16,7 @@ constexpr Duration kRecallTimeout = seconds(60);
 constexpr Duration kRecallRetryDelay = std::chrono::minutes(10);
 // An item that repeatedly loses its owner soon after the grant may be crashing workers, so it is withheld for a while.
 constexpr uint32_t kEarlyLossSeconds = 60;
-constexpr uint32_t kLossesMax = 3;
+constexpr uint32_t kEarlyOwnerLossesMax = 3;
 constexpr Duration kPoisonBackoffInitial = seconds(10);
 constexpr Duration kPoisonBackoffMax = std::chrono::minutes(10);
 // At most a tenth of the items are recalled at a time, but this many are always allowed.
@@ -57,8 +57,8 @@ void Planner::Items::erase(const Entry& entry) {
 
 // ---- Workers ----
 
-Planner::Member& Planner::member_of(LeaseId lease, ByteView name) {
-  const auto [found, is_new] = members_.try_emplace(lease);
+Planner::WorkerState& Planner::worker_state_of(LeaseId lease, ByteView name) {
+  const auto [found, is_new] = workers_.try_emplace(lease);
   if (is_new) {
     found->second.lease = lease;
     found->second.name = std::string(name);
@@ -66,19 +66,19 @@ Planner::Member& Planner::member_of(LeaseId lease, ByteView name) {
   return found->second;
 }
 
-Planner::Member* Planner::find_serving_worker(std::string_view name) const {
+Planner::WorkerState* Planner::find_serving_worker(std::string_view name) const {
   const auto found = serving_workers_.find(name);
   return found == serving_workers_.end() ? nullptr : found->second;
 }
 
-Planner::Member* Planner::least_loaded_worker() {
-  return available_workers_.empty() ? nullptr : &members_.at(available_workers_.begin()->lease);
+Planner::WorkerState* Planner::least_loaded_worker() {
+  return available_workers_.empty() ? nullptr : &workers_.at(available_workers_.begin()->lease);
 }
 
-void Planner::reindex_worker(Member* member) {
-  const Rank rank{.items = member->load(), .weight = member->weight, .lease = member->lease};
+void Planner::reindex_worker(WorkerState* member) {
+  const LoadRank rank{.items = member->load(), .weight = member->weight, .lease = member->lease};
   const bool has_spare_capacity = has_room(*member);
-  const bool has_movable_items = !member->movable.empty();
+  const bool has_movable_items = !member->movable_items.empty();
   const bool is_over_capacity =
       member->held - member->leaving > capacity_of(*member) && (has_movable_items || member->in_backoff > 0);
   const bool moved = rank != member->rank;
@@ -92,32 +92,32 @@ void Planner::reindex_worker(Member* member) {
   member->has_spare_capacity = has_spare_capacity;
   member->has_movable_items = has_movable_items;
   member->is_over_capacity = is_over_capacity;
-  if (!member->serves && member->held == 0 && member->incoming == 0) members_.erase(member->lease);
+  if (!member->is_registered && member->held == 0 && member->incoming_items == 0) workers_.erase(member->lease);
 }
 
 void Planner::set_settings(const Settings& settings) {
   settings_ = settings;
-  std::vector<Member*> all;
-  for (auto& [lease, member] : members_) all.push_back(&member);
-  for (Member* const member : all) reindex_worker(member);
+  std::vector<WorkerState*> all;
+  for (auto& [lease, member] : workers_) all.push_back(&member);
+  for (WorkerState* const member : all) reindex_worker(member);
 }
 
-void Planner::set_worker(Instant now, const std::string& name, const Serving& serving) {
-  Member* const before = find_serving_worker(name);
-  Member& member = member_of(serving.lease, name);
-  if (member.serves && member.name != name) serving_workers_.erase(member.name);
+void Planner::set_worker(Instant now, const std::string& name, const WorkerRegistration& serving) {
+  WorkerState* const before = find_serving_worker(name);
+  WorkerState& member = worker_state_of(serving.lease, name);
+  if (member.is_registered && member.name != name) serving_workers_.erase(member.name);
   member.name = name;
-  member.record_at = serving.record_at;
+  member.record_written_at = serving.record_written_at;
   member.capacity = serving.capacity;
   member.weight = serving.weight;
-  member.serves = true;
+  member.is_registered = true;
   serving_workers_[name] = &member;
   reindex_worker(&member);
   if (before == &member) return;
   if (before != nullptr) {
     // A new session has taken over the worker's name, so the old session's items are recalled.
     REACHED(pool_worker_replaced);
-    before->serves = false;
+    before->is_registered = false;
     reindex_worker(before);
   }
   // Items that were reserved for a worker of this name can now be granted.
@@ -126,7 +126,7 @@ void Planner::set_worker(Instant now, const std::string& name, const Serving& se
     Entry& entry = *items_.find(item);
     if (entry.second.state != ItemState::kWithheld) continue;
     const ItemHistory& history = histories_.at(&entry);
-    if (history.why == v1::KEPT && history.last == name) kept.push_back(&entry);
+    if (history.why == v1::KEPT && history.previous_owner == name) kept.push_back(&entry);
   }
   for (Entry* const entry : kept) {
     leave_state(*entry);
@@ -138,21 +138,21 @@ void Planner::set_worker(Instant now, const std::string& name, const Serving& se
 void Planner::remove_worker(const std::string& name) {
   const auto found = serving_workers_.find(name);
   if (found == serving_workers_.end()) return;
-  Member* const member = found->second;
+  WorkerState* const member = found->second;
   serving_workers_.erase(found);
-  member->serves = false;
+  member->is_registered = false;
   reindex_worker(member);
 }
 
 // ---- Item states ----
 
-Planner::List& Planner::list_of(Item& item) {
-  if (item.state == ItemState::kOwned) return item.owner->movable;
+Planner::ItemList& Planner::list_of(Item& item) {
+  if (item.state == ItemState::kOwned) return item.owner->movable_items;
   if (item.state == ItemState::kStale) return stale_;
   return item.next == nullptr ? free_ : reserved_;
 }
 
-void Planner::set_due(Entry& entry, Instant due) {
+void Planner::set_deadline(Entry& entry, Instant due) {
   ItemHistory& history = histories_[&entry];
   item_deadlines_.erase({history.due, entry.first});
   history.due = due;
@@ -163,36 +163,36 @@ void Planner::set_due(Entry& entry, Instant due) {
 void Planner::enter_state(Entry& entry, ItemState state, Instant due) {
   Item& item = entry.second;
   item.state = state;
-  item.is_assumed = false;
+  item.is_unconfirmed = false;
   switch (state) {
     case ItemState::kFree:
     case ItemState::kOwned:
     case ItemState::kStale: {
-      List& list = list_of(item);
+      ItemList& list = list_of(item);
       item.at = static_cast<uint32_t>(list.size());
       list.push_back(&entry);
       break;
     }
     case ItemState::kWithheld:
-      set_due(entry, due);
+      set_deadline(entry, due);
       ++withheld_counts_[histories_.at(&entry).why];
       break;
     case ItemState::kGranting:
       ++grants_in_flight_;
       break;
     case ItemState::kRecalling:
-      set_due(entry, due);
+      set_deadline(entry, due);
       ++moving_count_;
       ++item.owner->leaving;
       break;
     case ItemState::kRecallBackoff:
-      set_due(entry, due);
+      set_deadline(entry, due);
       ++item.owner->in_backoff;
       break;
     case ItemState::kUntracked:
       return;
   }
-  if (item.next != nullptr) ++item.next->incoming;
+  if (item.next != nullptr) ++item.next->incoming_items;
   if (item.owner != nullptr) {
     ++item.owner->held;
     ++owned_count_;
@@ -207,7 +207,7 @@ void Planner::leave_state(Entry& entry) {
     case ItemState::kFree:
     case ItemState::kOwned:
     case ItemState::kStale: {
-      List& list = list_of(item);
+      ItemList& list = list_of(item);
       list[item.at] = list.back();
       list[item.at]->second.at = item.at;
       list.pop_back();
@@ -230,7 +230,7 @@ void Planner::leave_state(Entry& entry) {
       break;
     }
   }
-  if (item.next != nullptr) --item.next->incoming;
+  if (item.next != nullptr) --item.next->incoming_items;
   if (item.owner != nullptr) {
     --item.owner->held;
     --owned_count_;
@@ -238,7 +238,7 @@ void Planner::leave_state(Entry& entry) {
   item.state = ItemState::kUntracked;
 }
 
-bool Planner::knows(ByteView name, Revision created) const {
+bool Planner::has_item(ByteView name, Revision created) const {
   const Entry* const found = items_.find(name);
   return found != nullptr && found->second.created == created;
 }
@@ -264,12 +264,12 @@ void Planner::set_item(Instant now, ByteView name, Revision created, const std::
   item.next = nullptr;
   if (owner) {
     const bool is_same = before.token == owner->token;
-    item.owner = &member_of(owner->lease, owner->worker);
+    item.owner = &worker_state_of(owner->lease, owner->worker);
     item.token = owner->token;
     if (!is_same) item.granted_at = cause == Cause::kLoadedAtRebuild ? 0 : seconds_of(now);
-    const bool was_asked = before.state == ItemState::kRecalling && !before.is_assumed;
+    const bool was_asked = before.state == ItemState::kRecalling && !before.is_unconfirmed;
     if (!owner->next.empty()) {
-      item.next = owner->next == kNobody ? nullptr : find_serving_worker(owner->next);
+      item.next = owner->next == kNoNextOwner ? nullptr : find_serving_worker(owner->next);
       enter_state(entry, ItemState::kRecalling, is_same && was_asked ? due_before : now + kRecallTimeout);
     } else if (created == Revision() || created > owner->token) {
       enter_state(entry, ItemState::kStale);
@@ -294,7 +294,7 @@ void Planner::set_item(Instant now, ByteView name, Revision created, const std::
       record_owner_loss(now, entry, before, owner_before, cause);
     if (created != Revision() || is_delayed(now, entry)) set_free(now, entry);
   }
-  std::array<Member*, 4> touched{before.owner, before.next, item.owner, item.next};
+  std::array<WorkerState*, 4> touched{before.owner, before.next, item.owner, item.next};
   std::ranges::sort(touched);
   const auto repeated = std::ranges::unique(touched);
   if (item.state == ItemState::kUntracked) {
@@ -315,15 +315,15 @@ void Planner::record_owner_loss(Instant now, Entry& entry, const Item& before, c
   }
   ItemHistory& history = histories_[&entry];
   const bool is_soon = before.granted_at != 0 && seconds_of(now) - before.granted_at < kEarlyLossSeconds;
-  history.losses = is_soon ? history.losses + 1 : 0;
-  if (history.losses >= kLossesMax) {
+  history.early_owner_losses = is_soon ? history.early_owner_losses + 1 : 0;
+  if (history.early_owner_losses >= kEarlyOwnerLossesMax) {
     REACHED(pool_item_held_back);
-    const uint32_t doubled = std::min<uint32_t>(history.losses - kLossesMax, 6);
-    history.held_until = now + std::min<Duration>(kPoisonBackoffInitial * (1 << doubled), kPoisonBackoffMax);
+    const uint32_t doubled = std::min<uint32_t>(history.early_owner_losses - kEarlyOwnerLossesMax, 6);
+    history.withheld_until = now + std::min<Duration>(kPoisonBackoffInitial * (1 << doubled), kPoisonBackoffMax);
   }
   if (cause != Cause::kExpired) return;
   history.lost_at = now;
-  history.last = owner;
+  history.previous_owner = owner;
 }
 
 bool Planner::is_delayed(Instant now, const Entry& entry) const {
@@ -343,17 +343,18 @@ void Planner::set_free(Instant now, Entry& entry) {
   }
   ItemHistory& history = found->second;
   const bool was_lost = history.lost_at != Instant::min();
-  Member* const heir = history.last.empty() ? nullptr : find_serving_worker(history.last);
+  WorkerState* const heir = history.previous_owner.empty() ? nullptr : find_serving_worker(history.previous_owner);
   Instant until = kNever;
   if (is_delayed(now, entry)) {
     history.why = item.created == Revision() ? v1::SERVED : v1::DELAYED;
     until = history.lost_at + settings_.delay;
-  } else if (now < history.held_until) {
+  } else if (now < history.withheld_until) {
     history.why = v1::HELD_BACK;
-    until = history.held_until;
-  } else if (was_lost && heir == nullptr && !history.last.empty() && now < history.lost_at + settings_.rejoin) {
+    until = history.withheld_until;
+  } else if (was_lost && heir == nullptr && !history.previous_owner.empty() &&
+             now < history.lost_at + settings_.rejoin_window) {
     history.why = v1::KEPT;
-    until = history.lost_at + settings_.rejoin;
+    until = history.lost_at + settings_.rejoin_window;
   }
   if (until != kNever) {
     item.next = nullptr;
@@ -362,8 +363,8 @@ void Planner::set_free(Instant now, Entry& entry) {
   }
   if (heir != nullptr) item.next = heir;
   history.lost_at = Instant::min();
-  history.last.clear();
-  if (history.losses == 0) histories_.erase(found);
+  history.previous_owner.clear();
+  if (history.early_owner_losses == 0) histories_.erase(found);
   enter_state(entry, ItemState::kFree);
 }
 
@@ -371,7 +372,7 @@ void Planner::process_deadlines(Instant now) {
   while (!item_deadlines_.empty() && item_deadlines_.begin()->first <= now) {
     Entry& entry = *items_.find(item_deadlines_.begin()->second);
     Item& item = entry.second;
-    Member* const owner = item.owner;
+    WorkerState* const owner = item.owner;
     if (item.state == ItemState::kWithheld && item.created == Revision()) {
       leave_state(entry);
       histories_.erase(&entry);
@@ -386,7 +387,7 @@ void Planner::process_deadlines(Instant now) {
       reindex_worker(owner);
     } else {
       REACHED(pool_item_not_given_back);
-      set_due(entry, kNever);
+      set_deadline(entry, kNever);
       const bool is_stale = item.created == Revision() || item.created > item.token;
       const bool is_to_go = is_stale || owner->held > capacity_of(*owner);
       if (!is_to_go) timed_out_recalls_.insert(entry.first);
@@ -395,8 +396,8 @@ void Planner::process_deadlines(Instant now) {
 }
 
 // Makes the worker's items movable again, even those in back-off after an unanswered recall.
-void Planner::clear_recall_backoff(const Member& member) {
-  List in_backoff;
+void Planner::clear_recall_backoff(const WorkerState& member) {
+  ItemList in_backoff;
   for (const auto& [due, name] : item_deadlines_) {
     Entry& entry = *items_.find(name);
     if (entry.second.state == ItemState::kRecallBackoff && entry.second.owner == &member) in_backoff.push_back(&entry);
@@ -420,11 +421,11 @@ std::vector<Planner::Step> Planner::take_steps(Instant now, size_t steps_max) {
   return steps;
 }
 
-void Planner::grant(Entry& entry, Member& to, std::vector<Step>& steps) {
+void Planner::grant(Entry& entry, WorkerState& to, std::vector<Step>& steps) {
   leave_state(entry);
   entry.second.next = &to;
   enter_state(entry, ItemState::kGranting);
-  entry.second.is_assumed = true;
+  entry.second.is_unconfirmed = true;
   steps.push_back(
       {.kind = Step::Kind::kGrant, .item = entry.first, .created = entry.second.created, .token = {}, .worker = &to});
   reindex_worker(&to);
@@ -433,7 +434,7 @@ void Planner::grant(Entry& entry, Member& to, std::vector<Step>& steps) {
 void Planner::grant_free_items(std::vector<Step>& steps, size_t steps_max) {
   while (steps.size() < steps_max && !reserved_.empty()) {
     Entry& entry = *reserved_.back();
-    Member& next = *entry.second.next;
+    WorkerState& next = *entry.second.next;
     leave_state(entry);
     const bool has_spare_capacity = has_room(next);
     entry.second.next = nullptr;
@@ -448,12 +449,12 @@ void Planner::grant_free_items(std::vector<Step>& steps, size_t steps_max) {
     grant(*free_.back(), *least_loaded_worker(), steps);
 }
 
-void Planner::recall(Instant now, Entry& entry, Member* next, std::vector<Step>& steps) {
-  Member* const owner = entry.second.owner;
+void Planner::recall(Instant now, Entry& entry, WorkerState* next, std::vector<Step>& steps) {
+  WorkerState* const owner = entry.second.owner;
   leave_state(entry);
   entry.second.next = next;
   enter_state(entry, ItemState::kRecalling, now + kRecallTimeout);
-  entry.second.is_assumed = true;
+  entry.second.is_unconfirmed = true;
   steps.push_back({.kind = Step::Kind::kRecall,
                    .item = entry.first,
                    .created = entry.second.created,
@@ -473,11 +474,11 @@ void Planner::cancel_timed_out_recalls(Instant now, std::vector<Step>& steps, si
     Item& item = entry.second;
     // Skip an item that has been released and recalled again since the timeout.
     if (histories_.at(&entry).due != kNever) continue;
-    Member* const next = item.next;
+    WorkerState* const next = item.next;
     leave_state(entry);
     item.next = nullptr;
     enter_state(entry, ItemState::kRecallBackoff, now + kRecallRetryDelay);
-    item.is_assumed = true;
+    item.is_unconfirmed = true;
     steps.push_back({.kind = Step::Kind::kCancelRecall,
                      .item = entry.first,
                      .created = item.created,
@@ -492,20 +493,20 @@ void Planner::cancel_timed_out_recalls(Instant now, std::vector<Step>& steps, si
 void Planner::recall_excess_items(Instant now, std::vector<Step>& steps, size_t steps_max) {
   const size_t moving_max = std::max(kConcurrentMovesMin, items_.size() / 10);
   while (steps.size() < steps_max && moving_count_ < moving_max && !over_capacity_.empty()) {
-    Member& member = members_.at(*over_capacity_.begin());
-    if (member.movable.empty()) clear_recall_backoff(member);
-    Member* const heir = find_serving_worker(member.name);
+    WorkerState& member = workers_.at(*over_capacity_.begin());
+    if (member.movable_items.empty()) clear_recall_backoff(member);
+    WorkerState* const heir = find_serving_worker(member.name);
     const bool inherits = heir != nullptr && heir != &member && has_room(*heir);
-    recall(now, *member.movable.back(), inherits ? heir : least_loaded_worker(), steps);
+    recall(now, *member.movable_items.back(), inherits ? heir : least_loaded_worker(), steps);
   }
 }
 
 // Prefers an item that has not moved recently, so that its clients are not redirected twice in a row.
-Planner::Entry* Planner::pick_item_to_move(const Member& member) {
-  const size_t step = std::max<size_t>(1, member.movable.size() / kItemSampleSize);
-  Entry* longest = member.movable.front();
-  for (size_t at = 0; at < member.movable.size(); at += step) {
-    if (member.movable[at]->second.token < longest->second.token) longest = member.movable[at];
+Planner::Entry* Planner::pick_item_to_move(const WorkerState& member) {
+  const size_t step = std::max<size_t>(1, member.movable_items.size() / kItemSampleSize);
+  Entry* longest = member.movable_items.front();
+  for (size_t at = 0; at < member.movable_items.size(); at += step) {
+    if (member.movable_items[at]->second.token < longest->second.token) longest = member.movable_items[at];
   }
   return longest;
 }
@@ -515,11 +516,11 @@ void Planner::rebalance(Instant now, std::vector<Step>& steps, size_t steps_max)
   const size_t moving_max = std::max(kConcurrentMovesMin, items_.size() / 10);
   while (steps.size() < steps_max && moving_count_ < moving_max && !available_workers_.empty() &&
          !donor_workers_.empty()) {
-    const Rank& to = *available_workers_.begin();
-    const Rank& from = *donor_workers_.begin();
+    const LoadRank& to = *available_workers_.begin();
+    const LoadRank& from = *donor_workers_.begin();
     if ((to.items + 1) * from.weight >= from.items * to.weight) return;
-    Member& giver = members_.at(from.lease);
-    recall(now, *pick_item_to_move(giver), &members_.at(to.lease), steps);
+    WorkerState& giver = workers_.at(from.lease);
+    recall(now, *pick_item_to_move(giver), &workers_.at(to.lease), steps);
   }
 }
 
@@ -538,7 +539,7 @@ std::optional<Planner::Summary> Planner::summary(ByteView name) const {
     case ItemState::kWithheld:
       return Summary{.why = history->second.why, .until = history->second.due};
     case ItemState::kRecalling:
-      return Summary{.is_late = history->second.due == kNever};
+      return Summary{.is_recall_overdue = history->second.due == kNever};
     default:
       return Summary();
   }
@@ -557,7 +558,7 @@ Planner::Counts Planner::unserved() const {
 }
 
 void Planner::for_each_worker(const std::function<void(const Worker&)>& visit) const {
-  for (const auto& [lease, member] : members_) visit(member);
+  for (const auto& [lease, member] : workers_) visit(member);
 }
 
 }  // namespace conclave::layers

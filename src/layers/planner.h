@@ -29,23 +29,23 @@ class Planner {
  public:
   struct Settings {
     size_t items_max = 100'000;
-    Duration delay{};   // how long an item stays unassigned after its owner's session expires
-    Duration rejoin{};  // how long an item is reserved for a returning worker of the same name
-    bool ends = false;  // the pool is being deleted, so all items are recalled
+    Duration delay{};               // how long an item stays unassigned after its owner's session expires
+    Duration rejoin_window{};       // how long an item is reserved for a returning worker of the same name
+    bool is_being_deleted = false;  // the pool is being deleted, so all items are recalled
   };
   // A session that serves the pool or still owns some of its items.
   struct Worker {
     std::string name;
     LeaseId lease;
-    LogIndex record_at;  // the log index at which the worker's record was last written
+    LogIndex record_written_at;  // the log index at which the worker's record was last written
     uint32_t capacity = 0;
     uint32_t weight = 1;
-    bool serves = false;      // the worker's record exists
-    uint32_t held = 0;        // the number of items that the worker owns
-    uint32_t leaving = 0;     // owned items that are being recalled
-    uint32_t in_backoff = 0;  // owned items whose recall timed out and is in back-off
-    uint32_t incoming = 0;    // items that are on their way to this worker
-    [[nodiscard]] uint32_t load() const { return held - leaving + incoming; }
+    bool is_registered = false;   // the worker's record exists
+    uint32_t held = 0;            // the number of items that the worker owns
+    uint32_t leaving = 0;         // owned items that are being recalled
+    uint32_t in_backoff = 0;      // owned items whose recall timed out and is in back-off
+    uint32_t incoming_items = 0;  // items that are on their way to this worker
+    [[nodiscard]] uint32_t load() const { return held - leaving + incoming_items; }
   };
   // The decoded ownership key of an item.
   struct Owner {
@@ -68,19 +68,19 @@ class Planner {
   // ---- Updating the index ----
   void set_settings(const Settings& settings);
   [[nodiscard]] const Settings& settings() const { return settings_; }
-  struct Serving {
+  struct WorkerRegistration {
     LeaseId lease;
-    LogIndex record_at;
+    LogIndex record_written_at;
     uint32_t capacity = 0;
     uint32_t weight = 1;
   };
-  void set_worker(Instant now, const std::string& name, const Serving& serving);
+  void set_worker(Instant now, const std::string& name, const WorkerRegistration& serving);
   void remove_worker(const std::string& name);
   // A `created` revision of zero means that the item does not exist.
   void set_item(Instant now, ByteView name, Revision created, const std::optional<Owner>& owner, Cause cause);
-  [[nodiscard]] bool knows(ByteView name, Revision created) const;
+  [[nodiscard]] bool has_item(ByteView name, Revision created) const;
   // Call this once all existing items and workers have been loaded.
-  void set_complete(Instant now) { loaded_at_ = now; }
+  void finish_loading(Instant now) { loaded_at_ = now; }
 
   // ---- Planning ----
   struct Step {
@@ -107,13 +107,13 @@ class Planner {
   // ---- Status and metrics ----
   [[nodiscard]] size_t items() const { return items_.size(); }
   [[nodiscard]] size_t owned() const { return owned_count_; }
-  [[nodiscard]] size_t asked_back() const { return moving_count_; }
+  [[nodiscard]] size_t recalled_count() const { return moving_count_; }
   // Counts the items that were ignored because the pool exceeded items_max.
   [[nodiscard]] size_t ignored_items() const { return ignored_items_; }
   struct Summary {
     v1::Unserved why = v1::SERVED;
-    Instant until = kNever;  // when the item's delay or back-off ends
-    bool is_late = false;    // the owner has ignored a recall for a minute
+    Instant until = kNever;          // when the item's delay or back-off ends
+    bool is_recall_overdue = false;  // the owner has ignored a recall for a minute
   };
   // Returns nullopt for an unknown item.
   [[nodiscard]] std::optional<Summary> summary(ByteView name) const;
@@ -122,7 +122,7 @@ class Planner {
   void for_each_worker(const std::function<void(const Worker&)>& visit) const;
 
  private:
-  struct Member;
+  struct WorkerState;
   enum class ItemState : uint8_t {
     kUntracked,
     kFree,      // can be granted, preferably to `next` if that is set
@@ -136,15 +136,15 @@ class Planner {
   struct Item {
     Revision created;
     Revision token;
-    Member* owner = nullptr;
-    Member* next = nullptr;
+    WorkerState* owner = nullptr;
+    WorkerState* next = nullptr;
     uint32_t at = 0;          // the item's index in the list for its state
     uint32_t granted_at = 0;  // in seconds; zero if unknown
     ItemState state = ItemState::kUntracked;
-    bool is_assumed = false;  // take_steps() set this state, and the keyspace has not confirmed it yet
+    bool is_unconfirmed = false;  // take_steps() set this state, and the keyspace has not confirmed it yet
   };
   using Entry = std::pair<const std::string, Item>;
-  using List = std::deque<Entry*>;
+  using ItemList = std::deque<Entry*>;
   struct Hash {
     using is_transparent = void;
     size_t operator()(std::string_view name) const { return std::hash<std::string_view>()(name); }
@@ -171,86 +171,86 @@ class Planner {
   struct ItemHistory {
     Instant due = kNever;  // the item's deadline in item_deadlines_
     Instant lost_at = Instant::min();
-    Instant held_until = Instant::min();
-    uint32_t losses = 0;  // counts consecutive owners that were lost soon after the grant
+    Instant withheld_until = Instant::min();
+    uint32_t early_owner_losses = 0;  // counts consecutive owners that were lost soon after the grant
     v1::Unserved why = v1::SERVED;
-    std::string last;  // the name of the previous owner
+    std::string previous_owner;  // the name of the previous owner
   };
-  struct Rank {
+  struct LoadRank {
     uint64_t items = 0;
     uint64_t weight = 1;
     LeaseId lease;
-    friend bool operator==(const Rank&, const Rank&) = default;
+    friend bool operator==(const LoadRank&, const LoadRank&) = default;
   };
   // Orders workers by the load per weight that they would have with one more item, lowest first.
   struct LeastLoadedFirst {
-    bool operator()(const Rank& a, const Rank& b) const {
+    bool operator()(const LoadRank& a, const LoadRank& b) const {
       const uint64_t left = (a.items + 1) * b.weight;
       const uint64_t right = (b.items + 1) * a.weight;
       return left != right ? left < right : a.lease < b.lease;
     }
   };
   struct MostLoadedFirst {
-    bool operator()(const Rank& a, const Rank& b) const {
+    bool operator()(const LoadRank& a, const LoadRank& b) const {
       const uint64_t left = a.items * b.weight;
       const uint64_t right = b.items * a.weight;
       return left != right ? left > right : a.lease < b.lease;
     }
   };
-  struct Member : Worker {
-    List movable;
+  struct WorkerState : Worker {
+    ItemList movable_items;
     // These fields record how the worker is currently filed in the planner's ordered sets.
-    Rank rank{};
+    LoadRank rank{};
     bool has_spare_capacity = false;
     bool has_movable_items = false;
     bool is_over_capacity = false;
   };
 
-  [[nodiscard]] Member& member_of(LeaseId lease, ByteView name);
-  [[nodiscard]] Member* find_serving_worker(std::string_view name) const;
-  [[nodiscard]] Member* least_loaded_worker();
-  [[nodiscard]] uint32_t capacity_of(const Member& member) const {
-    return member.serves && !settings_.ends ? member.capacity : 0;
+  [[nodiscard]] WorkerState& worker_state_of(LeaseId lease, ByteView name);
+  [[nodiscard]] WorkerState* find_serving_worker(std::string_view name) const;
+  [[nodiscard]] WorkerState* least_loaded_worker();
+  [[nodiscard]] uint32_t capacity_of(const WorkerState& member) const {
+    return member.is_registered && !settings_.is_being_deleted ? member.capacity : 0;
   }
-  [[nodiscard]] bool has_room(const Member& member) const {
-    return member.held + member.incoming < capacity_of(member);
+  [[nodiscard]] bool has_room(const WorkerState& member) const {
+    return member.held + member.incoming_items < capacity_of(member);
   }
   // Updates the ordered sets after the worker's counts changed. Erases a worker that has left and owns nothing.
-  void reindex_worker(Member* member);
+  void reindex_worker(WorkerState* member);
 
-  [[nodiscard]] List& list_of(Item& item);
+  [[nodiscard]] ItemList& list_of(Item& item);
   void enter_state(Entry& entry, ItemState state, Instant due = kNever);
   void leave_state(Entry& entry);
-  void set_due(Entry& entry, Instant due);
+  void set_deadline(Entry& entry, Instant due);
   void set_free(Instant now, Entry& entry);
   [[nodiscard]] bool is_delayed(Instant now, const Entry& entry) const;
   void record_owner_loss(Instant now, Entry& entry, const Item& before, const std::string& owner, Cause cause);
   void process_deadlines(Instant now);
-  void clear_recall_backoff(const Member& member);
+  void clear_recall_backoff(const WorkerState& member);
 
-  void grant(Entry& entry, Member& to, std::vector<Step>& steps);
-  void recall(Instant now, Entry& entry, Member* next, std::vector<Step>& steps);
+  void grant(Entry& entry, WorkerState& to, std::vector<Step>& steps);
+  void recall(Instant now, Entry& entry, WorkerState* next, std::vector<Step>& steps);
   void grant_free_items(std::vector<Step>& steps, size_t steps_max);
   void cancel_timed_out_recalls(Instant now, std::vector<Step>& steps, size_t steps_max);
   void recall_excess_items(Instant now, std::vector<Step>& steps, size_t steps_max);
-  [[nodiscard]] static Entry* pick_item_to_move(const Member& member);
+  [[nodiscard]] static Entry* pick_item_to_move(const WorkerState& member);
   void rebalance(Instant now, std::vector<Step>& steps, size_t steps_max);
 
   Settings settings_;
   Instant loaded_at_{};
   Items items_;
   std::unordered_map<const Entry*, ItemHistory> histories_;
-  List free_;
-  List reserved_;  // free items that are reserved for a particular worker
-  List stale_;
+  ItemList free_;
+  ItemList reserved_;  // free items that are reserved for a particular worker
+  ItemList stale_;
   // the deadlines of items that are withheld, being recalled or in back-off
   std::set<std::pair<Instant, std::string_view>> item_deadlines_;
   std::set<std::string> timed_out_recalls_;  // items whose recall timed out and must be cancelled
 
-  std::map<LeaseId, Member> members_;
-  std::map<std::string, Member*, std::less<>> serving_workers_;
-  std::set<Rank, LeastLoadedFirst> available_workers_;
-  std::set<Rank, MostLoadedFirst> donor_workers_;
+  std::map<LeaseId, WorkerState> workers_;
+  std::map<std::string, WorkerState*, std::less<>> serving_workers_;
+  std::set<LoadRank, LeastLoadedFirst> available_workers_;
+  std::set<LoadRank, MostLoadedFirst> donor_workers_;
   std::set<LeaseId> over_capacity_;
 
   size_t owned_count_ = 0;

@@ -17,7 +17,8 @@ class World {
   explicit World(const Planner::Settings& settings = {}) : planner(settings) {}
 
   void worker(const std::string& name, int64_t lease, uint32_t capacity = 4000, uint32_t weight = 1) {
-    planner.set_worker(now, name, {.lease = LeaseId(lease), .record_at = {}, .capacity = capacity, .weight = weight});
+    planner.set_worker(now, name,
+                       {.lease = LeaseId(lease), .record_written_at = {}, .capacity = capacity, .weight = weight});
     leases[name] = lease;
   }
   void make(size_t items) {
@@ -35,7 +36,7 @@ class World {
     std::optional<Planner::Owner> owner;
     const auto owned = owners.find(item);
     if (owned != owners.end()) {
-      const Owned& by = owned->second;
+      const Ownership& by = owned->second;
       owner = {.token = Revision(by.token), .lease = LeaseId(by.lease), .worker = by.worker, .next = by.next};
     }
     const auto made = created.find(item);
@@ -59,7 +60,7 @@ class World {
       } else if (step.kind == Planner::Step::Kind::kRecall) {
         EXPECT_EQ(owners.at(item).token, step.token.value());
         owners.at(item).next = next;
-        ++asked;
+        ++recall_count;
         out += fmt::format("-{}<{}>{}", item, step.worker->name, next);
       } else {
         owners.at(item).next.clear();
@@ -107,7 +108,7 @@ class World {
     return summary ? v1::Unserved_Name(summary->why) : "unknown";
   }
 
-  struct Owned {
+  struct Ownership {
     int64_t token = 0;
     int64_t lease = 0;
     std::string worker;
@@ -117,10 +118,10 @@ class World {
   Instant now{1h};
   int64_t revision = 1;
   std::map<std::string, int64_t> created;
-  std::map<std::string, Owned> owners;
+  std::map<std::string, Ownership> owners;
   std::map<std::string, int64_t> leases;
   size_t steps = 0;
-  size_t asked = 0;
+  size_t recall_count = 0;
 };
 
 TEST(PlannerTest, ItemsAreSpreadEvenlyAndStayWhereTheyAre) {
@@ -134,7 +135,7 @@ TEST(PlannerTest, ItemsAreSpreadEvenlyAndStayWhereTheyAre) {
   EXPECT_EQ(world.count("w2"), 3U);
   EXPECT_EQ(world.count("w3"), 3U);
   EXPECT_EQ(world.why("i0000"), "SERVED");
-  EXPECT_EQ(world.asked, 0U);
+  EXPECT_EQ(world.recall_count, 0U);
   EXPECT_EQ(world.turn(), "") << "at rest nothing is done";
 }
 
@@ -146,11 +147,11 @@ TEST(PlannerTest, WhoComesOrGoesMovesItsShareOnly) {
   world.worker("w10", 10);
   world.settle();
   EXPECT_EQ(world.count("w10"), 100U);
-  EXPECT_EQ(world.asked, 100U);
+  EXPECT_EQ(world.recall_count, 100U);
   world.worker("w1", 1, 0);  // a capacity of zero drains the worker
   world.settle();
   EXPECT_EQ(world.count("w1"), 0U);
-  EXPECT_EQ(world.asked, 200U);
+  EXPECT_EQ(world.recall_count, 200U);
   for (int64_t i = 2; i <= 10; ++i) EXPECT_NEAR(static_cast<double>(world.count(fmt::format("w{}", i))), 111, 1);
 }
 
@@ -179,10 +180,10 @@ TEST(PlannerTest, OnlySoManyAreAskedBackAtATime) {
   world.settle();
   world.worker("w2", 2);
   (void)world.turn();
-  EXPECT_EQ(world.planner.asked_back(), 100U);
+  EXPECT_EQ(world.planner.recalled_count(), 100U);
   (void)world.answer();
   (void)world.turn();
-  EXPECT_EQ(world.planner.asked_back(), 100U);
+  EXPECT_EQ(world.planner.recalled_count(), 100U);
   EXPECT_EQ(world.count("w2"), 100U);
 }
 
@@ -193,26 +194,26 @@ TEST(PlannerTest, WhatIsNotGivenBackIsCalledOffAndNotAskedForAgainSoon) {
   world.settle();
   world.worker("w2", 2);
   const std::string first = world.turn();
-  EXPECT_EQ(world.planner.asked_back(), 2U) << first;
+  EXPECT_EQ(world.planner.recalled_count(), 2U) << first;
   world.now += 59s;
   EXPECT_EQ(world.turn(), "");
   world.now += 1s;
   EXPECT_TRUE(world.turn().starts_with("~"));
   (void)world.turn();
-  EXPECT_EQ(world.planner.asked_back(), 2U) << "the others are asked for";
+  EXPECT_EQ(world.planner.recalled_count(), 2U) << "the others are asked for";
   world.now += 60s;
   (void)world.turn();
   EXPECT_EQ(world.turn(), "");
-  EXPECT_EQ(world.planner.asked_back(), 0U);
+  EXPECT_EQ(world.planner.recalled_count(), 0U);
   EXPECT_EQ(world.planner.next_deadline(), world.now + 9min);
   // All items of a draining worker are recalled, and those recalls never time out.
   world.worker("w1", 1, 0);
   (void)world.turn();
-  EXPECT_EQ(world.planner.asked_back(), 4U);
+  EXPECT_EQ(world.planner.recalled_count(), 4U);
   world.now += 61s;
   EXPECT_EQ(world.turn(), "");
-  EXPECT_EQ(world.planner.asked_back(), 4U);
-  EXPECT_TRUE(world.planner.summary("i0000")->is_late);
+  EXPECT_EQ(world.planner.recalled_count(), 4U);
+  EXPECT_TRUE(world.planner.summary("i0000")->is_recall_overdue);
 }
 
 TEST(PlannerTest, AKeyThatIsGoneIsAskedBackForNobody) {
@@ -244,12 +245,12 @@ TEST(PlannerTest, ASuccessorOfTheSameNameInherits) {
   }
   world.worker("w1", 11);
   world.settle();
-  EXPECT_EQ(world.asked, had.size());
+  EXPECT_EQ(world.recall_count, had.size());
   for (const std::string& item : had) EXPECT_EQ(world.owners.at(item).lease, 11);
 }
 
 TEST(PlannerTest, AfterAnExpiryAnItemIsDelayedAndKept) {
-  World world({.delay = 5s, .rejoin = 20s});
+  World world({.delay = 5s, .rejoin_window = 20s});
   world.make(2);
   world.worker("w1", 1);
   world.settle();
@@ -344,7 +345,7 @@ TEST(PlannerTest, APoolThatEndsHasItsItemsBack) {
   world.make(3);
   world.worker("w1", 1);
   world.settle();
-  world.planner.set_settings({.ends = true});
+  world.planner.set_settings({.is_being_deleted = true});
   EXPECT_FALSE(world.turn().empty());
   (void)world.answer();
   EXPECT_EQ(world.turn(), "");
@@ -362,7 +363,7 @@ TEST(PlannerTest, ItemsBeyondTheMostAreLeftOut) {
 TEST(PlannerTest, ComesToRestAfterAnything) {
   for (uint64_t seed = 1; seed <= 200; ++seed) {
     Random random(seed);
-    World world({.delay = random.coin() ? 0s : 2s, .rejoin = random.coin() ? 0s : 5s});
+    World world({.delay = random.coin() ? 0s : 2s, .rejoin_window = random.coin() ? 0s : 5s});
     int64_t lease = 0;
     for (int i = 0; i < 300; ++i) {
       const std::string worker = fmt::format("w{}", random.below(6));
@@ -406,9 +407,9 @@ TEST(PlannerTest, ComesToRestAfterAnything) {
     world.planner.for_each_worker([&](const Planner::Worker& each) {
       held += each.held;
       ASSERT_LE(each.held, each.capacity) << seed;
-      ASSERT_EQ(each.leaving + each.incoming, 0U) << seed;
+      ASSERT_EQ(each.leaving + each.incoming_items, 0U) << seed;
       world.planner.for_each_worker([&](const Planner::Worker& other) {
-        if (!each.serves || !other.serves || other.held >= other.capacity) return;
+        if (!each.is_registered || !other.is_registered || other.held >= other.capacity) return;
         ASSERT_LE(uint64_t{each.held} * other.weight, (uint64_t{other.held} + 1) * each.weight) << seed;
       });
     });

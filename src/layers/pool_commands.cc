@@ -9,8 +9,8 @@ namespace conclave::layers {
 std::string encode_create_pool(ByteView pool, const v1::PoolSettings& settings) {
   const std::string key = pool_key(pool);
   return CommandBuilder()
-      .if_created(key, Revision())
-      .if_created(queue_key(pool), Revision())
+      .if_create_revision(key, Revision())
+      .if_create_revision(queue_key(pool), Revision())
       .put(key, encode(settings), {})
       .build();
 }
@@ -20,7 +20,10 @@ std::string encode_end_pool(const keyspace::View& view, ByteView pool) {
   const std::optional<keyspace::KeyValue> found = view.get(key);
   v1::PoolSettings settings = pool_settings(view, pool).value_or(v1::PoolSettings());
   settings.set_ends(true);
-  return CommandBuilder().if_created(key, found ? found->create : Revision()).put(key, encode(settings), {}).build();
+  return CommandBuilder()
+      .if_create_revision(key, found ? found->create : Revision())
+      .put(key, encode(settings), {})
+      .build();
 }
 
 std::optional<OwnedItem> owner_of_item(const keyspace::View& view, ByteView pool, ByteView item) {
@@ -37,7 +40,7 @@ std::optional<OwnedItem> owner_of_item(const keyspace::View& view, ByteView pool
 
 std::string encode_move(const OwnedItem& owner, ByteView to) {
   return CommandBuilder()
-      .if_created(owner.key, owner.token)
+      .if_create_revision(owner.key, owner.token)
       .put(owner.key, encode_owner(owner.worker, to), owner.lease)
       .build();
 }

@@ -101,7 +101,7 @@ Plan ServeOperation::plan(const OperationContext& context) {
   if (own) {
     command.if_on_lease(key, own->lease);
   } else {
-    command.if_created(key, Revision());
+    command.if_create_revision(key, Revision());
   }
   command.put(key, serve.address(), lease).put_record(record_key, encode(record), lease);
   return command;
@@ -180,7 +180,7 @@ Plan GiveBackOperation::plan(const OperationContext& context) {
   const std::string key = owned_key(back.pool(), back.item());
   // The lease guard prevents a session from releasing another session's item with a known token.
   return CommandBuilder()
-      .if_created(key, Revision(back.token()))
+      .if_create_revision(key, Revision(back.token()))
       .if_on_lease(key, lease_of(context.session))
       .erase(key);
 }

@@ -29,7 +29,7 @@ std::optional<std::string_view> validate_pool_name(ByteView name) {
 std::optional<std::string_view> validate_worker_name(ByteView name) {
   if (name.empty() || name.size() > kWorkerNameBytesMax) return "a worker's name has 1 to 128 bytes";
   const auto is_wrong = [](char c) { return static_cast<unsigned char>(c) <= ' ' || c == '/' || c == '\x7f'; };
-  if (name == kNobody || std::ranges::any_of(name, is_wrong) || !is_utf8(name)) {
+  if (name == kNoNextOwner || std::ranges::any_of(name, is_wrong) || !is_utf8(name)) {
     return "a worker's name is printable UTF-8 without blanks and slashes, and not \"-\"";
   }
   return std::nullopt;
@@ -48,19 +48,19 @@ std::string concat(std::initializer_list<ByteView> parts) {
   return out;
 }
 std::string pool_key(ByteView pool) {
-  return concat({kPoolKeys, pool});
+  return concat({kPoolKeyPrefix, pool});
 }
 std::string item_key(ByteView pool, ByteView item) {
   return concat({pool, "/", item});
 }
 std::string owned_key(ByteView pool, ByteView item) {
-  return concat({kOwnedKeys, pool, "/", item});
+  return concat({kOwnershipKeyPrefix, pool, "/", item});
 }
 std::string workers_group(ByteView pool) {
   return concat({pool, kWorkersSuffix});
 }
 
-std::optional<PoolItemName> split_item(ByteView key) {
+std::optional<PoolItemName> parse_item_key(ByteView key) {
   const size_t slash = key.rfind('/');
   if (slash == ByteView::npos || slash == 0 || slash + 1 == key.size()) return std::nullopt;
   return PoolItemName{.pool = key.substr(0, slash), .item = key.substr(slash + 1)};
@@ -116,12 +116,12 @@ std::optional<v1::PoolSettings> pool_settings(const keyspace::View& view, ByteVi
 // ---- Workers ----
 
 std::string worker_record_key(ByteView pool, ByteView worker) {
-  return concat({kWorkerRecords, pool, kNulSeparator, worker});
+  return concat({kWorkerRecordPrefix, pool, kNulSeparator, worker});
 }
 
-std::optional<WorkerName> split_worker(ByteView record_key) {
-  if (!record_key.starts_with(kWorkerRecords)) return std::nullopt;
-  record_key.remove_prefix(kWorkerRecords.size());
+std::optional<WorkerName> parse_worker_record_key(ByteView record_key) {
+  if (!record_key.starts_with(kWorkerRecordPrefix)) return std::nullopt;
+  record_key.remove_prefix(kWorkerRecordPrefix.size());
   const size_t zero = record_key.find('\0');
   if (zero == ByteView::npos || zero == 0 || zero + 1 == record_key.size()) return std::nullopt;
   return WorkerName{.pool = record_key.substr(0, zero), .worker = record_key.substr(zero + 1)};

@@ -23,7 +23,7 @@
 namespace conclave::layers {
 
 // Pools are available from this feature level on (node/features.h).
-inline constexpr uint64_t kPoolsLevel = 3;
+inline constexpr uint64_t kPoolsFeatureLevel = 3;
 inline constexpr size_t kPoolNameBytesMax = 500;
 inline constexpr size_t kItemNameBytesMax = 512;
 inline constexpr size_t kItemValueBytesMax = size_t{4} << 10;
@@ -32,14 +32,14 @@ inline constexpr uint32_t kWeightMax = 1000;
 inline constexpr uint32_t kPoolDelayMsMax = 60'000;
 inline constexpr uint32_t kPoolRejoinMsMax = 600'000;
 
-inline constexpr std::string_view kOwnedKeys = "/.conclave/owned/";
-inline constexpr std::string_view kPoolKeys = "/.conclave/pools/";
-inline constexpr std::string_view kWorkerRecords = "worker/";
-inline constexpr std::string_view kPoolSequencerRecords = "decided/";
+inline constexpr std::string_view kOwnershipKeyPrefix = "/.conclave/owned/";
+inline constexpr std::string_view kPoolKeyPrefix = "/.conclave/pools/";
+inline constexpr std::string_view kWorkerRecordPrefix = "worker/";
+inline constexpr std::string_view kPoolSequencerRecordPrefix = "decided/";
 // A pool's workers form a group whose name is the pool's name with this suffix.
 inline constexpr std::string_view kWorkersSuffix = ".workers";
 // Takes the place of the next owner's name when a recalled item has no next owner.
-inline constexpr std::string_view kNobody = "-";
+inline constexpr std::string_view kNoNextOwner = "-";
 
 // These return an error message if the name is invalid.
 [[nodiscard]] std::optional<std::string_view> validate_pool_name(ByteView name);
@@ -56,7 +56,7 @@ struct PoolItemName {
   ByteView pool;
   ByteView item;
 };
-[[nodiscard]] std::optional<PoolItemName> split_item(ByteView key);
+[[nodiscard]] std::optional<PoolItemName> parse_item_key(ByteView key);
 [[nodiscard]] std::string workers_group(ByteView pool);
 // Visits the keys directly below `prefix`, starting at `from`, until `visit` returns false or `keys_max` keys were
 // scanned. Returns the key at which to resume, or nullopt at the end.
@@ -88,7 +88,7 @@ struct WorkerName {
   ByteView pool;
   ByteView worker;
 };
-[[nodiscard]] std::optional<WorkerName> split_worker(ByteView record_key);
+[[nodiscard]] std::optional<WorkerName> parse_worker_record_key(ByteView record_key);
 [[nodiscard]] std::string encode(const WorkerRecord& record);
 [[nodiscard]] bool decode(ByteView bytes, WorkerRecord& out);
 

@@ -13,14 +13,14 @@ namespace {
 using std::chrono::milliseconds;
 
 // Limits the items that one command changes, so that its events fit into the watchers' queues (keyspace/limits.h).
-constexpr size_t kStepsMax = keyspace::kQueuedRevisionEventsMax;
+constexpr size_t kStepsPerCommandMax = keyspace::kQueuedRevisionEventsMax;
 // A failed proposal is planned again after this delay.
 constexpr Duration kRetryDelay = milliseconds(100);
 
 Planner::Settings settings_of(const v1::PoolSettings& settings) {
   return {.delay = milliseconds(settings.delay_ms()),
-          .rejoin = milliseconds(settings.rejoin_ms()),
-          .ends = settings.ends()};
+          .rejoin_window = milliseconds(settings.rejoin_ms()),
+          .is_being_deleted = settings.ends()};
 }
 
 // Returns the item's create revision, or zero if there is no item. A key with a lease is a claim or a member, not an
@@ -42,23 +42,23 @@ void Pools::begin_rebuild() {
   pool_deadlines_.clear();
   begin_load_phase(LoadPhase::kWorkers);
   is_listing_ = true;
-  list_from_.assign(kPoolKeys);
+  next_key_to_list_.assign(kPoolKeyPrefix);
 }
 
 void Pools::on_event(const keyspace::Version& event, bool expired) {
   const ByteView key = event.key->bytes();
-  if (key.starts_with(kPoolKeys)) {
-    pending_changes_.push_back({.pool = std::string(key.substr(kPoolKeys.size())), .item = {}});
+  if (key.starts_with(kPoolKeyPrefix)) {
+    pending_changes_.push_back({.pool = std::string(key.substr(kPoolKeyPrefix.size())), .item = {}});
     return;
   }
-  const bool is_owner = key.starts_with(kOwnedKeys);
-  const std::optional<PoolItemName> name = split_item(is_owner ? key.substr(kOwnedKeys.size()) : key);
+  const bool is_owner = key.starts_with(kOwnershipKeyPrefix);
+  const std::optional<PoolItemName> name = parse_item_key(is_owner ? key.substr(kOwnershipKeyPrefix.size()) : key);
   if (!name) return;
   const auto found = pools_.find(name->pool);
   if (found == pools_.end() || !is_item_name(name->item)) return;
   // Ignore a change of a known item's value, such as a checkpoint.
   if (!is_owner && !event.is_tombstone() && event.lease() == 0 &&
-      found->second->planner.knows(name->item, Revision(event.create))) {
+      found->second->planner.has_item(name->item, Revision(event.create))) {
     return;
   }
   auto& to = is_owner && expired && event.is_tombstone() ? pending_losses_ : pending_changes_;
@@ -66,7 +66,7 @@ void Pools::on_event(const keyspace::Version& event, bool expired) {
 }
 
 void Pools::on_record(Instant now, const keyspace::View& view, ByteView key) {
-  const std::optional<WorkerName> name = split_worker(key);
+  const std::optional<WorkerName> name = parse_worker_record_key(key);
   if (!name) return;
   const auto found = pools_.find(name->pool);
   if (found == pools_.end()) return;
@@ -82,14 +82,14 @@ void Pools::on_record(Instant now, const keyspace::View& view, ByteView key) {
   if (!may_work_(record->lease, name->pool)) decoded.capacity = 0;
   pool.planner.set_worker(now, worker,
                           {.lease = record->lease,
-                           .record_at = record->written_at,
+                           .record_written_at = record->written_at,
                            .capacity = decoded.is_drained ? 0 : decoded.capacity,
                            .weight = decoded.weight});
 }
 
 void Pools::begin_load_phase(LoadPhase what) {
   load_phase_ = what;
-  read_from_.clear();
+  next_key_to_load_.clear();
 }
 
 void Pools::refresh_settings(const keyspace::View& view, const std::string& name) {
@@ -97,7 +97,7 @@ void Pools::refresh_settings(const keyspace::View& view, const std::string& name
   const auto found = pools_.find(name);
   if (!settings) {
     if (found == pools_.end()) return;
-    set_due(name, *found->second, kNever);
+    set_deadline(name, *found->second, kNever);
     pools_.erase(found);
     // If the deleted pool was being loaded, start loading the next pool from its beginning.
     if (!to_load_.empty() && to_load_.front() == name) begin_load_phase(LoadPhase::kWorkers);
@@ -112,7 +112,7 @@ void Pools::refresh_settings(const keyspace::View& view, const std::string& name
   if (pools_.size() >= kPoolsMax) return;
   auto pool = std::make_unique<Pool>(settings_of(*settings));
   pool->number = ++last_command_number_;
-  pool->steps_max = kStepsMax;
+  pool->steps_max = kStepsPerCommandMax;
   pools_.emplace(name, std::move(pool));
   to_load_.push_back(name);
 }
@@ -148,7 +148,7 @@ void Pools::work(Instant now, const keyspace::View& view, size_t keys_max) {
   if (is_listing_) {
     list_pools(view, keys_max);
   } else if (!to_load_.empty()) {
-    read(now, view, keys_max);
+    load_next_batch(now, view, keys_max);
   }
 }
 
@@ -167,37 +167,38 @@ size_t Pools::process_changes(Instant now, const keyspace::View& view, size_t ke
 
 void Pools::list_pools(const keyspace::View& view, size_t keys_max) {
   std::vector<std::string> names;
-  const std::string end = claim_prefix_end(kPoolKeys);
+  const std::string end = claim_prefix_end(kPoolKeyPrefix);
   const std::optional<std::string> next =
-      view.scan(keyspace::KeyRange::of(list_from_, end), keys_max, [&](const keyspace::KeyValue& key) {
-        names.emplace_back(key.key.substr(kPoolKeys.size()));
+      view.scan(keyspace::KeyRange::of(next_key_to_list_, end), keys_max, [&](const keyspace::KeyValue& key) {
+        names.emplace_back(key.key.substr(kPoolKeyPrefix.size()));
         return true;
       });
   for (const std::string& name : names) refresh_settings(view, name);
   is_listing_ = next.has_value();
-  if (next) list_from_ = *next;
+  if (next) next_key_to_list_ = *next;
 }
 
 // Loads a batch of the next pool: first its workers, then its items, then the owners of deleted items.
-void Pools::read(Instant now, const keyspace::View& view, size_t keys_max) {
+void Pools::load_next_batch(Instant now, const keyspace::View& view, size_t keys_max) {
   const std::string name = to_load_.front();
   Pool& pool = *pools_.find(name)->second;
   if (load_phase_ == LoadPhase::kWorkers) {
     std::vector<std::string> records;
-    view.scan_records(worker_record_key(name, {}), read_from_, keys_max, [&](ByteView key, const keyspace::Record&) {
-      records.emplace_back(key);
-      return true;
-    });
+    view.scan_records(worker_record_key(name, {}), next_key_to_load_, keys_max,
+                      [&](ByteView key, const keyspace::Record&) {
+                        records.emplace_back(key);
+                        return true;
+                      });
     for (const std::string& record : records) on_record(now, view, record);
     if (records.size() < keys_max) return begin_load_phase(LoadPhase::kItems);
-    read_from_ = records.back() + '\0';
+    next_key_to_load_ = records.back() + '\0';
     return;
   }
   const std::string prefix = load_phase_ == LoadPhase::kItems ? item_key(name, {}) : owned_key(name, {});
-  if (read_from_.empty()) read_from_ = prefix;
+  if (next_key_to_load_.empty()) next_key_to_load_ = prefix;
   std::vector<std::string> items;
   const std::optional<std::string> next =
-      scan_below(view, prefix, read_from_, keys_max, [&](ByteView item, const keyspace::KeyValue&) {
+      scan_below(view, prefix, next_key_to_load_, keys_max, [&](ByteView item, const keyspace::KeyValue&) {
         if (is_item_name(item)) items.emplace_back(item);
         return true;
       });
@@ -205,14 +206,14 @@ void Pools::read(Instant now, const keyspace::View& view, size_t keys_max) {
     refresh_item(now, view, {.pool = name, .item = std::move(item)}, Planner::Cause::kLoadedAtRebuild);
   }
   if (next) {
-    read_from_ = *next;
+    next_key_to_load_ = *next;
   } else if (load_phase_ == LoadPhase::kItems) {
     begin_load_phase(LoadPhase::kOwners);
   } else {
     begin_load_phase(LoadPhase::kWorkers);
     to_load_.pop_front();
     pool.is_loaded = true;
-    pool.planner.set_complete(now);
+    pool.planner.finish_loading(now);
     needs_planning_.insert(name);
   }
 }
@@ -225,19 +226,19 @@ void Pools::set_leader_term(Term term) {
   for (const auto& [name, pool] : pools_) needs_planning_.insert(name);
 }
 
-void Pools::set_due(const std::string& name, Pool& pool, Instant due) {
+void Pools::set_deadline(const std::string& name, Pool& pool, Instant due) {
   if (pool.due == due) return;
   if (pool.due != kNever) pool_deadlines_.erase({pool.due, name});
   pool.due = due;
   if (due != kNever) pool_deadlines_.emplace(due, name);
 }
 
-std::optional<Pools::Decision> Pools::decide(Instant now, const keyspace::View& view) {
+std::optional<Pools::Decision> Pools::next_proposal(Instant now, const keyspace::View& view) {
   // Plan only when the index has caught up with all changes.
   if (term_ == Term() || !pending_losses_.empty() || !pending_changes_.empty()) return std::nullopt;
   while (!pool_deadlines_.empty() && pool_deadlines_.begin()->first <= now) {
     const std::string name = pool_deadlines_.begin()->second;
-    set_due(name, *pools_.find(name)->second, kNever);
+    set_deadline(name, *pools_.find(name)->second, kNever);
     needs_planning_.insert(name);
   }
   while (!needs_planning_.empty()) {
@@ -247,8 +248,8 @@ std::optional<Pools::Decision> Pools::decide(Instant now, const keyspace::View& 
     // A skipped pool is queued again when it has been loaded or its command completes.
     if (found == pools_.end() || !found->second->is_loaded || found->second->has_command_in_flight) continue;
     Pool& pool = *found->second;
-    std::optional<std::string> command = command_for(now, view, name, pool);
-    set_due(name, pool, pool.planner.next_deadline());
+    std::optional<std::string> command = build_next_command(now, view, name, pool);
+    set_deadline(name, pool, pool.planner.next_deadline());
     if (!command) continue;
     pool.has_command_in_flight = true;
     return Decision{.pool = name, .number = pool.number, .command = std::move(*command)};
@@ -256,12 +257,12 @@ std::optional<Pools::Decision> Pools::decide(Instant now, const keyspace::View& 
   return std::nullopt;
 }
 
-std::optional<std::string> Pools::command_for(Instant now, const keyspace::View& view, const std::string& name,
-                                              Pool& pool) {
+std::optional<std::string> Pools::build_next_command(Instant now, const keyspace::View& view, const std::string& name,
+                                                     Pool& pool) {
   const std::vector<Planner::Step> steps = pool.planner.take_steps(now, pool.steps_max);
   // An earlier command with an unknown outcome may still be applied. This guard lets only one of the two take effect.
   CommandBuilder command;
-  const std::string decided = std::string(kPoolSequencerRecords) + name;
+  const std::string decided = std::string(kPoolSequencerRecordPrefix) + name;
   const keyspace::Record* const last = view.record(decided);
   command.if_record_at(decided, last == nullptr ? LogIndex() : last->written_at);
   if (!steps.empty()) {
@@ -269,12 +270,12 @@ std::optional<std::string> Pools::command_for(Instant now, const keyspace::View&
     add_steps(view, name, pool, steps, command);
     return command.build();
   }
-  if (!pool.planner.settings().ends || pool.planner.owned() > 0) return std::nullopt;
+  if (!pool.planner.settings().is_being_deleted || pool.planner.owned() > 0) return std::nullopt;
   const std::string key = pool_key(name);
   const std::optional<keyspace::KeyValue> settings = view.get(key);
   if (!settings) return std::nullopt;
   REACHED(pool_deleted);
-  return command.if_created(key, settings->create).erase(key).erase_record(decided).build();
+  return command.if_create_revision(key, settings->create).erase(key).erase_record(decided).build();
 }
 
 void Pools::add_steps(const keyspace::View& view, const std::string& name, Pool& pool,
@@ -288,19 +289,19 @@ void Pools::add_steps(const keyspace::View& view, const std::string& name, Pool&
     if (step.kind == Planner::Step::Kind::kGrant) {
       // Require, once for each worker, that its record is unchanged.
       if (workers.insert(worker.lease).second) {
-        command.if_record_at(worker_record_key(name, worker.name), worker.record_at);
+        command.if_record_at(worker_record_key(name, worker.name), worker.record_written_at);
       }
-      command.if_created(key, Revision())
-          .if_created(item_key(name, step.item), step.created)
+      command.if_create_revision(key, Revision())
+          .if_create_revision(item_key(name, step.item), step.created)
           .put(key, encode_owner(worker.name, {}), worker.lease);
       continue;
     }
     std::string_view next;
-    if (step.kind == Planner::Step::Kind::kRecall) next = step.next == nullptr ? kNobody : step.next->name;
+    if (step.kind == Planner::Step::Kind::kRecall) next = step.next == nullptr ? kNoNextOwner : step.next->name;
     // Keep the worker name in the ownership key, because a session can briefly have two names.
     const std::optional<keyspace::KeyValue> owned = view.get(key);
     const ByteView owner = owned ? owner_value_of(owned->value).worker : ByteView(worker.name);
-    command.if_created(key, step.token).put(key, encode_owner(owner, next), worker.lease);
+    command.if_create_revision(key, step.token).put(key, encode_owner(owner, next), worker.lease);
   }
 }
 
@@ -312,7 +313,7 @@ void Pools::on_proposal_finished(Instant now, const std::string& name, uint64_t 
   std::vector<std::string> items = std::exchange(pool.items, {});
   needs_planning_.insert(name);
   if (outcome == ProposalOutcome::kDone) {
-    pool.steps_max = std::min(2 * pool.steps_max, kStepsMax);
+    pool.steps_max = std::min(2 * pool.steps_max, kStepsPerCommandMax);
     return;  // the command's events update the planner
   }
   // The planner assumed that the steps would succeed, so read the items again.
@@ -324,7 +325,7 @@ void Pools::on_proposal_finished(Instant now, const std::string& name, uint64_t 
     return;
   }
   needs_planning_.erase(name);
-  set_due(name, pool, now + kRetryDelay);
+  set_deadline(name, pool, now + kRetryDelay);
 }
 
 // ---- Status and metrics ----
@@ -334,7 +335,7 @@ const Planner* Pools::find(std::string_view pool) const {
   return found == pools_.end() || !found->second->is_loaded ? nullptr : &found->second->planner;
 }
 
-void Pools::each(const std::function<void(const std::string& name, const Planner& planner)>& visit) const {
+void Pools::for_each(const std::function<void(const std::string& name, const Planner& planner)>& visit) const {
   for (const auto& [name, pool] : pools_) {
     if (pool->is_loaded) visit(name, pool->planner);
   }

@@ -59,7 +59,7 @@ class Pools {
     std::string command;
   };
   // Returns the next command to propose, if this server is the leader. Report its outcome with on_proposal_finished().
-  [[nodiscard]] std::optional<Decision> decide(Instant now, const keyspace::View& view);
+  [[nodiscard]] std::optional<Decision> next_proposal(Instant now, const keyspace::View& view);
   void on_proposal_finished(Instant now, const std::string& pool, uint64_t number, ProposalOutcome outcome);
   [[nodiscard]] Instant next_deadline() const {
     return term_ == Term() || pool_deadlines_.empty() ? kNever : pool_deadlines_.begin()->first;
@@ -71,7 +71,7 @@ class Pools {
   // ---- Status and metrics ----
   // Returns null if the pool does not exist or is still being loaded.
   [[nodiscard]] const Planner* find(std::string_view pool) const;
-  void each(const std::function<void(const std::string& name, const Planner& planner)>& visit) const;
+  void for_each(const std::function<void(const std::string& name, const Planner& planner)>& visit) const;
 
  private:
   struct Pool {
@@ -97,12 +97,12 @@ class Pools {
   void refresh_settings(const keyspace::View& view, const std::string& name);
   void list_pools(const keyspace::View& view, size_t keys_max);
   void begin_load_phase(LoadPhase what);
-  void read(Instant now, const keyspace::View& view, size_t keys_max);
-  [[nodiscard]] std::optional<std::string> command_for(Instant now, const keyspace::View& view, const std::string& name,
-                                                       Pool& pool);
+  void load_next_batch(Instant now, const keyspace::View& view, size_t keys_max);
+  [[nodiscard]] std::optional<std::string> build_next_command(Instant now, const keyspace::View& view,
+                                                              const std::string& name, Pool& pool);
   static void add_steps(const keyspace::View& view, const std::string& name, Pool& pool,
                         const std::vector<Planner::Step>& steps, CommandBuilder& command);
-  void set_due(const std::string& name, Pool& pool, Instant due);
+  void set_deadline(const std::string& name, Pool& pool, Instant due);
 
   std::map<std::string, std::unique_ptr<Pool>, std::less<>> pools_;
   uint64_t last_command_number_ = 0;
@@ -116,10 +116,10 @@ class Pools {
 
   // These fields track the progress of a rebuild.
   bool is_listing_ = false;
-  std::string list_from_;
+  std::string next_key_to_list_;
   std::deque<std::string> to_load_;
   LoadPhase load_phase_ = LoadPhase::kWorkers;
-  std::string read_from_;
+  std::string next_key_to_load_;
 };
 
 }  // namespace conclave::layers

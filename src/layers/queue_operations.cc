@@ -28,8 +28,8 @@ std::string_view validate_task_name(ByteView queue, ByteView task) {
 }
 
 // Appends operations that keep the task from being assigned for `delay_ms`.
-void delay(CommandBuilder& command, const keyspace::View& view, SessionId by, ByteView queue, ByteView task,
-           Revision created, uint64_t delay_ms) {
+void add_task_delay(CommandBuilder& command, const keyspace::View& view, SessionId by, ByteView queue, ByteView task,
+                    Revision created, uint64_t delay_ms) {
   const LeaseId lease = derive_internal_lease_id(lease_of(by), view.index(), delay_ms);
   command.if_no_lease(lease)
       .grant(lease, static_cast<int64_t>(delay_ms))
@@ -74,16 +74,16 @@ Plan ConsumeOperation::plan(const OperationContext& context) {
   CommandBuilder command;
   if (consume.capacity() == 0) return command.erase_record(record_key);
   Refusal refusal;
-  if (backend_.feature_level() < kQueuesLevel) refusal = kFeatureNotEnabled;
-  const std::string end = claim_prefix_end(kQueueKeys);
-  auto queues = static_cast<size_t>(view.count(keyspace::KeyRange::of(kQueueKeys, end)));
+  if (backend_.feature_level() < kQueuesFeatureLevel) refusal = kFeatureNotEnabled;
+  const std::string end = claim_prefix_end(kQueueKeyPrefix);
+  auto queues = static_cast<size_t>(view.count(keyspace::KeyRange::of(kQueueKeyPrefix, end)));
   for (const std::string& queue : consume.queues()) {
     if (view.get(pool_key(queue))) refusal = {kFailedPrecondition, "IS_A_POOL", "a pool has that name"};
     if (!is_queue(view, queue) && ++queues > kQueuesMax) {
       refusal = {kResourceExhausted, "TOO_MANY_QUEUES", "the limit of 1,000 queues is reached"};
     }
     // Rewrite the declaration even if it exists, so that a concurrent deletion of the queue fails its guard.
-    command.if_created(pool_key(queue), Revision()).put(queue_key(queue), "{}", {});
+    command.if_create_revision(pool_key(queue), Revision()).put(queue_key(queue), "{}", {});
   }
   if (!refusal.reason.empty()) {
     if (!context.is_fresh) return NeedsReadRound{};
@@ -131,7 +131,7 @@ Plan EndTaskOperation::plan(const OperationContext& context) {
   const std::string record_key = task_record_key(queue, name);
   const std::optional<keyspace::KeyValue> task = view.get(key);
   CommandBuilder command;
-  command.if_created(owner, Revision(token)).if_on_lease(owner, lease_of(context.session)).erase(owner);
+  command.if_create_revision(owner, Revision(token)).if_on_lease(owner, lease_of(context.session)).erase(owner);
   // The rest of the command is correct only if the task has not changed since we read it.
   command.if_written_at(key, task ? task->mod : Revision());
   // A task that was overwritten after it was assigned must run again with its new value.
@@ -146,7 +146,7 @@ Plan EndTaskOperation::plan(const OperationContext& context) {
   const uint32_t attempts = task_record(view, queue, *task).attempts + 1;
   TaskRecord record{.created = task->create, .attempts = attempts, .error = failed.error()};
   if (attempts >= kAttemptsMax) {
-    const std::string dead = dead_queue(queue);
+    const std::string dead = dead_letter_queue_name(queue);
     record = {.error = failed.error()};
     return command.erase(key)
         .erase_record(record_key)
@@ -156,7 +156,7 @@ Plan EndTaskOperation::plan(const OperationContext& context) {
   command.put_record(record_key, encode(record), {});
   const uint64_t again_ms =
       failed.has_retry_after_ms() ? failed.retry_after_ms() : std::min(kInitialRetryMs << (attempts - 1), kRetryMsMax);
-  if (again_ms > 0) delay(command, view, context.session, queue, name, task->create, again_ms);
+  if (again_ms > 0) add_task_delay(command, view, context.session, queue, name, task->create, again_ms);
   return command;
 }
 
@@ -198,7 +198,7 @@ Plan EnqueueOperation::plan(const OperationContext& context) {
   if (!task && view.count(keyspace::KeyRange::of(prefix, end)) >= kTasksMax) {
     refusal = {kResourceExhausted, "QUEUE_FULL", "the queue has 1,000,000 tasks"};
   }
-  if (backend_.feature_level() < kQueuesLevel) refusal = kFeatureNotEnabled;
+  if (backend_.feature_level() < kQueuesFeatureLevel) refusal = kFeatureNotEnabled;
   if (!refusal.reason.empty()) {
     if (!context.is_fresh) return NeedsReadRound{};
     return refusal;
@@ -206,8 +206,8 @@ Plan EnqueueOperation::plan(const OperationContext& context) {
   CommandBuilder command;
   if (enqueue.delay_ms() > 0) {
     command.if_written_at(key, task ? task->mod : Revision());
-    delay(command, view, context.session, enqueue.queue(), enqueue.task(), task ? task->create : Revision(),
-          enqueue.delay_ms());
+    add_task_delay(command, view, context.session, enqueue.queue(), enqueue.task(), task ? task->create : Revision(),
+                   enqueue.delay_ms());
   }
   return command.put(key, enqueue.payload(), {});
 }

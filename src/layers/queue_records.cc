@@ -19,24 +19,24 @@ bool record_applies_to(Revision created, const keyspace::KeyValue& task) {
 }  // namespace
 
 std::string queue_key(ByteView queue) {
-  return concat({kQueueKeys, queue});
+  return concat({kQueueKeyPrefix, queue});
 }
 bool is_queue(const keyspace::View& view, ByteView name) {
   return view.get(queue_key(name)).has_value();
 }
-std::string dead_queue(ByteView queue) {
+std::string dead_letter_queue_name(ByteView queue) {
   return concat({queue, kDeadSuffix});
 }
 
 // ---- Consumers ----
 
 std::string consumer_record_key(LeaseId lease) {
-  return fmt::format("{}{:x}", kConsumerRecords, static_cast<uint64_t>(lease.value()));
+  return fmt::format("{}{:x}", kConsumerRecordPrefix, static_cast<uint64_t>(lease.value()));
 }
 
 std::optional<LeaseId> parse_consumer_key(ByteView record_key) {
-  if (!record_key.starts_with(kConsumerRecords)) return std::nullopt;
-  const std::optional<uint64_t> lease = parse_hex(record_key.substr(kConsumerRecords.size()));
+  if (!record_key.starts_with(kConsumerRecordPrefix)) return std::nullopt;
+  const std::optional<uint64_t> lease = parse_hex(record_key.substr(kConsumerRecordPrefix.size()));
   return lease ? std::optional(LeaseId(static_cast<int64_t>(*lease))) : std::nullopt;
 }
 
@@ -72,7 +72,7 @@ bool decode(ByteView bytes, ConsumerRecord& out) {
 
 // ---- Tasks ----
 
-std::optional<TaskName> split_task(ByteView record_key, std::string_view records) {
+std::optional<TaskName> parse_task_record_key(ByteView record_key, std::string_view records) {
   if (!record_key.starts_with(records)) return std::nullopt;
   record_key.remove_prefix(records.size());
   const size_t zero = record_key.find('\0');
@@ -81,7 +81,7 @@ std::optional<TaskName> split_task(ByteView record_key, std::string_view records
 }
 
 std::string task_record_key(ByteView queue, ByteView task) {
-  return concat({kTaskRecords, queue, kNulSeparator, task});
+  return concat({kTaskRecordPrefix, queue, kNulSeparator, task});
 }
 
 std::string encode(const TaskRecord& record) {
@@ -120,7 +120,7 @@ TaskRecord task_record(const keyspace::View& view, ByteView queue, const keyspac
 }
 
 std::string delay_record_key(ByteView queue, ByteView task) {
-  return concat({kDelayRecords, queue, kNulSeparator, task});
+  return concat({kDelayRecordPrefix, queue, kNulSeparator, task});
 }
 
 std::string encode_delay_record(Revision created) {

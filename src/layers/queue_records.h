@@ -22,7 +22,7 @@
 namespace conclave::layers {
 
 // Queues are available from this feature level on (node/features.h).
-inline constexpr uint64_t kQueuesLevel = 4;
+inline constexpr uint64_t kQueuesFeatureLevel = 4;
 inline constexpr size_t kQueuesMax = 1000;
 inline constexpr size_t kQueuesPerConsumerMax = 32;
 inline constexpr uint32_t kTasksPerConsumerMax = 1000;
@@ -33,16 +33,16 @@ inline constexpr uint64_t kTaskDelayMsMax = uint64_t{30} * 24 * 3600 * 1000;
 // A task moves to the dead-letter queue after this many failed attempts.
 inline constexpr uint32_t kAttemptsMax = 10;
 
-inline constexpr std::string_view kQueueKeys = "/.conclave/queues/";
-inline constexpr std::string_view kConsumerRecords = "consumer/";
-inline constexpr std::string_view kTaskRecords = "task/";
-inline constexpr std::string_view kDelayRecords = "later/";
-inline constexpr std::string_view kQueueSequencerRecord = "handed-out";
+inline constexpr std::string_view kQueueKeyPrefix = "/.conclave/queues/";
+inline constexpr std::string_view kConsumerRecordPrefix = "consumer/";
+inline constexpr std::string_view kTaskRecordPrefix = "task/";
+inline constexpr std::string_view kDelayRecordPrefix = "later/";
+inline constexpr std::string_view kQueueSequencerRecordKey = "handed-out";
 
 [[nodiscard]] std::string queue_key(ByteView queue);
 [[nodiscard]] bool is_queue(const keyspace::View& view, ByteView name);
 // Returns the name of the queue's dead-letter queue.
-[[nodiscard]] std::string dead_queue(ByteView queue);
+[[nodiscard]] std::string dead_letter_queue_name(ByteView queue);
 
 struct ConsumerRecord {
   uint32_t capacity = 1;
@@ -81,6 +81,6 @@ struct TaskName {
   ByteView queue;
   ByteView task;
 };
-[[nodiscard]] std::optional<TaskName> split_task(ByteView record_key, std::string_view records);
+[[nodiscard]] std::optional<TaskName> parse_task_record_key(ByteView record_key, std::string_view records);
 
 }  // namespace conclave::layers

@@ -11,9 +11,9 @@ namespace conclave::layers {
 namespace {
 
 // A command's events must fit into the watchers' queues (keyspace/limits.h).
-constexpr size_t kEventsMax = keyspace::kQueuedRevisionEventsMax;
+constexpr size_t kEventsPerCommandMax = keyspace::kQueuedRevisionEventsMax;
 // Moving a task to the dead-letter queue copies its payload, so it counts as many events to keep commands small.
-constexpr size_t kDeadLetterEventCost = kEventsMax / 4;
+constexpr size_t kDeadLetterEventCost = kEventsPerCommandMax / 4;
 // A failed proposal is planned again after this delay.
 constexpr Duration kRetryDelay = std::chrono::milliseconds(100);
 
@@ -34,7 +34,7 @@ void Queues::begin_rebuild() {
   consumers_.clear();
   available_workers_.clear();
   consumer_counts_.clear();
-  changed_.clear();
+  pending_changes_.clear();
   to_clean_up_.clear();
   needs_planning_.clear();
   to_load_.clear();
@@ -42,26 +42,26 @@ void Queues::begin_rebuild() {
   has_command_in_flight_ = false;
   retry_at_ = kNever;
   ++command_number_;
-  is_complete_ = false;
+  is_fully_loaded_ = false;
   is_listing_ = true;
-  list_from_.assign(kConsumerRecords);
+  next_key_to_list_.assign(kConsumerRecordPrefix);
   begin_load_phase(LoadPhase::kTasks);
 }
 
 void Queues::on_event(const keyspace::Version& event, bool ended) {
   const ByteView key = event.key->bytes();
-  if (key.starts_with(kQueueKeys)) {
-    changed_.push_back({.queue = std::string(key.substr(kQueueKeys.size())), .task = {}, .created = {}});
+  if (key.starts_with(kQueueKeyPrefix)) {
+    pending_changes_.push_back({.queue = std::string(key.substr(kQueueKeyPrefix.size())), .task = {}, .created = {}});
     return;
   }
-  const bool is_owner = key.starts_with(kOwnedKeys);
-  const std::optional<PoolItemName> name = split_item(is_owner ? key.substr(kOwnedKeys.size()) : key);
+  const bool is_owner = key.starts_with(kOwnershipKeyPrefix);
+  const std::optional<PoolItemName> name = parse_item_key(is_owner ? key.substr(kOwnershipKeyPrefix.size()) : key);
   if (!name) return;
   const auto found = queues_.find(name->pool);
   if (found == queues_.end() || !is_item_name(name->item)) return;
   PendingChange changed{.queue = found->first, .task = std::string(name->item), .created = {}};
   if (is_owner) {
-    changed.is_lost = ended && event.is_tombstone();
+    changed.is_worker_lost = ended && event.is_tombstone();
   } else {
     const keyspace::Version* const before = event.previous;
     // Ignore an overwritten task. It keeps its place in the queue, and Done detects the change if it is running.
@@ -73,18 +73,18 @@ void Queues::on_event(const keyspace::Version& event, bool ended) {
 
 // Completing a task deletes two keys. Merging consecutive changes avoids reading the task twice.
 void Queues::queue_change(PendingChange changed) {
-  if (!changed_.empty()) {
-    PendingChange& last = changed_.back();
+  if (!pending_changes_.empty()) {
+    PendingChange& last = pending_changes_.back();
     const bool is_same =
         last.task == changed.task && last.queue == changed.queue &&
         (last.created == changed.created || last.created == Revision() || changed.created == Revision());
     if (is_same) {
       if (last.created == Revision()) last.created = changed.created;
-      last.is_lost |= changed.is_lost;
+      last.is_worker_lost |= changed.is_worker_lost;
       return;
     }
   }
-  changed_.push_back(std::move(changed));
+  pending_changes_.push_back(std::move(changed));
 }
 
 void Queues::on_record(const keyspace::View& view, ByteView key) {
@@ -95,12 +95,12 @@ void Queues::on_record(const keyspace::View& view, ByteView key) {
     if (record == nullptr || !decode(record->value, decoded)) decoded = {.capacity = 0};
     std::erase_if(decoded.queues, [&](const std::string& queue) { return !may_work_(*lease, queue); });
     set_record(*lease, consumer, std::move(decoded));
-    consumer.record_at = record == nullptr ? LogIndex() : record->written_at;
-    reindex_worker(*lease);
+    consumer.record_written_at = record == nullptr ? LogIndex() : record->written_at;
+    reindex_consumer(*lease);
     return;
   }
-  std::optional<TaskName> name = split_task(key, kTaskRecords);
-  if (!name) name = split_task(key, kDelayRecords);
+  std::optional<TaskName> name = parse_task_record_key(key, kTaskRecordPrefix);
+  if (!name) name = parse_task_record_key(key, kDelayRecordPrefix);
   if (!name || !queues_.contains(name->queue)) return;
   queue_change({.queue = std::string(name->queue), .task = std::string(name->task), .created = {}});
 }
@@ -125,7 +125,7 @@ void Queues::remove_from_available(LeaseId lease, Consumer& consumer) {
   consumer.rank.reset();
 }
 
-void Queues::reindex_worker(LeaseId lease) {
+void Queues::reindex_consumer(LeaseId lease) {
   const auto found = consumers_.find(lease);
   Consumer& consumer = found->second;
   const uint32_t has = consumer.running + consumer.assignments_in_flight;
@@ -158,7 +158,7 @@ void Queues::refresh_queue(const keyspace::View& view, const std::string& name) 
   queues_.erase(found);
   if (!to_load_.empty() && to_load_.front() == name) begin_load_phase(LoadPhase::kTasks);
   std::erase(to_load_, name);
-  if (!is_loading()) is_complete_ = true;
+  if (!is_loading()) is_fully_loaded_ = true;
 }
 
 void Queues::end_running(Queue& queue, const std::string& task) {
@@ -167,10 +167,10 @@ void Queues::end_running(Queue& queue, const std::string& task) {
   queue.running_by_token.erase({had->second.token, task});
   queue.running.erase(had);
   --consumers_.at(lease).running;
-  reindex_worker(lease);
+  reindex_consumer(lease);
 }
 
-void Queues::refresh_item(const keyspace::View& view, const PendingChange& changed) {
+void Queues::refresh_task(const keyspace::View& view, const PendingChange& changed) {
   if (changed.task.empty()) return refresh_queue(view, changed.queue);
   const auto found = queues_.find(changed.queue);
   if (found == queues_.end()) return;
@@ -182,16 +182,16 @@ void Queues::refresh_item(const keyspace::View& view, const PendingChange& chang
 
   const auto had = queue.running.find(name);
   if (had != queue.running.end() && had->second.token != create_revision_of(owner)) end_running(queue, name);
-  if (owner && queue.running.try_emplace(name, Running{.lease = owner->lease, .token = owner->create}).second) {
+  if (owner && queue.running.try_emplace(name, RunningTask{.lease = owner->lease, .token = owner->create}).second) {
     queue.running_by_token.emplace(owner->create, name);
     ++consumers_[owner->lease].running;
-    reindex_worker(owner->lease);
+    reindex_consumer(owner->lease);
   }
   if (owner || !exists) {
-    queue.lost.erase(name);
-  } else if (changed.is_lost) {
+    queue.lost_task_attempts.erase(name);
+  } else if (changed.is_worker_lost) {
     REACHED(queue_task_lost);
-    queue.lost[name] = task_record(view, changed.queue, *task).attempts + 1;
+    queue.lost_task_attempts[name] = task_record(view, changed.queue, *task).attempts + 1;
   }
 
   const bool is_to_come = exists && !owner && is_delayed(view, changed.queue, *task);
@@ -205,9 +205,9 @@ void Queues::refresh_item(const keyspace::View& view, const PendingChange& chang
     queue.waiting.erase({.created = task->create, .name = name});
   }
   if (is_to_come) {
-    queue.later.insert(name);
+    queue.delayed.insert(name);
   } else {
-    queue.later.erase(name);
+    queue.delayed.erase(name);
   }
 
   // A deleted or recreated task can leave an ownership key or records behind, which the leader must clean up.
@@ -222,24 +222,24 @@ void Queues::refresh_item(const keyspace::View& view, const PendingChange& chang
 }
 
 void Queues::after_entry(const keyspace::View& view, size_t keys_max) {
-  if (changed_.size() <= keys_max) process_changes(view, keys_max);
+  if (pending_changes_.size() <= keys_max) process_changes(view, keys_max);
 }
 
 void Queues::work(const keyspace::View& view, size_t keys_max) {
   keys_max -= process_changes(view, keys_max);
   if (keys_max == 0) return;
   if (is_listing_) {
-    list(view, keys_max);
+    list_queues(view, keys_max);
   } else if (!to_load_.empty()) {
-    read(view, keys_max);
+    load_next_batch(view, keys_max);
   }
 }
 
 size_t Queues::process_changes(const keyspace::View& view, size_t keys_max) {
   size_t looked_at = 0;
-  for (; looked_at < keys_max && !changed_.empty(); ++looked_at) {
-    refresh_item(view, changed_.front());
-    changed_.pop_front();
+  for (; looked_at < keys_max && !pending_changes_.empty(); ++looked_at) {
+    refresh_task(view, pending_changes_.front());
+    pending_changes_.pop_front();
   }
   return looked_at;
 }
@@ -247,59 +247,59 @@ size_t Queues::process_changes(const keyspace::View& view, size_t keys_max) {
 // ---- Loading the index ----
 
 // Loads the consumers first and then the names of the queues.
-void Queues::list(const keyspace::View& view, size_t keys_max) {
-  if (list_from_.starts_with(kConsumerRecords)) {
+void Queues::list_queues(const keyspace::View& view, size_t keys_max) {
+  if (next_key_to_list_.starts_with(kConsumerRecordPrefix)) {
     std::vector<std::string> records;
-    view.scan_records(kConsumerRecords, list_from_, keys_max, [&](ByteView key, const keyspace::Record&) {
+    view.scan_records(kConsumerRecordPrefix, next_key_to_list_, keys_max, [&](ByteView key, const keyspace::Record&) {
       records.emplace_back(key);
       return true;
     });
     for (const std::string& record : records) on_record(view, record);
-    list_from_ = records.size() < keys_max ? std::string(kQueueKeys) : records.back() + '\0';
+    next_key_to_list_ = records.size() < keys_max ? std::string(kQueueKeyPrefix) : records.back() + '\0';
     return;
   }
   std::vector<std::string> names;
-  const std::string end = claim_prefix_end(kQueueKeys);
+  const std::string end = claim_prefix_end(kQueueKeyPrefix);
   const std::optional<std::string> next =
-      view.scan(keyspace::KeyRange::of(list_from_, end), keys_max, [&](const keyspace::KeyValue& key) {
-        names.emplace_back(key.key.substr(kQueueKeys.size()));
+      view.scan(keyspace::KeyRange::of(next_key_to_list_, end), keys_max, [&](const keyspace::KeyValue& key) {
+        names.emplace_back(key.key.substr(kQueueKeyPrefix.size()));
         return true;
       });
   for (const std::string& name : names) refresh_queue(view, name);
   is_listing_ = next.has_value();
-  if (next) list_from_ = *next;
-  if (!is_loading()) is_complete_ = true;
+  if (next) next_key_to_list_ = *next;
+  if (!is_loading()) is_fully_loaded_ = true;
 }
 
 void Queues::begin_load_phase(LoadPhase what) {
   load_phase_ = what;
-  read_from_.clear();
+  next_key_to_load_.clear();
 }
 
 // Loads a batch of the next queue: first its tasks, then their owners, then failure and delay records.
-void Queues::read(const keyspace::View& view, size_t keys_max) {
+void Queues::load_next_batch(const keyspace::View& view, size_t keys_max) {
   const std::string queue = to_load_.front();
   std::vector<std::string> names;
   std::optional<std::string> next;
   if (load_phase_ == LoadPhase::kTasks || load_phase_ == LoadPhase::kOwners) {
     const std::string prefix = load_phase_ == LoadPhase::kTasks ? item_key(queue, {}) : owned_key(queue, {});
-    if (read_from_.empty()) read_from_ = prefix;
-    next = scan_below(view, prefix, read_from_, keys_max, [&](ByteView name, const keyspace::KeyValue&) {
+    if (next_key_to_load_.empty()) next_key_to_load_ = prefix;
+    next = scan_below(view, prefix, next_key_to_load_, keys_max, [&](ByteView name, const keyspace::KeyValue&) {
       if (is_item_name(name)) names.emplace_back(name);
       return true;
     });
   } else {
     const bool are_failures = load_phase_ == LoadPhase::kFailures;
     const std::string prefix = are_failures ? task_record_key(queue, {}) : delay_record_key(queue, {});
-    view.scan_records(prefix, read_from_, keys_max, [&](ByteView key, const keyspace::Record&) {
+    view.scan_records(prefix, next_key_to_load_, keys_max, [&](ByteView key, const keyspace::Record&) {
       names.emplace_back(key.substr(prefix.size()));
       return true;
     });
     if (names.size() == keys_max) next = prefix + names.back() + '\0';
   }
-  for (std::string& name : names) refresh_item(view, {.queue = queue, .task = std::move(name), .created = {}});
+  for (std::string& name : names) refresh_task(view, {.queue = queue, .task = std::move(name), .created = {}});
   if (next) {
-    read_from_ = *next;
+    next_key_to_load_ = *next;
   } else if (load_phase_ != LoadPhase::kDelays) {
     begin_load_phase(static_cast<LoadPhase>(static_cast<uint8_t>(load_phase_) + 1));
   } else {
@@ -307,7 +307,7 @@ void Queues::read(const keyspace::View& view, size_t keys_max) {
     to_load_.pop_front();
     queues_.find(queue)->second.is_loaded = true;
     needs_planning_.insert(queue);
-    if (!is_loading()) is_complete_ = true;
+    if (!is_loading()) is_fully_loaded_ = true;
   }
 }
 
@@ -326,16 +326,16 @@ struct Queues::Command {
   std::set<LeaseId> guarded_consumers;  // the consumers whose records are already guarded
 };
 
-std::optional<Queues::Decision> Queues::decide(Instant now, const keyspace::View& view) {
+std::optional<Queues::Decision> Queues::next_proposal(Instant now, const keyspace::View& view) {
   // Plan only when the index has caught up with all changes.
-  if (!may_decide() || (retry_at_ != kNever && now < retry_at_)) return std::nullopt;
+  if (!may_propose() || (retry_at_ != kNever && now < retry_at_)) return std::nullopt;
   retry_at_ = kNever;
   Command command{.builder = {}, .events_left = batch_events_max_, .guarded_consumers = {}};
   // An earlier command with an unknown outcome may still be applied. This guard lets only one of the two take effect.
-  const keyspace::Record* const last = view.record(kQueueSequencerRecord);
-  command.builder.if_record_at(kQueueSequencerRecord, last == nullptr ? LogIndex() : last->written_at)
-      .put_record(kQueueSequencerRecord, "\1", {});
-  clean_up(view, command);
+  const keyspace::Record* const last = view.record(kQueueSequencerRecordKey);
+  command.builder.if_record_at(kQueueSequencerRecordKey, last == nullptr ? LogIndex() : last->written_at)
+      .put_record(kQueueSequencerRecordKey, "\1", {});
+  clean_up_deleted_tasks(view, command);
   while (command.events_left > 0 && !needs_planning_.empty()) {
     const std::string name = *needs_planning_.begin();
     if (!assign_task(view, name, command)) needs_planning_.erase(name);
@@ -345,14 +345,15 @@ std::optional<Queues::Decision> Queues::decide(Instant now, const keyspace::View
   return Decision{.number = ++command_number_, .command = command.builder.build()};
 }
 
-void Queues::clean_up(const keyspace::View& view, Command& out) {
+void Queues::clean_up_deleted_tasks(const keyspace::View& view, Command& out) {
   for (; out.events_left > 0 && !to_clean_up_.empty(); --out.events_left) {
     const auto [queue, name] = *to_clean_up_.begin();
     to_clean_up_.erase(to_clean_up_.begin());
     const std::string key = owned_key(queue, name);
     const std::optional<keyspace::KeyValue> task = view.get(item_key(queue, name));
     const std::optional<keyspace::KeyValue> owner = view.get(key);
-    out.builder.if_created(key, create_revision_of(owner)).if_created(item_key(queue, name), create_revision_of(task));
+    out.builder.if_create_revision(key, create_revision_of(owner))
+        .if_create_revision(item_key(queue, name), create_revision_of(task));
     if (owner) out.builder.erase(key);
     if (!task) {
       for (const std::string& record : {task_record_key(queue, name), delay_record_key(queue, name)}) {
@@ -378,8 +379,8 @@ bool Queues::assign_task(const keyspace::View& view, const std::string& name, Co
                                                  [this](const std::string& queue) { return has_waiting_task(queue); });
   Queue& queue = queues_.find(from)->second;
   const Task task = *queue.waiting.begin();
-  const auto lost = queue.lost.find(task.name);
-  if (lost != queue.lost.end() && lost->second >= kAttemptsMax) {
+  const auto lost_task_attempts = queue.lost_task_attempts.find(task.name);
+  if (lost_task_attempts != queue.lost_task_attempts.end() && lost_task_attempts->second >= kAttemptsMax) {
     move_to_dead_queue(view, from, task, out);
     return true;
   }
@@ -388,21 +389,21 @@ bool Queues::assign_task(const keyspace::View& view, const std::string& name, Co
   const std::optional<keyspace::KeyValue> found = view.get(task_key);
   if (out.guarded_consumers.insert(lease).second) {
     const std::string record = consumer_record_key(lease);
-    out.builder.if_record_at(record, consumer.record_at);
+    out.builder.if_record_at(record, consumer.record_written_at);
     if (consumer.record.once) out.builder.erase_record(record);
   }
   // A client that puts the task again meanwhile may have delayed it.
-  out.builder.if_created(key, Revision())
+  out.builder.if_create_revision(key, Revision())
       .if_written_at(task_key, found ? found->mod : task.created)
       .put(key, consumer.record.worker, lease);
-  if (lost != queue.lost.end()) {
-    TaskRecord record{.created = task.created, .attempts = lost->second, .error = "its worker was lost"};
+  if (lost_task_attempts != queue.lost_task_attempts.end()) {
+    TaskRecord record{.created = task.created, .attempts = lost_task_attempts->second, .error = "its worker was lost"};
     out.builder.put_record(task_record_key(from, task.name), encode(record), {});
   }
   in_flight_.push_back({.queue = from, .task = task.name, .to = lease});
   queue.waiting.erase(queue.waiting.begin());
   ++consumer.assignments_in_flight;
-  reindex_worker(lease);
+  reindex_consumer(lease);
   --out.events_left;
   return true;
 }
@@ -411,8 +412,8 @@ void Queues::move_to_dead_queue(const keyspace::View& view, const std::string& n
   REACHED(queue_task_buried);
   const std::string key = item_key(name, task.name);
   const std::optional<keyspace::KeyValue> found = view.get(key);
-  const std::string dead = dead_queue(name);
-  out.builder.if_created(owned_key(name, task.name), Revision())
+  const std::string dead = dead_letter_queue_name(name);
+  out.builder.if_create_revision(owned_key(name, task.name), Revision())
       .if_written_at(key, found ? found->mod : task.created)
       .erase(key)
       .erase_record(task_record_key(name, task.name))
@@ -430,15 +431,15 @@ void Queues::on_proposal_finished(Instant now, uint64_t number, ProposalOutcome 
   for (InFlightChange& each : std::exchange(in_flight_, {})) {
     if (each.to.is_set()) {
       --consumers_.at(each.to).assignments_in_flight;
-      reindex_worker(each.to);
+      reindex_consumer(each.to);
     }
     // The index assumed that the command would succeed, so read its tasks again.
     if (outcome != ProposalOutcome::kDone) {
-      changed_.push_back({.queue = std::move(each.queue), .task = std::move(each.task), .created = {}});
+      pending_changes_.push_back({.queue = std::move(each.queue), .task = std::move(each.task), .created = {}});
     }
   }
   if (outcome == ProposalOutcome::kDone) {
-    batch_events_max_ = std::min(2 * batch_events_max_, kEventsMax);
+    batch_events_max_ = std::min(2 * batch_events_max_, kEventsPerCommandMax);
   } else if (outcome == ProposalOutcome::kGuardFailed) {
     // A smaller batch is less likely to conflict with users who keep deleting tasks.
     REACHED(queue_steps_not_so);
@@ -454,17 +455,17 @@ std::optional<Queues::Summary> Queues::summary(const std::string& queue) const {
   const auto found = queues_.find(queue);
   if (found == queues_.end() || !found->second.is_loaded) return std::nullopt;
   const Queue& known = found->second;
-  Summary out{.waiting = known.waiting.size(), .running = known.running.size(), .later = known.later.size()};
+  Summary out{.waiting = known.waiting.size(), .running = known.running.size(), .delayed = known.delayed.size()};
   if (const auto count = consumer_counts_.find(queue); count != consumer_counts_.end()) out.workers = count->second;
   if (!known.waiting.empty()) out.oldest = known.waiting.begin()->created;
   if (!known.running_by_token.empty()) {
-    out.longest_token = known.running_by_token.begin()->first;
+    out.longest_running_token = known.running_by_token.begin()->first;
     out.longest = known.running_by_token.begin()->second;
   }
   return out;
 }
 
-void Queues::each(const std::function<void(const std::string& queue, const Summary& summary)>& visit) const {
+void Queues::for_each(const std::function<void(const std::string& queue, const Summary& summary)>& visit) const {
   for (const auto& [name, queue] : queues_) {
     if (const std::optional<Summary> known = summary(name)) visit(name, *known);
   }

@@ -60,9 +60,9 @@ class QueuesTest : public testing::Test {
     return round_trip(request);
   }
   void expire_delay(const std::string& task) {
-    const keyspace::Record* const later = backend_.view().record(delay_record_key("q", task));
-    ASSERT_NE(later, nullptr);
-    backend_.expire(later->lease.value());
+    const keyspace::Record* const delayed = backend_.view().record(delay_record_key("q", task));
+    ASSERT_NE(delayed, nullptr);
+    backend_.expire(delayed->lease.value());
     backend_.settle();
   }
   std::string worker_of(const std::string& task, const std::string& queue = "q") {
@@ -191,7 +191,7 @@ TEST_F(QueuesTest, AFailureIsTriedAgainLaterAndTheTenthIsTheLast) {
     EXPECT_TRUE(responses.ends_with("ended, again")) << responses;
     EXPECT_EQ(record_of("q", "a").attempts, attempt);
     EXPECT_EQ(worker_of("a"), "none");
-    EXPECT_EQ(backend_.sessions().queues().summary("q")->later, 1U);
+    EXPECT_EQ(backend_.sessions().queues().summary("q")->delayed, 1U);
     const auto lease = backend_.view().lease(backend_.view().record(delay_record_key("q", "a"))->lease);
     EXPECT_EQ(lease->ttl_ms, std::min<int64_t>(1000 << (attempt - 1), 600'000));
     expire_delay("a");
@@ -302,7 +302,7 @@ TEST_F(QueuesTest, BadRequestsAreRefused) {
   EXPECT_EQ(done(1, "a", 0), "1#5 error INVALID_REQUEST");
   apply(CommandBuilder().put(pool_key("p"), "{}", {}).build());
   EXPECT_EQ(consume(1, 1, {"p"}), "1#6 error IS_A_POOL");
-  backend_.level = kQueuesLevel - 1;
+  backend_.level = kQueuesFeatureLevel - 1;
   EXPECT_EQ(consume(1, 1), "1#7 error NOT_YET");
 }
 
@@ -318,13 +318,14 @@ TEST(QueueRecords, AreReadAsTheyWereWritten) {
   EXPECT_EQ(task_again, task);
   EXPECT_FALSE(decode("", task_again));
   EXPECT_FALSE(decode(encode(task) + "x", task_again));
-  EXPECT_EQ(split_task(task_record_key("q", "t"), kTaskRecords)->task, "t");
+  EXPECT_EQ(parse_task_record_key(task_record_key("q", "t"), kTaskRecordPrefix)->task, "t");
 }
 
 TEST(RevisionTimes, KnowTheAgeOfARevision) {
   RevisionTimes times;
   const Instant start{std::chrono::hours(1)};
-  for (int second = 0; second < 10'000; ++second) times.note(start + std::chrono::seconds(second), Revision(second));
+  for (int second = 0; second < 10'000; ++second)
+    times.record_revision(start + std::chrono::seconds(second), Revision(second));
   const Instant now = start + std::chrono::seconds(10'000);
   EXPECT_EQ(times.age_of(now, Revision(9'990)), 10s);
   EXPECT_NEAR(std::chrono::duration<double>(times.age_of(now, Revision(1'000))).count(), 9'000, 200);

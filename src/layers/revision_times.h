@@ -16,36 +16,36 @@ namespace conclave::layers {
 class RevisionTimes {
  public:
   // Records that the keyspace has reached `revision`.
-  void note(Instant now, Revision revision) {
-    if (!samples_.empty() && now < samples_.back().since + kStep) {
-      samples_.back().last = revision;
+  void record_revision(Instant now, Revision revision) {
+    if (!samples_.empty() && now < samples_.back().started_at + kSampleInterval) {
+      samples_.back().last_revision = revision;
       return;
     }
     if (samples_.size() >= kSamplesMax) merge_old_samples(now);
-    samples_.push_back({.last = revision, .since = now});
+    samples_.push_back({.last_revision = revision, .started_at = now});
   }
   // A revision that predates the first sample gets the age of that sample.
   [[nodiscard]] Duration age_of(Instant now, Revision revision) const {
-    const auto found = std::ranges::lower_bound(samples_, revision, {}, &Sample::last);
-    return found == samples_.end() ? Duration() : now - found->since;
+    const auto found = std::ranges::lower_bound(samples_, revision, {}, &Sample::last_revision);
+    return found == samples_.end() ? Duration() : now - found->started_at;
   }
 
  private:
-  static constexpr Duration kStep = std::chrono::milliseconds(100);
+  static constexpr Duration kSampleInterval = std::chrono::milliseconds(100);
   static constexpr int kPrecision = 50;
   static constexpr size_t kSamplesMax = 4096;  // a year needs about a thousand samples
-  // A sample covers the revisions after the previous sample, up to `last`.
+  // A sample covers the revisions after the previous sample, up to `last_revision`.
   struct Sample {
-    Revision last;
-    Instant since{};
+    Revision last_revision;
+    Instant started_at{};
   };
   // Merges neighbouring samples whose distance is small compared with their age.
   void merge_old_samples(Instant now) {
     size_t kept = 1;
     for (size_t at = 1; at < samples_.size(); ++at) {
       const Sample& sample = samples_[at];
-      if (sample.since - samples_[kept - 1].since < (now - sample.since) / kPrecision) {
-        samples_[kept - 1].last = sample.last;
+      if (sample.started_at - samples_[kept - 1].started_at < (now - sample.started_at) / kPrecision) {
+        samples_[kept - 1].last_revision = sample.last_revision;
       } else {
         samples_[kept++] = sample;
       }

@@ -40,7 +40,7 @@ size_t SessionClaims::count_of(SessionId session) const {
   return found == sessions_.end() ? 0 : found->second.claims.size();
 }
 
-bool SessionClaims::has_all(SessionId session, const std::vector<std::string>& names) const {
+bool SessionClaims::has_all_claims(SessionId session, const std::vector<std::string>& names) const {
   return std::ranges::all_of(names, [&](const std::string& name) { return find(session, name) != nullptr; });
 }
 
@@ -95,7 +95,8 @@ void SessionClaims::forget_ended(SessionId session, const std::vector<std::strin
   }
 }
 
-v1::SessionResponse SessionClaims::state_of(SessionId session, const std::vector<std::string>& names) const {
+v1::SessionResponse SessionClaims::claim_state_response(SessionId session,
+                                                        const std::vector<std::string>& names) const {
   v1::SessionResponse out;
   for (const std::string& name : names) {
     v1::ClaimState& state = *out.mutable_claimed()->add_claims();
@@ -177,15 +178,16 @@ class SessionClaims::ClaimWithdrawal final : public AbandonedClaims {
       if (record == nullptr || !may_be_candidate) continue;
       // Our candidate had a claim. A record that was not converted from a claim belongs to a later campaign.
       CandidateRecord decoded;
-      if (token != Revision() && (!decode(record->value, decoded) || decoded.since == LogIndex())) continue;
+      if (token != Revision() && (!decode(record->value, decoded) || decoded.campaign_index == LogIndex())) continue;
       return CommandBuilder().if_record_at(candidate, record->written_at).erase_record(candidate);
     }
     if (remaining_.empty() || (before.empty() && !is_partly_lost_)) return std::nullopt;
     CommandBuilder command;
     if (!is_partly_lost_) {
-      for (const auto& [create, claim] : before) command.if_created(claim, create);
+      for (const auto& [create, claim] : before) command.if_create_revision(claim, create);
     }
-    for (const auto& [name, create] : remaining_) command.if_created(claim_key(name, lease_of(session_)), create);
+    for (const auto& [name, create] : remaining_)
+      command.if_create_revision(claim_key(name, lease_of(session_)), create);
     for (const auto& [name, create] : remaining_) erase_claim(command, view, session_, name);
     return command;
   }
@@ -293,13 +295,15 @@ void SessionClaims::finish(Instant now, LeaseScan listing) {
       found[name] = {.kind = claim_record_of(view, key).kind, .token = own->create};
     }
   }
-  view.scan_lease_records(lease_of(session), kCandidateRecords, SIZE_MAX, [&](ByteView key, const keyspace::Record&) {
-    std::string name;
-    SessionId candidate;
-    if (!decode_candidate_key(key, name, candidate)) return key.starts_with(kCandidateRecords);
-    if (candidate == session) found.try_emplace(std::move(name));
-    return true;
-  });
+  view.scan_lease_records(lease_of(session), kCandidateRecordPrefix, SIZE_MAX,
+                          [&](ByteView key, const keyspace::Record&) {
+                            std::string name;
+                            SessionId candidate;
+                            if (!decode_candidate_key(key, name, candidate))
+                              return key.starts_with(kCandidateRecordPrefix);
+                            if (candidate == session) found.try_emplace(std::move(name));
+                            return true;
+                          });
   if (const auto known = sessions_.find(session); known != sessions_.end()) {
     std::vector<std::string> gone;
     for (const auto& [name, claim] : known->second.claims) {
@@ -323,7 +327,7 @@ void SessionClaims::work(Instant now, size_t rechecks_max) {
     take_decisions();
   }
   if (shared_.has_work()) {
-    queue_.decide_shared(backend_.view());
+    queue_.grant_shared_claims(backend_.view());
     take_decisions();
   }
   if (lease_scans_.empty() || !step(lease_scans_.front())) return;
@@ -416,7 +420,7 @@ void SessionClaims::send_granted(SessionId session, const std::string& name, con
   out.mutable_granted()->set_name(name);
   out.mutable_granted()->set_token(claim.token.value());
   registry_.push(session, out);
-  const std::vector<std::string>* const names = operations_->waits_for(session, claim.operation);
+  const std::vector<std::string>* const names = operations_->awaited_names(session, claim.operation);
   if (names == nullptr) return;
   const auto waits = [&](const std::string& other) {
     const Claim* const known = find(session, other);
@@ -438,7 +442,7 @@ void SessionClaims::send_lost(SessionId session, const std::string& name) {
     lost.set_note(record.note);
   }
   forget(session, name);
-  const std::vector<std::string>* const names = operations_->waits_for(session, claim.operation);
+  const std::vector<std::string>* const names = operations_->awaited_names(session, claim.operation);
   // The operation's other claims remain until the client cancels them or the wait times out.
   const auto exists = [&](const std::string& other) { return find(session, other) != nullptr; };
   if (names != nullptr && std::ranges::none_of(*names, exists)) operations_->end_wait(session, claim.operation);
@@ -449,10 +453,10 @@ void SessionClaims::send_lost(SessionId session, const std::string& name) {
 // tokens that it does not hold.
 void SessionClaims::send_forced_releases(StreamId stream, SessionId session) {
   backend_.view().scan_lease_records(
-      lease_of(session), kRequestRecords, SIZE_MAX, [&](ByteView key, const keyspace::Record& record) {
-        if (!key.starts_with(kRequestRecords)) return false;
+      lease_of(session), kRequestRecordPrefix, SIZE_MAX, [&](ByteView key, const keyspace::Record& record) {
+        if (!key.starts_with(kRequestRecordPrefix)) return false;
         RequestRecord request;
-        const std::string name(name_of(key.substr(kRequestRecords.size())));
+        const std::string name(name_of(key.substr(kRequestRecordPrefix.size())));
         if (!decode(record.value, request) || !request.forced || find(session, name) != nullptr) return true;
         v1::SessionResponse out = registry_.response(session, 0);
         v1::Lost& lost = *out.mutable_lost();
@@ -480,7 +484,7 @@ void SessionClaims::on_request_record(ByteView key) {
   const keyspace::Record* record = backend_.view().record(key);
   if (record == nullptr) return;
   const SessionId session = session_of(record->lease);
-  const std::string name(name_of(key.substr(kRequestRecords.size())));
+  const std::string name(name_of(key.substr(kRequestRecordPrefix.size())));
   const Claim* const claim = find(session, name);
   RequestRecord request;
   if (claim != nullptr && decode(record->value, request)) send_release_request(session, name, *claim, request);

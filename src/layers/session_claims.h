@@ -44,8 +44,9 @@ class SessionClaims final : public ClaimTracker {
 
   // ---- ClaimTracker ----
   [[nodiscard]] size_t count_of(SessionId session) const override;
-  [[nodiscard]] bool has_all(SessionId session, const std::vector<std::string>& names) const override;
-  [[nodiscard]] v1::SessionResponse state_of(SessionId session, const std::vector<std::string>& names) const override;
+  [[nodiscard]] bool has_all_claims(SessionId session, const std::vector<std::string>& names) const override;
+  [[nodiscard]] v1::SessionResponse claim_state_response(SessionId session,
+                                                         const std::vector<std::string>& names) const override;
   void erase(SessionId session, const v1::Cancel& cancel, CommandBuilder& command) const override;
   void forget_ended(SessionId session, const std::vector<std::string>& names) override;
   void forget(SessionId session) override;

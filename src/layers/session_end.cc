@@ -13,21 +13,22 @@ namespace conclave::layers {
 namespace {
 
 // Limits the delayed claims of one session. SessionsOptions allows a session fewer claims than this.
-constexpr size_t kClaimsMax = 4000;
+constexpr size_t kDelayedClaimsMax = 4000;
 // Limits the scan of a shared lock's queue. To be safe, a claim behind this many holders is treated as a holder.
 constexpr size_t kHoldersScanMax = 1024;
 
 // Returns the lock delays of the lease's claims, by key.
 std::map<std::string, uint32_t> delays_of(const keyspace::View& view, LeaseId lease, size_t count) {
   std::map<std::string, uint32_t> out;
-  view.scan_lease_records(lease, kClaimRecords, kClaimsMax, [&](ByteView key, const keyspace::Record& record) {
-    if (!key.starts_with(kClaimRecords)) return false;
-    ClaimRecord claim;
-    if (decode(record.value, claim) && claim.lock_delay_ms > 0) {
-      out.emplace(key.substr(kClaimRecords.size()), claim.lock_delay_ms);
-    }
-    return out.size() < count;
-  });
+  view.scan_lease_records(lease, kClaimRecordPrefix, kDelayedClaimsMax,
+                          [&](ByteView key, const keyspace::Record& record) {
+                            if (!key.starts_with(kClaimRecordPrefix)) return false;
+                            ClaimRecord claim;
+                            if (decode(record.value, claim) && claim.lock_delay_ms > 0) {
+                              out.emplace(key.substr(kClaimRecordPrefix.size()), claim.lock_delay_ms);
+                            }
+                            return out.size() < count;
+                          });
   return out;
 }
 
@@ -60,13 +61,13 @@ std::optional<std::string> encode_expiry_with_lock_delay(const keyspace::View& v
   CommandBuilder command;
   command.if_lease(lease);
   std::map<uint32_t, std::vector<std::string>> owned;  // the keys of held claims, grouped by lock delay
-  for (const auto& [key, delay_ms] : delays_of(view, lease, kClaimsMax)) {
+  for (const auto& [key, delay_ms] : delays_of(view, lease, kDelayedClaimsMax)) {
     const std::optional<keyspace::KeyValue> own = view.get(key);
     if (!own || own->lease != lease) continue;
     const std::vector<SharedLockQueue::Claim> blockers = blockers_of(view, *own);
-    for (const auto& [create, elder] : blockers) command.if_created(elder, create);
+    for (const auto& [create, elder] : blockers) command.if_create_revision(elder, create);
     if (!blockers.empty()) continue;
-    command.if_created(key, own->create);
+    command.if_create_revision(key, own->create);
     owned[delay_ms].push_back(key);
   }
   if (owned.empty()) return std::nullopt;

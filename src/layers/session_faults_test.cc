@@ -156,10 +156,10 @@ TEST(ClaimRecord, RecordsAreReadBackAndOthersRefused) {
     ASSERT_TRUE(decode(encode(candidate), back));
     EXPECT_EQ(candidate, back);
     // Both record types keep the candidate's priority and age, and reject an encoded log index of zero.
-    const ClaimRecord bound{.kind = ClaimKind::kElection, .priority = priority, .since = LogIndex(300)};
+    const ClaimRecord bound{.kind = ClaimKind::kElection, .priority = priority, .campaign_index = LogIndex(300)};
     ASSERT_TRUE(decode(encode(bound), claim_back));
     EXPECT_EQ(bound, claim_back);
-    const CandidateRecord returned{.priority = priority, .value = "v", .since = LogIndex(300)};
+    const CandidateRecord returned{.priority = priority, .value = "v", .campaign_index = LogIndex(300)};
     ASSERT_TRUE(decode(encode(returned), back));
     EXPECT_EQ(returned, back);
     EXPECT_FALSE(decode(encode(candidate) + std::string(1, '\0'), back));

@@ -31,7 +31,7 @@ void set_value(v1::OwnedItem& out, const keyspace::View& view, ByteView pool) {
 }
 
 PoolItemName parse_owner_key(ByteView owner_key) {
-  return split_item(owner_key.substr(kOwnedKeys.size())).value_or(PoolItemName());
+  return parse_item_key(owner_key.substr(kOwnershipKeyPrefix.size())).value_or(PoolItemName());
 }
 
 }  // namespace
@@ -60,19 +60,20 @@ class SessionItems::ItemMessages {
   size_t bytes_ = 0;  // the size of the last message
 };
 
-void SessionItems::list(SessionId session, const std::string& serves) {
+void SessionItems::list(SessionId session, const std::string& served_pool) {
   if (!registry_.is_attached(session)) return;
-  bool is_worker = !serves.empty() || backend_.view().record(consumer_record_key(lease_of(session))) != nullptr;
-  backend_.view().scan_lease_records(lease_of(session), kWorkerRecords, 1, [&](ByteView key, const keyspace::Record&) {
-    is_worker = is_worker || key.starts_with(kWorkerRecords);
-    return false;
-  });
-  for (const std::string& key : backend_.view().lease_keys(lease_of(session), kOwnedKeys, 1)) {
-    is_worker = is_worker || key.starts_with(kOwnedKeys);
+  bool is_worker = !served_pool.empty() || backend_.view().record(consumer_record_key(lease_of(session))) != nullptr;
+  backend_.view().scan_lease_records(lease_of(session), kWorkerRecordPrefix, 1,
+                                     [&](ByteView key, const keyspace::Record&) {
+                                       is_worker = is_worker || key.starts_with(kWorkerRecordPrefix);
+                                       return false;
+                                     });
+  for (const std::string& key : backend_.view().lease_keys(lease_of(session), kOwnershipKeyPrefix, 1)) {
+    is_worker = is_worker || key.starts_with(kOwnershipKeyPrefix);
   }
   if (!is_worker) return;
   std::set<std::string>& pools = to_list_[session];
-  if (!serves.empty()) pools.insert(serves);
+  if (!served_pool.empty()) pools.insert(served_pool);
 }
 
 void SessionItems::forget(SessionId session, const std::string& key) {
@@ -106,8 +107,8 @@ void SessionItems::work() {
   // Group the items by pool or queue.
   std::map<std::string, ItemMessages> pools;
   for (const std::string& pool : next.mapped()) (void)pools[pool].last();
-  view.scan_lease_records(lease_of(session), kWorkerRecords, SIZE_MAX, [&](ByteView key, const keyspace::Record&) {
-    const std::optional<WorkerName> worker = split_worker(key);
+  view.scan_lease_records(lease_of(session), kWorkerRecordPrefix, SIZE_MAX, [&](ByteView key, const keyspace::Record&) {
+    const std::optional<WorkerName> worker = parse_worker_record_key(key);
     if (worker) (void)pools[std::string(worker->pool)].last();
     return worker.has_value();
   });
@@ -116,12 +117,12 @@ void SessionItems::work() {
   if (consumes != nullptr && decode(consumes->value, consumer)) {
     for (const std::string& queue : consumer.queues) (void)pools[queue].last();
   }
-  std::string from(kOwnedKeys);
+  std::string from(kOwnershipKeyPrefix);
   for (bool more = true; more;) {
     const std::vector<std::string> keys = view.lease_keys(lease_of(session), from, kKeysPerBatch);
     more = keys.size() == kKeysPerBatch;
     for (const std::string& key : keys) {
-      if (!key.starts_with(kOwnedKeys)) {
+      if (!key.starts_with(kOwnershipKeyPrefix)) {
         more = false;
         break;
       }
@@ -131,10 +132,10 @@ void SessionItems::work() {
       ItemMessages& messages = pools[std::string(name.pool)];
       const int64_t token = owned->create.value();
       messages.add(name.item, token, view, name.pool);
-      const bool is_wanted = !owner_value_of(owned->value).next.empty();
-      if (is_wanted) set_item(*messages.all().back().add_wanted(), name.item, token);
+      const bool is_recalled = !owner_value_of(owned->value).next.empty();
+      if (is_recalled) set_item(*messages.all().back().add_wanted(), name.item, token);
       own.insert(key);
-      owned_[key] = {.session = session, .token = token, .is_wanted = is_wanted};
+      owned_[key] = {.session = session, .token = token, .is_recalled = is_recalled};
     }
     if (more) from = keys.back() + '\0';
   }
@@ -156,7 +157,7 @@ void SessionItems::send_items(SessionId session, const std::string& name, ItemMe
 
 void SessionItems::on_event(const keyspace::Version& event) {
   const ByteView key = event.key->bytes();
-  if (!key.starts_with(kOwnedKeys)) return;
+  if (!key.starts_with(kOwnershipKeyPrefix)) return;
   const bool owner_is_attached = event.lease() != 0 && registry_.is_attached(session_of(LeaseId(event.lease())));
   if (owner_is_attached || owned_.contains(key)) changed_keys_.emplace_back(key);
 }
@@ -164,12 +165,12 @@ void SessionItems::on_event(const keyspace::Version& event) {
 void SessionItems::finish_entry() {
   if (changed_keys_.empty()) return;
   PendingUpdates updates;
-  for (const std::string& key : std::exchange(changed_keys_, {})) check(key, updates);
+  for (const std::string& key : std::exchange(changed_keys_, {})) check_ownership(key, updates);
   for (auto& [to, messages] : updates) send_items(to.first, to.second, messages, false);
 }
 
 // Compares an ownership key with its tracked state, and reports any loss, grant or recall.
-void SessionItems::check(const std::string& key, PendingUpdates& updates) {
+void SessionItems::check_ownership(const std::string& key, PendingUpdates& updates) {
   const keyspace::View& view = backend_.view();
   const std::optional<keyspace::KeyValue> now = view.get(key);
   const PoolItemName name = parse_owner_key(key);
@@ -193,13 +194,14 @@ void SessionItems::check(const std::string& key, PendingUpdates& updates) {
   }
   const auto [owned, is_new] = owned_.try_emplace(key);
   const int64_t token = now->create.value();
-  const bool is_wanted = !owner_value_of(now->value).next.empty();
+  const bool is_recalled = !owner_value_of(now->value).next.empty();
   if (is_new) {
     owner->second.insert(key);
     updates[{session, pool}].add(name.item, token, view, pool);
   }
-  if (is_wanted && !owned->second.is_wanted) set_item(*updates[{session, pool}].last().add_wanted(), name.item, token);
-  owned->second = {.session = session, .token = token, .is_wanted = is_wanted};
+  if (is_recalled && !owned->second.is_recalled)
+    set_item(*updates[{session, pool}].last().add_wanted(), name.item, token);
+  owned->second = {.session = session, .token = token, .is_recalled = is_recalled};
 }
 
 void SessionItems::on_too_many_events() {

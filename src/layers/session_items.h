@@ -22,8 +22,8 @@ class SessionItems {
  public:
   SessionItems(SessionsBackend& backend, StreamRegistry& registry) : backend_(backend), registry_(registry) {}
 
-  // Schedules sending the session's full list. The pool or queue `serves` is included even if its list is empty.
-  void list(SessionId session, const std::string& serves = {});
+  // Schedules sending the session's full list. The pool or queue `served_pool` is included even if its list is empty.
+  void list(SessionId session, const std::string& served_pool = {});
   // Stops tracking an item that the session has released itself, so that no loss is reported.
   void forget(SessionId session, const std::string& key);
   void forget(SessionId session);
@@ -41,7 +41,7 @@ class SessionItems {
   struct Owned {
     SessionId session;
     int64_t token = 0;
-    bool is_wanted = false;
+    bool is_recalled = false;
   };
   struct Hash {
     using is_transparent = void;
@@ -50,7 +50,7 @@ class SessionItems {
   class ItemMessages;
   using PendingUpdates =
       std::map<std::pair<SessionId, std::string>, ItemMessages>;  // by session and the name of the pool or queue
-  void check(const std::string& key, PendingUpdates& updates);
+  void check_ownership(const std::string& key, PendingUpdates& updates);
   void send_items(SessionId session, const std::string& name, ItemMessages& messages, bool whole);
 
   SessionsBackend& backend_;

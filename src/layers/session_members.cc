@@ -76,7 +76,7 @@ void SessionMembers::on_event(const keyspace::Version& event) {
 }
 
 void SessionMembers::finish_entry() {
-  for (const std::string& key : std::exchange(changed_keys_, {})) check(key);
+  for (const std::string& key : std::exchange(changed_keys_, {})) check_membership(key);
 }
 
 void SessionMembers::on_too_many_events() {
@@ -90,11 +90,11 @@ void SessionMembers::work(size_t keys_max) {
   for (; !to_check_.empty() && keys_max > 0; --keys_max) {
     const std::string key = std::move(to_check_.back());
     to_check_.pop_back();
-    check(key);
+    check_membership(key);
   }
 }
 
-void SessionMembers::check(const std::string& key) {
+void SessionMembers::check_membership(const std::string& key) {
   const auto found = by_key_.find(key);
   if (found == by_key_.end()) return;
   const std::optional<keyspace::KeyValue> now = backend_.view().get(key);

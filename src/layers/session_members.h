@@ -49,7 +49,7 @@ class SessionMembers {
     using is_transparent = void;
     size_t operator()(std::string_view key) const { return std::hash<std::string_view>()(key); }
   };
-  void check(const std::string& key);
+  void check_membership(const std::string& key);
 
   SessionsBackend& backend_;
   StreamRegistry& registry_;

@@ -73,7 +73,7 @@ class Sessions::Impl {
   [[nodiscard]] SessionRenewer& renewer() { return renewer_; }
   [[nodiscard]] StreamRegistry& registry() { return registry_; }
   [[nodiscard]] Operations& operations() { return operations_; }
-  [[nodiscard]] WorkerReview& review() { return review_; }
+  [[nodiscard]] WorkerReview& review() { return worker_review_; }
   [[nodiscard]] const SessionClaims& claims() const { return claims_; }
   [[nodiscard]] const Pools& pools() const { return pools_; }
   [[nodiscard]] const Queues& queues() const { return queues_; }
@@ -85,10 +85,10 @@ class Sessions::Impl {
     return claims_.needs_events() || members_.needs_events() || !operations_.parked().empty() || !watch_.empty();
   }
   void run_deferred(Instant now);
-  void decide_elections();
+  void propose_election_commands();
   void update_pools_and_queues(const keyspace::Applied& applied, bool expired);
-  void decide_pools(Instant now);
-  void decide_queues(Instant now);
+  void propose_pool_commands(Instant now);
+  void propose_queue_command(Instant now);
 
   const SessionsOptions options_;
   SessionsBackend& backend_;
@@ -106,7 +106,7 @@ class Sessions::Impl {
       options_.redirects_per_second, backend_, pending_, registry_, operations_, claims_, members_, items_, observers_};
   Pools pools_{make_permission_check(backend_)};
   Queues queues_{make_permission_check(backend_)};
-  WorkerReview review_{pools_, queues_};
+  WorkerReview worker_review_{pools_, queues_};
 
   std::set<std::pair<Instant, std::string>> election_retries_;
 };
@@ -124,23 +124,23 @@ Sessions::Impl::Impl(const SessionsOptions& options, SessionsBackend& backend)
                   backend, pending_, registry_, claims_),
       observers_(options.claims_per_session_max, backend, pending_, registry_, elections_, watch_) {
   claims_.set_operations(operations_);
-  using What = v1::SessionRequest::WhatCase;
-  operations_.add(What::kAcquire, std::make_unique<AcquireOperation>(backend, claims_));
-  operations_.add(What::kRelease, std::make_unique<ReleaseOperation>(backend, claims_));
-  operations_.add(What::kCampaign, std::make_unique<CampaignOperation>(backend, claims_));
-  operations_.add(What::kProclaim, std::make_unique<ProclaimOperation>(backend));
-  operations_.add(What::kResign, std::make_unique<EndTermOperation>(backend, claims_, elections_));
-  operations_.add(What::kTransfer, std::make_unique<EndTermOperation>(backend, claims_, elections_));
-  operations_.add(What::kJoin, std::make_unique<JoinOperation>(backend, members_));
-  operations_.add(What::kUpdate, std::make_unique<UpdateMemberOperation>(backend, members_));
-  operations_.add(What::kLeave, std::make_unique<LeaveOperation>(backend, members_));
-  operations_.add(What::kServe, std::make_unique<ServeOperation>(backend, members_, items_));
-  operations_.add(What::kStopServing, std::make_unique<StopServingOperation>(backend, members_));
-  operations_.add(What::kGiveBack, std::make_unique<GiveBackOperation>(backend, items_));
-  operations_.add(What::kConsume, std::make_unique<ConsumeOperation>(backend, items_));
-  operations_.add(What::kDone, std::make_unique<EndTaskOperation>(backend, items_));
-  operations_.add(What::kFailed, std::make_unique<EndTaskOperation>(backend, items_));
-  operations_.add(What::kEnqueue, std::make_unique<EnqueueOperation>(backend));
+  using RequestKind = v1::SessionRequest::WhatCase;
+  operations_.add(RequestKind::kAcquire, std::make_unique<AcquireOperation>(backend, claims_));
+  operations_.add(RequestKind::kRelease, std::make_unique<ReleaseOperation>(backend, claims_));
+  operations_.add(RequestKind::kCampaign, std::make_unique<CampaignOperation>(backend, claims_));
+  operations_.add(RequestKind::kProclaim, std::make_unique<ProclaimOperation>(backend));
+  operations_.add(RequestKind::kResign, std::make_unique<EndTermOperation>(backend, claims_, elections_));
+  operations_.add(RequestKind::kTransfer, std::make_unique<EndTermOperation>(backend, claims_, elections_));
+  operations_.add(RequestKind::kJoin, std::make_unique<JoinOperation>(backend, members_));
+  operations_.add(RequestKind::kUpdate, std::make_unique<UpdateMemberOperation>(backend, members_));
+  operations_.add(RequestKind::kLeave, std::make_unique<LeaveOperation>(backend, members_));
+  operations_.add(RequestKind::kServe, std::make_unique<ServeOperation>(backend, members_, items_));
+  operations_.add(RequestKind::kStopServing, std::make_unique<StopServingOperation>(backend, members_));
+  operations_.add(RequestKind::kGiveBack, std::make_unique<GiveBackOperation>(backend, items_));
+  operations_.add(RequestKind::kConsume, std::make_unique<ConsumeOperation>(backend, items_));
+  operations_.add(RequestKind::kDone, std::make_unique<EndTaskOperation>(backend, items_));
+  operations_.add(RequestKind::kFailed, std::make_unique<EndTaskOperation>(backend, items_));
+  operations_.add(RequestKind::kEnqueue, std::make_unique<EnqueueOperation>(backend));
   elections_.begin_rebuild();
   pools_.begin_rebuild();
   queues_.begin_rebuild();
@@ -151,36 +151,36 @@ Sessions::Impl::Impl(const SessionsOptions& options, SessionsBackend& backend)
 void Sessions::Impl::request(Instant now, StreamId id, const v1::SessionRequest& request) {
   const StreamRegistry::Stream* const stream = registry_.find(id);
   if (stream == nullptr) return;
-  using What = v1::SessionRequest::WhatCase;
+  using RequestKind = v1::SessionRequest::WhatCase;
   const SessionId session(static_cast<uint64_t>(request.session()));
-  const What what = request.what_case();
-  if ((what == What::kOpen || what == What::kAttach || what == What::kObserve) &&
+  const RequestKind what = request.what_case();
+  if ((what == RequestKind::kOpen || what == RequestKind::kAttach || what == RequestKind::kObserve) &&
       stream->requests_in_flight >= kRequestsInFlightMax) {
     registry_.refuse(id, session, request.sequence(),
                      {kResourceExhausted, "OVERLOADED", "too many requests in flight"});
     return;
   }
   // Observing an election does not require a session.
-  const bool observes = what == What::kObserve || what == What::kStopObserving;
-  if (what != What::kKeepAlive && request.session() <= (observes ? -1 : 0)) {
+  const bool observes = what == RequestKind::kObserve || what == RequestKind::kStopObserving;
+  if (what != RequestKind::kKeepAlive && request.session() <= (observes ? -1 : 0)) {
     registry_.refuse(id, session, request.sequence(), invalid_request("a session id must be positive"));
     return;
   }
   const bool is_attached = registry_.is_attached_to(id, session);
   switch (what) {
-    case What::kOpen:
+    case RequestKind::kOpen:
       lifecycle_.open(id, request);
       return;
-    case What::kAttach:
+    case RequestKind::kAttach:
       lifecycle_.attach(id, session, request.attach());
       return;
-    case What::kKeepAlive:
+    case RequestKind::kKeepAlive:
       renewer_.renew(id, request.keep_alive());
       return;
-    case What::kDetach:
+    case RequestKind::kDetach:
       if (is_attached) lifecycle_.detach(id, session);
       return;
-    case What::WHAT_NOT_SET:
+    case RequestKind::WHAT_NOT_SET:
       registry_.refuse(id, session, request.sequence(), invalid_request("the request is empty"));
       return;
     default:
@@ -192,13 +192,13 @@ void Sessions::Impl::request(Instant now, StreamId id, const v1::SessionRequest&
     return;
   }
   switch (what) {
-    case What::kClose:
+    case RequestKind::kClose:
       lifecycle_.close(id, session);
       return;
-    case What::kObserve:
+    case RequestKind::kObserve:
       observers_.observe(id, session, request.observe());
       return;
-    case What::kStopObserving:
+    case RequestKind::kStopObserving:
       observers_.stop(id, session, request.stop_observing().name());
       return;
     default:
@@ -241,17 +241,17 @@ void Sessions::Impl::on_applied(Instant now, const keyspace::Applied& applied) {
   for (const keyspace::RecordChange& change : applied.effects.records) {
     std::string name;
     SessionId candidate;
-    if (change.key.starts_with(kCandidateRecords)) {
+    if (change.key.starts_with(kCandidateRecordPrefix)) {
       elections_.on_record(backend_.view(), change.key);
       if (!decode_candidate_key(change.key, name, candidate)) continue;
       observers_.on_candidates_changed(name);
       claims_.on_candidate_record(candidate, name);
-    } else if (change.key.starts_with(kRequestRecords) && !change.deleted) {
+    } else if (change.key.starts_with(kRequestRecordPrefix) && !change.deleted) {
       claims_.on_request_record(change.key);
     } else if (change.key.starts_with(keyspace::kSessionUserRecords)) {
       const keyspace::Record* const user = backend_.view().record(change.key);
-      if (user != nullptr) review_.review_session(now, backend_.view(), user->lease);
-    } else if (change.key.starts_with(kWorkerRecords)) {
+      if (user != nullptr) worker_review_.review_session(now, backend_.view(), user->lease);
+    } else if (change.key.starts_with(kWorkerRecordPrefix)) {
       pools_.on_record(now, backend_.view(), change.key);
     } else {
       queues_.on_record(backend_.view(), change.key);
@@ -260,11 +260,11 @@ void Sessions::Impl::on_applied(Instant now, const keyspace::Applied& applied) {
   queues_.record_revision_time(now, backend_.view().revision());
   update_pools_and_queues(applied, expired);
   run_deferred(now);
-  decide_elections();
+  propose_election_commands();
   pools_.after_entry(now, backend_.view(), options_.pool_keys_per_turn);
   queues_.after_entry(backend_.view(), options_.pool_keys_per_turn);
-  decide_pools(now);
-  decide_queues(now);
+  propose_pool_commands(now);
+  propose_queue_command(now);
 }
 
 // Passes the entry's events to pools and queues. While none exist, only an internal command can create one.
@@ -312,9 +312,9 @@ void Sessions::Impl::set_leading(Term term) {
   for (const auto& [at, name] : std::exchange(election_retries_, {})) elections_.on_proposal_finished(name);
 }
 
-void Sessions::Impl::decide_elections() {
+void Sessions::Impl::propose_election_commands() {
   if (!backend_.is_readable()) return;
-  while (std::optional<Elections::Decision> decision = elections_.decide(backend_.view())) {
+  while (std::optional<Elections::Decision> decision = elections_.next_proposal(backend_.view())) {
     const BackendRequestId request_id =
         pending_.add([this, name = decision->name](Instant now, BackendRequestId, const RequestResult& answer) {
           if (answer.kind == RequestResult::Kind::kApplied) {
@@ -327,9 +327,9 @@ void Sessions::Impl::decide_elections() {
   }
 }
 
-void Sessions::Impl::decide_pools(Instant now) {
-  if (!backend_.is_readable() || review_.is_running()) return;
-  while (std::optional<Pools::Decision> decision = pools_.decide(now, backend_.view())) {
+void Sessions::Impl::propose_pool_commands(Instant now) {
+  if (!backend_.is_readable() || worker_review_.is_running()) return;
+  while (std::optional<Pools::Decision> decision = pools_.next_proposal(now, backend_.view())) {
     const BackendRequestId request_id = pending_.add([this, pool = decision->pool, number = decision->number](
                                                          Instant at, BackendRequestId, const RequestResult& answer) {
       pools_.on_proposal_finished(at, pool, number, outcome_of(answer));
@@ -338,9 +338,9 @@ void Sessions::Impl::decide_pools(Instant now) {
   }
 }
 
-void Sessions::Impl::decide_queues(Instant now) {
-  if (!backend_.is_readable() || review_.is_running()) return;
-  const std::optional<Queues::Decision> decision = queues_.decide(now, backend_.view());
+void Sessions::Impl::propose_queue_command(Instant now) {
+  if (!backend_.is_readable() || worker_review_.is_running()) return;
+  const std::optional<Queues::Decision> decision = queues_.next_proposal(now, backend_.view());
   if (!decision) return;
   const BackendRequestId request_id =
       pending_.add([this, number = decision->number](Instant at, BackendRequestId, const RequestResult& answer) {
@@ -352,8 +352,8 @@ void Sessions::Impl::decide_queues(Instant now) {
 // ---- Timers and background work ----
 
 void Sessions::Impl::tick(Instant now) {
-  if (pools_.next_deadline() <= now) decide_pools(now);
-  if (queues_.next_deadline() <= now) decide_queues(now);
+  if (pools_.next_deadline() <= now) propose_pool_commands(now);
+  if (queues_.next_deadline() <= now) propose_queue_command(now);
   operations_.tick(now);
   lifecycle_.redirect_due_sessions(now);
   observers_.tick(now);
@@ -376,7 +376,7 @@ bool Sessions::Impl::has_work() const {
   return claims_.has_work() || members_.has_work() || elections_.is_rebuilding() || elections_.has_decisions() ||
          operations_.has_deferred() || observers_.has_deferred() || lifecycle_.has_deferred() || items_.has_work() ||
          pools_.has_work() || pools_.has_decisions() || queues_.has_work() || queues_.has_decisions() ||
-         review_.is_running();
+         worker_review_.is_running();
 }
 
 void Sessions::Impl::work(Instant now) {
@@ -387,12 +387,12 @@ void Sessions::Impl::work(Instant now) {
   claims_.work(now, options_.rechecks_per_turn);
   members_.work(options_.rechecks_per_turn);
   items_.work();
-  if (review_.is_running()) review_.work(now, backend_.view(), options_.pool_keys_per_turn);
+  if (worker_review_.is_running()) worker_review_.work(now, backend_.view(), options_.pool_keys_per_turn);
   if (pools_.has_work()) pools_.work(now, backend_.view(), options_.pool_keys_per_turn);
   if (queues_.has_work()) queues_.work(backend_.view(), options_.pool_keys_per_turn);
-  decide_elections();
-  decide_pools(now);
-  decide_queues(now);
+  propose_election_commands();
+  propose_pool_commands(now);
+  propose_queue_command(now);
 }
 
 void Sessions::Impl::run_deferred(Instant now) {

@@ -589,14 +589,14 @@ TEST_F(SessionsTest, AnOwnerIsAskedAndForced) {
   EXPECT_EQ(run_until_idle(), "1#1 claimed orders@2+");
   const std::string record = request_record_key("orders/1");
   CommandBuilder request;
-  request.if_created("orders/1", Revision(2))
+  request.if_create_revision("orders/1", Revision(2))
       .put_record(record, encode(RequestRecord{.token = 2, .note = "soon"}), LeaseId(1));
   backend_.apply({.kind = keyspace::CommandKind::kInternal}, request.build());
   EXPECT_EQ(responses(), "1 asked for orders@2 soon");
   send_request(attach_of(1, 2));
   EXPECT_EQ(run_until_idle(), "1 attached orders@2+; 1 asked for orders@2 soon");
   CommandBuilder force;
-  force.if_created("orders/1", Revision(2))
+  force.if_create_revision("orders/1", Revision(2))
       .put_record(record, encode(RequestRecord{.token = 2, .forced = true, .note = "now"}), LeaseId(1))
       .erase("orders/1");
   backend_.apply({.kind = keyspace::CommandKind::kInternal}, force.build());

@@ -170,7 +170,7 @@ void SharedLockQueues::step(const keyspace::View& view, const std::string& name,
         view.scan(keyspace::KeyRange::of(state.from, claim_prefix_end(prefix)), claims_per_turn_,
                   [&](const keyspace::KeyValue& key) {
                     if (is_claim(prefix, key)) {
-                      state.line.put({.create = key.create, .key = std::string(key.key)}, holder_limit_of(view, key));
+                      state.queue.put({.create = key.create, .key = std::string(key.key)}, holder_limit_of(view, key));
                     }
                     return true;
                   });
@@ -180,27 +180,27 @@ void SharedLockQueues::step(const keyspace::View& view, const std::string& name,
       return;
     }
   }
-  state.is_loaded = state.line.compute_holders(claims_per_turn_);
+  state.is_loaded = state.queue.compute_holders(claims_per_turn_);
 }
 
 const SharedLockQueue* SharedLockQueues::find(const keyspace::View& view, ByteView name) {
   LockState& state = find_or_create(name);
   if (!state.is_loaded) step(view, std::string(name), state);
-  return state.is_loaded ? &state.line : nullptr;
+  return state.is_loaded ? &state.queue : nullptr;
 }
 
 const SharedLockQueue& SharedLockQueues::load_now(const keyspace::View& view, ByteView name) {
   LockState& state = find_or_create(name);
   while (!state.is_loaded) step(view, std::string(name), state);
-  return state.line;
+  return state.queue;
 }
 
 bool SharedLockQueues::holds(const keyspace::View& view, ByteView name, const SharedLockQueue::Claim& claim) {
   (void)find_or_create(name);
   // The claim may come from an entry whose events have not been processed yet.
   on_event(view, claim.key);
-  const SharedLockQueue* const line = find(view, name);
-  return line != nullptr && line->holds(claim);
+  const SharedLockQueue* const queue = find(view, name);
+  return queue != nullptr && queue->holds(claim);
 }
 
 void SharedLockQueues::on_event(const keyspace::View& view, ByteView key) {
@@ -211,9 +211,9 @@ void SharedLockQueues::on_event(const keyspace::View& view, ByteView key) {
   LockState& state = found->second;
   const std::optional<keyspace::KeyValue> claim = view.get(key);
   if (claim && is_claim(claim_prefix(name), *claim)) {
-    state.line.put({.create = claim->create, .key = std::string(key)}, holder_limit_of(view, *claim));
+    state.queue.put({.create = claim->create, .key = std::string(key)}, holder_limit_of(view, *claim));
   } else {
-    state.line.erase(std::string(key));
+    state.queue.erase(std::string(key));
   }
   state.is_loaded = false;
   loading_.emplace(name);
@@ -224,13 +224,13 @@ std::vector<std::string> SharedLockQueues::take_new_holders(const keyspace::View
   for (auto at = loading_.begin(); at != loading_.end();) {
     LockState& state = names_.at(*at);
     if (!state.is_loaded) step(view, *at, state);
-    std::vector<std::string> more = state.line.take_new_holders();
+    std::vector<std::string> more = state.queue.take_new_holders();
     holders.insert(holders.end(), std::make_move_iterator(more.begin()), std::make_move_iterator(more.end()));
     if (!state.is_loaded) {
       ++at;
       continue;
     }
-    if (state.line.claims() == 0) names_.erase(*at);
+    if (state.queue.claims() == 0) names_.erase(*at);
     at = loading_.erase(at);
   }
   return holders;

@@ -109,7 +109,7 @@ class SharedLockQueues {
 
  private:
   struct LockState {
-    SharedLockQueue line;
+    SharedLockQueue queue;
     std::string from;  // the next key to load; empty once all are loaded
     bool is_loaded = false;
   };

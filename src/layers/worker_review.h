@@ -17,17 +17,17 @@ class WorkerReview {
   WorkerReview(Pools& pools, Queues& queues) : pools_(pools), queues_(queues) {}
 
   void begin();
-  [[nodiscard]] bool is_running() const { return !next_.empty(); }
+  [[nodiscard]] bool is_running() const { return !next_record_key_.empty(); }
   void work(Instant now, const keyspace::View& view, size_t records_max);
   // Reviews one session at once, because it has just got a user.
   void review_session(Instant now, const keyspace::View& view, LeaseId lease);
 
  private:
-  void review(Instant now, const keyspace::View& view, ByteView key);
+  void review_record(Instant now, const keyspace::View& view, ByteView key);
 
   Pools& pools_;
   Queues& queues_;
-  std::string next_;  // the next record to review; consumer records come before worker records
+  std::string next_record_key_;  // the next record to review; consumer records come before worker records
 };
 
 }  // namespace conclave::layers

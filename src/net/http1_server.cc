@@ -23,7 +23,7 @@ class Http1Server final : public Protocol, private HttpResponder {
         loop_(context.loop),
         service_(context.service),
         guard_(context.guard),
-        buffered_bytes_(context.held),
+        buffered_bytes_(context.buffered_bytes),
         timeout_at_(loop_.now() + kHttpRequestTimeout) {}
   Http1Server(const Http1Server&) = delete;
   Http1Server& operator=(const Http1Server&) = delete;

@@ -604,7 +604,7 @@ void Session::on_connected() {
 
 void Session::on_bytes(ByteView bytes) {
   const std::shared_ptr<Session> alive = shared_from_this();
-  request_flush();  // The flush requests the next read.
+  request_flush();  // Reading resumes only after the flush.
   last_received_at_ = loop_.now();
   ping_sent_at_.reset();
   const ssize_t used = nghttp2_session_mem_recv(session_, reinterpret_cast<const uint8_t*>(bytes.data()), bytes.size());

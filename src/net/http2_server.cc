@@ -132,7 +132,7 @@ Http2Server::Http2Server(ProtocolHost& host, const ProtocolContext& context, con
       loop_(context.loop),
       service_(context.service),
       guard_(context.guard),
-      quota_(context.held),
+      quota_(context.buffered_bytes),
       created_at_(loop_.now()),
       last_received_at_(loop_.now()),
       keep_alive_(options.keep_alive),

@@ -42,7 +42,7 @@ struct Loop::Implementation {
   asio::io_context context{1};
   asio::executor_work_guard<asio::io_context::executor_type> work{context.get_executor()};
   TimerHeap timers;
-  std::vector<std::function<void(Instant)>> ends;
+  std::vector<std::function<void(Instant)>> turn_end_callbacks;
   std::vector<std::move_only_function<void()>> turn_end_calls;
   std::vector<std::move_only_function<void()>> running_turn_end_calls;  // a reusable buffer for the current turn
   std::function<Instant()> deadline;
@@ -109,7 +109,7 @@ void Loop::at_turn_end(std::move_only_function<void()> call) {
 }
 
 void Loop::add_turn_end(std::function<void(Instant now)> end) {
-  implementation_->ends.push_back(std::move(end));
+  implementation_->turn_end_callbacks.push_back(std::move(end));
 }
 
 void Loop::set_deadline(std::function<Instant()> deadline) {
@@ -187,7 +187,7 @@ void Loop::turn() {
   self.running_posts.clear();
   run_low_priority();
   now_ = self.clock.now();
-  for (size_t i = 0; i < self.ends.size(); ++i) self.ends[i](now_);
+  for (size_t i = 0; i < self.turn_end_callbacks.size(); ++i) self.turn_end_callbacks[i](now_);
   std::swap(self.turn_end_calls, self.running_turn_end_calls);
   for (auto& call : self.running_turn_end_calls) call();
   self.running_turn_end_calls.clear();

@@ -17,7 +17,7 @@ std::string refusal(const std::string& authority, Fields fields, const std::stri
   EXPECT_FALSE(refused->body.empty());
   return refused->body;
 }
-bool passes(const std::string& authority, const std::string& origin) {
+bool is_allowed(const std::string& authority, const std::string& origin) {
   return refusal(authority, {{"origin", origin}}).empty();
 }
 
@@ -28,23 +28,23 @@ TEST(OriginGuard, ProgramsNoticeNothing) {
 }
 
 TEST(OriginGuard, APageOfThisServerMayChangeThings) {
-  EXPECT_TRUE(passes("127.0.0.1:2379", "http://127.0.0.1:2379"));
-  EXPECT_TRUE(passes("localhost:2379", "http://localhost:2379"));
-  EXPECT_TRUE(passes("LocalHost:2379", "http://localhost:2379"));
-  EXPECT_TRUE(passes("[::1]:2379", "https://[0:0::1]:2379"));
-  EXPECT_TRUE(passes("db.example.org.:2379", "http://DB.example.org:2379"));
+  EXPECT_TRUE(is_allowed("127.0.0.1:2379", "http://127.0.0.1:2379"));
+  EXPECT_TRUE(is_allowed("localhost:2379", "http://localhost:2379"));
+  EXPECT_TRUE(is_allowed("LocalHost:2379", "http://localhost:2379"));
+  EXPECT_TRUE(is_allowed("[::1]:2379", "https://[0:0::1]:2379"));
+  EXPECT_TRUE(is_allowed("db.example.org.:2379", "http://DB.example.org:2379"));
   EXPECT_EQ(refusal("127.0.0.1:1", {{"origin", "http://127.0.0.1:1"}, {"sec-fetch-site", "same-origin"}}), "");
   EXPECT_EQ(refusal("127.0.0.1:1", {{"sec-fetch-site", "none"}}), "") << "typed into the browser's address bar";
 }
 
 TEST(OriginGuard, ADefaultPortMayBeLeftOut) {
-  EXPECT_TRUE(passes("127.0.0.1:80", "http://127.0.0.1"));
-  EXPECT_TRUE(passes("127.0.0.1", "http://127.0.0.1:80"));
-  EXPECT_TRUE(passes("127.0.0.1", "https://127.0.0.1")) << "TLS may end at a proxy";
-  EXPECT_TRUE(passes("127.0.0.1:443", "https://127.0.0.1"));
-  EXPECT_TRUE(passes("127.0.0.1:", "http://127.0.0.1"));
-  EXPECT_FALSE(passes("127.0.0.1:80", "https://127.0.0.1"));
-  EXPECT_FALSE(passes("127.0.0.1", "http://127.0.0.1:2379"));
+  EXPECT_TRUE(is_allowed("127.0.0.1:80", "http://127.0.0.1"));
+  EXPECT_TRUE(is_allowed("127.0.0.1", "http://127.0.0.1:80"));
+  EXPECT_TRUE(is_allowed("127.0.0.1", "https://127.0.0.1")) << "TLS may end at a proxy";
+  EXPECT_TRUE(is_allowed("127.0.0.1:443", "https://127.0.0.1"));
+  EXPECT_TRUE(is_allowed("127.0.0.1:", "http://127.0.0.1"));
+  EXPECT_FALSE(is_allowed("127.0.0.1:80", "https://127.0.0.1"));
+  EXPECT_FALSE(is_allowed("127.0.0.1", "http://127.0.0.1:2379"));
 }
 
 TEST(OriginGuard, OtherPagesMayNot) {
@@ -54,7 +54,7 @@ TEST(OriginGuard, OtherPagesMayNot) {
         "http://evil.example#127.0.0.1:2379", "null", "", "127.0.0.1:2379", "chrome-extension://127.0.0.1:2379",
         "http://127.0.0.1:2379/", "http://127.0.0.1:2379 http://evil.example", "http://[::1", "http://:2379",
         "http://127.0.0.1:99999"}) {
-    EXPECT_FALSE(passes("127.0.0.1:2379", origin)) << origin;
+    EXPECT_FALSE(is_allowed("127.0.0.1:2379", origin)) << origin;
   }
   for (const std::string site : {"cross-site", "same-site", "", "Same-Origin, cross-site"}) {
     EXPECT_NE(refusal("127.0.0.1:1", {{"sec-fetch-site", site}}), "") << site;
@@ -72,7 +72,7 @@ TEST(OriginGuard, OtherPagesMayNot) {
 TEST(OriginGuard, UnknownHostNamesAreRefused) {
   for (const std::string authority : {"evil.example:2379", "evil.example", "localhost.evil.example", "xdb.example.org",
                                       "127.0.0.1.evil.example", "db.example.org..", "", ":2379", "a b:1", "[::1:1"}) {
-    EXPECT_FALSE(passes(authority, "http://" + authority)) << authority;
+    EXPECT_FALSE(is_allowed(authority, "http://" + authority)) << authority;
     EXPECT_NE(refusal(authority, {{"sec-fetch-site", "none"}}, "GET"), "") << authority;
     EXPECT_NE(refusal(authority, {{"sec-fetch-site", "same-origin"}}, "HEAD"), "") << authority;
   }

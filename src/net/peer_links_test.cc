@@ -25,12 +25,12 @@ struct RecordingReceiver final : env::NetworkReceiver {
     bytes += frame.size();
   }
   void on_link_up(NodeId peer) override { ++link_up_counts[peer]; }
-  void on_link_broken(NodeId peer) override { ++breaks[peer]; }
+  void on_link_broken(NodeId peer) override { ++broken_links[peer]; }
 
   std::vector<std::pair<NodeId, std::string>> frames;
   size_t bytes = 0;
   std::map<NodeId, int> link_up_counts;
-  std::map<NodeId, int> breaks;
+  std::map<NodeId, int> broken_links;
 };
 
 struct Machine {
@@ -103,7 +103,7 @@ TEST_F(PeerLinksTest, EachSendsOnTheLinkItMade) {
   EXPECT_EQ(machines[1].recorder.frames[1].second, "");
   EXPECT_EQ(state(1, 2).frames_sent, 1U);
   EXPECT_EQ(state(1, 2).frames_dropped, 0U);
-  EXPECT_TRUE(machines[1].recorder.breaks.empty());
+  EXPECT_TRUE(machines[1].recorder.broken_links.empty());
 }
 
 TEST_F(PeerLinksTest, FramesSentWhileConnectingArrive) {
@@ -162,10 +162,10 @@ TEST_F(PeerLinksTest, AFrameLargerThanAnyBufferArrivesWhole) {
   machines[1].links->send(NodeId(2), Lane::kBulk, large + "x");
   // Both ends share one thread. Under a sanitizer, checksumming this much data can time the link out, so the test
   // resends after a break.
-  int breaks = 0;
+  int broken_links = 0;
   EXPECT_TRUE(run_until([&] {
-    if (machines[1].recorder.breaks[NodeId(2)] > breaks) {
-      breaks = machines[1].recorder.breaks[NodeId(2)];
+    if (machines[1].recorder.broken_links[NodeId(2)] > broken_links) {
+      broken_links = machines[1].recorder.broken_links[NodeId(2)];
       machines[1].links->send(NodeId(2), Lane::kBulk, large);
     }
     return machines[2].recorder.frames.size() == 1;
@@ -197,10 +197,10 @@ TEST_F(PeerLinksTest, ABrokenLinkIsReportedAndReconnected) {
   machines[2].links.reset();
   const Instant before = clock.now();
   // Expect three breaks: one for each direction, and one for the refused reconnect.
-  EXPECT_TRUE(run_until([&] { return machines[1].recorder.breaks[NodeId(2)] >= 3; }));
+  EXPECT_TRUE(run_until([&] { return machines[1].recorder.broken_links[NodeId(2)] >= 3; }));
   EXPECT_LT(clock.now() - before, seconds(1));
   run_for(milliseconds(300));
-  EXPECT_EQ(machines[1].recorder.breaks[NodeId(2)], 3) << "attempts that fail later are no news";
+  EXPECT_EQ(machines[1].recorder.broken_links[NodeId(2)], 3) << "attempts that fail later are no news";
   EXPECT_EQ(state(1, 2).breaks, 1U) << "of the links it made, one stood";
   machines[1].links->send(NodeId(2), Lane::kConsensus, "into the void");
   EXPECT_GE(state(1, 2).frames_dropped, 1U);
@@ -238,7 +238,7 @@ TEST_F(PeerLinksTest, AnotherClusterIsRefusedAndCounted) {
   run_for(milliseconds(300));
   EXPECT_EQ(state(1, 2).refusals, 1U) << "and not tried in a hurry";
   EXPECT_TRUE(machines[1].recorder.link_up_counts.empty());
-  EXPECT_TRUE(machines[1].recorder.breaks.empty());
+  EXPECT_TRUE(machines[1].recorder.broken_links.empty());
 }
 
 TEST_F(PeerLinksTest, BuildsThatKnowNoFeatureLevelInCommonKeepApart) {
@@ -312,9 +312,9 @@ TEST_F(PeerLinksTest, ALinkCutWithinAFrameDeliversNothingOfIt) {
   peer.send(hello(2, 1) + whole + cut);
   EXPECT_TRUE(run_until([&] { return one.recorder.frames.size() == 1; }));
   EXPECT_EQ(peer.received().size(), kPeerHelloBytes);
-  EXPECT_TRUE(one.recorder.breaks.empty());
+  EXPECT_TRUE(one.recorder.broken_links.empty());
   peer.close();
-  EXPECT_TRUE(run_until([&] { return one.recorder.breaks[NodeId(2)] == 1; }));
+  EXPECT_TRUE(run_until([&] { return one.recorder.broken_links[NodeId(2)] == 1; }));
   EXPECT_EQ(one.recorder.frames.size(), 1U);
 }
 
@@ -345,7 +345,7 @@ TEST_F(PeerLinksTest, ADamagedFrameEndsTheLink) {
     peer.send(good);
     ++broken;
     EXPECT_TRUE(run_until([&] { return peer.is_closed(); })) << at;
-    EXPECT_EQ(one.recorder.breaks[NodeId(2)], broken);
+    EXPECT_EQ(one.recorder.broken_links[NodeId(2)], broken);
   }
   RawPeer peer(loop, one.links->port());
   peer.send(hello(2, 1) + std::string("\x01\x00\x00\x04", 4) + std::string(5, '\0'));
@@ -370,11 +370,11 @@ TEST_F(PeerLinksTest, ANewerBootReplacesALinkAndAnOlderIsRefused) {
   RawPeer again(loop, one.links->port());
   again.send(hello(2, 1, 5) + frame(Lane::kConsensus, "same life"));
   EXPECT_TRUE(run_until([&] { return old.is_closed() && one.recorder.frames.size() == 1; }));
-  EXPECT_EQ(one.recorder.breaks[NodeId(2)], 0);
+  EXPECT_EQ(one.recorder.broken_links[NodeId(2)], 0);
   RawPeer newer(loop, one.links->port());
   newer.send(hello(2, 1, 6));
   EXPECT_TRUE(run_until([&] { return again.is_closed(); }));
-  EXPECT_EQ(one.recorder.breaks[NodeId(2)], 1);
+  EXPECT_EQ(one.recorder.broken_links[NodeId(2)], 1);
   RawPeer older(loop, one.links->port());
   older.send(hello(2, 1, 5));
   EXPECT_TRUE(run_until([&] { return older.is_closed(); }));
@@ -401,7 +401,7 @@ TEST_F(PeerLinksTest, AnInvalidHelloClosesTheLink) {
   RawPeer silent(loop, one.links->port());
   EXPECT_TRUE(run_until([&] { return silent.is_closed(); }, seconds(5))) << "says nothing";
   EXPECT_TRUE(one.recorder.frames.empty());
-  EXPECT_TRUE(one.recorder.breaks.empty());
+  EXPECT_TRUE(one.recorder.broken_links.empty());
 }
 
 TEST_F(PeerLinksTest, AcceptedLinksAreBounded) {
@@ -424,7 +424,7 @@ TEST_F(PeerLinksTest, SetPeersKeepsWhatIsTheSameAndStopsTheRest) {
   EXPECT_TRUE(is_established(1, 2));
   EXPECT_EQ(machines[1].links->states().size(), 1U);
   machines[1].links->send(NodeId(3), Lane::kConsensus, "you are out");
-  EXPECT_TRUE(run_until([&] { return machines[3].recorder.breaks[NodeId(1)] == 1; }));
+  EXPECT_TRUE(run_until([&] { return machines[3].recorder.broken_links[NodeId(1)] == 1; }));
   ASSERT_EQ(machines[3].recorder.frames.size(), 1U) << "what is said to it as it goes";
   machines[1].links->send(NodeId(3), Lane::kConsensus, "nobody");
   machines[1].links->send(NodeId(2), Lane::kConsensus, "kept");
@@ -442,7 +442,7 @@ TEST_F(PeerLinksTest, APeerAddedBackInTimeKeepsItsLink) {
   run_for(kRemovedPeerGracePeriod + milliseconds(100));
   EXPECT_TRUE(is_established(1, 2));
   EXPECT_EQ(machines[1].recorder.link_up_counts[NodeId(2)], 1);
-  EXPECT_TRUE(machines[2].recorder.breaks.empty());
+  EXPECT_TRUE(machines[2].recorder.broken_links.empty());
 }
 
 TEST_F(PeerLinksTest, AStrangerIsRefusedUntilItIsKnown) {
@@ -489,7 +489,7 @@ TEST_F(PeerLinksTest, APeerMayBeRemovedFromACallback) {
     if (links) links->flush();
   });
   EXPECT_TRUE(run_until([&] { return remover.link_up_counts == 1; }));
-  EXPECT_TRUE(run_until([&] { return machines[2].recorder.breaks[NodeId(1)] == 1; }));
+  EXPECT_TRUE(run_until([&] { return machines[2].recorder.broken_links[NodeId(1)] == 1; }));
   machines[2].links->set_peers({{.id = NodeId(1), .host = "127.0.0.1", .port = links->port()}});
   machines[2].links->send(NodeId(1), Lane::kConsensus, "x");
   EXPECT_TRUE(run_until([&] { return remover.frames == 1; }));

@@ -68,7 +68,7 @@ struct ProtocolContext {
   Loop& loop;
   Service& service;
   const OriginGuard& guard;
-  BufferedBytes& held;
+  BufferedBytes& buffered_bytes;
 };
 [[nodiscard]] std::unique_ptr<Protocol> make_http2_protocol(ProtocolHost& host, const ProtocolContext& context,
                                                             const ServerOptions& options, FrameAllocator& memory);

@@ -24,7 +24,7 @@ bool is_grpc_type(std::string_view content_type) {
 }  // namespace
 
 template <typename Visitor>
-void RequestHead::each(Visitor visit) const {
+void RequestHead::for_each_field(Visitor visit) const {
   std::string_view rest = fields_;
   while (!rest.empty()) {
     Sizes sizes;
@@ -56,7 +56,7 @@ bool RequestHead::take(std::string_view name, std::string_view value) {
 
 std::string_view RequestHead::header(std::string_view name) const {
   std::string_view found;
-  each([&](std::string_view field, std::string_view value) {
+  for_each_field([&](std::string_view field, std::string_view value) {
     if (field != name) return false;
     found = value;
     return true;
@@ -66,7 +66,7 @@ std::string_view RequestHead::header(std::string_view name) const {
 
 HttpRequest RequestHead::plain() const {
   HttpRequest request;
-  each([&request](std::string_view name, std::string_view value) {
+  for_each_field([&request](std::string_view name, std::string_view value) {
     if (!name.starts_with(':')) request.fields.emplace_back(name, value);
     return false;
   });

@@ -32,7 +32,7 @@ class RequestHead {
  private:
   // Calls `see(name, value)` until it returns true.
   template <typename Visitor>
-  void each(Visitor visit) const;
+  void for_each_field(Visitor visit) const;
 
   std::string fields_;  // for each header: the two sizes, the name and the value
   size_t path_at_ = 0;

@@ -176,7 +176,7 @@ class TcpServer final : public Server {
   Loop& loop() { return loop_; }
   const ServerOptions& options() { return options_; }
   [[nodiscard]] ProtocolContext protocol_context() {
-    return {.loop = loop_, .service = service_, .guard = guard_, .held = buffered_bytes_};
+    return {.loop = loop_, .service = service_, .guard = guard_, .buffered_bytes = buffered_bytes_};
   }
   FrameAllocator& frame_memory() { return frame_memory_; }
   void report_tls_refusal(std::string_view why, const std::string& from) {

@@ -16,7 +16,7 @@ uint64_t TimerHeap::add(Instant at, Call call) {
   slots_[slot].at = at;
   slots_[slot].call = std::move(call);
   heap_.push_back(slot);
-  put(heap_.size() - 1, slot);
+  place_in_heap(heap_.size() - 1, slot);
   sift_up(heap_.size() - 1);
   return static_cast<uint64_t>(slots_[slot].generation) << 32 | slot;
 }
@@ -42,7 +42,7 @@ TimerHeap::Call TimerHeap::take() {
   return call;
 }
 
-void TimerHeap::put(size_t heap_index, uint32_t slot) {
+void TimerHeap::place_in_heap(size_t heap_index, uint32_t slot) {
   heap_[heap_index] = slot;
   slots_[slot].heap_index = static_cast<uint32_t>(heap_index);
 }
@@ -51,11 +51,11 @@ void TimerHeap::sift_up(size_t heap_index) {
   const uint32_t slot = heap_[heap_index];
   while (heap_index > 0) {
     const size_t parent = (heap_index - 1) / 2;
-    if (!earlier(slot, heap_[parent])) break;
-    put(heap_index, heap_[parent]);
+    if (!is_due_before(slot, heap_[parent])) break;
+    place_in_heap(heap_index, heap_[parent]);
     heap_index = parent;
   }
-  put(heap_index, slot);
+  place_in_heap(heap_index, slot);
 }
 
 void TimerHeap::sift_down(size_t heap_index) {
@@ -63,19 +63,19 @@ void TimerHeap::sift_down(size_t heap_index) {
   for (;;) {
     size_t child = 2 * heap_index + 1;
     if (child >= heap_.size()) break;
-    if (child + 1 < heap_.size() && earlier(heap_[child + 1], heap_[child])) ++child;
-    if (!earlier(heap_[child], slot)) break;
-    put(heap_index, heap_[child]);
+    if (child + 1 < heap_.size() && is_due_before(heap_[child + 1], heap_[child])) ++child;
+    if (!is_due_before(heap_[child], slot)) break;
+    place_in_heap(heap_index, heap_[child]);
     heap_index = child;
   }
-  put(heap_index, slot);
+  place_in_heap(heap_index, slot);
 }
 
 void TimerHeap::remove(size_t heap_index) {
   const uint32_t last = heap_.back();
   heap_.pop_back();
   if (heap_index == heap_.size()) return;
-  put(heap_index, last);
+  place_in_heap(heap_index, last);
   sift_up(heap_index);
   sift_down(slots_[last].heap_index);
 }

@@ -32,8 +32,8 @@ class TimerHeap {
     uint32_t generation = 1;
     Call call;
   };
-  [[nodiscard]] bool earlier(uint32_t a, uint32_t b) const { return slots_[a].at < slots_[b].at; }
-  void put(size_t heap_index, uint32_t slot);
+  [[nodiscard]] bool is_due_before(uint32_t a, uint32_t b) const { return slots_[a].at < slots_[b].at; }
+  void place_in_heap(size_t heap_index, uint32_t slot);
   void sift_up(size_t heap_index);
   void sift_down(size_t heap_index);
   void remove(size_t heap_index);

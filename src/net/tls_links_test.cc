@@ -74,9 +74,9 @@ TEST_F(TlsServerTest, CallsAndStreamsGoBothWays) {
   EXPECT_EQ(server->tls_counts().failures, 0U);
 
   constexpr size_t kMebibytes = 20;
-  size_t heard = 0;
+  size_t receiver = 0;
   bool finished = false;
-  auto stream = channel->open("/test.Echo/Flood", {.on_message = [&](ByteView message) { heard += message.size(); },
+  auto stream = channel->open("/test.Echo/Flood", {.on_message = [&](ByteView message) { receiver += message.size(); },
                                                    .on_finished =
                                                        [&](const GrpcStatus& status) {
                                                          EXPECT_TRUE(status.ok()) << status.message;
@@ -85,7 +85,7 @@ TEST_F(TlsServerTest, CallsAndStreamsGoBothWays) {
   stream->send(std::string(kMebibytes, 'm'));
   stream->half_close();
   EXPECT_TRUE(run_until([&] { return finished; }));
-  EXPECT_EQ(heard, kMebibytes << 20);
+  EXPECT_EQ(receiver, kMebibytes << 20);
 }
 
 TEST_F(TlsServerTest, AStalledHandshakeIsEvicted) {
@@ -217,12 +217,12 @@ TEST_F(TlsServerTest, HandshakesHeldOpenDoNotKeepOthersOut) {
 
 TEST_F(TlsServerTest, AReloadIsForNewConnectionsAndTouchesNoStream) {
   const auto before = dial();
-  std::vector<std::string> heard;
+  std::vector<std::string> receiver;
   auto stream =
-      before->open("/test.Echo/Stream", {.on_message = [&](ByteView message) { heard.emplace_back(message); },
+      before->open("/test.Echo/Stream", {.on_message = [&](ByteView message) { receiver.emplace_back(message); },
                                          .on_finished = [](const GrpcStatus& status) { FAIL() << status.message; }});
   stream->send("before");
-  EXPECT_TRUE(run_until([&] { return heard.size() == 1; }));
+  EXPECT_TRUE(run_until([&] { return receiver.size() == 1; }));
 
   TestAuthority next(directory, "next");
   server->set_tls(server_tls(next.issue(CertificateUse::kServer, "one", {"127.0.0.1"})));
@@ -231,7 +231,7 @@ TEST_F(TlsServerTest, AReloadIsForNewConnectionsAndTouchesNoStream) {
   const auto after = dial({.ca = next.ca()});
   EXPECT_TRUE(call(*after, "x").status.ok());
   stream->send("after");
-  EXPECT_TRUE(run_until([&] { return heard.size() == 2; }));
+  EXPECT_TRUE(run_until([&] { return receiver.size() == 2; }));
   EXPECT_TRUE(call(*before, "x").status.ok());
 }
 
@@ -255,11 +255,11 @@ struct RecordingReceiver final : env::NetworkReceiver {
     bytes += frame.size();
   }
   void on_link_up(NodeId) override { ++link_up_count; }
-  void on_link_broken(NodeId) override { ++breaks; }
+  void on_link_broken(NodeId) override { ++broken_links; }
   size_t frames = 0;
   size_t bytes = 0;
   int link_up_count = 0;
-  int breaks = 0;
+  int broken_links = 0;
 };
 
 class TlsPeersTest : public LoopTest {
@@ -272,14 +272,14 @@ class TlsPeersTest : public LoopTest {
     });
   }
   struct Machine {
-    RecordingReceiver heard;
+    RecordingReceiver receiver;
     std::unique_ptr<PeerLinks> links;
   };
   static std::string name_of(uint64_t id) { return "n" + std::to_string(id); }
   void start(uint64_t id, const TlsFiles& files) { start(id, load_tls(TlsRole::kPeer, files)); }
   void start(uint64_t id, std::shared_ptr<const TlsContext> tls) {
     auto made =
-        PeerLinks::listen(loop, machines[id].heard,
+        PeerLinks::listen(loop, machines[id].receiver,
                           {.cluster = ClusterId(7), .self = NodeId(id), .boot = Boot(1), .tls = std::move(tls)});
     ASSERT_TRUE(made.has_value()) << made.error().message;
     machines[id].links = std::move(*made);
@@ -312,10 +312,10 @@ TEST_F(TlsPeersTest, MembersLinkAndFramesArrive) {
     machines[1].links->send(NodeId(2), env::Lane::kConsensus, "small");
     machines[1].links->send(NodeId(2), env::Lane::kConsensus, "");
   }
-  EXPECT_TRUE(run_until([&] { return machines[2].heard.frames == 30; }));
-  EXPECT_EQ(machines[2].heard.bytes, 10 * (large.size() + 5));
+  EXPECT_TRUE(run_until([&] { return machines[2].receiver.frames == 30; }));
+  EXPECT_EQ(machines[2].receiver.bytes, 10 * (large.size() + 5));
   EXPECT_EQ(state(1).frames_dropped, 0U);
-  EXPECT_EQ(machines[1].heard.breaks + machines[2].heard.breaks, 0);
+  EXPECT_EQ(machines[1].receiver.broken_links + machines[2].receiver.broken_links, 0);
 }
 
 TEST_F(TlsPeersTest, ACloseIsReportedAtOnce) {
@@ -324,7 +324,7 @@ TEST_F(TlsPeersTest, ACloseIsReportedAtOnce) {
   configure_both_peers();
   EXPECT_TRUE(run_until([&] { return state(1).connected && state(2).connected; }));
   machines[2].links.reset();
-  EXPECT_TRUE(run_until([&] { return machines[1].heard.breaks > 0; }, seconds(1)));
+  EXPECT_TRUE(run_until([&] { return machines[1].receiver.broken_links > 0; }, seconds(1)));
 }
 
 TEST_F(TlsPeersTest, AnotherMembersCertificateIsRefused) {
@@ -336,7 +336,7 @@ TEST_F(TlsPeersTest, AnotherMembersCertificateIsRefused) {
   EXPECT_EQ(state(1).refusal, PeerVerdict::kUntrusted);
   EXPECT_EQ(state(2).refusal, PeerVerdict::kUntrusted);
   EXPECT_EQ(state(2).impostors, 0U);
-  EXPECT_EQ(machines[1].heard.link_up_count + machines[2].heard.link_up_count, 0);
+  EXPECT_EQ(machines[1].receiver.link_up_count + machines[2].receiver.link_up_count, 0);
 }
 
 TEST_F(TlsPeersTest, AMemberThatIsNotKnownIsRefused) {
@@ -346,7 +346,7 @@ TEST_F(TlsPeersTest, AMemberThatIsNotKnownIsRefused) {
   machines[1].links->set_peers({});
   EXPECT_TRUE(run_until([&] { return state(2).refusals > 0; }));
   EXPECT_EQ(state(2).refusal, PeerVerdict::kUnknownMember);
-  EXPECT_EQ(machines[2].heard.link_up_count, 0);
+  EXPECT_EQ(machines[2].receiver.link_up_count, 0);
 }
 
 TEST_F(TlsPeersTest, AnotherAuthoritysMembersAreRefused) {
@@ -357,7 +357,7 @@ TEST_F(TlsPeersTest, AnotherAuthoritysMembersAreRefused) {
   EXPECT_TRUE(run_until(
       [&] { return state(1).refusals > 0 && state(2).refusals > 0 && machines[1].links->tls_failures() > 0; }));
   EXPECT_EQ(state(1).refusal, PeerVerdict::kUntrusted);
-  EXPECT_EQ(machines[1].heard.link_up_count + machines[2].heard.link_up_count, 0);
+  EXPECT_EQ(machines[1].receiver.link_up_count + machines[2].receiver.link_up_count, 0);
 }
 
 TEST_F(TlsPeersTest, PlainPeersAreRefused) {
@@ -367,7 +367,7 @@ TEST_F(TlsPeersTest, PlainPeersAreRefused) {
   // A second failure shows that the first attempt did not establish a link.
   EXPECT_TRUE(run_until([&] { return machines[1].links->tls_failures() > 1; }));
   EXPECT_FALSE(state(1).connected || state(2).connected);
-  EXPECT_EQ(machines[1].heard.link_up_count + machines[2].heard.link_up_count, 0);
+  EXPECT_EQ(machines[1].receiver.link_up_count + machines[2].receiver.link_up_count, 0);
 }
 
 TEST_F(TlsPeersTest, AReloadIsForNewLinks) {
@@ -380,8 +380,8 @@ TEST_F(TlsPeersTest, AReloadIsForNewLinks) {
     machines[id].links->set_tls(load_tls(TlsRole::kPeer, next.issue(CertificateUse::kPeer, name_of(id))));
   }
   machines[1].links->send(NodeId(2), env::Lane::kConsensus, "the old link stands");
-  EXPECT_TRUE(run_until([&] { return machines[2].heard.frames == 1; }));
-  EXPECT_EQ(machines[1].heard.breaks + machines[2].heard.breaks, 0);
+  EXPECT_TRUE(run_until([&] { return machines[2].receiver.frames == 1; }));
+  EXPECT_EQ(machines[1].receiver.broken_links + machines[2].receiver.broken_links, 0);
   // A new link uses the reloaded certificates.
   machines[2].links.reset();
   start(2, load_tls(TlsRole::kPeer, next.issue(CertificateUse::kPeer, "n2")));

@@ -43,10 +43,10 @@ void Applier::apply_committed(Instant now) {
 }
 
 void Applier::on(Instant now, StateLoaded& result) {
-  if (!snapshotter_.finish_install(result.mark)) return;
+  if (!snapshotter_.finish_install(result.metadata)) return;
   const std::vector<RequestId> unknown = write_queue_.abandon_in_flight();
   context_.clients->on_state_replaced();
-  state_.replace(std::move(result.keyspace), result.mark.last.index);
+  state_.replace(std::move(result.keyspace), result.metadata.last.index);
   // If this server was removed and added again, the snapshot may be the only evidence of that.
   state_.check_if_removed();
   is_mid_command_ = false;
@@ -54,7 +54,7 @@ void Applier::on(Instant now, StateLoaded& result) {
   settings_.reload(now);
   for (const RequestId request_id : unknown) context_.clients->on_write_unknown(request_id);
   member_changes_.abandon_in_flight();
-  advance_term(result.mark.last.term);
+  advance_term(result.metadata.last.term);
   // This server may have become the leader while the snapshot was loading.
   if (state_.is_ready_to_lead() && !leases_.clock().is_leading()) leases_.start_leading(now);
 }

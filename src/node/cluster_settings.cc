@@ -19,13 +19,13 @@ Instant ClusterSettings::next_deadline() const {
   }
   if (is_feature_level_held(state_.keyspace())) return kNever;
   if (query_term_ != raft_.term() || queried_at_ == Instant::min()) return Instant::min();
-  return queried_at_ + options_.forward_retry;
+  return queried_at_ + options_.forward_retry_interval;
 }
 
 void ClusterSettings::reload(Instant now) {
   const std::optional<uint64_t> level = node::feature_level(state_.keyspace());
   feature_level_ = std::max(feature_level_, level.value_or(0));
-  if (!level || *level > options_.feature_level_max) host_.on_outdated(level.value_or(0));
+  if (!level || *level > options_.feature_level_max) host_.on_unsupported_feature_level(level.value_or(0));
   const bool clock_lease = node::clock_lease_reads(state_.keyspace());
   if (clock_lease == clock_lease_reads_) return;
   clock_lease_reads_ = clock_lease;
@@ -41,7 +41,7 @@ void ClusterSettings::raise_feature_level(Instant now) {
     peer_levels_.clear();
     queried_at_ = Instant::min();
   }
-  if (queried_at_ != Instant::min() && now < queried_at_ + options_.forward_retry) return;
+  if (queried_at_ != Instant::min() && now < queried_at_ + options_.forward_retry_interval) return;
   queried_at_ = now;
   const Membership& membership = raft_.membership();
   uint64_t level = options_.feature_level_max;

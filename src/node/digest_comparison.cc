@@ -12,7 +12,7 @@ constexpr size_t kPeersKept = 64;
 
 }  // namespace
 
-DigestComparison::DigestsAtIndex& DigestComparison::at(LogIndex index) {
+DigestComparison::DigestsAtIndex& DigestComparison::digests_at(LogIndex index) {
   DigestsAtIndex& digests = digests_by_index_[index];
   // Evict the lowest index, unless it was just added.
   if (digests_by_index_.size() > kIndexesKept && digests_by_index_.begin()->first != index) {
@@ -22,7 +22,7 @@ DigestComparison::DigestsAtIndex& DigestComparison::at(LogIndex index) {
 }
 
 DigestComparison::Verdict DigestComparison::record_own(LogIndex index, uint64_t digest, const Membership& membership) {
-  DigestsAtIndex& digests = at(index);
+  DigestsAtIndex& digests = digests_at(index);
   digests.own = digest;
   return compare(digests, membership);
 }
@@ -30,7 +30,7 @@ DigestComparison::Verdict DigestComparison::record_own(LogIndex index, uint64_t 
 DigestComparison::Verdict DigestComparison::record_peer(NodeId peer, LogIndex index, uint64_t digest,
                                                         const Membership& membership) {
   if (digests_by_index_.size() >= kIndexesKept && index < digests_by_index_.begin()->first) return Verdict::kNone;
-  DigestsAtIndex& digests = at(index);
+  DigestsAtIndex& digests = digests_at(index);
   if (digests.peers.size() < kPeersKept || digests.peers.contains(peer)) digests.peers[peer] = digest;
   return compare(digests, membership);
 }

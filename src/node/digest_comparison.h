@@ -31,7 +31,7 @@ class DigestComparison {
     std::optional<uint64_t> own;
     std::map<NodeId, uint64_t> peers;
   };
-  DigestsAtIndex& at(LogIndex index);
+  DigestsAtIndex& digests_at(LogIndex index);
   [[nodiscard]] static Verdict compare(const DigestsAtIndex& digests, const Membership& membership);
 
   std::map<LogIndex, DigestsAtIndex> digests_by_index_;

@@ -9,8 +9,8 @@
 namespace conclave::node {
 namespace {
 
-wal::SnapshotName name_of(GroupId group, const SnapshotMetadata& mark) {
-  return {.group = group, .last = mark.last};
+wal::SnapshotName name_of(GroupId group, const SnapshotMetadata& metadata) {
+  return {.group = group, .last = metadata.last};
 }
 
 // The limit on snapshot files that are open for sending. It covers the two retained snapshots with room to spare.
@@ -61,13 +61,13 @@ Status Housekeeping::no_space_for_snapshot(GroupId group, std::vector<StorageRes
 
 Status Housekeeping::run(const SnapshotBeginJob& job, std::vector<StorageResult>& results) {
   RETURN_IF_ERROR(run(SnapshotAbandonJob{.group = job.group}, results));
-  const wal::SnapshotHeader header{.cluster = options_.owner.cluster, .group = job.group, .mark = job.mark};
+  const wal::SnapshotHeader header{.cluster = options_.owner.cluster, .group = job.group, .metadata = job.metadata};
   auto writer = wal::SnapshotWriter::begin(disk_, header, options_.compress_snapshots);
   if (!writer) {
     if (writer.error().code == ErrorCode::kNoSpace) return no_space_for_snapshot(job.group, results);
     return std::unexpected(writer.error());
   }
-  snapshots_in_progress_[job.group] = {.mark = job.mark, .writer = std::move(*writer)};
+  snapshots_in_progress_[job.group] = {.metadata = job.metadata, .writer = std::move(*writer)};
   return {};
 }
 
@@ -86,10 +86,10 @@ Status Housekeeping::run(const SnapshotContentJob& job, std::vector<StorageResul
     return std::unexpected(name.error());
   }
   space_gauge_.set_snapshot_out_of_space(false);
-  const SnapshotMetadata mark = found->second.mark;
+  const SnapshotMetadata metadata = found->second.metadata;
   snapshots_in_progress_.erase(found);
-  ASSIGN_OR_RETURN(const wal::SnapshotName oldest, wal::prune_snapshots(disk_, job.group, mark.last.index));
-  results.emplace_back(SnapshotStored{.group = job.group, .mark = mark, .keep_from = oldest.last.index.next()});
+  ASSIGN_OR_RETURN(const wal::SnapshotName oldest, wal::prune_snapshots(disk_, job.group, metadata.last.index));
+  results.emplace_back(SnapshotStored{.group = job.group, .metadata = metadata, .keep_from = oldest.last.index.next()});
   return {};
 }
 
@@ -103,20 +103,22 @@ Status Housekeeping::run(const SnapshotAbandonJob& job, std::vector<StorageResul
 
 // ---- Transfers ----
 
-Result<Housekeeping::OutgoingSnapshot*> Housekeeping::open_for_sending(GroupId group, const SnapshotMetadata& mark) {
-  const auto found = std::ranges::find_if(
-      sending_, [&](const OutgoingSnapshot& each) { return each.group == group && each.mark.last == mark.last; });
-  if (found != sending_.end()) return &*found;
-  ASSIGN_OR_RETURN(auto sender, wal::SnapshotSender::open(disk_, name_of(group, mark)));
-  if (sending_.size() >= kOpenSendersMax) sending_.pop_front();
-  sending_.push_back({.group = group, .mark = mark, .sender = std::move(sender)});
-  return &sending_.back();
+Result<Housekeeping::OutgoingSnapshot*> Housekeeping::open_for_sending(GroupId group,
+                                                                       const SnapshotMetadata& metadata) {
+  const auto found = std::ranges::find_if(outgoing_snapshots_, [&](const OutgoingSnapshot& each) {
+    return each.group == group && each.metadata.last == metadata.last;
+  });
+  if (found != outgoing_snapshots_.end()) return &*found;
+  ASSIGN_OR_RETURN(auto sender, wal::SnapshotSender::open(disk_, name_of(group, metadata)));
+  if (outgoing_snapshots_.size() >= kOpenSendersMax) outgoing_snapshots_.pop_front();
+  outgoing_snapshots_.push_back({.group = group, .metadata = metadata, .sender = std::move(sender)});
+  return &outgoing_snapshots_.back();
 }
 
 bool Housekeeping::read_chunk(const ChunkReadJob& job, std::vector<StorageResult>& results) {
-  ChunkRead result{.group = job.group, .mark = job.mark, .message = job.message};
+  ChunkRead result{.group = job.group, .metadata = job.metadata, .message = job.message};
   const auto read = [&]() -> Result<bool> {
-    ASSIGN_OR_RETURN(const OutgoingSnapshot* sending, this->open_for_sending(job.group, job.mark));
+    ASSIGN_OR_RETURN(const OutgoingSnapshot* sending, this->open_for_sending(job.group, job.metadata));
     wal::SnapshotSender& sender = *sending->sender;
     ASSIGN_OR_RETURN(const bool known, sender.find(job.offset));
     if (!known) return false;
@@ -129,8 +131,8 @@ bool Housekeeping::read_chunk(const ChunkReadJob& job, std::vector<StorageResult
   if (done && !*done) return false;
   if (!done) {
     REACHED(storage_own_snapshot_damaged);
-    std::erase_if(sending_, [&](const OutgoingSnapshot& each) {
-      return each.group == job.group && each.mark.last == job.mark.last;
+    std::erase_if(outgoing_snapshots_, [&](const OutgoingSnapshot& each) {
+      return each.group == job.group && each.metadata.last == job.metadata.last;
     });
   }
   results.emplace_back(std::move(result));
@@ -147,26 +149,26 @@ Result<bool> Housekeeping::step(ReadChunkTask& task, std::vector<StorageResult>&
 }
 
 // Returns true if a task is still processing an earlier chunk of this snapshot. That task will reply to the sender.
-bool Housekeeping::is_in_flight(GroupId group, const SnapshotMetadata& mark) const {
+bool Housekeeping::is_in_flight(GroupId group, const SnapshotMetadata& metadata) const {
   return std::ranges::any_of(tasks_, [&](const Task& task) {
     if (const auto* resume = std::get_if<ResumeTransferTask>(&task)) {
-      return resume->job.group == group && resume->job.mark.last == mark.last;
+      return resume->job.group == group && resume->job.metadata.last == metadata.last;
     }
     const auto* check = std::get_if<VerifySnapshotTask>(&task);
-    return check != nullptr && check->group == group && check->mark.last == mark.last;
+    return check != nullptr && check->group == group && check->metadata.last == metadata.last;
   });
 }
 
 Status Housekeeping::run(const ChunkStoreJob& job, std::vector<StorageResult>& results) {
-  if (is_in_flight(job.group, job.mark)) return {};
+  if (is_in_flight(job.group, job.metadata)) return {};
   IncomingSnapshot& receiving = incoming_snapshots_[job.group];
-  if (receiving.receiver == nullptr || receiving.mark.last != job.mark.last) {
+  if (receiving.receiver == nullptr || receiving.metadata.last != job.metadata.last) {
     if (receiving.receiver != nullptr) RETURN_IF_ERROR(receiving.receiver->abandon());
     receiving.receiver.reset();
-    auto receiver = wal::SnapshotReceiver::begin(disk_, options_.owner.cluster, name_of(job.group, job.mark));
+    auto receiver = wal::SnapshotReceiver::begin(disk_, options_.owner.cluster, name_of(job.group, job.metadata));
     if (!receiver && receiver.error().code == ErrorCode::kNoSpace) return make_room(job.group);  // the sender retries
     if (!receiver) return std::unexpected(receiver.error());
-    receiving = {.mark = job.mark, .receiver = std::move(*receiver)};
+    receiving = {.metadata = job.metadata, .receiver = std::move(*receiver)};
   }
   ResumeTransferTask resume{.job = job};
   ASSIGN_OR_RETURN(const bool over, step(resume, results));
@@ -177,7 +179,7 @@ Status Housekeeping::run(const ChunkStoreJob& job, std::vector<StorageResult>& r
 Result<bool> Housekeeping::step(ResumeTransferTask& task, std::vector<StorageResult>& results) {
   const IncomingSnapshot& receiving = incoming_snapshots_[task.job.group];
   // A transfer of another snapshot has replaced this one.
-  if (receiving.receiver == nullptr || receiving.mark.last != task.job.mark.last) return true;
+  if (receiving.receiver == nullptr || receiving.metadata.last != task.job.metadata.last) return true;
   const Result<bool> ready = receiving.receiver->resume();
   if (!ready && ready.error().code == ErrorCode::kNoSpace) {
     RETURN_IF_ERROR(make_room(task.job.group));
@@ -202,24 +204,27 @@ Status Housekeeping::store_chunk(const ChunkStoreJob& job, std::vector<StorageRe
   }
   if (receiver.offset() < job.total) {
     results.emplace_back(
-        ChunkStored{.group = job.group, .from = job.from, .mark = job.mark, .offset = receiver.offset()});
+        ChunkStored{.group = job.group, .from = job.from, .metadata = job.metadata, .offset = receiver.offset()});
     return {};
   }
   VerifySnapshotTask check{
-      .group = job.group, .from = job.from, .mark = job.mark, .receiver = std::move(receiving.receiver)};
+      .group = job.group, .from = job.from, .metadata = job.metadata, .receiver = std::move(receiving.receiver)};
   ASSIGN_OR_RETURN(const bool over, step(check, results));
   if (!over) tasks_.emplace_back(std::move(check));
   return {};
 }
 
 Result<bool> Housekeeping::step(VerifySnapshotTask& task, std::vector<StorageResult>& results) {
-  ChunkStored stored{
-      .group = task.group, .from = task.from, .mark = task.mark, .offset = task.receiver->offset(), .complete = true};
+  ChunkStored stored{.group = task.group,
+                     .from = task.from,
+                     .metadata = task.metadata,
+                     .offset = task.receiver->offset(),
+                     .complete = true};
   const auto go_on = [&]() -> Result<bool> {
     ASSIGN_OR_RETURN(const bool checked, task.receiver->check());
     if (!checked) return false;
     ASSIGN_OR_RETURN(const wal::SnapshotName name, task.receiver->finish());
-    ASSERT(name == name_of(task.group, task.mark));
+    ASSERT(name == name_of(task.group, task.metadata));
     return true;
   };
   const Result<bool> over = go_on();
@@ -246,12 +251,12 @@ Result<bool> Housekeeping::step(VerifySnapshotTask& task, std::vector<StorageRes
 
 // ---- Loading ----
 
-Status Housekeeping::run(const LoadJob& job, std::vector<StorageResult>&) {
+Status Housekeeping::run(const LoadSnapshotJob& job, std::vector<StorageResult>&) {
   std::erase_if(tasks_, [&](const Task& task) {
     const auto* load = std::get_if<LoadTask>(&task);
     return load != nullptr && load->group == job.group;
   });
-  ASSIGN_OR_RETURN(StateLoader state, StateLoader::begin(disk_, job.group, job.mark));
+  ASSIGN_OR_RETURN(StateLoader state, StateLoader::begin(disk_, job.group, job.metadata));
   tasks_.emplace_back(LoadTask{.group = job.group, .state = std::move(state)});
   return {};
 }
@@ -259,12 +264,12 @@ Status Housekeeping::run(const LoadJob& job, std::vector<StorageResult>&) {
 Result<bool> Housekeeping::step(LoadTask& task, std::vector<StorageResult>& results) {
   ASSIGN_OR_RETURN(const bool loaded, task.state.step());
   if (!loaded) return false;
-  const SnapshotMetadata mark = task.state.mark();
+  const SnapshotMetadata metadata = task.state.metadata();
   // Delete all but the two newest snapshots.
-  if (const auto pruned = wal::prune_snapshots(disk_, task.group, mark.last.index); !pruned) {
+  if (const auto pruned = wal::prune_snapshots(disk_, task.group, metadata.last.index); !pruned) {
     return std::unexpected(pruned.error());
   }
-  results.emplace_back(StateLoaded{.group = task.group, .mark = mark, .keyspace = task.state.take()});
+  results.emplace_back(StateLoaded{.group = task.group, .metadata = metadata, .keyspace = task.state.take_keyspace()});
   return true;
 }
 

@@ -37,16 +37,16 @@ class Housekeeping {
 
  private:
   struct SnapshotInProgress {
-    SnapshotMetadata mark;
+    SnapshotMetadata metadata;
     std::unique_ptr<wal::SnapshotWriter> writer;
   };
   struct OutgoingSnapshot {
     GroupId group;
-    SnapshotMetadata mark;
+    SnapshotMetadata metadata;
     std::unique_ptr<wal::SnapshotSender> sender;
   };
   struct IncomingSnapshot {
-    SnapshotMetadata mark;
+    SnapshotMetadata metadata;
     std::unique_ptr<wal::SnapshotReceiver> receiver;
   };
 
@@ -67,7 +67,7 @@ class Housekeeping {
   struct VerifySnapshotTask {
     GroupId group;
     NodeId from;
-    SnapshotMetadata mark;
+    SnapshotMetadata metadata;
     std::unique_ptr<wal::SnapshotReceiver> receiver;
   };
   // Creates a spare log segment.
@@ -81,7 +81,7 @@ class Housekeeping {
   Status run(const SnapshotAbandonJob& job, std::vector<StorageResult>& results);
   Status run(const ChunkReadJob& job, std::vector<StorageResult>& results);
   Status run(const ChunkStoreJob& job, std::vector<StorageResult>& results);
-  Status run(const LoadJob& job, std::vector<StorageResult>& results);
+  Status run(const LoadSnapshotJob& job, std::vector<StorageResult>& results);
   Status run(const CreateSegmentJob& job, std::vector<StorageResult>& results);
   Status run(const SnapshotLoggedJob& job, std::vector<StorageResult>& results);
   // These jobs belong to the Journal and never arrive here.
@@ -94,8 +94,8 @@ class Housekeeping {
   [[nodiscard]] Result<bool> step(ResumeTransferTask& task, std::vector<StorageResult>& results);
   [[nodiscard]] Result<bool> step(VerifySnapshotTask& task, std::vector<StorageResult>& results);
   [[nodiscard]] Result<bool> step(CreateSegmentTask& task, std::vector<StorageResult>& results);
-  [[nodiscard]] bool is_in_flight(GroupId group, const SnapshotMetadata& mark) const;
-  [[nodiscard]] Result<OutgoingSnapshot*> open_for_sending(GroupId group, const SnapshotMetadata& mark);
+  [[nodiscard]] bool is_in_flight(GroupId group, const SnapshotMetadata& metadata) const;
+  [[nodiscard]] Result<OutgoingSnapshot*> open_for_sending(GroupId group, const SnapshotMetadata& metadata);
   // Returns true once the chunk has been read or the read has failed.
   [[nodiscard]] bool read_chunk(const ChunkReadJob& job, std::vector<StorageResult>& results);
   Status store_chunk(const ChunkStoreJob& job, std::vector<StorageResult>& results);
@@ -113,7 +113,7 @@ class Housekeeping {
   bool task_is_next_ = false;
   std::map<GroupId, LogIndex> logged_snapshot_index_;  // the newest snapshot recorded in each group's log
   std::map<GroupId, SnapshotInProgress> snapshots_in_progress_;
-  std::deque<OutgoingSnapshot> sending_;  // at most kOpenSendersMax, the newest last
+  std::deque<OutgoingSnapshot> outgoing_snapshots_;  // at most kOpenSendersMax, the newest last
   std::map<GroupId, IncomingSnapshot> incoming_snapshots_;
 };
 

@@ -35,7 +35,8 @@ Status Journal::work(std::vector<StorageResult>& results) {
     // Report only the last of a group's consecutive writes, which implies the earlier ones.
     for (size_t i = 0; i < completed_batches_.size(); ++i) {
       if (i + 1 < completed_batches_.size() && completed_batches_[i + 1].group == completed_batches_[i].group) continue;
-      results.emplace_back(Persisted{.group = completed_batches_[i].group, .sequence = completed_batches_[i].sequence});
+      results.emplace_back(
+          WritePersisted{.group = completed_batches_[i].group, .sequence = completed_batches_[i].sequence});
       report_snapshot_mark(completed_batches_[i].group);
     }
     if (!written && written.error().code != ErrorCode::kNoSpace) return written;
@@ -46,7 +47,7 @@ Status Journal::work(std::vector<StorageResult>& results) {
 
 Status Journal::do_idle_work(bool quiet, std::vector<StorageResult>& results) {
   if (quiet && log_->wants_idle_mark()) {
-    const Status marked = log_->idle_mark();
+    const Status marked = log_->write_idle_mark();
     if (!marked && marked.error().code != ErrorCode::kNoSpace) return marked;
   }
   if (const Status reclaimed = log_->reclaim(); !reclaimed && reclaimed.error().code != ErrorCode::kNoSpace) {
@@ -70,7 +71,7 @@ void Journal::request_spare_if_needed() {
 void Journal::report_snapshot_mark(GroupId group) {
   const wal::GroupState* const state = log_->state(group);
   if (state == nullptr) return;  // the group has written only empty batches
-  const LogIndex last = state->mark.index;
+  const LogIndex last = state->snapshot_last.index;
   if (std::exchange(reported_snapshot_indexes_[group], last) != last)
     outgoing_jobs_.emplace_back(SnapshotLoggedJob{.group = group, .last = last});
 }

@@ -39,29 +39,29 @@ std::optional<LeaseId> lease_of_checkpoint_key(ByteView key) {
 void LeaseCheckpoints::start(LeaseId lease, int64_t ttl_ms, Instant now) {
   if (ttl_ms <= kCheckpointTtlThresholdMs) return;
   State& state = leases_[lease];
-  due_.erase({state.due_at, lease});
+  due_schedule_.erase({state.due_at, lease});
   state = {.ttl_ms = ttl_ms, .due_at = now + std::chrono::milliseconds(ttl_ms / kCheckpointsPerTtl)};
-  due_.insert({state.due_at, lease});
+  due_schedule_.insert({state.due_at, lease});
 }
 
 void LeaseCheckpoints::end(LeaseId lease) {
-  in_flight_.erase(lease);
+  proposals_in_flight_.erase(lease);
   const auto found = leases_.find(lease);
   if (found == leases_.end()) return;
-  due_.erase({found->second.due_at, lease});
+  due_schedule_.erase({found->second.due_at, lease});
   leases_.erase(found);
 }
 
 void LeaseCheckpoints::stop() {
   leases_.clear();
-  due_.clear();
-  in_flight_.clear();
+  due_schedule_.clear();
+  proposals_in_flight_.clear();
 }
 
 std::vector<LeaseId> LeaseCheckpoints::take_due(Instant now, size_t count) {
   std::vector<LeaseId> out;
-  while (!due_.empty() && due_.begin()->first <= now && out.size() < count) {
-    const LeaseId lease = due_.begin()->second;
+  while (!due_schedule_.empty() && due_schedule_.begin()->first <= now && out.size() < count) {
+    const LeaseId lease = due_schedule_.begin()->second;
     start(lease, leases_.at(lease).ttl_ms, now);
     out.push_back(lease);
   }
@@ -69,8 +69,8 @@ std::vector<LeaseId> LeaseCheckpoints::take_due(Instant now, size_t count) {
 }
 
 void LeaseCheckpoints::record_applied(LeaseId lease) {
-  const auto found = in_flight_.find(lease);
-  if (found != in_flight_.end() && --found->second == 0) in_flight_.erase(found);
+  const auto found = proposals_in_flight_.find(lease);
+  if (found != proposals_in_flight_.end() && --found->second == 0) proposals_in_flight_.erase(found);
 }
 
 }  // namespace conclave::node

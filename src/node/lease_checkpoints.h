@@ -40,12 +40,12 @@ class LeaseCheckpoints {
 
   // Returns up to `count` leases whose checkpoint is due, and schedules their next checkpoint.
   [[nodiscard]] std::vector<LeaseId> take_due(Instant now, size_t count);
-  [[nodiscard]] Instant next_deadline() const { return due_.empty() ? kNever : due_.begin()->first; }
+  [[nodiscard]] Instant next_deadline() const { return due_schedule_.empty() ? kNever : due_schedule_.begin()->first; }
 
   // These functions count the in-flight commands that write or erase a lease's checkpoint.
-  void record_proposed(LeaseId lease) { ++in_flight_[lease]; }
+  void record_proposed(LeaseId lease) { ++proposals_in_flight_[lease]; }
   void record_applied(LeaseId lease);
-  [[nodiscard]] bool is_in_flight(LeaseId lease) const { return in_flight_.contains(lease); }
+  [[nodiscard]] bool is_in_flight(LeaseId lease) const { return proposals_in_flight_.contains(lease); }
 
  private:
   struct State {
@@ -53,8 +53,8 @@ class LeaseCheckpoints {
     Instant due_at{};
   };
   std::map<LeaseId, State> leases_;
-  std::set<std::pair<Instant, LeaseId>> due_;
-  std::map<LeaseId, uint32_t> in_flight_;
+  std::set<std::pair<Instant, LeaseId>> due_schedule_;
+  std::map<LeaseId, uint32_t> proposals_in_flight_;
 };
 
 }  // namespace conclave::node

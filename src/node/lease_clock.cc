@@ -40,7 +40,7 @@ void LeaseClock::TokenBucket::refund_token() {
 
 // Returns the time at which a lease that is due at `at` may expire. At rates above 1,000 per second, a new token is
 // available within a millisecond.
-Instant LeaseClock::TokenBucket::next(Instant at) const {
+Instant LeaseClock::TokenBucket::next_token_at(Instant at) const {
   return has_token() ? at : std::max(at, refilled_at + std::chrono::milliseconds(1));
 }
 
@@ -50,17 +50,17 @@ bool LeaseClock::is_before(const HeapEntry& a, const HeapEntry& b) {
   return a.at != b.at ? a.at < b.at : a.state->id < b.state->id;
 }
 
-void LeaseClock::put(size_t heap_index, HeapEntry due) {
+void LeaseClock::place_in_heap(size_t heap_index, HeapEntry due) {
   heap_[heap_index] = due;
   due.state->heap_index = static_cast<uint32_t>(heap_index);
 }
 
 void LeaseClock::sift_up(size_t heap_index, HeapEntry due) {
   while (heap_index > 0 && is_before(due, heap_[(heap_index - 1) / 2])) {
-    put(heap_index, heap_[(heap_index - 1) / 2]);
+    place_in_heap(heap_index, heap_[(heap_index - 1) / 2]);
     heap_index = (heap_index - 1) / 2;
   }
-  put(heap_index, due);
+  place_in_heap(heap_index, due);
 }
 
 void LeaseClock::sift_down(size_t heap_index, HeapEntry due) {
@@ -69,10 +69,10 @@ void LeaseClock::sift_down(size_t heap_index, HeapEntry due) {
     if (child >= heap_.size()) break;
     if (child + 1 < heap_.size() && is_before(heap_[child + 1], heap_[child])) ++child;
     if (!is_before(heap_[child], due)) break;
-    put(heap_index, heap_[child]);
+    place_in_heap(heap_index, heap_[child]);
     heap_index = child;
   }
-  put(heap_index, due);
+  place_in_heap(heap_index, due);
 }
 
 void LeaseClock::push(State& state) {
@@ -181,8 +181,8 @@ void LeaseClock::requeue(const std::vector<LeaseId>& leases) {
 Instant LeaseClock::next_deadline() const {
   if (!leading_ || heap_.empty()) return kNever;
   const HeapEntry& first = heap_.front();
-  const Instant at = expiry_tokens_.next(first.at);
-  return first.state->inherited ? std::max(at, inherited_expiry_tokens_.next(first.at)) : at;
+  const Instant at = expiry_tokens_.next_token_at(first.at);
+  return first.state->inherited ? std::max(at, inherited_expiry_tokens_.next_token_at(first.at)) : at;
 }
 
 std::optional<int64_t> LeaseClock::remaining_ms(LeaseId id, Instant now) const {

@@ -76,7 +76,7 @@ class LeaseClock {
     [[nodiscard]] bool has_token() const;
     void take_token();
     void refund_token();
-    [[nodiscard]] Instant next(Instant at) const;
+    [[nodiscard]] Instant next_token_at(Instant at) const;
   };
   static constexpr uint32_t kNotInHeap = UINT32_MAX;
 
@@ -85,7 +85,7 @@ class LeaseClock {
   void start(LeaseId id, int64_t remaining_ms, Instant now, bool inherited);
   void push(State& state);
   void remove(State& state);
-  void put(size_t heap_index, HeapEntry due);
+  void place_in_heap(size_t heap_index, HeapEntry due);
   void sift_up(size_t heap_index, HeapEntry due);
   void sift_down(size_t heap_index, HeapEntry due);
 

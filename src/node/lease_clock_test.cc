@@ -11,7 +11,7 @@ using std::chrono::seconds;
 
 class LeaseClockTest : public ::testing::Test {
  protected:
-  std::vector<LeaseId> due(size_t count_max = 1'000'000) {
+  std::vector<LeaseId> due_leases(size_t count_max = 1'000'000) {
     std::vector<LeaseId> leases;
     clock.take_due(now, count_max, leases);
     return leases;
@@ -22,7 +22,7 @@ class LeaseClockTest : public ::testing::Test {
     size_t ended = 0;
     while (ended < leases) {
       now = std::max(now + microseconds(1), clock.next_deadline());
-      ended += due().size();
+      ended += due_leases().size();
     }
     EXPECT_EQ(ended, leases);
     return now - begin;
@@ -36,10 +36,10 @@ TEST_F(LeaseClockTest, ALeaseLastsItsTtlAndTwoPercentMore) {
   clock.start(LeaseId(1), 10'000, now);
   const Instant begin = now;
   now = begin + milliseconds(10'209);
-  EXPECT_TRUE(due().empty());
+  EXPECT_TRUE(due_leases().empty());
   now = begin + milliseconds(10'210);
-  EXPECT_EQ(due(), std::vector<LeaseId>{LeaseId(1)});
-  EXPECT_TRUE(due().empty()) << "proposed once";
+  EXPECT_EQ(due_leases(), std::vector<LeaseId>{LeaseId(1)});
+  EXPECT_TRUE(due_leases().empty()) << "proposed once";
 }
 
 TEST_F(LeaseClockTest, RemainingTimeCountsDownFromTheTtlToZero) {
@@ -57,22 +57,22 @@ TEST_F(LeaseClockTest, AKeepAliveMovesTheDeadlineAndNeverBack) {
   EXPECT_TRUE(clock.renew(LeaseId(1), 10'000, now));
   EXPECT_TRUE(clock.renew(LeaseId(1), 2'000, now));
   now += seconds(10);
-  EXPECT_TRUE(due().empty());
+  EXPECT_TRUE(due_leases().empty());
   now += seconds(1);
-  EXPECT_EQ(due().size(), 1U);
+  EXPECT_EQ(due_leases().size(), 1U);
 }
 
 TEST_F(LeaseClockTest, NoKeepAliveIsAcknowledgedOnceTheEndIsProposed) {
   clock.start_leading(now);
   clock.start(LeaseId(1), 2'000, now);
   now += seconds(3);
-  const std::vector<LeaseId> proposed = due();
+  const std::vector<LeaseId> proposed = due_leases();
   ASSERT_EQ(proposed.size(), 1U);
   EXPECT_FALSE(clock.renew(LeaseId(1), 2'000, now));
   EXPECT_FALSE(clock.remaining_ms(LeaseId(1), now));
   clock.requeue(proposed);
   EXPECT_TRUE(clock.renew(LeaseId(1), 2'000, now));
-  EXPECT_TRUE(due().empty());
+  EXPECT_TRUE(due_leases().empty());
 }
 
 // Without the refund, leases would expire late after a failed leadership transfer.
@@ -82,25 +82,25 @@ TEST_F(LeaseClockTest, RequeueRefundsTheRateLimit) {
   clock.inherit(LeaseId(1), 1'000, now);
   now += seconds(2);
   for (int i = 0; i < 5; ++i) {
-    const std::vector<LeaseId> proposed = due();
+    const std::vector<LeaseId> proposed = due_leases();
     ASSERT_EQ(proposed, std::vector<LeaseId>{LeaseId(1)}) << i;
     clock.requeue(proposed);
   }
-  EXPECT_EQ(due().size(), 1U);
+  EXPECT_EQ(due_leases().size(), 1U);
   clock.start(LeaseId(2), 0, now);
-  EXPECT_TRUE(due().empty()) << "nor is anything won by it";
+  EXPECT_TRUE(due_leases().empty()) << "nor is anything won by it";
 }
 
 TEST_F(LeaseClockTest, OnlyALeaderEndsLeases) {
   clock.start(LeaseId(1), 1, now);
   now += seconds(60);
-  EXPECT_TRUE(due().empty());
+  EXPECT_TRUE(due_leases().empty());
   EXPECT_FALSE(clock.renew(LeaseId(1), 1, now));
   clock.start_leading(now);
   clock.start(LeaseId(1), 1'000, now);
   clock.stop();
   now += seconds(60);
-  EXPECT_TRUE(due().empty());
+  EXPECT_TRUE(due_leases().empty());
   EXPECT_EQ(clock.next_deadline(), kNever);
 }
 
@@ -150,7 +150,7 @@ TEST_F(LeaseClockTest, RevokedLeasesAreFreedAndTheRestExpireInOrder) {
   size_t ended = 0;
   while (clock.next_deadline() != kNever) {
     now = std::max(now + microseconds(1), clock.next_deadline());
-    for (const LeaseId id : due()) {
+    for (const LeaseId id : due_leases()) {
       EXPECT_EQ(id.value() % 2, 1);
       const int64_t ttl = 1'000 + (id.value() * 389) % kLeases;
       EXPECT_GE(ttl, last);
@@ -168,7 +168,7 @@ TEST_F(LeaseClockTest, TheLongestTtlDoesNotOverflow) {
   clock.start(LeaseId(1), 9'000'000'000'000, now);
   EXPECT_TRUE(clock.renew(LeaseId(1), 9'000'000'000'000, now));
   now += std::chrono::hours(24 * 365 * 10);
-  EXPECT_TRUE(due().empty());
+  EXPECT_TRUE(due_leases().empty());
 }
 
 }  // namespace

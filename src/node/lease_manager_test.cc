@@ -32,7 +32,7 @@ TEST(ReplicaTest, AKeepAliveThatOvertakesItsGrantWaitsForIt) {
     member.writes.pop_front();
   }
   member.disk_stopped = false;
-  group.replica(1).on_storage(group.now, Persisted{.group = kGroup, .sequence = last});
+  group.replica(1).on_storage(group.now, WritePersisted{.group = kGroup, .sequence = last});
   ASSERT_FALSE(group.member(1).keyspace().lease(LeaseId(7)).has_value());
   const RequestId alive = group.keep_alive(1, 7);
   const RequestId unknown = group.keep_alive(1, 8);

@@ -167,7 +167,7 @@ void MemberChangeQueue::abandon_in_flight() {
 
 void MemberChangeQueue::send_change(Instant now, PendingChange& change) {
   const raft::Status status = raft_.status();
-  change.retry_at = now + options_.forward_retry;
+  change.retry_at = now + options_.forward_retry_interval;
   if (!status.leader.is_set() || driver_.is_leader() || status.term != change.term) return;
   host_.send(status.leader, env::Lane::kForward,
              encode(ChangeRequest{.group = options_.raft.group,

@@ -49,7 +49,7 @@ void RaftDriver::on_message(Instant now, NodeId from, ByteView frame) {
   if (output_.refused != raft::Refusal::kNone) ++context_.counters.messages_refused[output_.refused];
 }
 
-void RaftDriver::on(Instant now, const Persisted& result) {
+void RaftDriver::on(Instant now, const WritePersisted& result) {
   while (!deferred_messages_.empty() && deferred_messages_.front().after <= result.sequence) {
     DeferredMessage& held = deferred_messages_.front();
     host_.send(held.to, held.lane, std::move(held.frame));

@@ -39,7 +39,7 @@ class RaftDriver {
 
   void step(Instant now, const raft::Input& input);
   void on_message(Instant now, NodeId from, ByteView frame);
-  void on(Instant now, const Persisted& result);
+  void on(Instant now, const WritePersisted& result);
   raft::Refusal transfer(Instant now, NodeId to);
   // Writes the commit index by itself if no other write has carried it for a while.
   void persist_commit_index(Instant now);

@@ -105,7 +105,7 @@ void ReadQueue::on_read_result(Instant now, const raft::ReadResult& result) {
     return;
   }
   for (const WaitingRead& waiting : round.reads) confirmed_reads_.emplace(result.index, waiting);
-  UnknownLeases unknown{.term = raft_.term(), .keep_alives = {}};
+  UnknownLeaseRequest unknown{.term = raft_.term(), .keep_alives = {}};
   for (LeaseRequest& request : round.keep_alives) {
     if (std::ranges::find(request.ttl_ms, 0) != request.ttl_ms.end()) {
       unknown.keep_alives.push_back(std::move(request));
@@ -162,7 +162,7 @@ void ReadQueue::flush(Instant now) {
 
 void ReadQueue::recheck_unknown_leases(Instant now) {
   while (!unknown_leases_.empty() && unknown_leases_.begin()->first <= state_.applied()) {
-    UnknownLeases unknown = std::move(unknown_leases_.begin()->second);
+    UnknownLeaseRequest unknown = std::move(unknown_leases_.begin()->second);
     unknown_leases_.erase(unknown_leases_.begin());
     const bool may_respond = leases_.is_active() && raft_.term() == unknown.term;
     for (LeaseRequest& request : unknown.keep_alives) {
@@ -285,7 +285,8 @@ void ReadQueue::forward_keep_alives(Instant now) {
                     .boot = options_.raft.boot,
                     .id = ++last_frame_id_,
                     .renews = at->renews};
-    ForwardedKeepAlives waiting{.keep_alives = {}, .term = status.term, .deadline = now + options_.forward_retry};
+    ForwardedKeepAlives waiting{
+        .keep_alives = {}, .term = status.term, .deadline = now + options_.forward_retry_interval};
     for (; at != all.end() && at->renews == frame.renews; ++at) {
       if (frame.leases.size() + at->leases.size() > kKeepAliveLeasesMax) break;
       if (at->from.is_set()) {

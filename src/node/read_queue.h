@@ -75,7 +75,7 @@ class ReadQueue {
   };
   // Keep-alives for leases that were not found, perhaps because this server had not yet applied the grant. They are
   // checked again, in the same term, once the round's read index is applied.
-  struct UnknownLeases {
+  struct UnknownLeaseRequest {
     Term term;
     std::vector<LeaseRequest> keep_alives;
   };
@@ -125,7 +125,7 @@ class ReadQueue {
   uint64_t last_round_ = 0;
   std::multimap<LogIndex, WaitingRead> confirmed_reads_;  // waiting for an index to be applied
   std::multimap<Revision, WaitingRead> revision_reads_;   // waiting for a revision to be applied
-  std::multimap<LogIndex, UnknownLeases> unknown_leases_;
+  std::multimap<LogIndex, UnknownLeaseRequest> unknown_leases_;
   std::map<uint64_t, ForwardedKeepAlives> forwarded_keep_alives_;
   uint64_t last_frame_id_ = 0;
 };

@@ -94,7 +94,7 @@ void Replica::on_storage(Instant now, StorageResult result) {
                  [&](const ChunkStored& body) { snapshotter_.on(now, body); },
                  [&](StateLoaded& body) { applier_.on(now, body); },
                  [&](const SpaceChanged& body) { leadership_.on(now, body); },
-                 [&](const Persisted& body) {
+                 [&](const WritePersisted& body) {
                    driver_.on(now, body);
                    snapshotter_.on_persisted(body);
                  },

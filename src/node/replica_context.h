@@ -52,7 +52,7 @@ class ReplicaHost {
   virtual void on_diverged(LogIndex index) = 0;
   // Called if the cluster's feature level (features.h) is too high for this build; `level` is zero if its record is
   // unreadable. The host must report this and exit, because it might misinterpret later entries.
-  virtual void on_outdated(uint64_t level) = 0;
+  virtual void on_unsupported_feature_level(uint64_t level) = 0;
 };
 
 // The callbacks through which a replica responds, mostly during flush(). A callback may call only these functions of
@@ -98,7 +98,7 @@ struct ReplicaOptions {
   // The same as in etcd: 5 s plus two election timeouts.
   Duration request_timeout = std::chrono::seconds(7);
   // A forwarded command that has not been applied after this time is resent with the same sequence number.
-  Duration forward_retry = std::chrono::milliseconds(500);
+  Duration forward_retry_interval = std::chrono::milliseconds(500);
   // The limit on entries applied, and on commands proposed, per turn. Small entries take about 2 ms in total.
   uint32_t entries_per_turn = 2048;
   // The limit on command bytes per log write, unless a single command is larger. A write must fit into a segment, and a

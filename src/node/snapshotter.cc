@@ -32,34 +32,35 @@ void Snapshotter::start_if_due(Instant now) {
   // A snapshot must record the membership, which a newly joined server does not know yet.
   const Membership& membership = raft_.membership_at(state_.applied());
   if (membership.empty()) return;
-  const SnapshotMetadata mark{.last = {.term = state_.applied_term(), .index = state_.applied()},
-                              .membership = membership};
+  const SnapshotMetadata metadata{.last = {.term = state_.applied_term(), .index = state_.applied()},
+                                  .membership = membership};
   applied_bytes_ = 0;
   retake_snapshot_ = false;
   snapshot_in_progress_.emplace(
-      LocalSnapshot{.mark = mark, .reader = std::make_unique<keyspace::SnapshotReader>(state_.keyspace())});
-  host_.store(SnapshotBeginJob{.group = options_.raft.group, .mark = mark});
+      LocalSnapshot{.metadata = metadata, .reader = std::make_unique<keyspace::SnapshotReader>(state_.keyspace())});
+  host_.store(SnapshotBeginJob{.group = options_.raft.group, .metadata = metadata});
 }
 
 void Snapshotter::write_next_slice() {
   if (!has_work()) return;
   SnapshotContentJob job{.group = options_.raft.group};
   job.last = snapshot_in_progress_->reader->read(job.content);
-  snapshot_in_progress_->pending += job.content.size();
+  snapshot_in_progress_->queued_bytes += job.content.size();
   if (job.last) snapshot_in_progress_->reader.reset();
   host_.store(std::move(job));
 }
 
 void Snapshotter::on(Instant, const SnapshotContentWritten& result) {
-  if (snapshot_in_progress_) snapshot_in_progress_->pending -= std::min(snapshot_in_progress_->pending, result.bytes);
+  if (snapshot_in_progress_)
+    snapshot_in_progress_->queued_bytes -= std::min(snapshot_in_progress_->queued_bytes, result.bytes);
 }
 
 void Snapshotter::on(Instant now, const SnapshotStored& result) {
   snapshot_in_progress_.reset();
   ++context_.counters.snapshots_taken;
   // A newer snapshot from a peer may have been installed in the meantime.
-  if (result.mark.last.index <= raft_.snapshot().last.index) return;
-  driver_.step(now, raft::Compact{.mark = result.mark, .keep_from = result.keep_from});
+  if (result.metadata.last.index <= raft_.snapshot().last.index) return;
+  driver_.step(now, raft::Compact{.metadata = result.metadata, .keep_from = result.keep_from});
 }
 
 void Snapshotter::on(Instant now, const SnapshotNotStored&) {
@@ -74,19 +75,19 @@ void Snapshotter::send_chunk(const raft::Message& message) {
   const auto& chunk = std::get<raft::SnapshotChunk>(message.body);
   pending_chunks_.emplace(++last_chunk_id_, message);
   host_.store(ChunkReadJob{
-      .group = options_.raft.group, .mark = chunk.mark, .offset = chunk.offset, .message = last_chunk_id_});
+      .group = options_.raft.group, .metadata = chunk.metadata, .offset = chunk.offset, .message = last_chunk_id_});
 }
 
 void Snapshotter::on(Instant now, ChunkRead& result) {
   const auto node = pending_chunks_.extract(result.message);
   if (!result.found) {
-    if (result.mark.last == raft_.snapshot().last && now >= last_retake_at_ + kSnapshotRetryDelay) {
+    if (result.metadata.last == raft_.snapshot().last && now >= last_retake_at_ + kSnapshotRetryDelay) {
       // The newest snapshot file is damaged or missing, so take a new snapshot.
       REACHED(snapshot_taken_again);
       retake_snapshot_ = true;
       last_retake_at_ = now;
     }
-    driver_.step(now, raft::SnapshotUnreadable{.mark = result.mark});
+    driver_.step(now, raft::SnapshotUnreadable{.metadata = result.metadata});
     return;
   }
   if (node.empty()) return;
@@ -100,25 +101,26 @@ void Snapshotter::on(Instant now, ChunkRead& result) {
 }
 
 void Snapshotter::on_received(const raft::Output& output) {
-  if (output.install) pending_install_ = {.mark = *output.install, .after = output.write->sequence};
+  if (output.install) pending_install_ = {.metadata = *output.install, .after = output.write->sequence};
   if (output.chunk) store_chunk(*output.chunk);
 }
 
 void Snapshotter::on(Instant now, const ChunkStored& result) {
-  driver_.step(now,
-               raft::ChunkStored{
-                   .from = result.from, .mark = result.mark, .offset = result.offset, .complete = result.complete});
+  driver_.step(
+      now, raft::ChunkStored{
+               .from = result.from, .metadata = result.metadata, .offset = result.offset, .complete = result.complete});
 }
 
-void Snapshotter::on_persisted(const Persisted& result) {
+void Snapshotter::on_persisted(const WritePersisted& result) {
   if (pending_install_ && !pending_install_->loading && pending_install_->after <= result.sequence) {
     pending_install_->loading = true;
-    host_.store(LoadJob{.group = options_.raft.group, .mark = pending_install_->mark});
+    host_.store(LoadSnapshotJob{.group = options_.raft.group, .metadata = pending_install_->metadata});
   }
 }
 
-bool Snapshotter::finish_install(const SnapshotMetadata& mark) {
-  if (!pending_install_ || pending_install_->mark.last != mark.last) return false;  // superseded by a newer snapshot
+bool Snapshotter::finish_install(const SnapshotMetadata& metadata) {
+  if (!pending_install_ || pending_install_->metadata.last != metadata.last)
+    return false;  // superseded by a newer snapshot
   REACHED(state_replaced);
   pending_install_.reset();
   ++context_.counters.snapshots_installed;
@@ -142,7 +144,7 @@ uint64_t Snapshotter::threshold_bytes() const {
 void Snapshotter::store_chunk(const raft::ChunkToStore& chunk) {
   host_.store(ChunkStoreJob{.group = options_.raft.group,
                             .from = chunk.from,
-                            .mark = chunk.mark,
+                            .metadata = chunk.metadata,
                             .offset = chunk.offset,
                             .total = chunk.total,
                             .bytes = std::string(chunk.bytes)});

@@ -21,7 +21,7 @@ class Snapshotter {
   // Returns true if another slice of a snapshot can be written now.
   [[nodiscard]] bool has_work() const {
     return snapshot_in_progress_ && snapshot_in_progress_->reader != nullptr &&
-           snapshot_in_progress_->pending < options_.snapshot_bytes_pending_max;
+           snapshot_in_progress_->queued_bytes < options_.snapshot_bytes_pending_max;
   }
   [[nodiscard]] bool is_installing() const { return pending_install_.has_value(); }
 
@@ -40,20 +40,20 @@ class Snapshotter {
   void on_received(const raft::Output& output);
   void on(Instant now, const ChunkStored& result);
   // Starts loading a received snapshot once the log has durably recorded it.
-  void on_persisted(const Persisted& result);
+  void on_persisted(const WritePersisted& result);
   // Called when a snapshot has been loaded. Returns true if it should replace the keyspace.
-  bool finish_install(const SnapshotMetadata& mark);
+  bool finish_install(const SnapshotMetadata& metadata);
 
  private:
   // A snapshot of the local state that is being written.
   struct LocalSnapshot {
-    SnapshotMetadata mark;
+    SnapshotMetadata metadata;
     std::unique_ptr<keyspace::SnapshotReader> reader;  // null once everything has been read
-    size_t pending = 0;                                // bytes queued for the disk
+    size_t queued_bytes = 0;                           // bytes queued for the disk
   };
   // A snapshot from a peer, which is loaded once write `after` is durable.
   struct PendingInstall {
-    SnapshotMetadata mark;
+    SnapshotMetadata metadata;
     WriteSequence after;
     bool loading = false;
   };

@@ -4,9 +4,9 @@
 
 namespace conclave::node {
 
-Result<StateLoader> StateLoader::begin(env::Disk& disk, GroupId group, const SnapshotMetadata& mark) {
-  StateLoader load(mark);
-  ASSIGN_OR_RETURN(load.reader_, wal::SnapshotReader::open(disk, {.group = group, .last = mark.last}));
+Result<StateLoader> StateLoader::begin(env::Disk& disk, GroupId group, const SnapshotMetadata& metadata) {
+  StateLoader load(metadata);
+  ASSIGN_OR_RETURN(load.reader_, wal::SnapshotReader::open(disk, {.group = group, .last = metadata.last}));
   return load;
 }
 
@@ -19,9 +19,9 @@ Result<bool> StateLoader::step() {
       continue;
     }
     RETURN_IF_ERROR(loader_->finish());
-    if (keyspace_->applied() != mark_.last.index) {
-      return fail(ErrorCode::kMalformed, "the snapshot for index {} contains the state at index {}", mark_.last.index,
-                  keyspace_->applied());
+    if (keyspace_->applied() != metadata_.last.index) {
+      return fail(ErrorCode::kMalformed, "the snapshot for index {} contains the state at index {}",
+                  metadata_.last.index, keyspace_->applied());
     }
     return true;
   }

@@ -14,17 +14,17 @@ namespace conclave::node {
 
 class StateLoader {
  public:
-  [[nodiscard]] static Result<StateLoader> begin(env::Disk& disk, GroupId group, const SnapshotMetadata& mark);
+  [[nodiscard]] static Result<StateLoader> begin(env::Disk& disk, GroupId group, const SnapshotMetadata& metadata);
   // Loads the next piece. Returns true when the whole snapshot is loaded.
   [[nodiscard]] Result<bool> step();
-  [[nodiscard]] const SnapshotMetadata& mark() const { return mark_; }
+  [[nodiscard]] const SnapshotMetadata& metadata() const { return metadata_; }
   // Must be called only after step() has returned true.
-  [[nodiscard]] std::unique_ptr<keyspace::Keyspace> take() { return std::move(keyspace_); }
+  [[nodiscard]] std::unique_ptr<keyspace::Keyspace> take_keyspace() { return std::move(keyspace_); }
 
  private:
-  explicit StateLoader(const SnapshotMetadata& mark) : mark_(mark) {}
+  explicit StateLoader(const SnapshotMetadata& metadata) : metadata_(metadata) {}
 
-  SnapshotMetadata mark_;
+  SnapshotMetadata metadata_;
   std::unique_ptr<wal::SnapshotReader> reader_;
   std::unique_ptr<keyspace::Keyspace> keyspace_ = std::make_unique<keyspace::Keyspace>();
   std::unique_ptr<keyspace::SnapshotLoader> loader_ = std::make_unique<keyspace::SnapshotLoader>(*keyspace_);

@@ -17,17 +17,17 @@ namespace {
 std::vector<wal::IntactSnapshot> intact_snapshots(const wal::SnapshotSurvey& survey, ClusterId cluster) {
   std::vector<wal::IntactSnapshot> good;
   for (const wal::SnapshotHeader& header : survey.good) {
-    if (header.cluster == cluster) good.push_back({.group = header.group, .last = header.mark.last});
+    if (header.cluster == cluster) good.push_back({.group = header.group, .last = header.metadata.last});
   }
   return good;
 }
 
-Result<std::unique_ptr<keyspace::Keyspace>> load(env::Disk& disk, GroupId group, const SnapshotMetadata& mark) {
-  ASSIGN_OR_RETURN(StateLoader load, StateLoader::begin(disk, group, mark));
+Result<std::unique_ptr<keyspace::Keyspace>> load(env::Disk& disk, GroupId group, const SnapshotMetadata& metadata) {
+  ASSIGN_OR_RETURN(StateLoader load, StateLoader::begin(disk, group, metadata));
   for (bool loaded = false; !loaded;) {
     ASSIGN_OR_RETURN(loaded, load.step());
   }
-  return load.take();
+  return load.take_keyspace();
 }
 
 // Loads the newest intact snapshot that the log continues from. If the snapshot recorded in the log is damaged, this is
@@ -37,17 +37,17 @@ Result<RecoveredReplica> restore(env::Disk& disk, ClusterId cluster, Recovered&&
   const GroupId group = recovered.group;
   const LogIndex first = recovered.entries.empty() ? recovered.last.index.next() : recovered.entries.front().index;
   const auto fits = [&](const wal::SnapshotHeader& header) {
-    return header.cluster == cluster && header.group == group && log.includes_position(header.mark.last) &&
-           header.mark.last.index.next() >= first;
+    return header.cluster == cluster && header.group == group && log.includes_position(header.metadata.last) &&
+           header.metadata.last.index.next() >= first;
   };
   RecoveredReplica found;
   std::optional<Error> damage;
   for (const wal::SnapshotHeader& header : std::views::reverse(survey.good)) {
     if (!fits(header)) continue;
-    Result<std::unique_ptr<keyspace::Keyspace>> loaded = load(disk, group, header.mark);
+    Result<std::unique_ptr<keyspace::Keyspace>> loaded = load(disk, group, header.metadata);
     if (loaded) {
-      if (header.mark.last < recovered.snapshot.last) REACHED(storage_older_snapshot_serves);
-      recovered.snapshot = header.mark;
+      if (header.metadata.last < recovered.snapshot.last) REACHED(storage_older_snapshot_serves);
+      recovered.snapshot = header.metadata;
       found.keyspace = std::move(*loaded);
       break;
     }
@@ -114,7 +114,7 @@ Result<Storage::Opened> Storage::try_open(env::Disk& disk, env::Clock& clock, co
     ASSIGN_OR_RETURN(RecoveredReplica found,
                      restore(disk, options.owner.cluster, std::move(recovered), *state, survey));
     opened.replicas.emplace(group, std::move(found));
-    opened.storage->housekeeping_.add(SnapshotLoggedJob{.group = group, .last = state->mark.index});
+    opened.storage->housekeeping_.add(SnapshotLoggedJob{.group = group, .last = state->snapshot_last.index});
   }
   return opened;
 }

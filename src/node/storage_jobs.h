@@ -25,7 +25,7 @@ struct PersistJob {
 // Starts writing a local snapshot, whose content follows in SnapshotContentJobs. A group writes one at a time.
 struct SnapshotBeginJob {
   GroupId group;
-  SnapshotMetadata mark;
+  SnapshotMetadata metadata;
 };
 struct SnapshotContentJob {
   GroupId group;
@@ -39,7 +39,7 @@ struct SnapshotAbandonJob {
 // Reads a chunk of a snapshot file for a peer. The result echoes `message`.
 struct ChunkReadJob {
   GroupId group;
-  SnapshotMetadata mark;
+  SnapshotMetadata metadata;
   uint64_t offset = 0;
   uint64_t message = 0;
 };
@@ -47,15 +47,15 @@ struct ChunkReadJob {
 struct ChunkStoreJob {
   GroupId group;
   NodeId from;
-  SnapshotMetadata mark;
+  SnapshotMetadata metadata;
   uint64_t offset = 0;
   uint64_t total = 0;
   std::string bytes;
 };
 // Loads a snapshot into a new keyspace.
-struct LoadJob {
+struct LoadSnapshotJob {
   GroupId group;
-  SnapshotMetadata mark;
+  SnapshotMetadata metadata;
 };
 // Lets the group's writes that are waiting for disk space use the log's reserve.
 struct UseReserveJob {
@@ -79,13 +79,13 @@ struct SnapshotLoggedJob {
 
 using StorageJob =
     std::variant<PersistJob, SnapshotBeginJob, SnapshotContentJob, SnapshotAbandonJob, ChunkReadJob, ChunkStoreJob,
-                 LoadJob, UseReserveJob, CreateSegmentJob, SegmentCreatedJob, SnapshotLoggedJob>;
+                 LoadSnapshotJob, UseReserveJob, CreateSegmentJob, SegmentCreatedJob, SnapshotLoggedJob>;
 // Returns true if Journal runs the job, and false if Housekeeping does.
 [[nodiscard]] bool is_for_journal(const StorageJob& job);
 
 // ---- Results ----
 
-struct Persisted {
+struct WritePersisted {
   GroupId group;
   WriteSequence sequence;  // all writes up to and including this one are durable
 };
@@ -95,7 +95,7 @@ struct SnapshotContentWritten {
 };
 struct SnapshotStored {
   GroupId group;
-  SnapshotMetadata mark;
+  SnapshotMetadata metadata;
   LogIndex keep_from;  // earlier entries are covered by the older of the two retained snapshots
 };
 // The disk had no space for the snapshot. The replica tries again later.
@@ -104,7 +104,7 @@ struct SnapshotNotStored {
 };
 struct ChunkRead {
   GroupId group;
-  SnapshotMetadata mark;
+  SnapshotMetadata metadata;
   uint64_t message = 0;
   bool found = false;  // false if the file is missing or damaged
   std::string bytes;
@@ -113,13 +113,13 @@ struct ChunkRead {
 struct ChunkStored {
   GroupId group;
   NodeId from;
-  SnapshotMetadata mark;
+  SnapshotMetadata metadata;
   uint64_t offset = 0;    // bytes of the snapshot stored so far
   bool complete = false;  // the whole file is verified and durable under its final name
 };
 struct StateLoaded {
   GroupId group;
-  SnapshotMetadata mark;
+  SnapshotMetadata metadata;
   std::unique_ptr<keyspace::Keyspace> keyspace;
 };
 // Reports that the disk became too full for another log segment, or has space again (wal::Space::full).
@@ -127,7 +127,7 @@ struct SpaceChanged {
   GroupId group;  // zero means all groups
   bool full = false;
 };
-using StorageResult = std::variant<Persisted, SnapshotContentWritten, SnapshotStored, SnapshotNotStored, ChunkRead,
+using StorageResult = std::variant<WritePersisted, SnapshotContentWritten, SnapshotStored, SnapshotNotStored, ChunkRead,
                                    ChunkStored, StateLoaded, SpaceChanged>;
 
 [[nodiscard]] GroupId group_of(const StorageResult& result);

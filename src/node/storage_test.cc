@@ -106,8 +106,8 @@ class Server {
       EXPECT_EQ(keyspace.reply().error, keyspace::ErrorId::kNone);
     }
     keyspace.skip(LogIndex(index));
-    const SnapshotMetadata mark{.last = {.term = Term(term), .index = LogIndex(index)}, .membership = membership()};
-    finish(SnapshotBeginJob{.group = kGroup, .mark = mark});
+    const SnapshotMetadata metadata{.last = {.term = Term(term), .index = LogIndex(index)}, .membership = membership()};
+    finish(SnapshotBeginJob{.group = kGroup, .metadata = metadata});
     keyspace::SnapshotReader reader(keyspace);
     bool stored = false;
     for (bool last = false; !last;) {
@@ -118,7 +118,7 @@ class Server {
       }
     }
     EXPECT_TRUE(stored);
-    return mark;
+    return metadata;
   }
   std::string file(const std::string& name) const { return path_ + "/" + name; }
 
@@ -137,21 +137,21 @@ class Server {
   std::unique_ptr<env::PosixDisk> posix_;
 };
 
-ChunkRead read_chunk(Server& from, const SnapshotMetadata& mark, uint64_t offset) {
-  auto results = from.finish(ChunkReadJob{.group = kGroup, .mark = mark, .offset = offset, .message = 1});
+ChunkRead read_chunk(Server& from, const SnapshotMetadata& metadata, uint64_t offset) {
+  auto results = from.finish(ChunkReadJob{.group = kGroup, .metadata = metadata, .offset = offset, .message = 1});
   EXPECT_EQ(results.size(), 1U);
   return std::get<ChunkRead>(std::move(results.at(0)));
 }
 
 // Copies a snapshot chunk by chunk, as Raft does, but does not record its installation in the log.
-void transfer(Server& from, Server& to, const SnapshotMetadata& mark) {
+void transfer(Server& from, Server& to, const SnapshotMetadata& metadata) {
   uint64_t offset = 0;
   for (int chunks = 0; chunks < 1000; ++chunks) {
-    const ChunkRead chunk = read_chunk(from, mark, offset);
+    const ChunkRead chunk = read_chunk(from, metadata, offset);
     ASSERT_TRUE(chunk.found);
     const auto results = to.finish(ChunkStoreJob{.group = kGroup,
                                                  .from = NodeId(1),
-                                                 .mark = mark,
+                                                 .metadata = metadata,
                                                  .offset = offset,
                                                  .total = chunk.total,
                                                  .bytes = chunk.bytes});
@@ -168,11 +168,11 @@ void transfer(Server& from, Server& to, const SnapshotMetadata& mark) {
 TEST(Storage, ASnapshotReceivedAndNotInstalledIsNoPastOfAnotherLog) {
   Server leader(1);
   leader.bootstrap();
-  const SnapshotMetadata mark = leader.take_snapshot(5, 9);
+  const SnapshotMetadata metadata = leader.take_snapshot(5, 9);
   Server follower(2);
   follower.bootstrap();
   follower.append(2, 10, 2);
-  transfer(leader, follower, mark);
+  transfer(leader, follower, metadata);
   follower.start();
   ASSERT_TRUE(follower.found);
   const Recovered& recovered = follower.found->recovered;
@@ -182,27 +182,27 @@ TEST(Storage, ASnapshotReceivedAndNotInstalledIsNoPastOfAnotherLog) {
   EXPECT_EQ(recovered.entries.size(), 10U);
   EXPECT_EQ(follower.found->keyspace->applied(), LogIndex());
   // After it is installed, the snapshot is used.
-  transfer(leader, follower, mark);
+  transfer(leader, follower, metadata);
   wal::Batch install;
-  install.install(kGroup, mark);
+  install.install(kGroup, metadata);
   follower.persist(std::move(install));
   follower.start();
   ASSERT_TRUE(follower.found);
-  EXPECT_EQ(follower.found->recovered.snapshot.last, mark.last);
+  EXPECT_EQ(follower.found->recovered.snapshot.last, metadata.last);
   EXPECT_EQ(follower.found->keyspace->applied(), LogIndex(9));
 }
 
 TEST(Storage, ASnapshotOfTheSameLogServesBeforeItIsInstalled) {
   Server leader(1);
   leader.bootstrap();
-  const SnapshotMetadata mark = leader.take_snapshot(2, 9);
+  const SnapshotMetadata metadata = leader.take_snapshot(2, 9);
   Server follower(2);
   follower.bootstrap();
   follower.append(2, 10, 2);
-  transfer(leader, follower, mark);
+  transfer(leader, follower, metadata);
   follower.start();
   ASSERT_TRUE(follower.found);
-  EXPECT_EQ(follower.found->recovered.snapshot.last, mark.last);
+  EXPECT_EQ(follower.found->recovered.snapshot.last, metadata.last);
   EXPECT_EQ(follower.found->recovered.last.index, LogIndex(10));
 }
 
@@ -213,7 +213,7 @@ TEST(Storage, AnOlderSnapshotServesWhereTheNewerCannotBeLoaded) {
   server.append(2, 20, 2);
   const SnapshotMetadata older = server.take_snapshot(2, 9);
   const SnapshotMetadata newer{.last = {.term = Term(2), .index = LogIndex(15)}, .membership = Server::membership()};
-  server.finish(SnapshotBeginJob{.group = kGroup, .mark = newer});
+  server.finish(SnapshotBeginJob{.group = kGroup, .metadata = newer});
   server.finish(SnapshotContentJob{.group = kGroup, .content = "no state", .last = true});
   server.start();
   ASSERT_TRUE(server.found);
@@ -237,11 +237,11 @@ TEST(Storage, AHoleBelowASnapshotThatTheLogDoesNotReachStaysAHole) {
   for (const uint64_t index : {9, 30}) {
     Server leader(1);
     leader.bootstrap();
-    const SnapshotMetadata mark = leader.take_snapshot(5, index);
+    const SnapshotMetadata metadata = leader.take_snapshot(5, index);
     Server follower(2);
     follower.bootstrap();
     follower.append(2, 10, 2);
-    transfer(leader, follower, mark);
+    transfer(leader, follower, metadata);
     follower.storage.reset();
     damage(follower.file("wal/segment-00000001"), std::string(command(4, 2).payload.view()));
     follower.start();
@@ -270,7 +270,7 @@ class IncrementalSnapshotTest : public ::testing::Test {
       auto results = server.work();
       EXPECT_LE(server.disk->bytes_read, kReadMax);
       EXPECT_FALSE(results.empty());
-      EXPECT_TRUE(std::holds_alternative<Persisted>(results.front()));
+      EXPECT_TRUE(std::holds_alternative<WritePersisted>(results.front()));
       for (StorageResult& result : results) {
         if (is_done(result)) return calls;
       }
@@ -283,13 +283,13 @@ class IncrementalSnapshotTest : public ::testing::Test {
 TEST_F(IncrementalSnapshotTest, LoadingAStateDelaysNoWrite) {
   Server server(1);
   server.bootstrap();
-  const SnapshotMetadata mark = server.take_snapshot(1, kValues + 1, kValues);
+  const SnapshotMetadata metadata = server.take_snapshot(1, kValues + 1, kValues);
   uint64_t index = 1;
-  server.storage->add(LoadJob{.group = kGroup, .mark = mark});
+  server.storage->add(LoadSnapshotJob{.group = kGroup, .metadata = metadata});
   const int calls = work_until(server, index, [&](StorageResult& result) {
     auto* loaded = std::get_if<StateLoaded>(&result);
     if (loaded == nullptr) return false;
-    EXPECT_EQ(loaded->keyspace->applied(), mark.last.index);
+    EXPECT_EQ(loaded->keyspace->applied(), metadata.last.index);
     EXPECT_EQ(loaded->keyspace->revision().value(), static_cast<int64_t>(kValues) + 1);
     return true;
   });
@@ -302,17 +302,17 @@ TEST_F(IncrementalSnapshotTest, ALaterStateTakesThePlaceOfOneBeingLoaded) {
   server.bootstrap();
   const SnapshotMetadata earlier = server.take_snapshot(1, kValues + 1, kValues);
   const SnapshotMetadata later = server.take_snapshot(1, kValues + 2, kValues);
-  server.storage->add(LoadJob{.group = kGroup, .mark = earlier});
+  server.storage->add(LoadSnapshotJob{.group = kGroup, .metadata = earlier});
   for (int i = 0; i < 3; ++i) EXPECT_TRUE(server.work().empty());
-  const auto results = server.finish(LoadJob{.group = kGroup, .mark = later});
+  const auto results = server.finish(LoadSnapshotJob{.group = kGroup, .metadata = later});
   ASSERT_EQ(results.size(), 1U);
-  EXPECT_EQ(std::get<StateLoaded>(results[0]).mark, later);
+  EXPECT_EQ(std::get<StateLoaded>(results[0]).metadata, later);
 }
 
 TEST_F(IncrementalSnapshotTest, CheckingAndResumingATransferDelayNoWrite) {
   Server leader(1);
   leader.bootstrap();
-  const SnapshotMetadata mark = leader.take_snapshot(5, kValues + 1, kValues);
+  const SnapshotMetadata metadata = leader.take_snapshot(5, kValues + 1, kValues);
   Server follower(2);
   follower.bootstrap();
   uint64_t offset = 0;
@@ -327,10 +327,14 @@ TEST_F(IncrementalSnapshotTest, CheckingAndResumingATransferDelayNoWrite) {
   int most = 0;
   bool restarted = false;
   while (offset < total) {
-    const ChunkRead chunk = read_chunk(leader, mark, offset);
+    const ChunkRead chunk = read_chunk(leader, metadata, offset);
     total = chunk.total;
-    follower.storage->add(ChunkStoreJob{
-        .group = kGroup, .from = NodeId(1), .mark = mark, .offset = offset, .total = total, .bytes = chunk.bytes});
+    follower.storage->add(ChunkStoreJob{.group = kGroup,
+                                        .from = NodeId(1),
+                                        .metadata = metadata,
+                                        .offset = offset,
+                                        .total = total,
+                                        .bytes = chunk.bytes});
     const int calls = work_until(follower, index, take);
     if (restarted) {
       EXPECT_GT(calls, 5) << "what was there is looked at in pieces";
@@ -355,30 +359,30 @@ TEST_F(IncrementalSnapshotTest, CheckingAndResumingATransferDelayNoWrite) {
 TEST_F(IncrementalSnapshotTest, PeersThatPullTheSameFileDoNotPayForEachOther) {
   Server leader(1);
   leader.bootstrap();
-  const SnapshotMetadata mark = leader.take_snapshot(5, kValues + 1, kValues);
-  const ChunkRead first = read_chunk(leader, mark, 0);
+  const SnapshotMetadata metadata = leader.take_snapshot(5, kValues + 1, kValues);
+  const ChunkRead first = read_chunk(leader, metadata, 0);
   const uint64_t total = first.total;
   // One peer repeatedly reads the start of the file while another reads near the end.
   for (int i = 0; i < 20; ++i) {
     leader.disk->bytes_read = 0;
-    const ChunkRead far = read_chunk(leader, mark, total - 50'000);
+    const ChunkRead far = read_chunk(leader, metadata, total - 50'000);
     EXPECT_TRUE(far.found);
     EXPECT_EQ(far.bytes.size(), 50'000U);
-    const ChunkRead again = read_chunk(leader, mark, 0);
+    const ChunkRead again = read_chunk(leader, metadata, 0);
     EXPECT_EQ(again.bytes, first.bytes);
     EXPECT_LE(leader.disk->bytes_read, kReadMax);
   }
   // Only the chunk that contains the damage fails to read.
   const std::string name = std::filesystem::directory_iterator(leader.file("snapshots"))->path().filename().string();
-  damage(leader.file("snapshots/" + name), read_chunk(leader, mark, total / 2).bytes.substr(0, 100));
-  EXPECT_FALSE(read_chunk(leader, mark, total / 2).found);
-  EXPECT_TRUE(read_chunk(leader, mark, total - 50'000).found);
+  damage(leader.file("snapshots/" + name), read_chunk(leader, metadata, total / 2).bytes.substr(0, 100));
+  EXPECT_FALSE(read_chunk(leader, metadata, total / 2).found);
+  EXPECT_TRUE(read_chunk(leader, metadata, total - 50'000).found);
 }
 
 TEST(Storage, ATransferThatFindsNoSpaceTakesThatOfTheOlderSnapshot) {
   Server leader(1);
   leader.bootstrap();
-  const SnapshotMetadata mark = leader.take_snapshot(2, 30, 5);
+  const SnapshotMetadata metadata = leader.take_snapshot(2, 30, 5);
   Server follower(2);
   follower.bootstrap();
   for (const uint64_t index : {6, 9}) {
@@ -389,13 +393,17 @@ TEST(Storage, ATransferThatFindsNoSpaceTakesThatOfTheOlderSnapshot) {
   const auto snapshots = [&] { return wal::list_snapshots(*follower.disk).value().size(); };
   EXPECT_EQ(snapshots(), 2U);
   follower.disk->snapshots_full = true;
-  const ChunkRead chunk = read_chunk(leader, mark, 0);
-  const ChunkStoreJob job{
-      .group = kGroup, .from = NodeId(1), .mark = mark, .offset = 0, .total = chunk.total, .bytes = chunk.bytes};
+  const ChunkRead chunk = read_chunk(leader, metadata, 0);
+  const ChunkStoreJob job{.group = kGroup,
+                          .from = NodeId(1),
+                          .metadata = metadata,
+                          .offset = 0,
+                          .total = chunk.total,
+                          .bytes = chunk.bytes};
   EXPECT_TRUE(follower.finish(job).empty()) << "sent again later";
   EXPECT_TRUE(follower.storage->space_gauge().snapshot_out_of_space());
   EXPECT_EQ(snapshots(), 1U);
-  transfer(leader, follower, mark);
+  transfer(leader, follower, metadata);
   EXPECT_FALSE(follower.storage->space_gauge().snapshot_out_of_space());
   // The snapshot and the log needed for a restart must still exist.
   follower.start();
@@ -440,7 +448,7 @@ TEST(Storage, AFullDiskIsReportedAndUrgentWritesUseTheReserve) {
   server.storage->add(UseReserveJob{.group = kGroup});
   results = server.work();
   ASSERT_EQ(results.size(), 1U);
-  EXPECT_EQ(std::get<Persisted>(results[0]).sequence, server.sequence);
+  EXPECT_EQ(std::get<WritePersisted>(results[0]).sequence, server.sequence);
   ASSERT_TRUE(server.storage->idle(true, results));
   EXPECT_EQ(server.storage->space_retry_delay(), std::chrono::milliseconds(100));
   ASSERT_TRUE(server.storage->idle(true, results));

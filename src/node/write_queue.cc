@@ -59,7 +59,7 @@ void WriteQueue::write(Instant now, RequestId request_id, keyspace::CommandHeade
                               .command = std::move(command),
                               .deadline = now + options_.request_timeout,
                               .lane = lane});
-  unsent_[lane_index(lane)].push_back(last_request_);
+  unsent_requests_[lane_index(lane)].push_back(last_request_);
   context_.needs_flush = true;
 }
 
@@ -67,8 +67,8 @@ void WriteQueue::flush(Instant now) {
   const raft::Status status = raft_.status();
   if (forward_retry_at_ <= now) {
     forward_retry_at_ = kNever;
-    if (!forwarded_.empty() && !driver_.is_leader() && forward_term_ == status.term) {
-      const uint64_t oldest = forwarded_.next(0);
+    if (!forwarded_requests_.empty() && !driver_.is_leader() && forward_term_ == status.term) {
+      const uint64_t oldest = forwarded_requests_.next(0);
       if (status.leader.is_set() && oldest < sequence_at_timer_start_) {
         REACHED(forward_sent_again);
         resend(now, oldest);
@@ -80,7 +80,7 @@ void WriteQueue::flush(Instant now) {
     }
   }
   for (const WriteLane lane : {WriteLane::kRelease, WriteLane::kWrite}) {
-    if (unsent_[lane_index(lane)].empty()) continue;
+    if (unsent_requests_[lane_index(lane)].empty()) continue;
     if (driver_.is_leader()) {
       propose(now, lane);
     } else if (raft_.leader().is_set()) {
@@ -92,9 +92,9 @@ void WriteQueue::flush(Instant now) {
 void WriteQueue::on(Instant now, NodeId, const ForwardReply& frame) {
   if (frame.boot != options_.raft.boot || frame.term != forward_term_) return;
   constexpr uint64_t kNone = SequenceMap<uint64_t>::kNone;
-  for (uint64_t at = forwarded_.next(frame.refused_first);
-       at != kNone && at - frame.refused_first < frame.refused_count; at = forwarded_.next(at + 1)) {
-    const uint64_t request = forwarded_.at(at);
+  for (uint64_t at = forwarded_requests_.next(frame.refused_first);
+       at != kNone && at - frame.refused_first < frame.refused_count; at = forwarded_requests_.next(at + 1)) {
+    const uint64_t request = forwarded_requests_.at(at);
     const RequestId request_id = writes_.at(request).request_id;
     erase(request);
     if (request_id == 0) continue;
@@ -102,14 +102,15 @@ void WriteQueue::on(Instant now, NodeId, const ForwardReply& frame) {
                                        frame.no_space ? RequestRefusal::kNoSpace : RequestRefusal::kOverloaded);
   }
   // Drop the writes that the leader has accepted and whose clients no longer wait.
-  for (uint64_t at = forwarded_.next(0); at != kNone && at < frame.next; at = forwarded_.next(at + 1)) {
-    const uint64_t request = forwarded_.at(at);
+  for (uint64_t at = forwarded_requests_.next(0); at != kNone && at < frame.next;
+       at = forwarded_requests_.next(at + 1)) {
+    const uint64_t request = forwarded_requests_.at(at);
     if (writes_.at(request).request_id == 0) erase(request);
   }
   // The write that the leader expects was lost, so resend it unless a recent resend covers it. The leader also replies
   // to every duplicate frame, so resending on each reply would multiply the traffic.
-  if (frame.next > sequence_at_last_resend_ && forwarded_.find(frame.next) != nullptr && raft_.leader().is_set() &&
-      !driver_.is_leader() && raft_.term() == forward_term_) {
+  if (frame.next > sequence_at_last_resend_ && forwarded_requests_.find(frame.next) != nullptr &&
+      raft_.leader().is_set() && !driver_.is_leader() && raft_.term() == forward_term_) {
     resend(now, frame.next);
   }
 }
@@ -128,7 +129,7 @@ void WriteQueue::requeue_before_term(Term term) {
   for (uint64_t at = writes_.next(0); at != SequenceMap<PendingWrite>::kNone; at = writes_.next(at + 1)) {
     PendingWrite& write = writes_.at(at);
     if (write.term.value() == 0 || write.term >= term) continue;
-    if (write.number != 0 && forward_term_ == write.term) forwarded_.erase(write.number);
+    if (write.forward_sequence != 0 && forward_term_ == write.term) forwarded_requests_.erase(write.forward_sequence);
     if (write.request_id == 0) {
       // The client has already received the outcome "unknown".
       erase(at);
@@ -136,14 +137,14 @@ void WriteQueue::requeue_before_term(Term term) {
     }
     REACHED(proposal_passed_by);
     write.term = Term();
-    write.number = 0;
+    write.forward_sequence = 0;
     again[lane_index(write.lane)].push_back(at);
   }
   for (size_t lane = 0; lane < kWriteLaneCount; ++lane) {
     if (again[lane].empty()) continue;
-    again[lane].insert(again[lane].end(), unsent_[lane].begin(), unsent_[lane].end());
+    again[lane].insert(again[lane].end(), unsent_requests_[lane].begin(), unsent_requests_[lane].end());
     std::ranges::sort(again[lane]);
-    unsent_[lane].assign(again[lane].begin(), again[lane].end());
+    unsent_requests_[lane].assign(again[lane].begin(), again[lane].end());
   }
 }
 
@@ -155,7 +156,7 @@ void WriteQueue::expire(Instant now) {
     if (write.request_id == 0) continue;
     const RequestId request_id = std::exchange(write.request_id, 0);
     if (write.term.value() == 0) {
-      std::deque<uint64_t>& waiting = unsent_[lane_index(write.lane)];
+      std::deque<uint64_t>& waiting = unsent_requests_[lane_index(write.lane)];
       const auto place = std::ranges::lower_bound(waiting, at);
       ASSERT(place != waiting.end() && *place == at);
       waiting.erase(place);
@@ -180,7 +181,7 @@ std::vector<RequestId> WriteQueue::abandon_in_flight() {
 }
 
 void WriteQueue::propose(Instant now, WriteLane lane) {
-  const std::deque<uint64_t>& waiting = unsent_[lane_index(lane)];
+  const std::deque<uint64_t>& waiting = unsent_requests_[lane_index(lane)];
   size_t left = std::min<size_t>(waiting.size(), options_.entries_per_turn);
   while (left > 0) {
     const std::optional<size_t> taken = propose_batch(now, lane, left);
@@ -193,7 +194,7 @@ void WriteQueue::propose(Instant now, WriteLane lane) {
 }
 
 std::optional<size_t> WriteQueue::propose_batch(Instant now, WriteLane lane, size_t count) {
-  std::deque<uint64_t>& waiting = unsent_[lane_index(lane)];
+  std::deque<uint64_t>& waiting = unsent_requests_[lane_index(lane)];
   std::vector<SharedBytes> commands;
   size_t bytes = 0;
   std::optional<RequestRefusal> refusal;
@@ -223,7 +224,7 @@ std::optional<size_t> WriteQueue::propose_batch(Instant now, WriteLane lane, siz
 
 void WriteQueue::refuse_unsent(WriteLane lane, size_t count, RequestRefusal refusal) {
   // Dequeue first, because the callbacks may submit new writes.
-  std::deque<uint64_t>& waiting = unsent_[lane_index(lane)];
+  std::deque<uint64_t>& waiting = unsent_requests_[lane_index(lane)];
   const auto end = waiting.begin() + static_cast<ptrdiff_t>(count);
   const std::vector<uint64_t> refused(waiting.begin(), end);
   waiting.erase(waiting.begin(), end);
@@ -240,15 +241,15 @@ void WriteQueue::forward(Instant now, WriteLane lane) {
     forward_term_ = term;
     next_sequence_ = 1;
     sequence_at_last_resend_ = 0;
-    forwarded_.clear();
+    forwarded_requests_.clear();
   }
   const uint64_t first = next_sequence_;
-  std::deque<uint64_t>& waiting = unsent_[lane_index(lane)];
+  std::deque<uint64_t>& waiting = unsent_requests_[lane_index(lane)];
   for (const uint64_t request : waiting) {
     PendingWrite& write = writes_.at(request);
     write.term = term;
-    write.number = next_sequence_++;
-    forwarded_.add(write.number, request);
+    write.forward_sequence = next_sequence_++;
+    forwarded_requests_.add(write.forward_sequence, request);
   }
   context_.counters.writes_forwarded += waiting.size();
   waiting.clear();
@@ -270,8 +271,9 @@ void WriteQueue::send_forwarded(Instant now, uint64_t from) {
     commands.clear();
     bytes = 0;
   };
-  for (uint64_t at = forwarded_.next(from); at != SequenceMap<uint64_t>::kNone; at = forwarded_.next(at + 1)) {
-    const PendingWrite& write = writes_.at(forwarded_.at(at));
+  for (uint64_t at = forwarded_requests_.next(from); at != SequenceMap<uint64_t>::kNone;
+       at = forwarded_requests_.next(at + 1)) {
+    const PendingWrite& write = writes_.at(forwarded_requests_.at(at));
     const ByteView command = write.command.view();
     const bool follows = !commands.empty() && at == first + commands.size() && write.lane == lane;
     if (!follows || commands.size() >= kForwardCommandsMax || bytes + command.size() > kForwardFrameBytes) {
@@ -283,7 +285,7 @@ void WriteQueue::send_forwarded(Instant now, uint64_t from) {
     bytes += command.size();
   }
   send();
-  if (forward_retry_at_ == kNever && !forwarded_.empty()) start_retry_timer(now);
+  if (forward_retry_at_ == kNever && !forwarded_requests_.empty()) start_retry_timer(now);
 }
 
 void WriteQueue::send_frame(uint64_t first, const std::vector<ByteView>& commands) {
@@ -296,13 +298,13 @@ void WriteQueue::send_frame(uint64_t first, const std::vector<ByteView>& command
 }
 
 void WriteQueue::start_retry_timer(Instant now) {
-  forward_retry_at_ = now + options_.forward_retry;
+  forward_retry_at_ = now + options_.forward_retry_interval;
   sequence_at_timer_start_ = next_sequence_;
 }
 
 void WriteQueue::erase(uint64_t request) {
   const PendingWrite& write = writes_.at(request);
-  if (write.number != 0 && write.term == forward_term_) forwarded_.erase(write.number);
+  if (write.forward_sequence != 0 && write.term == forward_term_) forwarded_requests_.erase(write.forward_sequence);
   pending_bytes_ -= write.command.size();
   writes_.erase(request);
 }

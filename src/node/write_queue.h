@@ -42,8 +42,8 @@ class WriteQueue {
     SharedBytes command;
     Instant deadline;
     WriteLane lane = WriteLane::kWrite;
-    Term term;            // the term in which the write was proposed or forwarded; zero while it is queued
-    uint64_t number = 0;  // the forwarding sequence number, or zero
+    Term term;                      // the term in which the write was proposed or forwarded; zero while it is queued
+    uint64_t forward_sequence = 0;  // the forwarding sequence number, or zero
   };
 
   // Proposes up to one turn's worth of queued writes, in batches that fit into a log write.
@@ -71,12 +71,12 @@ class WriteQueue {
   SequenceMap<PendingWrite> writes_;  // by request number, which is the order of arrival
   uint64_t last_request_ = 0;
   size_t pending_bytes_ = 0;
-  std::array<std::deque<uint64_t>, kWriteLaneCount> unsent_;  // sorted request numbers, per lane
+  std::array<std::deque<uint64_t>, kWriteLaneCount> unsent_requests_;  // sorted request numbers, per lane
 
   // Forwarded writes have sequence numbers, which restart in each term.
   Term forward_term_;
   uint64_t next_sequence_ = 1;
-  SequenceMap<uint64_t> forwarded_;  // maps sequence numbers to request numbers
+  SequenceMap<uint64_t> forwarded_requests_;  // maps sequence numbers to request numbers
   uint64_t sequence_at_last_resend_ = 0;
   Instant forward_retry_at_ = kNever;
   uint64_t sequence_at_timer_start_ = 0;

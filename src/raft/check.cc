@@ -105,16 +105,16 @@ class MessageChecker {
   Refusal operator()(const SnapshotChunk& chunk) const {
     if (chunk.fetch_id == 0) {
       if (const Refusal refusal = check_leader(); refusal != Refusal::kNone) return refusal;
-    } else if (!matches_fetch(chunk.fetch_id) || chunk.mark.last.index <= raft_.commit()) {
+    } else if (!matches_fetch(chunk.fetch_id) || chunk.metadata.last.index <= raft_.commit()) {
       return Refusal::kUnexpected;
     }
-    if (!chunk.mark.membership.invalid_reason().empty()) return Refusal::kBadMembershipEntry;
-    const bool good = is_valid_position(chunk.mark.last) && in_bounds(chunk.commit) &&
-                      chunk.mark.last.index.value() > 0 && chunk.mark.last.term.value() > 0 &&
-                      chunk.mark.last.index <= chunk.commit && chunk.offset <= chunk.total &&
+    if (!chunk.metadata.membership.invalid_reason().empty()) return Refusal::kBadMembershipEntry;
+    const bool good = is_valid_position(chunk.metadata.last) && in_bounds(chunk.commit) &&
+                      chunk.metadata.last.index.value() > 0 && chunk.metadata.last.term.value() > 0 &&
+                      chunk.metadata.last.index <= chunk.commit && chunk.offset <= chunk.total &&
                       chunk.bytes.size() <= chunk.total - chunk.offset;
     if (!good) return Refusal::kBadNumber;
-    return conflicts(chunk.mark.last) ? Refusal::kConflictsWithCommitted : Refusal::kNone;
+    return conflicts(chunk.metadata.last) ? Refusal::kConflictsWithCommitted : Refusal::kNone;
   }
   Refusal operator()(const SnapshotReply& reply) const {
     if (!is_valid_position(reply.last)) return Refusal::kBadNumber;

@@ -91,9 +91,9 @@ class Encoder {
   }
   void operator()(const SnapshotChunk& body) {
     put(body.fetch_id);
-    put(body.mark.last);
+    put(body.metadata.last);
     std::string membership;
-    body.mark.membership.encode(membership);
+    body.metadata.membership.encode(membership);
     writer_.sized(membership);
     put(body.commit);
     put(body.offset);
@@ -229,13 +229,13 @@ class Decoder {
   }
   void operator()(SnapshotChunk& body) {
     get(body.fetch_id);
-    get(body.mark.last);
+    get(body.metadata.last);
     Result<Membership> membership = Membership::decode(reader_.sized());
     if (!membership) {
       reader_.reject();
       return;
     }
-    body.mark.membership = *membership;
+    body.metadata.membership = *membership;
     get(body.commit);
     get(body.offset);
     get(body.total);

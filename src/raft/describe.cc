@@ -58,7 +58,7 @@ struct BodyDescriber {
     return text;
   }
   std::string operator()(const SnapshotChunk& body) const {
-    return fmt::format("snapshot {} offset {} bytes {} of {}{}", describe(body.mark.last), body.offset,
+    return fmt::format("snapshot {} offset {} bytes {} of {}{}", describe(body.metadata.last), body.offset,
                        body.bytes.size(), body.total,
                        body.fetch_id > 0 ? fmt::format(" for pull {}", body.fetch_id) : "");
   }

@@ -348,15 +348,15 @@ TEST_F(DissertationTest, S51_ASnapshotOfAPrefixLeavesTheSuffixStanding) {
   cluster.stop_disk(3);
   for (const char* command : {"a", "b"}) cluster.propose(1, command);
   cluster.deliver_all();
-  const SnapshotMetadata mark{.last = {.term = Term(1), .index = LogIndex(2)},
-                              .membership = cluster.raft(1).membership()};
+  const SnapshotMetadata metadata{.last = {.term = Term(1), .index = LogIndex(2)},
+                                  .membership = cluster.raft(1).membership()};
   cluster.start_disk(3);
   cluster.isolate(3);
   // Deliver a late chunk of a snapshot that the server no longer needs.
   const OwnedMessage chunk =
-      message(1, 3, 1, SnapshotChunk{.mark = mark, .commit = LogIndex(3), .total = 4, .bytes = "abcd"});
+      message(1, 3, 1, SnapshotChunk{.metadata = metadata, .commit = LogIndex(3), .total = 4, .bytes = "abcd"});
   cluster.step(3, Receive{.message = chunk.message()});
-  cluster.step(3, ChunkStored{.from = NodeId(1), .mark = mark, .offset = 4, .complete = true});
+  cluster.step(3, ChunkStored{.from = NodeId(1), .metadata = metadata, .offset = 4, .complete = true});
   EXPECT_EQ(last(3).index, LogIndex(3));
 }
 

@@ -123,14 +123,14 @@ void Follower::merge(const EntrySlices& entries) {
   if (!log_.has_gap() && fetcher_.fetch().kind == LogFetch::Kind::kRepair) fetcher_.stop();
 }
 
-void Follower::install_snapshot(const SnapshotMetadata& mark) {
-  const LogIndex index = mark.last.index;
+void Follower::install_snapshot(const SnapshotMetadata& metadata) {
+  const LogIndex index = metadata.last.index;
   if (index <= state_.commit() || election_.role() == Role::kLeader) return;
   REACHED(snapshot_installed);
-  const bool kept_suffix = state_.install_snapshot(mark);
+  const bool kept_suffix = state_.install_snapshot(metadata);
   verified_index_ = kept_suffix ? std::max(verified_index_, index) : index;
   membership_changer_.sync_peers();
-  context_.output->install = mark;
+  context_.output->install = metadata;
 }
 
 }  // namespace conclave::raft

@@ -25,7 +25,7 @@ class Follower {
   void handle(const Header& header, const AppendRequest& request);
   // Merges entries that follow a matching position. MessageChecker has ruled out conflicts with committed entries.
   void merge(const EntrySlices& entries);
-  void install_snapshot(const SnapshotMetadata& mark);
+  void install_snapshot(const SnapshotMetadata& metadata);
 
  private:
   const StepContext& context_;

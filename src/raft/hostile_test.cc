@@ -138,7 +138,7 @@ TEST_F(HostileTest, AcknowledgementsOfWhatWasNeverSent) {
 
 TEST_F(HostileTest, RejectsInvalidSnapshots) {
   SnapshotChunk chunk{
-      .mark = {.last = {.term = Term(1), .index = LogIndex(9)}, .membership = cluster.raft(1).membership()},
+      .metadata = {.last = {.term = Term(1), .index = LogIndex(9)}, .membership = cluster.raft(1).membership()},
       .commit = LogIndex(9),
       .offset = 0,
       .total = 4,
@@ -150,7 +150,7 @@ TEST_F(HostileTest, RejectsInvalidSnapshots) {
   bad.commit = LogIndex(8);
   expect_refused(from_leader(bad), Refusal::kBadNumber);
   bad = chunk;
-  bad.mark.membership = Membership();
+  bad.metadata.membership = Membership();
   expect_refused(from_leader(bad), Refusal::kBadMembershipEntry);
   bad = chunk;
   bad.fetch_id = 77;
@@ -179,12 +179,12 @@ TEST_F(HostileTest, EntriesThatPassTheLogsStartWithAnotherTerm) {
 
 // A leader's snapshot must agree with the entries that the same leader sent.
 TEST_F(HostileTest, ASnapshotThatContradictsItsLeadersEntries) {
-  SnapshotChunk chunk{.mark = {.last = last(), .membership = cluster.raft(1).membership()},
+  SnapshotChunk chunk{.metadata = {.last = last(), .membership = cluster.raft(1).membership()},
                       .commit = last().index,
                       .offset = 0,
                       .total = 4,
                       .bytes = "abcd"};
-  chunk.mark.last.term = Term(0);
+  chunk.metadata.last.term = Term(0);
   expect_refused(from_leader(chunk), Refusal::kBadNumber);
   // The leader of term 2 appends an entry, which stays uncommitted.
   cluster.elect(3);
@@ -193,7 +193,7 @@ TEST_F(HostileTest, ASnapshotThatContradictsItsLeadersEntries) {
   cluster.deliver_all();
   ASSERT_GT(last().index, cluster.raft(2).status().commit);
   ASSERT_EQ(last().term, Term(2));
-  chunk.mark.last = {.term = Term(1), .index = last().index};
+  chunk.metadata.last = {.term = Term(1), .index = last().index};
   chunk.commit = last().index;
   Message message = from_leader(chunk);
   message.header.from = NodeId(3);
@@ -308,7 +308,7 @@ TEST(HostileFuzz, RandomBelievableMessages) {
           break;
         case 6:
           body = SnapshotChunk{.fetch_id = random.below(2),
-                               .mark = {.last = position(), .membership = cluster.raft(1).membership()},
+                               .metadata = {.last = position(), .membership = cluster.raft(1).membership()},
                                .commit = LogIndex(number()),
                                .offset = 0,
                                .total = 1,

@@ -32,7 +32,7 @@ void IdentityVerifier::send_hellos() {
   for (const Peer& peer : peers_) {
     if (!peer.hello_answered) peers_.send(peer.id, Hello{.last = log_.last()});
   }
-  if (!proven_ && !peers_.empty()) {
+  if (!identity_proven_ && !peers_.empty()) {
     hello_deadline_ = context_.now + options_.heartbeat_interval;
   }
 }
@@ -68,22 +68,22 @@ void IdentityVerifier::handle(const Header& header, const Hello& hello) {
 }
 
 void IdentityVerifier::check_identity_proven() {
-  if (proven_) return;
+  if (identity_proven_) return;
   // An identity created in this boot cannot have lost anything.
-  proven_ = vote_.incarnation.value() == options_.boot.value() ||
-            has_quorum(state_.membership(), [&](NodeId id, Incarnation) {
-              return id == options_.self || peers_.find_peer(id)->hello_answered;
-            });
-  if (!proven_) return;
+  identity_proven_ = vote_.incarnation.value() == options_.boot.value() ||
+                     has_quorum(state_.membership(), [&](NodeId id, Incarnation) {
+                       return id == options_.self || peers_.find_peer(id)->hello_answered;
+                     });
+  if (!identity_proven_) return;
   hello_deadline_ = kNever;
   election_.on_identity_proven();
 }
 
 void IdentityVerifier::on_peers_changed() {
   // The replies so far may form a quorum of the new configuration, or there may be new peers to greet.
-  if (proven_) return;
+  if (identity_proven_) return;
   check_identity_proven();
-  if (!proven_ && hello_deadline_ == kNever && !peers_.empty()) hello_deadline_ = context_.now;
+  if (!identity_proven_ && hello_deadline_ == kNever && !peers_.empty()) hello_deadline_ = context_.now;
 }
 
 void IdentityVerifier::take_new_identity(Certainty certainty) {

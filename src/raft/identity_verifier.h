@@ -17,7 +17,7 @@ class IdentityVerifier {
   IdentityVerifier(const StepContext& context, PersistentState& state, PeerSet& peers, Election& election,
                    Replicator& replicator, const Recovered& recovered);
 
-  [[nodiscard]] bool identity_proven() const { return proven_; }
+  [[nodiscard]] bool identity_proven() const { return identity_proven_; }
   [[nodiscard]] Certainty certainty() const { return certainty_; }
   [[nodiscard]] Instant hello_deadline() const { return hello_deadline_; }
 
@@ -49,7 +49,7 @@ class IdentityVerifier {
   Incarnation recovered_incarnation_;
   Term recovered_term_;
   Position recovered_last_;
-  bool proven_ = false;
+  bool identity_proven_ = false;
   Instant hello_deadline_ = kNever;
 };
 

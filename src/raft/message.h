@@ -139,7 +139,7 @@ struct AppendReply {
 // and the driver supplies the bytes.
 struct SnapshotChunk {
   uint64_t fetch_id = 0;  // the id of the FetchRequest, or zero if the leader initiated the transfer
-  SnapshotMetadata mark;
+  SnapshotMetadata metadata;
   LogIndex commit;
   uint64_t offset = 0;
   uint64_t total = 0;  // the size of the snapshot, filled in by the driver

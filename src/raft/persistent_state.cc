@@ -22,7 +22,7 @@ void PersistentState::restore(Recovered&& recovered) {
 
 void PersistentState::begin_step() {
   log_.free_dropped_entries();
-  first_appended_ = first_filled_ = last_filled_ = LogIndex();
+  first_appended_ = first_repaired_index_ = last_repaired_index_ = LogIndex();
 }
 
 void PersistentState::finish_step() {
@@ -31,8 +31,9 @@ void PersistentState::finish_step() {
     if (first_appended_.value() > 0 && first_appended_ <= log_.last_index()) {
       out.entries = log_.slices(first_appended_, static_cast<size_t>(log_.last_index() - first_appended_) + 1);
     }
-    if (first_filled_.value() > 0) {
-      out.fills = log_.slices(first_filled_, static_cast<size_t>(last_filled_ - first_filled_) + 1);
+    if (first_repaired_index_.value() > 0) {
+      out.fills =
+          log_.slices(first_repaired_index_, static_cast<size_t>(last_repaired_index_ - first_repaired_index_) + 1);
     }
     out.commit = commit_;
     pending_writes_.push_back({.sequence = out.sequence, .last = log_.last_index(), .started_at = context_.now});
@@ -115,20 +116,21 @@ void PersistentState::fill_hole(const Entry& entry) {
   forget_durable_from(entry.index);
   log_.fill_first_gap(entry);
   ensure_write();
-  if (first_filled_.value() == 0) first_filled_ = entry.index;
-  last_filled_ = entry.index;
+  if (first_repaired_index_.value() == 0) first_repaired_index_ = entry.index;
+  last_repaired_index_ = entry.index;
 }
 
 void PersistentState::on(const Compact& input) {
   // The driver can only have taken a snapshot of committed entries.
-  ASSERT_CMP(input.mark.last.index, <=, commit_);
-  ASSERT_CMP(input.keep_from, <=, input.mark.last.index.next());
-  if (input.mark.last.index <= snapshot_.last.index) return;
-  previous_snapshot_ = std::exchange(snapshot_, input.mark);
+  ASSERT_CMP(input.metadata.last.index, <=, commit_);
+  ASSERT_CMP(input.keep_from, <=, input.metadata.last.index.next());
+  if (input.metadata.last.index <= snapshot_.last.index) return;
+  previous_snapshot_ = std::exchange(snapshot_, input.metadata);
   LogIndex keep_from = std::max(input.keep_from, log_.first_index());
-  if (log_.has_gap() && log_.last_contiguous_index() < input.mark.last.index) keep_from = input.mark.last.index.next();
-  if (keep_from == input.mark.last.index.next()) {
-    log_.start_after(input.mark.last);
+  if (log_.has_gap() && log_.last_contiguous_index() < input.metadata.last.index)
+    keep_from = input.metadata.last.index.next();
+  if (keep_from == input.metadata.last.index.next()) {
+    log_.start_after(input.metadata.last);
   } else {
     log_.start_after(log_.position_at(keep_from.prev()));
   }
@@ -144,15 +146,15 @@ void PersistentState::on(const Compact& input) {
   out.keep_from = log_.first_index();
 }
 
-bool PersistentState::install_snapshot(const SnapshotMetadata& mark) {
-  const LogIndex index = mark.last.index;
+bool PersistentState::install_snapshot(const SnapshotMetadata& metadata) {
+  const LogIndex index = metadata.last.index;
   // Keep the entries after the snapshot unless they conflict. If that is unknown, mark them as unproven (log.h).
   const bool inside = index > log_.start().index && index < log_.last_index();
   const Term here = inside ? log_.term_at(index) : Term();
-  const bool keep = inside && (here == mark.last.term || here.value() == 0);
+  const bool keep = inside && (here == metadata.last.term || here.value() == 0);
   Write& out = ensure_write();
   if (keep) {
-    log_.start_after(mark.last);
+    log_.start_after(metadata.last);
     if (here.value() == 0) {
       REACHED(snapshot_ends_in_hole);
       log_.mark_all_unproven();
@@ -160,21 +162,21 @@ bool PersistentState::install_snapshot(const SnapshotMetadata& mark) {
     while (configurations_.size() > 1 && configurations_[1].index <= index) {
       configurations_.erase(configurations_.begin());
     }
-    configurations_.front() = {.index = index, .membership = mark.membership};
+    configurations_.front() = {.index = index, .membership = metadata.membership};
     if (configurations_.size() > 1 && configurations_[1].index <= index) {
       configurations_.erase(configurations_.begin() + 1);
     }
   } else {
     forget_durable_from(log_.first_index());
     if (log_.last_index() > log_.start().index) log_.truncate_from(log_.first_index());
-    log_.start_after(mark.last);
+    log_.start_after(metadata.last);
     configurations_.clear();
-    configurations_.push_back({.index = index, .membership = mark.membership});
+    configurations_.push_back({.index = index, .membership = metadata.membership});
     out.discard_log = true;
   }
   previous_snapshot_ = SnapshotMetadata();
-  snapshot_ = mark;
-  out.snapshot = mark;
+  snapshot_ = metadata;
+  out.snapshot = metadata;
   out.keep_from = log_.first_index();
   commit_ = index;
   return keep;

@@ -28,7 +28,8 @@ class PersistentState {
 
   void restore(Recovered&& recovered);
   void begin_step();
-  // Fills in the entries of the write. This happens last because the log does not change again until the next step.
+  // Adds the entries that this step appended or repaired to the disk write in the step's output. It must run last,
+  // because the write refers to the log instead of copying it.
   void finish_step();
   void on(const WriteDone& input);
 
@@ -64,7 +65,7 @@ class PersistentState {
 
   void on(const Compact& input);
   // Restarts the log at a snapshot from a peer. Returns true if the entries after the snapshot were kept.
-  bool install_snapshot(const SnapshotMetadata& mark);
+  bool install_snapshot(const SnapshotMetadata& metadata);
   void drop_previous_snapshot() { previous_snapshot_ = SnapshotMetadata(); }
 
  private:
@@ -92,8 +93,8 @@ class PersistentState {
 
   // The entries that the current step appended and repaired. Zero means none.
   LogIndex first_appended_;
-  LogIndex first_filled_;
-  LogIndex last_filled_;
+  LogIndex first_repaired_index_;
+  LogIndex last_repaired_index_;
 };
 
 }  // namespace conclave::raft

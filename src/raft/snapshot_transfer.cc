@@ -32,14 +32,15 @@ void SnapshotTransfer::send_chunk(Peer& peer) {
   }
   peer.chunk_in_flight = true;
   peer.snapshot_sent_at = context_.now;
-  peers_.send(peer.id, SnapshotChunk{.mark = peer.snapshot, .commit = state_.commit(), .offset = peer.snapshot_offset});
+  peers_.send(peer.id,
+              SnapshotChunk{.metadata = peer.snapshot, .commit = state_.commit(), .offset = peer.snapshot_offset});
 }
 
-void SnapshotTransfer::send_requested_chunk(const Header& header, uint64_t fetch_id, const SnapshotMetadata& mark,
+void SnapshotTransfer::send_requested_chunk(const Header& header, uint64_t fetch_id, const SnapshotMetadata& metadata,
                                             uint64_t offset) {
-  if (mark.last.index.value() == 0) return;
+  if (metadata.last.index.value() == 0) return;
   peers_.send(header.from,
-              SnapshotChunk{.fetch_id = fetch_id, .mark = mark, .commit = state_.commit(), .offset = offset});
+              SnapshotChunk{.fetch_id = fetch_id, .metadata = metadata, .commit = state_.commit(), .offset = offset});
 }
 
 void SnapshotTransfer::handle(const Header& header, const SnapshotReply& reply) {
@@ -74,12 +75,12 @@ void SnapshotTransfer::handle(const Header& header, const SnapshotReply& reply) 
 }
 
 void SnapshotTransfer::on(const SnapshotUnreadable& input) {
-  if (input.mark.last != state_.previous_snapshot().last) return;
+  if (input.metadata.last != state_.previous_snapshot().last) return;
   REACHED(older_snapshot_given_up);
   state_.drop_previous_snapshot();
   if (election_.role() != Role::kLeader) return;
   for (Peer& peer : peers_) {
-    if (peer.mode != Peer::ReplicationMode::kSnapshot || peer.snapshot.last != input.mark.last) continue;
+    if (peer.mode != Peer::ReplicationMode::kSnapshot || peer.snapshot.last != input.metadata.last) continue;
     peer.chunk_in_flight = false;
     send_chunk(peer);
   }
@@ -90,8 +91,11 @@ void SnapshotTransfer::handle(const Header& header, const SnapshotChunk& chunk) 
     // A server's term must be at least as high as every term in its log.
     if (header.term > vote_.term) election_.become_follower(header.term, NodeId());
     fetcher_.extend_deadline();
-    context_.output->chunk = ChunkToStore{
-        .from = header.from, .mark = chunk.mark, .offset = chunk.offset, .total = chunk.total, .bytes = chunk.bytes};
+    context_.output->chunk = ChunkToStore{.from = header.from,
+                                          .metadata = chunk.metadata,
+                                          .offset = chunk.offset,
+                                          .total = chunk.total,
+                                          .bytes = chunk.bytes};
     return;
   }
   if (header.term < vote_.term) {
@@ -99,31 +103,34 @@ void SnapshotTransfer::handle(const Header& header, const SnapshotChunk& chunk) 
     return;
   }
   election_.on_leader_message(header);
-  if (chunk.mark.last.index <= state_.commit()) {
-    peers_.send(header.from, SnapshotReply{.last = chunk.mark.last, .offset = chunk.total, .installed = true},
+  if (chunk.metadata.last.index <= state_.commit()) {
+    peers_.send(header.from, SnapshotReply{.last = chunk.metadata.last, .offset = chunk.total, .installed = true},
                 state_.pending_log_write());
     return;
   }
   fetcher_.postpone_repair();
-  context_.output->chunk = ChunkToStore{
-      .from = header.from, .mark = chunk.mark, .offset = chunk.offset, .total = chunk.total, .bytes = chunk.bytes};
+  context_.output->chunk = ChunkToStore{.from = header.from,
+                                        .metadata = chunk.metadata,
+                                        .offset = chunk.offset,
+                                        .total = chunk.total,
+                                        .bytes = chunk.bytes};
 }
 
 void SnapshotTransfer::on(const ChunkStored& input) {
-  if (input.complete) follower_.install_snapshot(input.mark);
-  const bool installed = input.mark.last.index <= state_.commit();
+  if (input.complete) follower_.install_snapshot(input.metadata);
+  const bool installed = input.metadata.last.index <= state_.commit();
   const bool fetched =
       fetcher_.fetch().peer == input.from && election_.leader() != input.from &&
       (fetcher_.fetch().kind == LogFetch::Kind::kRepair || fetcher_.fetch().kind == LogFetch::Kind::kCatchUp);
   if (!fetched) {
-    peers_.send(input.from, SnapshotReply{.last = input.mark.last, .offset = input.offset, .installed = installed},
+    peers_.send(input.from, SnapshotReply{.last = input.metadata.last, .offset = input.offset, .installed = installed},
                 installed ? state_.pending_log_write() : WriteSequence());
     return;
   }
   if (!installed) {
     fetcher_.extend_deadline();
     peers_.send(input.from,
-                SnapshotReply{.fetch_id = fetcher_.fetch().id, .last = input.mark.last, .offset = input.offset});
+                SnapshotReply{.fetch_id = fetcher_.fetch().id, .last = input.metadata.last, .offset = input.offset});
   } else if (fetcher_.fetch().kind == LogFetch::Kind::kRepair) {
     REACHED(repaired_by_snapshot);
     fetcher_.start_repair();

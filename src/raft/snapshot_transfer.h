@@ -23,7 +23,7 @@ class SnapshotTransfer {
   // with the previous snapshot for as long as that is retained, because restarting each time might never finish.
   void send_chunk(Peer& peer);
   // Sends a chunk to a peer that is fetching compacted entries.
-  void send_requested_chunk(const Header& header, uint64_t fetch_id, const SnapshotMetadata& mark, uint64_t offset);
+  void send_requested_chunk(const Header& header, uint64_t fetch_id, const SnapshotMetadata& metadata, uint64_t offset);
   void handle(const Header& header, const SnapshotReply& reply);
   // If the previous snapshot is unreadable, switches its receivers to the newest snapshot. If the newest snapshot is
   // unreadable, the driver takes another.

@@ -74,23 +74,23 @@ struct LinkUp {
   NodeId peer;
 };
 
-// Reports that the driver has a durable snapshot at `mark`, so entries before `keep_from` can be discarded. The driver
-// keeps two snapshots, and the log reaches back to the older one.
+// Reports that the driver has a durable snapshot at `metadata`, so entries before `keep_from` can be discarded. The
+// driver keeps two snapshots, and the log reaches back to the older one.
 struct Compact {
-  SnapshotMetadata mark;
+  SnapshotMetadata metadata;
   LogIndex keep_from;
 };
 
-// Reports that the snapshot file for `mark` is damaged or missing.
+// Reports that the snapshot file for `metadata` is damaged or missing.
 struct SnapshotUnreadable {
-  SnapshotMetadata mark;
+  SnapshotMetadata metadata;
 };
 
 // Reports that Output::chunk is durable and that `offset` bytes of the snapshot are now stored. `complete` means that
 // the whole file is verified and durable under its final name.
 struct ChunkStored {
   NodeId from;
-  SnapshotMetadata mark;
+  SnapshotMetadata metadata;
   uint64_t offset = 0;
   bool complete = false;
 };
@@ -183,7 +183,7 @@ struct ReadResult {
 // A snapshot chunk that the driver must store and then confirm with ChunkStored.
 struct ChunkToStore {
   NodeId from;
-  SnapshotMetadata mark;
+  SnapshotMetadata metadata;
   uint64_t offset = 0;
   uint64_t total = 0;
   ByteView bytes;  // points into the input message

@@ -49,7 +49,7 @@ void log_audit(const api::AuditEvent& event) {
   }
 }
 
-void log_decision(const api::ForcedAction& decision) {
+void log_forced_action(const api::ForcedAction& decision) {
   log_warning(decision.event, "a lock or session was ended by force",
               {{"name", decision.name},
                {"token", decision.token == 0 ? "" : fmt::format("{}", decision.token)},

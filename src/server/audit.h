@@ -10,7 +10,7 @@ namespace conclave::server {
 
 // Refusals are logged as warnings, and all other events as info.
 void log_audit(const api::AuditEvent& event);
-void log_decision(const api::ForcedAction& decision);
+void log_forced_action(const api::ForcedAction& decision);
 
 // Turns a client's bytes into UTF-8, which a line of JSON must be. A backslash and each byte that is not part of a
 // character become \xNN, so different keys stay different. Only the first KiB is kept, followed by "...".

@@ -30,7 +30,7 @@ BackgroundThread::~BackgroundThread() {
   if (!thread_.joinable()) return;
   {
     const std::lock_guard lock(mutex_);
-    ending_ = true;
+    is_stopping_ = true;
   }
   wake_.notify_one();
   thread_.join();
@@ -42,23 +42,23 @@ void BackgroundThread::run(std::function<void()> work, std::function<void()> don
     const std::lock_guard lock(mutex_);
     work_.push_back(std::move(work));
   }
-  if (!thread_.joinable()) thread_ = std::thread([this] { serve(); });
+  if (!thread_.joinable()) thread_ = std::thread([this] { run_worker_loop(); });
   wake_.notify_one();
 }
 
 std::function<void()> BackgroundThread::wait_for_work() {
   std::unique_lock lock(mutex_);
-  wake_.wait(lock, [this] { return ending_ || !work_.empty(); });
-  return ending_ ? nullptr : take_first(work_);
+  wake_.wait(lock, [this] { return is_stopping_ || !work_.empty(); });
+  return is_stopping_ ? nullptr : take_first(work_);
 }
 
-void BackgroundThread::serve() noexcept {
+void BackgroundThread::run_worker_loop() noexcept {
   lower_own_priority();
   while (std::function<void()> work = wait_for_work()) {
     work();
     // Dropped first, so that whatever it shares with `done` is destroyed on the loop.
     work = nullptr;
-    loop_.post([weak = std::weak_ptr<Calls>(completions_)] {
+    loop_.post([weak = std::weak_ptr<CallbackQueue>(completions_)] {
       if (const auto completions = weak.lock()) take_first (*completions)();
     });
   }

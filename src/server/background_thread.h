@@ -25,20 +25,20 @@ class BackgroundThread {
   void run(std::function<void()> work, std::function<void()> done);
 
  private:
-  using Calls = std::deque<std::function<void()>>;
+  using CallbackQueue = std::deque<std::function<void()>>;
 
-  void serve() noexcept;
+  void run_worker_loop() noexcept;
   // Returns null when the thread is to end.
   [[nodiscard]] std::function<void()> wait_for_work();
 
   net::Loop& loop_;
   // Used only on the loop's thread. Posted callbacks hold a weak pointer, so they do nothing once this object is
   // destroyed.
-  const std::shared_ptr<Calls> completions_ = std::make_shared<Calls>();
+  const std::shared_ptr<CallbackQueue> completions_ = std::make_shared<CallbackQueue>();
   std::mutex mutex_;
   std::condition_variable wake_;
-  Calls work_;           // guarded by mutex_
-  bool ending_ = false;  // guarded by mutex_
+  CallbackQueue work_;        // guarded by mutex_
+  bool is_stopping_ = false;  // guarded by mutex_
   std::thread thread_;
 };
 

@@ -16,7 +16,7 @@ struct Cluster {
   struct Member {
     BootstrapState state = BootstrapState::kEmpty;
     bool up = true;
-    int begins = 0;
+    int clusters_created = 0;
     std::map<NodeId, Bootstrap::LinkProblem> link_problems;  // keyed by peer
     std::unique_ptr<Bootstrap> bootstrap;
   };
@@ -41,7 +41,7 @@ struct Cluster {
             .state = [&member] { return member.state; },
             .begin =
                 [&member](NodeId) {
-                  ++member.begins;
+                  ++member.clusters_created;
                   member.state = BootstrapState::kInitialized;
                 },
             .link_problem = [&member](NodeId peer) { return member.link_problems[peer]; }});
@@ -50,8 +50,8 @@ struct Cluster {
   void deliver_all() {
     while (true) {
       for (auto& [id, member] : members) {
-        if (member.up && member.begins > told_[id]) {
-          told_[id] = member.begins;
+        if (member.up && member.clusters_created > told_[id]) {
+          told_[id] = member.clusters_created;
           member.bootstrap->on_initialized();
         }
       }
@@ -83,9 +83,9 @@ TEST(BootstrapTest, AllBeginOnce) {
   const Bootstrap::Outcome outcome = cluster.init(2);
   EXPECT_EQ(outcome.error, "");
   EXPECT_FALSE(outcome.already);
-  for (auto& [id, member] : cluster.members) EXPECT_EQ(member.begins, 1) << id;
+  for (auto& [id, member] : cluster.members) EXPECT_EQ(member.clusters_created, 1) << id;
   EXPECT_TRUE(cluster.init(1).already);
-  for (auto& [id, member] : cluster.members) EXPECT_EQ(member.begins, 1) << id;
+  for (auto& [id, member] : cluster.members) EXPECT_EQ(member.clusters_created, 1) << id;
 }
 
 TEST(BootstrapTest, ASilentServerIsNamedAndNothingBegins) {
@@ -94,7 +94,7 @@ TEST(BootstrapTest, ASilentServerIsNamedAndNothingBegins) {
   const Bootstrap::Outcome outcome = cluster.init(1);
   EXPECT_NE(outcome.error.find("n3"), std::string::npos) << outcome.error;
   EXPECT_TRUE(outcome.unreachable);
-  for (auto& [id, member] : cluster.members) EXPECT_EQ(member.begins, 0) << id;
+  for (auto& [id, member] : cluster.members) EXPECT_EQ(member.clusters_created, 0) << id;
 }
 
 // A peer with a different --join fails the init at once. Refusals from before the init are ignored.
@@ -114,7 +114,7 @@ TEST(BootstrapTest, APermanentRefusalFailsAtOnce) {
   ASSERT_TRUE(outcome);
   EXPECT_EQ(outcome->error, "no answer from n3 (it has another list): nothing was begun");
   EXPECT_FALSE(outcome->unreachable);
-  for (auto& [id, member] : cluster.members) EXPECT_EQ(member.begins, 0) << id;
+  for (auto& [id, member] : cluster.members) EXPECT_EQ(member.clusters_created, 0) << id;
 }
 
 // The coordinator crashed after only some servers had initialized. A second init completes the rest.
@@ -123,9 +123,9 @@ TEST(BootstrapTest, ABeginningCutShortIsFinishedByTheNextInit) {
   cluster.members[1].state = BootstrapState::kInitialized;
   const Bootstrap::Outcome outcome = cluster.init(2);
   EXPECT_EQ(outcome.error, "");
-  EXPECT_EQ(cluster.members[1].begins, 0);
-  EXPECT_EQ(cluster.members[2].begins, 1);
-  EXPECT_EQ(cluster.members[3].begins, 1);
+  EXPECT_EQ(cluster.members[1].clusters_created, 0);
+  EXPECT_EQ(cluster.members[2].clusters_created, 1);
+  EXPECT_EQ(cluster.members[3].clusters_created, 1);
 }
 
 // A server that lost its disk looks new, but must not initialize, because its peers have seen an election.
@@ -137,7 +137,7 @@ TEST(BootstrapTest, NoServerInitializesAfterAnElection) {
     EXPECT_TRUE(outcome.already) << at;
     EXPECT_EQ(outcome.reported_by, at == 1 ? "" : "n1");
   }
-  for (auto& [id, member] : cluster.members) EXPECT_EQ(member.begins, 0) << id;
+  for (auto& [id, member] : cluster.members) EXPECT_EQ(member.clusters_created, 0) << id;
 }
 
 // A server ignores an order to initialize that refers to a query from before its restart, since it may have lost its
@@ -154,7 +154,7 @@ TEST(BootstrapTest, ARequestFromBeforeARestartIsIgnored) {
   }
   cluster.restart(2, 2);
   cluster.deliver_all();
-  EXPECT_EQ(cluster.members[2].begins, 0);
+  EXPECT_EQ(cluster.members[2].clusters_created, 0);
 }
 
 TEST(BootstrapTest, RubbishIsIgnored) {
@@ -164,7 +164,7 @@ TEST(BootstrapTest, RubbishIsIgnored) {
     cluster.members[1].bootstrap->on_frame(NodeId(2), frame);
   }
   EXPECT_TRUE(cluster.in_flight.empty());
-  EXPECT_EQ(cluster.members[1].begins, 0);
+  EXPECT_EQ(cluster.members[1].clusters_created, 0);
 }
 
 }  // namespace

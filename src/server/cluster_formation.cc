@@ -97,8 +97,8 @@ void ClusterFormation::start_replica(node::RecoveredReplica state) {
 }
 
 void ClusterFormation::create_cluster(NodeId coordinator) {
-  if (!is_empty_ || creating_) return;
-  creating_ = true;
+  if (!is_empty_ || is_creating_cluster_) return;
+  is_creating_cluster_ = true;
   // The generation is persisted before the first entry, so a server with data always knows its generation.
   generation_.begin(coordinator, random_.next());
   storage_.add(
@@ -108,7 +108,7 @@ void ClusterFormation::create_cluster(NodeId coordinator) {
 }
 
 void ClusterFormation::on_storage_result(const node::StorageResult& result) {
-  if (!creating_ || !std::holds_alternative<node::Persisted>(result)) return;
+  if (!is_creating_cluster_ || !std::holds_alternative<node::WritePersisted>(result)) return;
   log_info("cluster_begun", options_.join.empty() ? "created a single-server cluster" : "created a new cluster");
   generation_.mark_has_data();
   start_replica({.recovered = node::Storage::bootstrap_state(kRaftGroup, identity_.node, initial_membership(plan_)),
@@ -119,10 +119,10 @@ void ClusterFormation::on_storage_result(const node::StorageResult& result) {
 
 // A leader treats this empty server as a member. Either the server was just added, or it has lost its disk.
 void ClusterFormation::on_leader_contact(NodeId leader) {
-  if (joining_ || creating_) return;
-  joining_ = true;
+  if (is_joining_cluster_ || is_creating_cluster_) return;
+  is_joining_cluster_ = true;
   loop_.call_at(is_added_ ? loop_.now() : loop_.now() + kJoinDelay, [this, leader] {
-    if (replica_ != nullptr || creating_) return;
+    if (replica_ != nullptr || is_creating_cluster_) return;
     if (is_added_) {
       log_info("joined", "contacted by the leader; joining the cluster");
     } else {
@@ -131,7 +131,7 @@ void ClusterFormation::on_leader_contact(NodeId leader) {
       data_lost_ = true;
     }
     peers_.directory().expect_added_members();
-    generation_.join(leader);
+    generation_.adopt_from_leader(leader);
     node::RecoveredReplica found{.recovered = {.group = kRaftGroup},
                                  .keyspace = std::make_unique<keyspace::Keyspace>()};
     start_replica(std::move(found));
@@ -171,7 +171,7 @@ void ClusterFormation::init(Instant deadline, std::function<void(const Bootstrap
 std::optional<std::string> ClusterFormation::init_failure(const Bootstrap::Outcome& outcome) const {
   // The server that reported an existing cluster may only have lost its data. If that cluster were running, its leader
   // would have contacted this server by now.
-  if (replica_ == nullptr && !joining_) {
+  if (replica_ == nullptr && !is_joining_cluster_) {
     if (is_added_) return "this server waits for the leader of a running cluster: add it with `conclave member add`";
     return fmt::format(
         "no cluster has begun, and none can be created: {} has or has lost the data of an earlier cluster, and there "

@@ -79,8 +79,8 @@ class ClusterFormation {
   const bool is_added_;  // The server was added to a running cluster, so it never creates one.
   bool data_lost_;       // A server that lost its data never takes part in creating a cluster.
   bool is_empty_;
-  bool creating_ = false;
-  bool joining_ = false;
+  bool is_creating_cluster_ = false;
+  bool is_joining_cluster_ = false;
   const node::Replica* replica_ = nullptr;
   Bootstrap bootstrap_;
   Generation generation_;

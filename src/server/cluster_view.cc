@@ -53,10 +53,12 @@ class ViewBuilder {
     const v1::ServerCondition* const condition = inputs_.conditions.condition_of(id);
     if (condition != nullptr) *server.mutable_condition() = *condition;
     const auto link = std::ranges::find(inputs_.links, id, &net::PeerLinkState::id);
-    const auto heard = inputs_.conditions.heard(id);
-    if (heard)
-      server.set_heard_ms(static_cast<uint32_t>(std::min<int64_t>(to_milliseconds(inputs_.now - *heard), UINT32_MAX)));
-    const bool is_silent = condition != nullptr && heard && inputs_.now - *heard > kPeerSilenceTimeout;
+    const auto last_contact_with = inputs_.conditions.last_contact_with(id);
+    if (last_contact_with)
+      server.set_heard_ms(
+          static_cast<uint32_t>(std::min<int64_t>(to_milliseconds(inputs_.now - *last_contact_with), UINT32_MAX)));
+    const bool is_silent =
+        condition != nullptr && last_contact_with && inputs_.now - *last_contact_with > kPeerSilenceTimeout;
     const bool is_linked = link != inputs_.links.end() && (link->connected || link->has_incoming_link);
     server.set_is_down(!is_linked || is_silent);
     if (!is_linked && link != inputs_.links.end()) {

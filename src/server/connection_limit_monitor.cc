@@ -23,11 +23,11 @@ std::optional<std::string> ConnectionLimitMonitor::poll(Instant now, const net::
                                                         const net::PortCounts& peer) {
   if (last_logged_at_ && now < *last_logged_at_ + kLogInterval) return std::nullopt;
   std::string line;
-  add("client", client_, client, line);
-  add("peer", peer_, peer, line);
+  add("client", last_client_counts_, client, line);
+  add("peer", last_peer_counts_, peer, line);
   if (line.empty()) return std::nullopt;
-  client_ = client;
-  peer_ = peer;
+  last_client_counts_ = client;
+  last_peer_counts_ = peer;
   last_logged_at_ = now;
   return line;
 }

@@ -20,8 +20,8 @@ class ConnectionLimitMonitor {
 
  private:
   // The counts at the time of the last report.
-  net::PortCounts client_;
-  net::PortCounts peer_;
+  net::PortCounts last_client_counts_;
+  net::PortCounts last_peer_counts_;
   std::optional<Instant> last_logged_at_;
 };
 

@@ -27,7 +27,7 @@ Result<bool> is_blank(env::Disk& disk) {
 }
 
 // Determines the server's identity, except for the new boot number. It writes nothing.
-Result<Identity> identify(env::Disk& disk, const RequestedIdentity& claim, bool is_blank) {
+Result<Identity> load_or_create_identity(env::Disk& disk, const RequestedIdentity& claim, bool is_blank) {
   const Result<Identity> found = read_identity(disk);
   if (!found) {
     if (found.error().code != ErrorCode::kNotFound) return std::unexpected(found.error());
@@ -62,7 +62,7 @@ Result<DataDirectory> open_data_directory(const std::string& path, env::Clock& c
   ASSIGN_OR_RETURN(directory.generation, read_generation(disk));
   ASSIGN_OR_RETURN(const bool has_nothing, is_blank(disk));
   const bool was_blank = has_nothing && !directory.generation.has_data;
-  ASSIGN_OR_RETURN(directory.identity, identify(disk, claim, was_blank));
+  ASSIGN_OR_RETURN(directory.identity, load_or_create_identity(disk, claim, was_blank));
   directory.identity.boot = next_boot(directory.identity.boot, clock.wall_milliseconds());
   RETURN_IF_ERROR(write_identity(disk, directory.identity));
 

@@ -38,19 +38,19 @@ class Diagnosis {
       if (server.is_down()) {
         report_down_server(server);
       } else if (server.entries_behind() >= kFarBehindEntries) {
-        add(kWarning, "behind",
-            fmt::format("{} is {} entries behind the leader", server.name(), server.entries_behind()),
-            "It catches up automatically. If the number does not fall, its disk is slow or full.");
+        add_finding(kWarning, "behind",
+                    fmt::format("{} is {} entries behind the leader", server.name(), server.entries_behind()),
+                    "It catches up automatically. If the number does not fall, its disk is slow or full.");
       }
       check_server_health(server);
     }
     check_alarms();
     check_builds();
     if (inputs_.held_feature_level) {
-      add(kNote, "feature_level_held",
-          fmt::format("the feature level is held at {}: nothing is written that the build before does not know",
-                      *inputs_.held_feature_level),
-          "Once a rollback is no longer needed: `conclave setting feature-level raise`.");
+      add_finding(kNote, "feature_level_held",
+                  fmt::format("the feature level is held at {}: nothing is written that the build before does not know",
+                              *inputs_.held_feature_level),
+                  "Once a rollback is no longer needed: `conclave setting feature-level raise`.");
     }
     for (const std::string_view severity : {kCritical, kWarning, kNote}) {
       for (const v1::Finding& finding : findings_) {
@@ -60,7 +60,7 @@ class Diagnosis {
   }
 
  private:
-  void add(std::string_view severity, std::string_view name, std::string text, std::string_view what_to_do) {
+  void add_finding(std::string_view severity, std::string_view name, std::string text, std::string_view what_to_do) {
     v1::Finding& finding = findings_.emplace_back();
     finding.set_severity(std::string(severity));
     finding.set_name(std::string(name));
@@ -70,15 +70,15 @@ class Diagnosis {
 
   void check_startup() {
     if (inputs_.waits_for == WaitsFor::kReadmission) {
-      add(kCritical, "data_lost", fmt::format("{} lost its data and waits to be re-admitted", view_.seen_by()),
-          "A majority of its cluster re-admits it automatically. For a single server, use `conclave snapshot "
-          "restore`.");
+      add_finding(kCritical, "data_lost", fmt::format("{} lost its data and waits to be re-admitted", view_.seen_by()),
+                  "A majority of its cluster re-admits it automatically. For a single server, use `conclave snapshot "
+                  "restore`.");
     } else if (inputs_.waits_for == WaitsFor::kAddition) {
-      add(kCritical, "not_added", fmt::format("{} waits for a leader to reach it", view_.seen_by()),
-          "Add it with `conclave member add`, if that was not done yet.");
+      add_finding(kCritical, "not_added", fmt::format("{} waits for a leader to reach it", view_.seen_by()),
+                  "Add it with `conclave member add`, if that was not done yet.");
     } else {
-      add(kCritical, "not_begun", "no cluster has begun: the servers wait for `conclave init`",
-          "Start every server that --join names, then run `conclave init` once.");
+      add_finding(kCritical, "not_begun", "no cluster has begun: the servers wait for `conclave init`",
+                  "Start every server that --join names, then run `conclave init` once.");
     }
   }
 
@@ -98,15 +98,16 @@ class Diagnosis {
     view_.set_has_quorum(inputs_.has_leader && alive >= majority);
     view_.set_failures_tolerated(view_.has_quorum() ? alive - majority : 0);
     if (alive < majority) {
-      add(kCritical, "no_quorum",
-          fmt::format("{} of {} members are down: {}. Nothing can be written", down.size(), view_.voters(),
-                      fmt::join(down, ", ")),
-          "Start them again. If their disks are lost for good: `conclave recover plan`.");
+      add_finding(kCritical, "no_quorum",
+                  fmt::format("{} of {} members are down: {}. Nothing can be written", down.size(), view_.voters(),
+                              fmt::join(down, ", ")),
+                  "Start them again. If their disks are lost for good: `conclave recover plan`.");
     } else if (!inputs_.has_leader) {
-      add(kCritical, "no_leader", "a majority of the members is there, and none of them leads",
-          "An election takes a second or two. If this lasts, check the members' logs for refused connections.");
+      add_finding(kCritical, "no_leader", "a majority of the members is there, and none of them leads",
+                  "An election takes a second or two. If this lasts, check the members' logs for refused connections.");
     } else if (view_.voters() > 2 && view_.failures_tolerated() == 0) {
-      add(kWarning, "no_spare", "one more failure stops the cluster", "Restart or replace the servers that are down.");
+      add_finding(kWarning, "no_spare", "one more failure stops the cluster",
+                  "Restart or replace the servers that are down.");
     }
   }
 
@@ -115,31 +116,32 @@ class Diagnosis {
                                   ? fmt::format("has not been heard for {}", format_period(server.heard_ms() / 1000))
                                   : std::string("was not heard yet");
     const std::string why = server.why_down().empty() ? "" : ": " + server.why_down();
-    add(kWarning, "server_down", fmt::format("{} {}{}", server.name(), since, why),
-        inputs_.waits_for == WaitsFor::kNothing
-            ? "Start it again, or read its log. If it is lost for good: `conclave member replace`."
-            : "Start it, with the same --join as the others.");
+    add_finding(kWarning, "server_down", fmt::format("{} {}{}", server.name(), since, why),
+                inputs_.waits_for == WaitsFor::kNothing
+                    ? "Start it again, or read its log. If it is lost for good: `conclave member replace`."
+                    : "Start it, with the same --join as the others.");
   }
 
   void check_server_health(const v1::ServerStatus& server) {
     const v1::ServerCondition& condition = server.condition();
     if (condition.disk_full()) {
-      add(kWarning, "disk_full", fmt::format("the disk of {} is full", server.name()),
-          "Free some space, and it resumes automatically. The other servers continue meanwhile.");
+      add_finding(kWarning, "disk_full", fmt::format("the disk of {} is full", server.name()),
+                  "Free some space, and it resumes automatically. The other servers continue meanwhile.");
     }
     if (condition.disk_us() >= kSlowDiskUs && !server.is_down()) {
-      add(kWarning, "disk_slow",
-          fmt::format("the disk of {} takes {} ms for a write", server.name(), condition.disk_us() / 1000),
-          "Every write waits for a majority of the disks. Check what else uses this disk.");
+      add_finding(kWarning, "disk_slow",
+                  fmt::format("the disk of {} takes {} ms for a write", server.name(), condition.disk_us() / 1000),
+                  "Every write waits for a majority of the disks. Check what else uses this disk.");
     }
     for (const v1::Certificate& certificate : condition.certificates()) {
       const int64_t left = certificate.ends() - inputs_.wall_seconds;
       constexpr std::string_view kWhatToDo = "Create a new one with `conclave cert issue`, and send the server SIGHUP.";
       if (left <= 0) {
-        add(kCritical, "certificate_expired",
-            fmt::format("{}: the certificate in {} has expired", server.name(), certificate.file()), kWhatToDo);
+        add_finding(kCritical, "certificate_expired",
+                    fmt::format("{}: the certificate in {} has expired", server.name(), certificate.file()), kWhatToDo);
       } else if (left < kCertificateWarningSeconds) {
-        add(kWarning, "certificate_ends",
+        add_finding(
+            kWarning, "certificate_ends",
             fmt::format("{}: the certificate in {} ends in {}", server.name(), certificate.file(), format_period(left)),
             kWhatToDo);
       }
@@ -149,12 +151,12 @@ class Diagnosis {
   void check_alarms() {
     for (const api::Alarm& alarm : inputs_.alarms) {
       if (alarm.kind == api::AlarmKind::kCorrupt) {
-        add(kCritical, "state_differs", "an alarm says that members have different states: nothing is written",
-            "`etcdctl endpoint hashkv --cluster` compares them. Restart the server that differs with an empty "
-            "directory, then run `etcdctl alarm disarm`.");
+        add_finding(kCritical, "state_differs", "an alarm says that members have different states: nothing is written",
+                    "`etcdctl endpoint hashkv --cluster` compares them. Restart the server that differs with an empty "
+                    "directory, then run `etcdctl alarm disarm`.");
       } else {
-        add(kCritical, "quota_used_up", "the quota is used up: what would need more memory is refused",
-            "Delete something, or raise it: `conclave setting quota SIZE`.");
+        add_finding(kCritical, "quota_used_up", "the quota is used up: what would need more memory is refused",
+                    "Delete something, or raise it: `conclave setting quota SIZE`.");
       }
     }
   }
@@ -167,8 +169,8 @@ class Diagnosis {
     if (builds.size() < 2) return;
     std::vector<std::string> parts;
     for (const auto& [build, names] : builds) parts.push_back(fmt::format("{} on {}", build, fmt::join(names, ", ")));
-    add(kNote, "builds_differ", fmt::format("the servers run different builds: {}", fmt::join(parts, "; ")),
-        "Finish the upgrade. New features are enabled once every member supports them.");
+    add_finding(kNote, "builds_differ", fmt::format("the servers run different builds: {}", fmt::join(parts, "; ")),
+                "Finish the upgrade. New features are enabled once every member supports them.");
   }
 
   const DiagnosisInputs& inputs_;

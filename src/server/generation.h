@@ -48,7 +48,7 @@ class Generation {
   // If `coordinator` is unset, this server received it, and uses `random`.
   void begin(NodeId coordinator, uint64_t random);
   // Adopts the leader's generation, because this empty server is about to receive the leader's data.
-  void join(NodeId leader) { set_number(number_of(leader)); }
+  void adopt_from_leader(NodeId leader) { set_number(number_of(leader)); }
   void mark_has_data();
 
   // Must be called before any other frame is sent to the peer.

@@ -18,7 +18,7 @@ namespace {
 struct Servers {
   struct Member {
     BootstrapState state = BootstrapState::kEmpty;
-    GenerationRecord kept;
+    GenerationRecord stored_record;
     std::unique_ptr<Generation> generation;
   };
   std::map<uint64_t, Member> members;
@@ -30,15 +30,15 @@ struct Servers {
   void start(uint64_t id, const GenerationRecord& record, BootstrapState state) {
     Member& member = members[id];
     member.state = state;
-    member.kept = record;
+    member.stored_record = record;
     member.generation = std::make_unique<Generation>(
-        record, Generation::Callbacks{.send =
-                                          [this, id](NodeId to, std::string frame) {
-                                            in_flight_frames.emplace_back(id, to.value(), std::move(frame));
-                                          },
-                                      .peers = [this, id] { return others(id); },
-                                      .state = [&member] { return member.state; },
-                                      .persist = [&member](const GenerationRecord& kept) { member.kept = kept; }});
+        record,
+        Generation::Callbacks{
+            .send = [this, id](NodeId to,
+                               std::string frame) { in_flight_frames.emplace_back(id, to.value(), std::move(frame)); },
+            .peers = [this, id] { return others(id); },
+            .state = [&member] { return member.state; },
+            .persist = [&member](const GenerationRecord& stored_record) { member.stored_record = stored_record; }});
   }
   std::vector<NodeId> others(uint64_t id) const {
     std::vector<NodeId> found;
@@ -83,7 +83,7 @@ TEST(GenerationTest, AllBeginWithOneNumberAndKeepIt) {
   servers.begin(2, 71, {1, 3});
   for (const uint64_t id : {1, 2, 3}) {
     EXPECT_EQ(servers.number(id), 71U) << id;
-    EXPECT_EQ(servers.members[id].kept.number, 71U) << id;
+    EXPECT_EQ(servers.members[id].stored_record.number, 71U) << id;
     for (const NodeId other : servers.others(id)) EXPECT_FALSE(servers.at(id).is_other_generation(other));
   }
 }
@@ -104,7 +104,7 @@ TEST(GenerationTest, AnOldDiskIsOfAnotherGeneration) {
   servers.connect_to_all(3);
   EXPECT_FALSE(servers.at(1).is_other_generation(NodeId(3)));
   EXPECT_EQ(servers.number(3), 0U);
-  servers.at(3).join(NodeId(1));
+  servers.at(3).adopt_from_leader(NodeId(1));
   EXPECT_EQ(servers.number(3), 71U);
 }
 
@@ -146,10 +146,10 @@ TEST(GenerationTest, TheNumberOfDataThatIsGoneIsForgotten) {
   servers.start(1, {.number = 0, .has_data = true}, BootstrapState::kElectionSeen);
   for (const bool joins : {false, true}) {
     servers.start(2, {.number = 0, .has_data = joins}, BootstrapState::kEmpty);
-    servers.members[2].kept.number = 41;  // the stale number that is still in the file
+    servers.members[2].stored_record.number = 41;  // the stale number that is still in the file
     servers.connect_to_all(2);
-    joins ? servers.at(2).join(NodeId(1)) : servers.at(2).begin(NodeId(1), 0);
-    EXPECT_EQ(servers.members[2].kept.number, 0U);
+    joins ? servers.at(2).adopt_from_leader(NodeId(1)) : servers.at(2).begin(NodeId(1), 0);
+    EXPECT_EQ(servers.members[2].stored_record.number, 0U);
   }
 }
 

@@ -52,13 +52,14 @@ bool PeerNetwork::on_frame(Instant now, NodeId from, ByteView frame) {
 
 bool PeerNetwork::sync_with_membership(const Membership& newest, uint64_t records_version) {
   const Membership& applied = directory_.applied_membership();
-  const bool settled = directory_.is_member_with_leader();
-  if (settled == link_inputs_.settled && link_inputs_.records == records_version && newest == link_inputs_.newest &&
-      applied == link_inputs_.applied) {
+  const bool is_member_with_leader = directory_.is_member_with_leader();
+  if (is_member_with_leader == link_inputs_.is_member_with_leader && link_inputs_.records == records_version &&
+      newest == link_inputs_.newest && applied == link_inputs_.applied) {
     return false;
   }
-  link_inputs_ = {.newest = newest, .applied = applied, .records = records_version, .settled = settled};
-  if (settled) directory_.on_leader_known();
+  link_inputs_ = {
+      .newest = newest, .applied = applied, .records = records_version, .is_member_with_leader = is_member_with_leader};
+  if (is_member_with_leader) directory_.on_leader_known();
   links_->set_peers(directory_.peers_to_link());
   for (const net::PeerLinkState& link : links_->states()) {
     if (link.connected) announce_addresses(link.id);
@@ -77,9 +78,10 @@ net::Address PeerNetwork::own_address() const {
 }
 
 void PeerNetwork::announce_addresses(NodeId to) {
-  const bool settled = directory_.is_member_with_leader();
-  links_->send(to, env::Lane::kConsensus,
-               settled ? encode_member_addresses(directory_.peers_to_link()) : encode_own_address(own_address()));
+  const bool is_member_with_leader = directory_.is_member_with_leader();
+  links_->send(
+      to, env::Lane::kConsensus,
+      is_member_with_leader ? encode_member_addresses(directory_.peers_to_link()) : encode_own_address(own_address()));
 }
 
 net::PeerAddress PeerNetwork::address_of(NodeId peer) const {

@@ -56,7 +56,7 @@ class PeerNetwork {
     Membership newest;
     Membership applied;
     uint64_t records = 0;
-    bool settled = false;
+    bool is_member_with_leader = false;
   };
 
   void announce_addresses(NodeId to);

@@ -27,7 +27,7 @@ Status make_empty_directory(const std::string& path) {
 
 // Writes the state as a snapshot, and an empty log that starts after it.
 Status write_directory(env::Disk& disk, const Identity& identity, keyspace::Keyspace& keyspace,
-                       const SnapshotMetadata& mark) {
+                       const SnapshotMetadata& metadata) {
   env::PosixClock clock;
   ASSIGN_OR_RETURN(auto opened, node::Storage::open(disk, clock,
                                                     {.owner = {.cluster = identity.cluster, .node = identity.node},
@@ -38,7 +38,7 @@ Status write_directory(env::Disk& disk, const Identity& identity, keyspace::Keys
     while (opened.storage->has_work()) RETURN_IF_ERROR(opened.storage->work(results));
     return {};
   };
-  RETURN_IF_ERROR(work(node::SnapshotBeginJob{.group = kGroup, .mark = mark}));
+  RETURN_IF_ERROR(work(node::SnapshotBeginJob{.group = kGroup, .metadata = metadata}));
   keyspace::SnapshotReader reader(keyspace);
   for (bool last = false; !last;) {
     node::SnapshotContentJob job{.group = kGroup};
@@ -50,9 +50,9 @@ Status write_directory(env::Disk& disk, const Identity& identity, keyspace::Keys
     return fail(ErrorCode::kNoSpace, "no space for the state");
   }
   wal::Batch batch;
-  batch.install(kGroup, mark);
-  batch.vote(kGroup, {.term = mark.last.term, .incarnation = mark.membership.incarnation_of(identity.node)});
-  batch.commit(kGroup, mark.last.index, {});
+  batch.install(kGroup, metadata);
+  batch.vote(kGroup, {.term = metadata.last.term, .incarnation = metadata.membership.incarnation_of(identity.node)});
+  batch.commit(kGroup, metadata.last.index, {});
   return work(node::PersistJob{.group = kGroup, .sequence = WriteSequence(1), .batch = std::move(batch)});
 }
 
@@ -69,13 +69,13 @@ Result<RebuiltCluster> rebuild_cluster(keyspace::Keyspace& keyspace, const NewSe
   voters.reserve(server.servers.size());
   for (const JoinEntry& each : server.servers) voters.push_back(node_id_of(each.name));
   std::ranges::sort(voters);
-  const SnapshotMetadata mark{.last = {.term = term, .index = old.last.index},
-                              .membership = Membership::of_voters(voters)};
+  const SnapshotMetadata metadata{.last = {.term = term, .index = old.last.index},
+                                  .membership = Membership::of_voters(voters)};
   begun.cluster = cluster_id_of(server.servers, old.cluster, old.last);
   const Identity identity{.cluster = begun.cluster, .node = node_id_of(server.name), .name = server.name};
   RETURN_IF_ERROR(make_empty_directory(server.data));
   ASSIGN_OR_RETURN(const auto disk, env::PosixDisk::open_directory(server.data));
-  RETURN_IF_ERROR(write_directory(*disk, identity, keyspace, mark));
+  RETURN_IF_ERROR(write_directory(*disk, identity, keyspace, metadata));
   // The identity is written last, because it marks the directory as complete.
   RETURN_IF_ERROR(write_identity(*disk, identity));
   return begun;

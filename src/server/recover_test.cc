@@ -19,7 +19,7 @@ namespace conclave::server {
 namespace {
 
 constexpr GroupId kGroup{1};
-constexpr ClusterId kOld{77};
+constexpr ClusterId kOldCluster{77};
 
 class RecoverTest : public testing::Test {
  protected:
@@ -39,7 +39,7 @@ class RecoverTest : public testing::Test {
   }
 
   // Creates a data directory whose log has exactly `puts` writes.
-  std::string make(const std::string& name, uint64_t puts, uint64_t term = 3, ClusterId cluster = kOld) {
+  std::string make(const std::string& name, uint64_t puts, uint64_t term = 3, ClusterId cluster = kOldCluster) {
     const std::string path = root_ + "/" + name;
     std::filesystem::create_directory(path);
     const auto disk = env::PosixDisk::open_directory(path).value();
@@ -113,7 +113,7 @@ TEST_F(RecoverTest, ANewClusterHasTheStateFarAboveTheOldRevisions) {
   const RebuiltCluster a = recover(options(from, "a")).value();
   const RebuiltCluster b = recover(options(from, "b")).value();
   EXPECT_EQ(a.cluster, b.cluster);
-  EXPECT_NE(a.cluster, kOld);
+  EXPECT_NE(a.cluster, kOldCluster);
   EXPECT_NE(a.cluster, cluster_id_of(parse_join(options(from, "a").join).value()));
   EXPECT_EQ(a.revision_before, 6);
   EXPECT_EQ(a.revision, 6 + kRevisionGap);

@@ -4,18 +4,18 @@
 
 namespace conclave::server {
 
-void RoundTrips::send_frame(NodeId to, Kind kind, uint64_t number) {
+void RoundTrips::send_frame(NodeId to, Kind kind, uint64_t ping_number) {
   std::string frame(1, kPingFrame);
   ByteWriter writer(frame);
   writer.fixed(static_cast<uint8_t>(kind));
-  writer.fixed(number);
+  writer.fixed(ping_number);
   send_(to, std::move(frame));
 }
 
 void RoundTrips::send_ping(Instant now, NodeId id, Peer& peer) {
   peer.pinged_at = now;
-  peer.number = ++last_ping_number_;
-  send_frame(id, Kind::kPing, peer.number);
+  peer.ping_number = ++last_ping_number_;
+  send_frame(id, Kind::kPing, peer.ping_number);
 }
 
 void RoundTrips::on_link_up(Instant now, NodeId peer) {
@@ -26,17 +26,17 @@ void RoundTrips::on_frame(Instant now, NodeId from, ByteView frame) {
   ByteReader reader(frame);
   (void)reader.fixed<uint8_t>();
   const auto kind = static_cast<Kind>(reader.fixed<uint8_t>());
-  const auto number = reader.fixed<uint64_t>();
-  if (!reader.finished() || number == 0) return;
+  const auto ping_number = reader.fixed<uint64_t>();
+  if (!reader.finished() || ping_number == 0) return;
   if (kind == Kind::kPing) {
-    send_frame(from, Kind::kPong, number);
+    send_frame(from, Kind::kPong, ping_number);
     return;
   }
   const auto found = peers_.find(from);
-  if (kind != Kind::kPong || found == peers_.end() || found->second.number != number) return;
+  if (kind != Kind::kPong || found == peers_.end() || found->second.ping_number != ping_number) return;
   Peer& peer = found->second;
-  peer.number = 0;
-  peer.times.count(now - *peer.pinged_at);
+  peer.ping_number = 0;
+  peer.histogram.count(now - *peer.pinged_at);
 }
 
 void RoundTrips::poll(Instant now, std::span<const net::PeerLinkState> links) {
@@ -53,7 +53,7 @@ void RoundTrips::poll(Instant now, std::span<const net::PeerLinkState> links) {
 std::vector<api::RoundTripMetrics> RoundTrips::metrics() const {
   std::vector<api::RoundTripMetrics> all;
   for (const auto& [id, peer] : peers_) {
-    all.push_back(peer.times);
+    all.push_back(peer.histogram);
     all.back().peer = id;
   }
   return all;

@@ -43,11 +43,11 @@ class RoundTrips {
   enum class Kind : uint8_t { kPing = 1, kPong = 2 };
   struct Peer {
     std::optional<Instant> pinged_at;
-    uint64_t number = 0;  // the number of the outstanding ping
-    api::RoundTripMetrics times;
+    uint64_t ping_number = 0;  // the number of the outstanding ping
+    api::RoundTripMetrics histogram;
   };
   void send_ping(Instant now, NodeId id, Peer& peer);
-  void send_frame(NodeId to, Kind kind, uint64_t number);
+  void send_frame(NodeId to, Kind kind, uint64_t ping_number);
 
   uint64_t last_ping_number_;
   Send send_;

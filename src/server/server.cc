@@ -78,7 +78,7 @@ class ServerProcess final : public Server,
   [[nodiscard]] ReadyInfo info() const override;
   void run() override;
   void stop() override;
-  void reload(const Reload& reload) override;
+  void reload(const ReloadableSettings& reload) override;
 
  private:
   // env::NetworkReceiver
@@ -89,7 +89,7 @@ class ServerProcess final : public Server,
   void store(node::StorageJob job) override { storage_->add(std::move(job)); }
   void send(NodeId to, env::Lane lane, std::string frame) override { peers_->links().send(to, lane, std::move(frame)); }
   void on_diverged(LogIndex index) override;
-  void on_outdated(uint64_t level) override;
+  void on_unsupported_feature_level(uint64_t level) override;
   // net::Service
   std::unique_ptr<net::CallHandler> open(net::ServerCall& call) override;
   std::unique_ptr<net::HttpHandler> open_http(const net::HttpRequest& request, net::HttpResponder& answer) override {
@@ -222,7 +222,7 @@ ReadyInfo ServerProcess::info() const {
           .client = {.host = options_.client_listen.host, .port = ports_.client_port().port()},
           .peer = {.host = plan_.peer_listen.host, .port = peers_->links().port()},
           .cluster = identity().cluster,
-          .alone = options_.join.empty() && !formation_->has_recorded_peers(),
+          .is_single_node = options_.join.empty() && !formation_->has_recorded_peers(),
           .waiting = formation_->is_waiting()};
 }
 
@@ -271,7 +271,7 @@ api::ServiceOptions ServerProcess::service_options() {
   api.build_version = build_version();
   api.build_commit = build_commit();
   api.status = fetch_status_;
-  api.on_forced_action = log_decision;
+  api.on_forced_action = log_forced_action;
   api.access.audit = log_audit;
   api.access.run_in_background = std::bind_front(&BackgroundThread::run, &background_);
   api.disk = [this] { return storage_->metrics(clock_.now()); };
@@ -485,7 +485,7 @@ void ServerProcess::on_diverged(LogIndex index) {
 }
 
 // No data is lost by exiting. A newer build can continue from the same directory.
-void ServerProcess::on_outdated(uint64_t level) {
+void ServerProcess::on_unsupported_feature_level(uint64_t level) {
   log_error("outdated",
             "this build does not know the cluster's feature level; exiting. Start this server with the version that "
             "the others run",
@@ -542,7 +542,7 @@ void ServerProcess::stop() {
   });
 }
 
-void ServerProcess::reload(const Reload& reload) {
+void ServerProcess::reload(const ReloadableSettings& reload) {
   // Read the files on the caller's thread, so that the event loop never blocks on them.
   Result<TlsContexts> loaded = load_tls(options_, plan_.servers.size() > 1 || formation_->has_recorded_peers());
   if (!loaded) {

@@ -74,12 +74,12 @@ struct ReadyInfo {
   Address client;
   Address peer;
   ClusterId cluster;
-  bool alone = false;    // a single-node cluster
+  bool is_single_node = false;
   bool waiting = false;  // The server waits for `conclave init` or for a leader.
 };
 
 // The settings that can be changed while the server runs.
-struct Reload {
+struct ReloadableSettings {
   LogLevel log_level = LogLevel::kInfo;
   // The names of changed settings that need a restart. They are only logged.
   std::vector<std::string> needs_restart;
@@ -99,7 +99,7 @@ class Server {
   virtual void stop() = 0;
   // Rereads certificates, keys and CAs for new connections, and applies `reload`. If any file is invalid, nothing
   // changes and an error is logged. Safe to call from any thread.
-  virtual void reload(const Reload& reload) = 0;
+  virtual void reload(const ReloadableSettings& reload) = 0;
 };
 
 }  // namespace conclave::server

@@ -7,11 +7,11 @@ namespace {
 
 constexpr uint64_t kBytesMax = 4096;
 
-std::string spare_name(std::string_view name) {
+std::string temporary_name(std::string_view name) {
   return std::string(name) + ".new";
 }
 
-Status fill(env::File& file, std::string_view text) {
+Status write_contents(env::File& file, std::string_view text) {
   RETURN_IF_ERROR(file.write(0, text));
   RETURN_IF_ERROR(file.resize(text.size()));
   return file.sync();
@@ -19,8 +19,8 @@ Status fill(env::File& file, std::string_view text) {
 
 // Reserves disk space for the next write of the file. A failure is ignored, because it only loses the reservation.
 void create_spare_file(env::Disk& disk, std::string_view name, std::string_view text) {
-  const auto file = disk.open(spare_name(name), {.mode = env::OpenMode::kCreate});
-  if (file && !fill(**file, text)) (void)disk.remove(spare_name(name));
+  const auto file = disk.open(temporary_name(name), {.mode = env::OpenMode::kCreate});
+  if (file && !write_contents(**file, text)) (void)disk.remove(temporary_name(name));
 }
 
 }  // namespace
@@ -35,14 +35,14 @@ Result<std::string> read_small_file(env::Disk& disk, std::string_view name) {
 }
 
 Status write_small_file(env::Disk& disk, std::string_view name, std::string_view text) {
-  auto file = disk.open(spare_name(name), {.mode = env::OpenMode::kWrite});
+  auto file = disk.open(temporary_name(name), {.mode = env::OpenMode::kWrite});
   if (!file && file.error().code == ErrorCode::kNotFound) {
-    file = disk.open(spare_name(name), {.mode = env::OpenMode::kCreate});
+    file = disk.open(temporary_name(name), {.mode = env::OpenMode::kCreate});
   }
   if (!file) return std::unexpected(std::move(file).error());
-  RETURN_IF_ERROR(fill(**file, text));
+  RETURN_IF_ERROR(write_contents(**file, text));
   file->reset();
-  RETURN_IF_ERROR(disk.rename(spare_name(name), name));
+  RETURN_IF_ERROR(disk.rename(temporary_name(name), name));
   RETURN_IF_ERROR(disk.sync_directory(""));
   create_spare_file(disk, name, text);
   return {};

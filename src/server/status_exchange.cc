@@ -71,7 +71,7 @@ const v1::ServerCondition* StatusExchange::condition_of(NodeId peer) const {
   return found == conditions_.end() ? nullptr : &found->second;
 }
 
-std::optional<Instant> StatusExchange::heard(NodeId peer) const {
+std::optional<Instant> StatusExchange::last_contact_with(NodeId peer) const {
   const auto found = last_contact_.find(peer);
   return found == last_contact_.end() ? std::nullopt : std::optional(found->second);
 }

@@ -48,7 +48,7 @@ class StatusExchange {
   void request_leader_view(Instant now, NodeId leader, ViewCallback done);
 
   [[nodiscard]] const v1::ServerCondition* condition_of(NodeId peer) const;
-  [[nodiscard]] std::optional<Instant> heard(NodeId peer) const;
+  [[nodiscard]] std::optional<Instant> last_contact_with(NodeId peer) const;
 
  private:
   enum class Kind : uint8_t { kCondition = 1, kViewRequest = 2, kViewResponse = 3 };

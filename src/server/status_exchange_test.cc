@@ -57,7 +57,7 @@ TEST(StatusExchangeTest, BroadcastsEverySecond) {
   pair.deliver();
   ASSERT_NE(pair.a.condition_of(kB), nullptr);
   EXPECT_EQ(pair.a.condition_of(kB)->build(), "b's");
-  EXPECT_EQ(pair.a.heard(kB), pair.now);
+  EXPECT_EQ(pair.a.last_contact_with(kB), pair.now);
   EXPECT_EQ(pair.a.condition_of(kA), nullptr);
   pair.poll_a();
   pair.now += milliseconds(500);
@@ -110,7 +110,7 @@ TEST(StatusExchangeTest, MalformedFramesAreIgnored) {
     pair.a.on_frame(pair.now, kB, odd);
   }
   EXPECT_EQ(pair.a.condition_of(kB), nullptr);
-  EXPECT_FALSE(pair.a.heard(kB));
+  EXPECT_FALSE(pair.a.last_contact_with(kB));
   EXPECT_TRUE(pair.sent_frames.empty());
 }
 

@@ -63,7 +63,7 @@ TEST(StorageThreads, NoWriteWaitsForASnapshot) {
     std::vector<std::string> done;
     StorageThreads threads(std::move(opened->storage), loop, [&](const std::vector<node::StorageResult>& results) {
       for (const node::StorageResult& result : results) {
-        if (std::holds_alternative<node::Persisted>(result)) {
+        if (std::holds_alternative<node::WritePersisted>(result)) {
           done.emplace_back("written");
           disk.release();
         }
@@ -76,7 +76,7 @@ TEST(StorageThreads, NoWriteWaitsForASnapshot) {
     const std::array ids = {NodeId(1)};
     const Membership membership = Membership::of_voters(ids);
     threads.add(node::SnapshotBeginJob{
-        .group = kGroup, .mark = {.last = {.term = Term(1), .index = LogIndex(1)}, .membership = membership}});
+        .group = kGroup, .metadata = {.last = {.term = Term(1), .index = LogIndex(1)}, .membership = membership}});
     threads.add(node::SnapshotContentJob{.group = kGroup, .content = "state", .last = true});
     threads.submit();
     threads.add(node::PersistJob{.group = kGroup,

@@ -50,8 +50,8 @@ std::vector<net::PeerLinkState> UnreachablePeerTracker::poll(Instant now,
   for (const net::PeerLinkState& link : links) {
     if (link.connected) continue;
     const auto before = outages_.find(link.id);
-    Outage& now_unmet = connect_error[link.id] = before == outages_.end() ? Outage{.since = now} : before->second;
-    if (now_unmet.is_reported || now - now_unmet.since < kUnreachableLogDelay) continue;
+    Outage& now_unmet = connect_error[link.id] = before == outages_.end() ? Outage{.started_at = now} : before->second;
+    if (now_unmet.is_reported || now - now_unmet.started_at < kUnreachableLogDelay) continue;
     now_unmet.is_reported = true;
     due.push_back(link);
   }
@@ -69,11 +69,11 @@ LostPeerTracker::Changes LostPeerTracker::poll(Instant now, const std::vector<ne
     if (!link.connected && link.breaks == 0 && !outages_.contains(link.id)) continue;
     std::optional<Outage>& lost = outages_[link.id];
     if (link.connected) {
-      if (lost && lost->is_reported) changes.reconnected.emplace_back(link.id, now - lost->since);
+      if (lost && lost->is_reported) changes.reconnected.emplace_back(link.id, now - lost->started_at);
       lost.reset();
     } else if (!lost) {
-      lost = Outage{.since = now};
-    } else if (!lost->is_reported && now - lost->since >= kDisconnectLogDelay) {
+      lost = Outage{.started_at = now};
+    } else if (!lost->is_reported && now - lost->started_at >= kDisconnectLogDelay) {
       lost->is_reported = true;
       changes.lost.push_back(link.id);
     }

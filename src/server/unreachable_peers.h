@@ -26,7 +26,7 @@ class UnreachablePeerTracker {
 
  private:
   struct Outage {
-    Instant since;
+    Instant started_at;
     bool is_reported = false;
   };
   std::map<NodeId, Outage> outages_;
@@ -45,7 +45,7 @@ class LostPeerTracker {
 
  private:
   struct Outage {
-    Instant since;
+    Instant started_at;
     bool is_reported = false;
   };
   std::map<NodeId, std::optional<Outage>> outages_;  // every peer that was ever connected; nullopt while its link is up

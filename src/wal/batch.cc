@@ -78,18 +78,18 @@ void Batch::vote(GroupId group, const Vote& vote) {
   operation.promises = vote.promises;
 }
 
-void Batch::snapshot(GroupId group, const SnapshotMetadata& mark) {
+void Batch::snapshot(GroupId group, const SnapshotMetadata& metadata) {
   std::string membership;
-  mark.membership.encode(membership);
+  metadata.membership.encode(membership);
   Operation& operation = add(ChangeKind::kSnapshot, group);
-  operation.index = mark.last.index;
-  operation.term = mark.last.term;
+  operation.index = metadata.last.index;
+  operation.term = metadata.last.term;
   operation.payload = SharedBytes::copy_of(membership);
   bytes_ += 2 * membership.size();
 }
 
-void Batch::install(GroupId group, const SnapshotMetadata& mark) {
-  snapshot(group, mark);
+void Batch::install(GroupId group, const SnapshotMetadata& metadata) {
+  snapshot(group, metadata);
   operations_.back().kind = ChangeKind::kInstall;
 }
 

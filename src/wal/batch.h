@@ -60,9 +60,9 @@ class Batch {
   void truncate(GroupId group, LogIndex from);
   void vote(GroupId group, const Vote& vote);
   // Records a local snapshot whose file is already durable. Entries are kept until release().
-  void snapshot(GroupId group, const SnapshotMetadata& mark);
+  void snapshot(GroupId group, const SnapshotMetadata& metadata);
   // Replaces the group's whole log with a snapshot from a peer, whose file is already durable.
-  void install(GroupId group, const SnapshotMetadata& mark);
+  void install(GroupId group, const SnapshotMetadata& metadata);
   // Allows the entries up to `through` to be discarded. The older retained snapshot must cover them.
   void release(GroupId group, LogIndex through);
   // Records the commit index and up to kWatermarksMax watermarks. An empty list keeps the previous watermarks.

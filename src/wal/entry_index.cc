@@ -10,33 +10,33 @@ void EntryIndex::append(LogIndex first, uint64_t count, const BatchLocation& loc
 }
 
 void EntryIndex::fill(LogIndex index, const BatchLocation& location) {
-  fills_[index] = location;
+  repaired_entries_[index] = location;
 }
 
 void EntryIndex::truncate(LogIndex from) {
   while (!runs_.empty() && runs_.back().first >= from) runs_.pop_back();
   if (!runs_.empty()) runs_.back().count = std::min(runs_.back().count, from - runs_.back().first);
-  fills_.erase(fills_.lower_bound(from), fills_.end());
+  repaired_entries_.erase(repaired_entries_.lower_bound(from), repaired_entries_.end());
 }
 
 void EntryIndex::release(LogIndex through) {
   while (!runs_.empty() && runs_.front().first + runs_.front().count <= through.next()) runs_.pop_front();
-  fills_.erase(fills_.begin(), fills_.upper_bound(through));
+  repaired_entries_.erase(repaired_entries_.begin(), repaired_entries_.upper_bound(through));
 }
 
 void EntryIndex::clear() {
   runs_.clear();
-  fills_.clear();
+  repaired_entries_.clear();
 }
 
 void EntryIndex::join(EntryIndex&& behind) {
   runs_.insert(runs_.end(), behind.runs_.begin(), behind.runs_.end());
-  fills_.merge(behind.fills_);
+  repaired_entries_.merge(behind.repaired_entries_);
   behind.clear();
 }
 
 std::optional<BatchLocation> EntryIndex::find(LogIndex index) const {
-  if (const auto filled = fills_.find(index); filled != fills_.end()) return filled->second;
+  if (const auto filled = repaired_entries_.find(index); filled != repaired_entries_.end()) return filled->second;
   const auto after = std::ranges::upper_bound(runs_, index, {}, &Run::first);
   if (after == runs_.begin()) return std::nullopt;
   const Run& run = *std::prev(after);
@@ -47,7 +47,7 @@ std::optional<BatchLocation> EntryIndex::find(LogIndex index) const {
 std::optional<uint64_t> EntryIndex::oldest_sequence() const {
   std::optional<uint64_t> oldest;
   if (!runs_.empty()) oldest = runs_.front().location.sequence;
-  for (const auto& [index, location] : fills_)
+  for (const auto& [index, location] : repaired_entries_)
     oldest = oldest ? std::min(*oldest, location.sequence) : location.sequence;
   return oldest;
 }

@@ -40,7 +40,7 @@ class EntryIndex {
     BatchLocation location;
   };
   std::deque<Run> runs_;  // sorted and non-overlapping
-  std::map<LogIndex, BatchLocation> fills_;
+  std::map<LogIndex, BatchLocation> repaired_entries_;
 };
 
 }  // namespace conclave::wal

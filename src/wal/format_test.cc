@@ -97,7 +97,7 @@ TEST(Head, RoundTrips) {
   GroupState state;
   state.group = GroupId(3);
   state.vote = {.term = Term(9), .candidate = NodeId(2), .incarnation = Incarnation(1), .promises = true};
-  state.mark = {.term = Term(4), .index = LogIndex(40)};
+  state.snapshot_last = {.term = Term(4), .index = LogIndex(40)};
   state.released = LogIndex(30);
   state.last = {.term = Term(8), .index = LogIndex(90)};
   state.commit = LogIndex(88);

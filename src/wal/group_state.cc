@@ -21,7 +21,7 @@ void GroupState::extend(LogIndex first, uint64_t count, Term term) {
 }
 
 Term GroupState::term_at(LogIndex index) const {
-  if (index == mark.index) return mark.term;
+  if (index == snapshot_last.index) return snapshot_last.term;
   if (index > last.index) return {};
   const auto after = std::ranges::upper_bound(terms, index, {}, &TermRow::first);
   return after == terms.begin() ? Term() : std::prev(after)->term;
@@ -29,7 +29,7 @@ Term GroupState::term_at(LogIndex index) const {
 
 bool GroupState::includes_position(const Position& snapshot) const {
   if (snapshot.index > last.index) return false;
-  return snapshot.index <= std::max(mark.index, commit) || term_at(snapshot.index) == snapshot.term;
+  return snapshot.index <= std::max(snapshot_last.index, commit) || term_at(snapshot.index) == snapshot.term;
 }
 
 void GroupState::mark_uncertain(Certainty why) {
@@ -63,14 +63,14 @@ void GroupState::apply(const Change& change) {
       }
       return;
     case ChangeKind::kSnapshot:
-      mark = {.term = change.term, .index = change.index};
+      snapshot_last = {.term = change.term, .index = change.index};
       membership.assign(change.bytes);
       return;
     case ChangeKind::kInstall:
-      mark = {.term = change.term, .index = change.index};
+      snapshot_last = {.term = change.term, .index = change.index};
       membership.assign(change.bytes);
       terms.assign(1, {.first = change.index, .term = change.term});
-      last = mark;
+      last = snapshot_last;
       released = change.index;
       commit = std::max(commit, change.index);
       return;

@@ -41,9 +41,9 @@ struct Change {
 struct GroupState {
   GroupId group;
   Vote vote;
-  Position mark;      // the position of the newest snapshot
-  LogIndex released;  // entries up to this index are no longer retained
-  Position last;      // the last log position, including holes
+  Position snapshot_last;  // the position of the newest snapshot
+  LogIndex released;       // entries up to this index are no longer retained
+  Position last;           // the last log position, including holes
   LogIndex commit;
   std::vector<TermRow> terms;    // sorted; the first row may start before `released`
   bool terms_truncated = false;  // true if older rows were omitted

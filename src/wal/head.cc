@@ -41,7 +41,7 @@ void encode_group(ByteWriter& writer, const GroupState& state, bool base) {
   writer.varint(state.vote.candidate.value());
   writer.varint(state.vote.incarnation.value());
   writer.fixed<uint8_t>(state.vote.promises ? 1 : 0);
-  encode_position(writer, state.mark);
+  encode_position(writer, state.snapshot_last);
   writer.varint(state.released.value());
   encode_position(writer, state.last);
   writer.varint(state.commit.value());
@@ -74,7 +74,7 @@ GroupState decode_group(ByteReader& reader, bool base) {
   state.vote.candidate = NodeId(reader.varint());
   state.vote.incarnation = Incarnation(reader.varint());
   state.vote.promises = read_flag(reader);
-  state.mark = decode_position(reader);
+  state.snapshot_last = decode_position(reader);
   state.released = LogIndex(read_bounded_number(reader));
   state.last = decode_position(reader);
   state.commit = LogIndex(read_bounded_number(reader));

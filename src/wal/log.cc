@@ -126,12 +126,12 @@ Status Log::write(const Batch& batch) {
   return fail_if_fatal(write_operations(batch.operations(), batch.urgency(), false));
 }
 
-Status Log::idle_mark() {
+Status Log::write_idle_mark() {
   if (failed_) return fail(ErrorCode::kIo, "the log accepts no writes after an earlier failure: {}", failure_);
-  return last_batch_confirmed_ ? Status() : fail_if_fatal(write_idle_mark());
+  return last_batch_confirmed_ ? Status() : fail_if_fatal(write_empty_batch());
 }
 
-Status Log::write_idle_mark() {
+Status Log::write_empty_batch() {
   if (uint64_t{next_sector_} * kSectorBytes + kBlockBytes > manifest_.segment_bytes) {
     // The idle mark does not fit. Sealing the segment also proves that the last write completed.
     Status rolled = roll_segment(Urgency::kUrgent);
@@ -202,7 +202,7 @@ Status Log::recycle_segments(std::span<const uint32_t> slots) {
   return {};
 }
 
-Status Log::release_now() {
+Status Log::recycle_released_segments() {
   Manifest manifest = manifest_;
   const std::vector<uint32_t> slots = drop_released_segments(manifest, next_sector_ > 0);
   if (slots.empty()) return {};
@@ -220,7 +220,7 @@ Status Log::begin_segment(uint32_t slot) {
 
 Status Log::roll_segment(Urgency urgency) {
   ASSERT_CMP(next_sector_, >, 0U);
-  if (needs_spare_segments()) RETURN_IF_ERROR(release_now());
+  if (needs_spare_segments()) RETURN_IF_ERROR(recycle_released_segments());
   while (needs_spare_segments()) {
     Status made = create_spare_segment();
     if (!made && made.error().code == ErrorCode::kNoSpace) break;
@@ -274,7 +274,7 @@ Status Log::create_spare_segment() {
 
 Status Log::reclaim() {
   if (failed_) return fail(ErrorCode::kIo, "the log accepts no writes after an earlier failure: {}", failure_);
-  if (needs_spare_segments()) RETURN_IF_ERROR(fail_if_fatal(release_now()));
+  if (needs_spare_segments()) RETURN_IF_ERROR(fail_if_fatal(recycle_released_segments()));
   if (!needs_spare_segments()) full_ = false;
   return {};
 }

@@ -95,7 +95,7 @@ class Log {
   // can be retried, or with kInvalidArgument, which means that the batch exceeds a segment.
   [[nodiscard]] Status write(const Batch& batch);
   // Writes an empty batch, which proves to recovery that the previous write completed. Call it after 20 ms of idleness.
-  [[nodiscard]] Status idle_mark();
+  [[nodiscard]] Status write_idle_mark();
   // Returns true if nothing on disk proves yet that the last write completed.
   [[nodiscard]] bool wants_idle_mark() const { return !last_batch_confirmed_ && !failed_; }
 
@@ -139,14 +139,14 @@ class Log {
   // Writing, defined in log.cc.
   Status fail_permanently(Error error);
   Status fail_if_fatal(Status status);
-  Status write_idle_mark();
+  Status write_empty_batch();
   Status write_operations(std::span<const Operation> operations, Urgency urgency, bool idle);
   void begin_head(bool idle);
   void index_batch(const BatchLocation& location);
   Result<std::unique_ptr<env::File>> open_for_writing(uint32_t slot);
   Status roll_segment(Urgency urgency);
   std::vector<uint32_t> drop_released_segments(Manifest& manifest, bool newest_has_base) const;
-  Status release_now();
+  Status recycle_released_segments();
   Status recycle_segments(std::span<const uint32_t> slots);
   Status commit_manifest(Manifest manifest);
   [[nodiscard]] bool needs_spare_segments() const { return spare_slots_.size() <= options_.reserve_segments; }

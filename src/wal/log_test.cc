@@ -55,7 +55,7 @@ TEST_F(LogTest, WhatWasWrittenIsThereAgain) {
                                                        .last = {.term = Term(2), .index = LogIndex(1)}}};
     batch.commit(kGroup, LogIndex(1), watermarks);
     ASSERT_TRUE(opened->log->write(batch));
-    ASSERT_TRUE(opened->log->idle_mark());
+    ASSERT_TRUE(opened->log->write_idle_mark());
   }
   auto opened = open();
   ASSERT_TRUE(opened) << opened.error().message;

@@ -139,7 +139,7 @@ Result<Manifest> decode_manifest(ByteView bytes) {
 Result<ManifestReadResult> read_manifests(env::Disk& disk) {
   ManifestReadResult finding;
   for (const std::string_view path : kPaths) {
-    finding.second_damaged = true;  // cleared below if this copy is intact
+    finding.second_copy_damaged = true;  // cleared below if this copy is intact
     auto bytes = read_file(disk, path);
     if (!bytes) {
       const ErrorCode code = bytes.error().code;
@@ -162,7 +162,7 @@ Result<ManifestReadResult> read_manifests(env::Disk& disk) {
       finding.damage.push_back(fmt::format("{}: {}", path, manifest.error().message));
       continue;
     }
-    finding.second_damaged = false;
+    finding.second_copy_damaged = false;
     if (!finding.valid || manifest->generation > finding.manifest.generation) {
       if (finding.valid) {
         REACHED(wal_manifest_second_is_newer);

@@ -57,9 +57,9 @@ void encode_manifest(const Manifest& manifest, std::string& out);
 [[nodiscard]] Result<Manifest> decode_manifest(ByteView bytes);
 
 struct ManifestReadResult {
-  bool present = false;         // at least one of the two files exists
-  bool valid = false;           // at least one file is intact; `manifest` is the newest intact copy
-  bool second_damaged = false;  // the second copy is unreadable, so it must be overwritten first
+  bool present = false;              // at least one of the two files exists
+  bool valid = false;                // at least one file is intact; `manifest` is the newest intact copy
+  bool second_copy_damaged = false;  // the second copy is unreadable, so it must be overwritten first
   Manifest manifest;
   std::vector<std::string> damage;  // human-readable descriptions
 };

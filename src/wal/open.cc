@@ -143,7 +143,7 @@ Status Log::recover(Recovery& recovery) {
   }
   manifest_ = std::move(found.manifest);
   RETURN_IF_ERROR(sync_recovered_files(
-      disk_, manifest_, found.second_damaged ? ManifestOrder::kSecondCopyFirst : ManifestOrder::kFirstCopyFirst));
+      disk_, manifest_, found.second_copy_damaged ? ManifestOrder::kSecondCopyFirst : ManifestOrder::kFirstCopyFirst));
   bool manifest_lost = false;
   uint64_t highest_number = 0;
   RETURN_IF_ERROR(find_spare_segments(manifest_lost, highest_number));

@@ -95,7 +95,7 @@ bool Replay::charge_holes_to_lost_bytes(LogIndex from, LogIndex to) {
   return true;
 }
 
-void Replay::add_holes(ReplayedGroup& group, LogIndex from, LogIndex to) {
+void Replay::append_holes_if_plausible(ReplayedGroup& group, LogIndex from, LogIndex to) {
   if (to < from) return;
   if (!charge_holes_to_lost_bytes(from, to)) {
     if (status_) {
@@ -113,12 +113,12 @@ void Replay::append_holes(ReplayedGroup& group, LogIndex from, LogIndex to) {
   group.index.append(from, to - from + 1, {.sequence = lost_sequence_});
   for (LogIndex index = from; index <= to; ++index) {
     const Term term = group.state.term_at(index);
-    put(group, Entry{.index = index, .term = term, .type = EntryType::kHole},
-        Hole{.group = group.state.group, .index = index, .term = term});
+    store_entry(group, Entry{.index = index, .term = term, .type = EntryType::kHole},
+                Hole{.group = group.state.group, .index = index, .term = term});
   }
 }
 
-void Replay::put(ReplayedGroup& group, Entry entry, const std::optional<Hole>& hole) {
+void Replay::store_entry(ReplayedGroup& group, Entry entry, const std::optional<Hole>& hole) {
   const LogIndex index = entry.index;
   if (group.entries.empty()) group.start = index;
   if (index != group.start + group.entries.size()) {
@@ -169,13 +169,13 @@ void Replay::reconcile(const GroupState& reported, bool base) {
       // This is the oldest retained segment. Earlier entries were released, or finish() will report them as lost.
       ours.start = reported.last.index.next();
     } else {
-      state.mark = reported.mark;
-      add_holes(ours, match.next(), reported.last.index);
+      state.snapshot_last = reported.snapshot_last;
+      append_holes_if_plausible(ours, match.next(), reported.last.index);
     }
   }
-  if (state.mark != reported.mark && !base) state.membership.clear();
+  if (state.snapshot_last != reported.snapshot_last && !base) state.membership.clear();
   state.vote = reported.vote;
-  state.mark = reported.mark;
+  state.snapshot_last = reported.snapshot_last;
   state.released = reported.released;
   state.commit = reported.commit;
   state.certainty = reported.certainty;
@@ -222,7 +222,7 @@ void Replay::replay_records(const Change& change, BatchBody& body, uint32_t& ord
     if (change.index > missing) {
       // This happens only after a gap for which no directory listed this group.
       REACHED(wal_entries_behind_untold_gap);
-      add_holes(ours, missing, change.index.prev());
+      append_holes_if_plausible(ours, missing, change.index.prev());
     }
     ours.state.apply(change);
     ours.index.append(change.index, change.count, location);
@@ -243,7 +243,7 @@ void Replay::replay_records(const Change& change, BatchBody& body, uint32_t& ord
       hole->type = record->header.type;
     }
     if (!filling) {
-      put(ours, std::move(entry), hole);
+      store_entry(ours, std::move(entry), hole);
       continue;
     }
     const bool here = index >= ours.start && index - ours.start < ours.entries.size();
@@ -376,7 +376,7 @@ Recovered to_recovered(ReplayedGroup& group, std::span<const IntactSnapshot> sna
   recovered.group = group.state.group;
   recovered.certainty = group.state.certainty;
   recovered.vote = group.state.vote;
-  recovered.snapshot.last = group.state.mark;
+  recovered.snapshot.last = group.state.snapshot_last;
   if (!group.state.membership.empty()) {
     if (auto membership = Membership::decode(group.state.membership)) recovered.snapshot.membership = *membership;
   }

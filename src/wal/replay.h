@@ -87,8 +87,8 @@ class Replay final : public ScanVisitor {
   void apply(const Change& change);
   void replay_records(const Change& change, BatchBody& body, uint32_t& ordinal, const BatchLocation& location);
   void drop_from(ReplayedGroup& group, LogIndex from);
-  void put(ReplayedGroup& group, Entry entry, const std::optional<Hole>& hole);
-  void add_holes(ReplayedGroup& group, LogIndex from, LogIndex to);
+  void store_entry(ReplayedGroup& group, Entry entry, const std::optional<Hole>& hole);
+  void append_holes_if_plausible(ReplayedGroup& group, LogIndex from, LogIndex to);
   void append_holes(ReplayedGroup& group, LogIndex from, LogIndex to);
   [[nodiscard]] bool charge_holes_to_lost_bytes(LogIndex from, LogIndex to);
   void add_finding(uint32_t from_sector, uint32_t to_sector, std::string what);

@@ -173,7 +173,7 @@ void BatchBody::attach(SegmentImage& image, const SegmentIdentity& use, const He
   }
 }
 
-bool BatchBody::gather(uint32_t offset, uint32_t bytes, std::string& scratch, ByteView& out) {
+bool BatchBody::read_payload_range(uint32_t offset, uint32_t bytes, std::string& scratch, ByteView& out) {
   out = {};
   if (bytes == 0) return true;
   const uint64_t end = uint64_t{offset} + bytes;
@@ -210,7 +210,7 @@ const std::vector<FoundRecord>& BatchBody::records() {
   const uint32_t end = head_size_ + head_->body_bytes;
   while (at < end && end - at >= kRecordHeaderBytes) {
     ByteView raw;
-    if (gather(at, kRecordHeaderBytes, scratch, raw)) {
+    if (read_payload_range(at, kRecordHeaderBytes, scratch, raw)) {
       const auto header = decode_record_header(raw);
       if (header && header->ordinal < records_.size() && header->payload_bytes <= end - at - kRecordHeaderBytes) {
         FoundRecord& record = records_[header->ordinal];
@@ -218,7 +218,7 @@ const std::vector<FoundRecord>& BatchBody::records() {
         record.header = *header;
         record.payload_offset = at + static_cast<uint32_t>(kRecordHeaderBytes);
         ByteView bytes;
-        record.is_payload_intact = gather(record.payload_offset, header->payload_bytes, scratch, bytes) &&
+        record.is_payload_intact = read_payload_range(record.payload_offset, header->payload_bytes, scratch, bytes) &&
                                    payload_checksum(bytes) == header->payload_checksum;
         at = record.payload_offset + header->payload_bytes;
         continue;
@@ -245,7 +245,7 @@ bool BatchBody::are_records_intact() {
 
 ByteView BatchBody::payload(const FoundRecord& record, std::string& scratch) {
   ByteView bytes;
-  (void)gather(record.payload_offset, record.header.payload_bytes, scratch, bytes);
+  (void)read_payload_range(record.payload_offset, record.header.payload_bytes, scratch, bytes);
   return bytes;
 }
 

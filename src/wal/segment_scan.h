@@ -47,7 +47,7 @@ class BatchBody {
 
  private:
   // Sets `out` to a range of the batch's payload, using `scratch` if needed. Returns false if a sector is damaged.
-  bool gather(uint32_t offset, uint32_t bytes, std::string& scratch, ByteView& out);
+  bool read_payload_range(uint32_t offset, uint32_t bytes, std::string& scratch, ByteView& out);
 
   SegmentImage* image_ = nullptr;
   SegmentIdentity segment_identity_;

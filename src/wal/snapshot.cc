@@ -116,7 +116,8 @@ Status remove_abandoned_transfers(env::Disk& disk, const SnapshotSurvey& survey)
   ASSIGN_OR_RETURN(const auto names, names_in_directory(disk));
   // A partial transfer is useful only if it is newer than the group's newest snapshot.
   std::map<GroupId, LogIndex> have;
-  for (const SnapshotHeader& good : survey.good) have[good.group] = std::max(have[good.group], good.mark.last.index);
+  for (const SnapshotHeader& good : survey.good)
+    have[good.group] = std::max(have[good.group], good.metadata.last.index);
   std::vector<SnapshotName> transfers;
   for (const std::string& name : names) {
     if (const auto parsed = parse_name(name, kReceivedSuffix)) transfers.push_back(*parsed);
@@ -145,7 +146,7 @@ Result<SnapshotName> prune_snapshots(env::Disk& disk, GroupId group, LogIndex ne
 }
 
 SnapshotWriter::SnapshotWriter(env::Disk& disk, const SnapshotHeader& header, bool compress)
-    : disk_(disk), name_{.group = header.group, .last = header.mark.last}, compress_(compress) {}
+    : disk_(disk), name_{.group = header.group, .last = header.metadata.last}, compress_(compress) {}
 
 Result<std::unique_ptr<SnapshotWriter>> SnapshotWriter::begin(env::Disk& disk, const SnapshotHeader& header,
                                                               bool compress) {
@@ -209,9 +210,9 @@ Status SnapshotWriter::abandon() {
 
 Result<std::unique_ptr<SnapshotReader>> SnapshotReader::open(env::Disk& disk, const SnapshotName& name) {
   ASSIGN_OR_RETURN(auto reader, open_path(disk, snapshot_path(name)));
-  if (reader->header_.group != name.group || reader->header_.mark.last != name.last) {
+  if (reader->header_.group != name.group || reader->header_.metadata.last != name.last) {
     return fail(ErrorCode::kMalformed, "{}: holds the snapshot of group {} at index {}", snapshot_path(name),
-                reader->header_.group, reader->header_.mark.last.index);
+                reader->header_.group, reader->header_.metadata.last.index);
   }
   return reader;
 }
@@ -448,9 +449,9 @@ Status SnapshotReceiver::begin_check() {
     return fail(ErrorCode::kForeign, "the snapshot belongs to cluster {}, not to cluster {}", reader_->header().cluster,
                 cluster_);
   }
-  if (reader_->header().group != name_.group || reader_->header().mark.last != name_.last) {
+  if (reader_->header().group != name_.group || reader_->header().metadata.last != name_.last) {
     return fail(ErrorCode::kMalformed, "a snapshot of group {} at index {}, not the one asked for",
-                reader_->header().group, reader_->header().mark.last.index);
+                reader_->header().group, reader_->header().metadata.last.index);
   }
   return {};
 }

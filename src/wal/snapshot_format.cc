@@ -26,10 +26,10 @@ void encode_snapshot_header(const SnapshotHeader& header, std::string& out) {
   writer.fixed(uint32_t{0});  // placeholder for the length
   writer.fixed(header.cluster.value());
   writer.fixed(header.group.value());
-  writer.fixed(header.mark.last.term.value());
-  writer.fixed(header.mark.last.index.value());
+  writer.fixed(header.metadata.last.term.value());
+  writer.fixed(header.metadata.last.index.value());
   std::string membership;
-  header.mark.membership.encode(membership);
+  header.metadata.membership.encode(membership);
   writer.sized(membership);
   const size_t length = out.size() - begin + 4;
   ASSERT_CMP(length, <=, kSnapshotHeaderBytesMax);
@@ -61,14 +61,14 @@ Result<SnapshotHeader> decode_snapshot_header(ByteView bytes) {
   SnapshotHeader header;
   header.cluster = ClusterId(reader.fixed<uint64_t>());
   header.group = GroupId(reader.fixed<uint64_t>());
-  header.mark.last.term = Term(reader.fixed<uint64_t>());
-  header.mark.last.index = LogIndex(reader.fixed<uint64_t>());
+  header.metadata.last.term = Term(reader.fixed<uint64_t>());
+  header.metadata.last.index = LogIndex(reader.fixed<uint64_t>());
   const ByteView membership = reader.sized();
-  if (!reader.finished() || !header.group.is_set() || header.mark.last.index.value() > kProtocolNumberMax ||
-      header.mark.last.term.value() > kProtocolNumberMax) {
+  if (!reader.finished() || !header.group.is_set() || header.metadata.last.index.value() > kProtocolNumberMax ||
+      header.metadata.last.term.value() > kProtocolNumberMax) {
     return fail(ErrorCode::kMalformed, "snapshot: invalid header field");
   }
-  ASSIGN_OR_RETURN(header.mark.membership, Membership::decode(membership));
+  ASSIGN_OR_RETURN(header.metadata.membership, Membership::decode(membership));
   return header;
 }
 

@@ -24,7 +24,7 @@ inline constexpr size_t kSnapshotHeaderBytesMax = size_t{4} << 10;
 struct SnapshotHeader {
   ClusterId cluster;
   GroupId group;
-  SnapshotMetadata mark;
+  SnapshotMetadata metadata;
   friend bool operator==(const SnapshotHeader&, const SnapshotHeader&) = default;
 };
 

@@ -27,9 +27,10 @@ class SnapshotTest : public testing::Test {
 
   static SnapshotHeader header(uint64_t index) {
     const std::array ids = {NodeId(1), NodeId(2)};
-    return {.cluster = ClusterId(7),
-            .group = GroupId(1),
-            .mark = {.last = {.term = Term(3), .index = LogIndex(index)}, .membership = Membership::of_voters(ids)}};
+    return {
+        .cluster = ClusterId(7),
+        .group = GroupId(1),
+        .metadata = {.last = {.term = Term(3), .index = LogIndex(index)}, .membership = Membership::of_voters(ids)}};
   }
   SnapshotName write(uint64_t index, bool compress) {
     auto writer = SnapshotWriter::begin(*disk_, header(index), compress).value();
@@ -117,11 +118,11 @@ TEST_F(SnapshotTest, EachRottenBitIsFoundAndTheOlderOneServes) {
     flip_bit(name, bit);
   }
   EXPECT_TRUE(verify_snapshot(*disk_, name));
-  EXPECT_EQ(survey_snapshots(*disk_)->good.at(1).mark.last.index, LogIndex(20));
+  EXPECT_EQ(survey_snapshots(*disk_)->good.at(1).metadata.last.index, LogIndex(20));
   flip_bit(name, bits / 2);
   const SnapshotSurvey survey = survey_snapshots(*disk_).value();
   ASSERT_EQ(survey.good.size(), 1U);
-  EXPECT_EQ(survey.good[0].mark.last.index, LogIndex(10));
+  EXPECT_EQ(survey.good[0].metadata.last.index, LogIndex(10));
   ASSERT_EQ(survey.damaged.size(), 1U);
   EXPECT_EQ(survey.damaged[0].first, name);
 }

@@ -14,15 +14,17 @@ using Type = access::Permission::Type;
 
 const std::string kAccess = "5/access.txt";
 const std::string kPrivateKey(access::kPrivateKeyBytes, 'k');
-const access::State kState{.enabled = true, .revision = 300, .root_role = 2};
+const access::State kState{.enabled = true, .revision = 300, .root_role_id = 2};
 const access::Role kRole{.id = 7,
                          .permissions = {{Type::kRead, "config", ""}, {Type::kReadWrite, "orders/", "orders0"}}};
-const access::TokenClaims kClaims{.key = LeaseId(0x2a), .user = 1'000'000, .since = 9};
+const access::TokenClaims kClaims{.key = LeaseId(0x2a), .user = 1'000'000, .credentials_revision = 9};
 
 access::User user() {
   const std::string setting = access::make_hash_setting(4, std::string(access::kSaltBytes, 's'));
-  return {
-      .id = kClaims.user, .since = 9, .password_hash = access::hash_password("golden", setting), .roles = {{"web", 7}}};
+  return {.id = kClaims.user,
+          .credentials_revision = 9,
+          .password_hash = access::hash_password("golden", setting),
+          .roles = {{"web", 7}}};
 }
 
 std::string checked_header() {
@@ -35,7 +37,7 @@ std::string checked_header() {
 
 TEST(Access, IsWrittenAsItWas) {
   expect_golden_text(kAccess, "Records, tokens and headers of access control: docs/internals/access.md",
-                     {{"state-key", std::string(access::kStateRecord)},
+                     {{"state-key", std::string(access::kStateRecordKey)},
                       {"rules-key", std::string(keyspace::kRulesRecord)},
                       {"user-key", access::user_key("app")},
                       {"role-key", access::role_key("web")},

@@ -78,12 +78,12 @@ TraceImage write_directory() {
         keyspace::SnapshotReader reader(keyspace);
         while (!reader.read(content)) {
         }
-        const SnapshotMetadata mark{.last = command_at(i - 1), .membership = alone()};
-        work(storage, node::SnapshotBeginJob{.group = kGroup, .mark = mark});
+        const SnapshotMetadata metadata{.last = command_at(i - 1), .membership = alone()};
+        work(storage, node::SnapshotBeginJob{.group = kGroup, .metadata = metadata});
         work(storage, node::SnapshotContentJob{.group = kGroup, .content = std::move(content), .last = true});
         wal::Batch batch;
-        batch.snapshot(kGroup, mark);
-        batch.commit(kGroup, mark.last.index, {});
+        batch.snapshot(kGroup, metadata);
+        batch.commit(kGroup, metadata.last.index, {});
         batch.release(kGroup, kReleased);
         persist(std::move(batch));
       }

@@ -65,15 +65,15 @@ TraceImage write_all() {
     batch.fill(group, entry(3, 2, EntryType::kCommand, std::string(1000, 'c')));
     batch.install(GroupId(5), {.last = {.term = Term(7), .index = LogIndex(70)}, .membership = three_voters()});
     EXPECT_TRUE(opened.log->write(batch));
-    EXPECT_TRUE(opened.log->idle_mark());
+    EXPECT_TRUE(opened.log->write_idle_mark());
   }
-  auto writer =
-      SnapshotWriter::begin(disk,
-                            {.cluster = kOwner.cluster,
-                             .group = GroupId(1),
-                             .mark = {.last = {.term = Term(2), .index = LogIndex(3)}, .membership = three_voters()}},
-                            false)
-          .value();
+  auto writer = SnapshotWriter::begin(
+                    disk,
+                    {.cluster = kOwner.cluster,
+                     .group = GroupId(1),
+                     .metadata = {.last = {.term = Term(2), .index = LogIndex(3)}, .membership = three_voters()}},
+                    false)
+                    .value();
   EXPECT_TRUE(writer->append("the state of the keyspace, in slices"));
   EXPECT_TRUE(writer->finish());
   return disk.current();
@@ -98,7 +98,7 @@ TEST(Log, StoredBytesAreRead) {
   const auto survey = survey_snapshots(disk);
   ASSERT_TRUE(survey) << survey.error().message;
   ASSERT_EQ(survey->good.size(), 1U);
-  EXPECT_EQ(survey->good[0].mark.membership, three_voters());
+  EXPECT_EQ(survey->good[0].metadata.membership, three_voters());
   auto reader = SnapshotReader::open(disk, list_snapshots(disk)->at(0)).value();
   std::string content;
   ASSERT_TRUE(reader->next(content).value());
@@ -147,7 +147,7 @@ GroupState written_group() {
   GroupState state;
   state.group = GroupId(300);
   state.vote = {.term = Term(129), .candidate = NodeId(0x8000000000000003), .incarnation = Incarnation(2)};
-  state.mark = {.term = Term(100), .index = LogIndex(40'000)};
+  state.snapshot_last = {.term = Term(100), .index = LogIndex(40'000)};
   state.released = LogIndex(30'000);
   state.last = {.term = Term(128), .index = LogIndex(70'000)};
   state.commit = LogIndex(69'999);
@@ -229,7 +229,7 @@ void expect_group(const GroupState& group, bool base) {
   const GroupState written = written_group();
   EXPECT_EQ(group.group, written.group);
   EXPECT_EQ(group.vote, written.vote);
-  EXPECT_EQ(group.mark, written.mark);
+  EXPECT_EQ(group.snapshot_last, written.snapshot_last);
   EXPECT_EQ(group.released, written.released);
   EXPECT_EQ(group.last, written.last);
   EXPECT_EQ(group.commit, written.commit);
@@ -311,7 +311,7 @@ TEST(LogParts, ALaterVersionIsRefused) {
 SnapshotHeader snapshot_header() {
   return {.cluster = kOwner.cluster,
           .group = GroupId(1),
-          .mark = {.last = {.term = Term(2), .index = LogIndex(3)}, .membership = joint_membership()}};
+          .metadata = {.last = {.term = Term(2), .index = LogIndex(3)}, .membership = joint_membership()}};
 }
 constexpr std::string_view kCompressed = "log/compressed.snapshot";
 // Returns a little over two blocks of highly compressible content.

@@ -25,7 +25,7 @@ TEST(Pools, AreWrittenAsTheyWere) {
        {"worker-key", layers::worker_record_key("orders", "w1")},
        {"owner", layers::encode_owner("w1", {})},
        {"owner-asked", layers::encode_owner("w1", "w2")},
-       {"owner-asked-for-nobody", layers::encode_owner("w1", layers::kNobody)},
+       {"owner-asked-for-nobody", layers::encode_owner("w1", layers::kNoNextOwner)},
        {"settings", layers::encode(v1::PoolSettings())},
        {"settings-all", layers::encode(settings_of(1000, 2000, true))},
        {"worker", layers::encode(layers::WorkerRecord())},

@@ -17,11 +17,11 @@ const TaskRecord kTask{.created = Revision(17), .attempts = 3, .error = "no such
 TEST(Queues, AreWrittenAsTheyWere) {
   expect_golden_text(kQueues, "Keys and records of queues: docs/internals/layers.md",
                      {{"queue-key", layers::queue_key("emails")},
-                      {"dead-queue", layers::dead_queue("emails")},
+                      {"dead-queue", layers::dead_letter_queue_name("emails")},
                       {"consumer-key", layers::consumer_record_key(LeaseId(0x1f))},
                       {"task-key", layers::task_record_key("emails", "8f3a")},
                       {"later-key", layers::delay_record_key("emails", "8f3a")},
-                      {"handed-out-key", std::string(layers::kQueueSequencerRecord)},
+                      {"handed-out-key", std::string(layers::kQueueSequencerRecordKey)},
                       {"consumer", layers::encode(kConsumer)},
                       {"task", layers::encode(kTask)},
                       {"later", layers::encode_delay_record(Revision(17))}});

@@ -312,7 +312,7 @@ Instant Cluster::next_deadline() const {
 void Cluster::take_results(Server& server) {
   if (now_ < server.disk_busy_until) return;
   for (StorageResult& result : std::exchange(server.results, {})) {
-    if (const auto* persisted = std::get_if<Persisted>(&result)) {
+    if (const auto* persisted = std::get_if<WritePersisted>(&result)) {
       check_.note_durable(server.id.value(), persisted->sequence);
       while (!server.in_flight.empty() && server.in_flight.front().sequence <= persisted->sequence) {
         server.durable = server.in_flight.front();
@@ -504,7 +504,7 @@ void Cluster::Server::on_diverged(LogIndex index) {
   cluster->report_violation(*this, fmt::format("its state at {} differs from the other servers", index));
 }
 
-void Cluster::Server::on_outdated(uint64_t level) {
+void Cluster::Server::on_unsupported_feature_level(uint64_t level) {
   cluster->report_violation(*this, fmt::format("unsupported feature level {}", level));
 }
 

@@ -164,7 +164,7 @@ class Cluster {
     void store(StorageJob job) override;
     void send(NodeId to, env::Lane lane, std::string frame) override;
     void on_diverged(LogIndex index) override;
-    void on_outdated(uint64_t level) override;
+    void on_unsupported_feature_level(uint64_t level) override;
     void on_write_applied(RequestId request_id, const keyspace::Reply& reply) override;
     void on_write_refused(RequestId request_id, RequestRefusal refusal) override;
     void on_write_unknown(RequestId request_id) override;

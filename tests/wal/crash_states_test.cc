@@ -152,7 +152,7 @@ void run_workload(uint64_t seed, CrashStates& states, int batches, size_t drawn)
     ASSERT_TRUE(written) << written.error().message;
     states.acknowledged = states.in_flight;
     if (random.chance(1, 6)) {
-      ASSERT_TRUE(log->idle_mark());
+      ASSERT_TRUE(log->write_idle_mark());
     }
     if (random.chance(1, 10)) {
       ASSERT_TRUE(log->maintain());
@@ -190,7 +190,7 @@ TEST(CrashStates, EveryStorageCallOfSnapshots) {
     return SnapshotHeader{
         .cluster = ClusterId(7),
         .group = GroupId(1),
-        .mark = {.last = {.term = Term(1), .index = LogIndex(index)}, .membership = Membership::of_voters(ids)}};
+        .metadata = {.last = {.term = Term(1), .index = LogIndex(index)}, .membership = Membership::of_voters(ids)}};
   };
   TraceDisk disk;
   std::set<uint64_t> durable;  // snapshots that are finished and not pruned

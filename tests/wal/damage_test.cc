@@ -195,7 +195,7 @@ class CaseMaker {
 
   void idle() {
     before_ = disk_.current();
-    ASSERT_TRUE(log_->idle_mark());
+    ASSERT_TRUE(log_->write_idle_mark());
     const TraceImage now = disk_.current();
     if (now.hash() != before_.hash()) {
       bool in_segment = false;
@@ -499,7 +499,8 @@ class DamageTest {
         if (!at->second.entries.contains(index)) return fmt::format("group {}: entry {} was cut", id, index);
       }
       if (at->second.entries.size() != group.entries.size()) return fmt::format("group {}: entries too many", id);
-      if (at->second.mark.last != group.mark.last) return fmt::format("group {}: the snapshot mark was lost", id);
+      if (at->second.metadata.last != group.metadata.last)
+        return fmt::format("group {}: the snapshot mark was lost", id);
     }
     // Every vote must be correct unless it is reported as uncertain.
     for (const Recovered& group : recovery.groups) {

@@ -56,7 +56,7 @@ TEST(Faults, AfterAFailedWriteNothingIsTakenEver) {
       }
       failed = true;
       EXPECT_TRUE(opened.log->failed());
-      EXPECT_EQ(opened.log->idle_mark().error().code, ErrorCode::kIo);
+      EXPECT_EQ(opened.log->write_idle_mark().error().code, ErrorCode::kIo);
       EXPECT_EQ(opened.log->maintain().error().code, ErrorCode::kIo);
     }
     if (!failed) {
@@ -236,7 +236,7 @@ TEST(Faults, AnIdleMarkMakesTheSameDamageAHole) {
     batch.append(kGroup, command(3, 1, 1500));
     ASSERT_TRUE(opened.log->write(batch));
     EXPECT_TRUE(opened.log->wants_idle_mark());
-    ASSERT_TRUE(opened.log->idle_mark());
+    ASSERT_TRUE(opened.log->write_idle_mark());
     EXPECT_FALSE(opened.log->wants_idle_mark());
   }
   TraceImage rotten = disk.current();

@@ -59,7 +59,7 @@ TEST(Lives, PowerAndProcessesEndAtAnyCall) {
           // The write is acknowledged once its simulated latency has elapsed.
           scheduler.run_until(disk.busy_until());
           acknowledged = in_flight;
-          if (random.chance(1, 5) && !opened->log->idle_mark()) break;
+          if (random.chance(1, 5) && !opened->log->write_idle_mark()) break;
           scheduler.run_until(disk.busy_until());
         }
         // The next recovery determines whether the history continues with or without the in-flight batch.
@@ -97,7 +97,7 @@ TEST(Lives, RotAtRestIsNeverTakenForData) {
         }
         ASSERT_TRUE(opened.log->write(batch));
       }
-      ASSERT_TRUE(opened.log->idle_mark());
+      ASSERT_TRUE(opened.log->write_idle_mark());
       scheduler.run_until(disk.busy_until());
     }
     disk.crash(sim::CrashMode::kPowerLoss);

@@ -23,17 +23,17 @@ void Model::truncate(GroupId group, LogIndex from) {
   if (at != model.entries.end()) {
     model.last.term = at->second.term;
   } else {
-    model.last.term = model.mark.last.index == model.last.index ? model.mark.last.term : Term();
+    model.last.term = model.metadata.last.index == model.last.index ? model.metadata.last.term : Term();
   }
 }
 
-void Model::install(GroupId group, const SnapshotMetadata& mark) {
+void Model::install(GroupId group, const SnapshotMetadata& metadata) {
   ModelGroup& model = groups[group.value()];
   model.entries.clear();
-  model.mark = mark;
-  model.last = mark.last;
-  model.released = mark.last.index;
-  model.commit = std::max(model.commit, mark.last.index);
+  model.metadata = metadata;
+  model.last = metadata.last;
+  model.released = metadata.last.index;
+  model.commit = std::max(model.commit, metadata.last.index);
 }
 
 void Model::release(GroupId group, LogIndex through) {
@@ -54,7 +54,7 @@ Model as_model(const Recovery& recovery) {
     ModelGroup& group = model.groups[recovered.group.value()];
     for (const Entry& entry : recovered.entries) group.entries[entry.index.value()] = entry;
     group.vote = recovered.vote;
-    group.mark = recovered.snapshot;
+    group.metadata = recovered.snapshot;
     group.last = recovered.last;
     group.commit = recovered.commit;
     group.watermarks = recovered.watermarks;
@@ -70,7 +70,7 @@ std::string difference(const Model& expected, const Model& found) {
     if (at == found.groups.end()) return fmt::format("group {} is missing", id);
     const ModelGroup& other = at->second;
     if (group.vote != other.vote) return fmt::format("group {}: vote differs", id);
-    if (group.mark != other.mark) return fmt::format("group {}: mark differs", id);
+    if (group.metadata != other.metadata) return fmt::format("group {}: mark differs", id);
     if (group.last != other.last) {
       return fmt::format("group {}: last is {}/{}, should be {}/{}", id, other.last.term, other.last.index,
                          group.last.term, group.last.index);
@@ -158,23 +158,23 @@ void History::operation(GroupId group, Batch& batch, Model& model) {
     case 4: {
       if (state.commit.value() == 0 || !state.entries.contains(state.commit.value())) return;
       const std::array ids = {NodeId(1), NodeId(2), NodeId(3)};
-      const SnapshotMetadata mark{.last = {.term = state.entries[state.commit.value()].term, .index = state.commit},
-                                  .membership = Membership::of_voters(ids)};
-      batch.snapshot(group, mark);
-      model.snapshot(group, mark);
+      const SnapshotMetadata metadata{.last = {.term = state.entries[state.commit.value()].term, .index = state.commit},
+                                      .membership = Membership::of_voters(ids)};
+      batch.snapshot(group, metadata);
+      model.snapshot(group, metadata);
       return;
     }
     case 5: {
       const std::array ids = {NodeId(1), NodeId(2), NodeId(4)};
-      const SnapshotMetadata mark{.last = {.term = term, .index = state.last.index + random_.between(1, 5)},
-                                  .membership = Membership::of_voters(ids)};
-      batch.install(group, mark);
-      model.install(group, mark);
+      const SnapshotMetadata metadata{.last = {.term = term, .index = state.last.index + random_.between(1, 5)},
+                                      .membership = Membership::of_voters(ids)};
+      batch.install(group, metadata);
+      model.install(group, metadata);
       return;
     }
     case 6: {
-      if (state.mark.last.index <= state.released.next()) return;
-      const LogIndex through(random_.between(state.released.value() + 1, state.mark.last.index.value() - 1));
+      if (state.metadata.last.index <= state.released.next()) return;
+      const LogIndex through(random_.between(state.released.value() + 1, state.metadata.last.index.value() - 1));
       batch.release(group, through);
       model.release(group, through);
       return;

@@ -14,7 +14,7 @@ namespace conclave::wal {
 struct ModelGroup {
   std::map<uint64_t, Entry> entries;  // keyed by log index
   Vote vote;
-  SnapshotMetadata mark;
+  SnapshotMetadata metadata;
   LogIndex released;
   Position last;
   LogIndex commit;
@@ -28,8 +28,8 @@ struct Model {
   void append(GroupId group, const Entry& entry);
   void truncate(GroupId group, LogIndex from);
   void vote(GroupId group, const Vote& vote) { groups[group.value()].vote = vote; }
-  void snapshot(GroupId group, const SnapshotMetadata& mark) { groups[group.value()].mark = mark; }
-  void install(GroupId group, const SnapshotMetadata& mark);
+  void snapshot(GroupId group, const SnapshotMetadata& metadata) { groups[group.value()].metadata = metadata; }
+  void install(GroupId group, const SnapshotMetadata& metadata);
   void release(GroupId group, LogIndex through);
   void commit(GroupId group, LogIndex index, const std::vector<DurableWatermark>& watermarks);
   friend bool operator==(const Model&, const Model&) = default;

@@ -138,7 +138,7 @@ class Cluster {
     void send(NodeId to, env::Lane, std::string frame) override {
       cluster->messages_.push_back({id, to, std::move(frame)});
     }
-    void on_outdated(uint64_t level) override { ADD_FAILURE() << "outdated: " << level; }
+    void on_unsupported_feature_level(uint64_t level) override { ADD_FAILURE() << "outdated: " << level; }
     void on_diverged(LogIndex index) override { ADD_FAILURE() << "diverged at " << index.value(); }
     Cluster* cluster = nullptr;
     NodeId id;
@@ -219,7 +219,7 @@ class Cluster {
         while (!server.writes.empty() && !server.disk_stopped) {
           const WriteSequence sequence = server.writes.front();
           server.writes.pop_front();
-          server.replica->on_storage(clock.instant, node::Persisted{.group = kGroup, .sequence = sequence});
+          server.replica->on_storage(clock.instant, node::WritePersisted{.group = kGroup, .sequence = sequence});
           worked = true;
         }
         worked |= server.replica->has_work() || server.service->has_work() || server.service->has_low_priority_work();

@@ -374,24 +374,24 @@ class FakeCluster {
     } else if (const auto before = session.answered.find(request.sequence()); before != session.answered.end()) {
       response = before->second;
     } else {
-      operate(request, response);
+      execute_operation(request, response);
       if (request.sequence() != 0) session.answered[request.sequence()] = response;
     }
     set_revision_of(response);
     stream.send(response);
   }
 
-  void operate(const v1::SessionRequest& request, v1::SessionResponse& response) {
+  void execute_operation(const v1::SessionRequest& request, v1::SessionResponse& response) {
     if (request.has_acquire()) {
       const v1::Acquire& acquire = request.acquire();
       const bool blocked = std::ranges::any_of(
           acquire.names(), [this](const std::string& name) { return !claim_queues_[name].empty(); });
       if (acquire.try_() && blocked) return refuse(response, 10, "WOULD_BLOCK");
       ++revision_;
-      for (const std::string& name : acquire.names()) enter(request, name, {}, false, response);
+      for (const std::string& name : acquire.names()) enqueue_claim(request, name, {}, false, response);
     } else if (request.has_campaign()) {
       ++revision_;
-      enter(request, request.campaign().name(), request.campaign().value(), true, response);
+      enqueue_claim(request, request.campaign().name(), request.campaign().value(), true, response);
       notify_observers(request.campaign().name());
     } else if (request.has_cancel()) {
       response.mutable_cancelled();
@@ -415,8 +415,8 @@ class FakeCluster {
     }
   }
 
-  void enter(const v1::SessionRequest& request, const std::string& name, const std::string& value, bool is_campaign,
-             v1::SessionResponse& response) {
+  void enqueue_claim(const v1::SessionRequest& request, const std::string& name, const std::string& value,
+                     bool is_campaign, v1::SessionResponse& response) {
     std::deque<Claim>& line = claim_queues_[name];
     line.push_back({.session = request.session(),
                     .token = revision_,

@@ -173,45 +173,45 @@ inline std::string describe(const v1::SessionResponse& response) {
   std::string out = fmt::format("{}", response.session());
   if (response.sequence() != 0) out += fmt::format("#{}", response.sequence());
   if (response.has_error()) return out + " error " + response.error().reason();
-  using What = v1::SessionResponse::WhatCase;
+  using ResponseKind = v1::SessionResponse::WhatCase;
   switch (response.what_case()) {
-    case What::kOpened:
+    case ResponseKind::kOpened:
       return out + fmt::format(" opened {}", response.opened().ttl_ms());
-    case What::kAttached:
+    case ResponseKind::kAttached:
       out += " attached";
       for (const v1::Claim& claim : response.attached().claims()) {
         out += fmt::format(" {}@{}{}", claim.name(), claim.token(), claim.granted() ? "+" : "");
       }
       return out;
-    case What::kKept:
+    case ResponseKind::kKept:
       return out + fmt::format(" kept {} gone {} failed {}", response.kept().id(), response.kept().gone_size(),
                                response.kept().failed_size());
-    case What::kClosed:
+    case ResponseKind::kClosed:
       return out + " closed";
-    case What::kEnded:
+    case ResponseKind::kEnded:
       return out + " ended " + v1::SessionEnded::Reason_Name(response.ended().reason());
-    case What::kClaimed:
+    case ResponseKind::kClaimed:
       out += " claimed";
       for (const v1::ClaimState& claim : response.claimed().claims()) {
         out += fmt::format(" {}@{}{}", claim.name(), claim.token(), claim.granted() ? "+" : "");
       }
       return out;
-    case What::kCancelled:
+    case ResponseKind::kCancelled:
       return out + " cancelled";
-    case What::kReleased:
+    case ResponseKind::kReleased:
       return out + (response.released().held() ? " released" : " was lost");
-    case What::kGranted:
+    case ResponseKind::kGranted:
       return out + fmt::format(" granted {}@{}", response.granted().name(), response.granted().token());
-    case What::kLost:
+    case ResponseKind::kLost:
       return out + fmt::format(" lost {}@{} {}{}", response.lost().name(), response.lost().token(),
                                v1::Lost::Reason_Name(response.lost().reason()),
                                response.lost().note().empty() ? "" : " " + response.lost().note());
-    case What::kReleaseRequested:
+    case ResponseKind::kReleaseRequested:
       return out + fmt::format(" asked for {}@{} {}", response.release_requested().name(),
                                response.release_requested().token(), response.release_requested().note());
-    case What::kProclaimed:
+    case ResponseKind::kProclaimed:
       return out + fmt::format(" proclaimed {}", response.proclaimed().revision());
-    case What::kLeadership:
+    case ResponseKind::kLeadership:
       out += fmt::format(" leads {}@{} {}{}", response.leadership().name(), response.leadership().token(),
                          response.leadership().value(), response.leadership().skipped() ? " skipped" : "");
       if (!response.leadership().has_candidates()) return out;
@@ -220,16 +220,16 @@ inline std::string describe(const v1::SessionResponse& response) {
         out += fmt::format(" {}({})", candidate.session(), candidate.priority());
       }
       return out;
-    case What::kJoined:
+    case ResponseKind::kJoined:
       return out + (response.joined().waits() ? " waits" : fmt::format(" joined {}", response.joined().revision()));
-    case What::kUpdated:
+    case ResponseKind::kUpdated:
       return out + fmt::format(" updated {}", response.updated().revision());
-    case What::kLeft:
+    case ResponseKind::kLeft:
       return out + fmt::format(" left {}", response.left().revision());
-    case What::kReplaced:
+    case ResponseKind::kReplaced:
       return out + fmt::format(" replaced in {}/{} by {}", response.replaced().group(), response.replaced().member(),
                                response.replaced().by());
-    case What::kItems: {
+    case ResponseKind::kItems: {
       const v1::Items& items = response.items();
       out += fmt::format(" items of {}{}{}", items.pool(), items.whole() ? " whole" : "", items.more() ? " more" : "");
       for (const v1::OwnedItem& item : items.yours()) {
@@ -240,15 +240,15 @@ inline std::string describe(const v1::SessionResponse& response) {
       for (const v1::OwnedItem& item : items.lost()) out += fmt::format(" !{}@{}", item.item(), item.token());
       return out;
     }
-    case What::kGivenBack:
+    case ResponseKind::kGivenBack:
       return out + fmt::format(" given back {}", response.given_back().revision());
-    case What::kConsuming:
+    case ResponseKind::kConsuming:
       return out + " consuming";
-    case What::kTaskEnded:
+    case ResponseKind::kTaskEnded:
       return out + (response.task_ended().again() ? " ended, again" : " ended");
-    case What::kEnqueued:
+    case ResponseKind::kEnqueued:
       return out + " enqueued";
-    case What::WHAT_NOT_SET:
+    case ResponseKind::WHAT_NOT_SET:
       return out + " nothing";
   }
   return out;

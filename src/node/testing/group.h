@@ -122,7 +122,7 @@ class Group {
     LogIndex diverged_at;
     void on_diverged(LogIndex index) override { diverged_at = index; }
     uint64_t unsupported_level = 0;
-    void on_outdated(uint64_t level) override { unsupported_level = level; }
+    void on_unsupported_feature_level(uint64_t level) override { unsupported_level = level; }
     void on_write_applied(RequestId request_id, const keyspace::Reply& reply) override {
       group->answer(request_id, reply.error == keyspace::ErrorId::kNone ? "applied" : "error", reply.revision.value());
     }
@@ -210,7 +210,7 @@ class Group {
       auto [sequence, batch] = std::move(member.writes.front());
       member.writes.pop_front();
       apply(member.durable, batch);
-      member.replica->on_storage(now, Persisted{.group = kGroup, .sequence = sequence});
+      member.replica->on_storage(now, WritePersisted{.group = kGroup, .sequence = sequence});
       member.replica->flush(now);
     }
   }

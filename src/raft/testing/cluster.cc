@@ -188,9 +188,10 @@ bool Cluster::deliver_one(const std::function<bool(const Message&)>& wanted) {
   step(to, Receive{.message = message->message()});
   if (output_.chunk) {
     const ChunkToStore chunk = *output_.chunk;
-    uint64_t& have = server(to).snapshot_bytes_received[chunk.mark.last.index];
+    uint64_t& have = server(to).snapshot_bytes_received[chunk.metadata.last.index];
     if (chunk.offset == have) have += chunk.bytes.size();
-    step(to, ChunkStored{.from = chunk.from, .mark = chunk.mark, .offset = have, .complete = have == chunk.total});
+    step(to,
+         ChunkStored{.from = chunk.from, .metadata = chunk.metadata, .offset = have, .complete = have == chunk.total});
   }
   complete_writes(server(to));
   return true;
@@ -256,9 +257,9 @@ const Output& Cluster::read(uint64_t id, uint64_t context) {
 void Cluster::snapshot(uint64_t id, uint64_t keep) {
   Server& taking = server(id);
   const LogIndex at = taking.applied;
-  const SnapshotMetadata mark{.last = raft(id).log().position_at(at), .membership = raft(id).membership_at(at)};
+  const SnapshotMetadata metadata{.last = raft(id).log().position_at(at), .membership = raft(id).membership_at(at)};
   const LogIndex keep_from = at.value() > keep ? at.next() - keep : LogIndex(1);
-  step(id, Compact{.mark = mark, .keep_from = keep_from});
+  step(id, Compact{.metadata = metadata, .keep_from = keep_from});
   complete_writes(taking);
 }
 
