@@ -51,6 +51,9 @@ class World {
   }
   // Expires a worker's session, which frees all its items.
   void lose_worker(size_t number) {
+    // Time must pass between losses, because the planner holds back an item that loses three owners within a minute
+    // each.
+    now_ += std::chrono::minutes(2);
     turn([&] { planner_.remove_worker(fmt::format("worker-{}", number)); });
     for (size_t i = 0; i < owners_.size(); ++i) {
       if (owners_[i].lease != static_cast<int64_t>(number) + 1) continue;
@@ -177,5 +180,7 @@ int main(int argc, char** argv) {
     fmt::print("moves beside the fair share {:10.2f}\n", ratio);
     fmt::print("moves at rest               {:10}\n", at_rest);
   }
-  return world.is_served() ? 0 : 1;
+  if (world.is_served()) return 0;
+  fmt::print(stderr, "some items have no owner, so the figures are not valid\n");
+  return 1;
 }
