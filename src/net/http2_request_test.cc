@@ -186,7 +186,7 @@ TEST_F(Http2RequestTest, BodiesOfOneConnectionHaveALimitTogether) {
   }
   for (uint32_t i = 0; i < kRequests; ++i) all += frame(kData, kEndStream, 2 * i + 1);
   peer->send(all);
-  EXPECT_TRUE(run_until([&] { return headers(*peer).size() == kRequests; }));
+  EXPECT_TRUE(run_until([&] { return headers(*peer).size() == kRequests; }, kBulkTransferLimit));
   std::map<std::string, size_t> statuses;
   for (auto& [stream, fields] : headers(*peer)) ++statuses[fields[":status"]];
   EXPECT_EQ(statuses.size(), 2U);

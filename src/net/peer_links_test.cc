@@ -163,13 +163,15 @@ TEST_F(PeerLinksTest, AFrameLargerThanAnyBufferArrivesWhole) {
   // Both ends share one thread. Under a sanitizer, checksumming this much data can time the link out, so the test
   // resends after a break.
   int broken_links = 0;
-  EXPECT_TRUE(run_until([&] {
-    if (machines[1].recorder.broken_links[NodeId(2)] > broken_links) {
-      broken_links = machines[1].recorder.broken_links[NodeId(2)];
-      machines[1].links->send(NodeId(2), Lane::kBulk, large);
-    }
-    return machines[2].recorder.frames.size() == 1;
-  }));
+  EXPECT_TRUE(run_until(
+      [&] {
+        if (machines[1].recorder.broken_links[NodeId(2)] > broken_links) {
+          broken_links = machines[1].recorder.broken_links[NodeId(2)];
+          machines[1].links->send(NodeId(2), Lane::kBulk, large);
+        }
+        return machines[2].recorder.frames.size() == 1;
+      },
+      kBulkTransferLimit));
   ASSERT_EQ(machines[2].recorder.frames.size(), 1U);
   EXPECT_TRUE(machines[2].recorder.frames[0].second == large);
   EXPECT_EQ(state(1, 2).frames_dropped, 1U) << "one byte too many";

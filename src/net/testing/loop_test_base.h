@@ -31,8 +31,11 @@ class LoopTest : public testing::Test {
     });
   }
 
-  // Returns false on a timeout. The default only bounds a hang: some tests move 80 MB, which is slow under a sanitizer.
-  [[nodiscard]] bool run_until(std::function<bool()> condition, Duration limit = std::chrono::seconds(90)) {
+  // The limit for tests that move tens of megabytes, which is slow under a sanitizer.
+  static constexpr Duration kBulkTransferLimit = std::chrono::seconds(90);
+
+  // Returns false on a timeout.
+  [[nodiscard]] bool run_until(std::function<bool()> condition, Duration limit = std::chrono::seconds(20)) {
     bool late = false;
     const TimerId timer = loop.call_at(clock.now() + limit, [&] {
       late = true;
