@@ -5,8 +5,8 @@ conclave_library(conclave_api
     context.cc election.cc gate.cc group_feed.cc groups.cc grpc_services.cc held_requests.cc http.cc inspection.cc
     jobs.cc json.cc kv.cc lease.cc lock.cc logins.cc maintenance.cc members.cc methods.cc metrics_text.cc needs.cc
     pools.cc queues.cc replica_requests.cc reserved.cc role_tracker.cc service.cc session_adoptions.cc
-    session_streams.cc sessions.cc sessions_host.cc snapshot.cc snapshot_frame.cc status.cc stream_call.cc
-    stream_pump.cc timers.cc token_keys.cc verified_tokens.cc watch.cc
+    session_stream_calls.cc session_streams.cc sessions.cc sessions_host.cc snapshot.cc snapshot_frame.cc status.cc
+    stream_call.cc stream_pump.cc timers.cc token_keys.cc verified_tokens.cc watch.cc
   DEPENDS conclave_access conclave_base conclave_env conclave_keyspace conclave_layers conclave_net conclave_node conclave_proto OpenSSL::Crypto
   PRECOMPILES api/call.h)
 

@@ -1,5 +1,5 @@
-// Adapts the gRPC calls of sessions to layers::Sessions: the bidirectional stream, the unary operations, and the event
-// streams. Each unary call uses a short-lived internal stream.
+// Adapts the gRPC calls of sessions to layers::Sessions: each unary call uses a short-lived internal stream, and the
+// streaming calls are in session_stream_calls.h.
 #pragma once
 
 #include <memory>

@@ -1,0 +1,244 @@
+#include "api/session_stream_calls.h"
+
+#include <deque>
+#include <optional>
+#include <string>
+#include <utility>
+
+#include "api/stream_call.h"
+#include "base/mark.h"
+
+namespace conclave::api {
+namespace {
+
+using keyspace::ErrorId;
+using keyspace::GrpcCode;
+
+constexpr std::string_view kSlowReaderMessage = "the client does not read its responses fast enough";
+
+// The base of calls that stream session responses to the client, with a limit on their backlog.
+class PushCall : public StreamCall, public SessionsHost::Listener {
+ public:
+  PushCall(Context& context, SessionsHost& host, net::ServerCall& wire, Method method)
+      : StreamCall(context, wire, method), host_(host) {}
+
+  void on_drained() override {
+    if (is_open()) (void)account_backlog();
+  }
+  void on_refused(node::RequestId, ErrorId) override {}
+
+ protected:
+  [[nodiscard]] SessionsHost& host() { return host_; }
+  [[nodiscard]] std::optional<SessionsHost::StreamId> stream() const { return stream_; }
+  // Ends the call and returns false if there are too many streams.
+  [[nodiscard]] bool open_stream() {
+    stream_ = host_.open(*this, this);
+    if (!stream_) fail(overloaded_error("this server has too many session streams"));
+    return stream_.has_value();
+  }
+  using StreamCall::fail;
+  void fail(const v1::Error& error) { finish(status_with_hint(context(), error)); }
+  void push(std::string message) {
+    wire().send(std::move(message));
+    (void)account_backlog();
+  }
+  // Returns the size of the queued requests.
+  [[nodiscard]] virtual size_t waiting_bytes() const { return 0; }
+  // Accounts for this stream's backlog. Ends the call and returns false if a limit is exceeded.
+  [[nodiscard]] bool account_backlog() {
+    const size_t held = wire().queued_bytes() + waiting_bytes();
+    const size_t counts = held > kSessionBytesUncounted ? held : 0;
+    host_.streams().held_bytes() += counts - counted_bytes_;
+    counted_bytes_ = counts;
+    const bool is_one_of_many = held > kStreamBytesQueuedMax && host_.streams().held_bytes() > kSessionStreamsBytesMax;
+    if (held <= kSessionStreamBytesMax && !is_one_of_many) return true;
+    REACHED(session_stream_not_read);
+    fail(overloaded_error(kSlowReaderMessage));
+    return false;
+  }
+  void on_closed() override {
+    host_.streams().held_bytes() -= std::exchange(counted_bytes_, 0);
+    if (stream_) host_.close(*std::exchange(stream_, std::nullopt));
+    StreamCall::on_closed();
+  }
+
+ private:
+  SessionsHost& host_;
+  std::optional<SessionsHost::StreamId> stream_;
+  size_t counted_bytes_ = 0;  // this stream's share of SessionStreams::held_bytes()
+};
+
+// Serves the bidirectional Sessions.Session stream. After a half-close it ends once all requests are answered.
+class SessionStreamCall final : public PushCall {
+ public:
+  SessionStreamCall(Context& context, SessionsHost& host, net::ServerCall& wire)
+      : PushCall(context, host, wire, Method::kSessionsSession) {}
+
+  void on_admitted(ByteView message) override {
+    if (!is_open() || (!stream() && !open_stream())) return;
+    if (requests_.empty() && can_process_request()) {
+      handle_request(message);
+      return;
+    }
+    if (requests_.size() >= kSessionRequestsWaitingMax) {
+      REACHED(session_requests_refused);
+      fail(overloaded_error(kSlowReaderMessage));
+      return;
+    }
+    requests_.emplace_back(message);
+    request_bytes_ += message.size();
+    (void)account_backlog();
+  }
+  void on_requests_end() override {
+    if (!is_open()) return;
+    half_closed_ = true;
+    end_if_answered();
+  }
+  void on_drained() override {
+    if (is_open() && account_backlog()) process_queued_requests();
+  }
+  void on_response(v1::SessionResponse&& response) override {
+    // End the stream if the observer has lost its permission. The client reconnects, and its new Observe is refused.
+    if (response.has_leadership() && !response.has_error() &&
+        !check_caller().require_read_name(response.leadership().name()).allows()) {
+      fail(ErrorId::kLeaderChanged);
+      return;
+    }
+    if (response.has_kept() && keep_alives_ > 0) --keep_alives_;
+    push(response.SerializeAsString());
+    if (is_open()) process_queued_requests();
+  }
+
+ protected:
+  // A stream that began without access control ends once, so that its client logs in and attaches its sessions again.
+  bool is_still_authorized() override { return began_with_access_control_ || !rules().enabled(); }
+  size_t waiting_bytes() const override { return request_bytes_; }
+  void on_closed() override {
+    requests_.clear();
+    PushCall::on_closed();
+  }
+
+ private:
+  [[nodiscard]] bool can_process_request() {
+    return wire().queued_bytes() < kStreamBytesQueuedMax &&
+           host().streams().pending_attach_count(*stream()) < kSessionAttachmentsMax;
+  }
+  void handle_request(ByteView message) {
+    v1::SessionRequest request;
+    if (!request.ParseFromArray(message.data(), static_cast<int>(message.size()))) {
+      fail(session_error(ErrorId::kMalformed));
+      return;
+    }
+    if (request.has_keep_alive()) ++keep_alives_;
+    host().request(*stream(), request);
+  }
+  // Guards against recursion, because a request can be answered synchronously.
+  void process_queued_requests() {
+    if (std::exchange(is_processing_, true)) return;
+    while (is_open() && !requests_.empty() && can_process_request()) {
+      const std::string message = std::move(requests_.front());
+      requests_.pop_front();
+      request_bytes_ -= message.size();
+      handle_request(message);
+    }
+    is_processing_ = false;
+    if (is_open() && account_backlog()) end_if_answered();
+  }
+  void end_if_answered() {
+    if (!half_closed_ || !requests_.empty() || keep_alives_ > 0) return;
+    if (!stream() || host().streams().unanswered_count(*stream()) == 0) finish({});
+  }
+
+  std::deque<std::string> requests_;  // requests that are queued by flow control
+  size_t request_bytes_ = 0;
+  size_t keep_alives_ = 0;  // the number of unanswered keep-alives
+  const bool began_with_access_control_ = rules().enabled();
+  bool half_closed_ = false;
+  bool is_processing_ = false;
+};
+
+// The base of calls that take one request and then stream events.
+class FeedCall : public PushCall {
+ public:
+  using PushCall::PushCall;
+
+  void on_admitted(ByteView message) override {
+    if (!is_open() || std::exchange(has_request_, true)) return;
+    v1::SessionRequest request;
+    if (!to_request(message, request)) {
+      fail(session_error(ErrorId::kMalformed));
+    } else if (open_stream()) {
+      host().request(*stream(), request);
+    }
+  }
+  void on_requests_end() override {
+    if (is_open() && !has_request_) fail(GrpcCode::kUnimplemented, "the call ended without a request");
+  }
+  void on_response(v1::SessionResponse&& response) override {
+    if (response.has_error()) {
+      fail(response.error());
+    } else {
+      handle_response(response);
+    }
+  }
+
+ protected:
+  [[nodiscard]] virtual bool to_request(ByteView message, v1::SessionRequest& request) = 0;
+  virtual void handle_response(const v1::SessionResponse& response) = 0;
+
+ private:
+  bool has_request_ = false;
+};
+
+class SessionEventsCall final : public FeedCall {
+ public:
+  using FeedCall::FeedCall;
+
+ protected:
+  bool to_request(ByteView message, v1::SessionRequest& request) override {
+    v1::SessionIdentity identity;
+    if (!identity.ParseFromArray(message.data(), static_cast<int>(message.size()))) return false;
+    request.set_session(identity.session());
+    request.mutable_attach()->set_secret(identity.secret());
+    request.mutable_attach()->set_incarnation(identity.incarnation());
+    return true;
+  }
+  void handle_response(const v1::SessionResponse& response) override {
+    push(response.SerializeAsString());
+    if (is_open() && response.has_ended()) finish({});
+  }
+};
+
+class ObserveElectionCall final : public FeedCall {
+ public:
+  using FeedCall::FeedCall;
+
+ protected:
+  bool to_request(ByteView message, v1::SessionRequest& request) override {
+    return request.mutable_observe()->ParseFromArray(message.data(), static_cast<int>(message.size()));
+  }
+  void handle_response(const v1::SessionResponse& response) override {
+    if (response.has_leadership()) push(response.leadership().SerializeAsString());
+  }
+};
+
+}  // namespace
+
+std::unique_ptr<net::CallHandler> make_session_stream_call(Context& context, SessionsHost& host, net::ServerCall& wire,
+                                                           Method method) {
+  if (method == Method::kSessionsSession) return std::make_unique<SessionStreamCall>(context, host, wire);
+  if (method == Method::kElectionsObserve) return std::make_unique<ObserveElectionCall>(context, host, wire, method);
+  return std::make_unique<SessionEventsCall>(context, host, wire, method);
+}
+
+net::GrpcStatus status_with_hint(Context& context, const v1::Error& error) {
+  net::GrpcStatus status = status_of(error);
+  if (error.reason() == kOverloadedReason) status.retry_after = context.retry_after();
+  return status;
+}
+
+v1::Error overloaded_error(std::string_view why) {
+  return session_error(GrpcCode::kResourceExhausted, kOverloadedReason, why);
+}
+
+}  // namespace conclave::api
