@@ -12,7 +12,7 @@ conclave_library(conclave_api
 
 conclave_test(api_test
   SOURCES access_test.cc alarms_test.cc cluster_test.cc errors_test.cc groups_test.cc inspection_test.cc json_test.cc
-    kv_test.cc lease_test.cc lock_test.cc logins_test.cc pools_test.cc queues_test.cc session_streams_test.cc
-    sessions_test.cc watch_test.cc
+    kv_test.cc lease_test.cc lock_test.cc logins_test.cc pools_test.cc queues_test.cc session_events_test.cc
+    session_streams_test.cc sessions_test.cc watch_test.cc
   DEPENDS conclave_api
   PRECOMPILES api/testing/cluster.h)

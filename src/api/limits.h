@@ -68,6 +68,8 @@ inline constexpr size_t kSessionStreamBytesMax = size_t{64} << 20;
 inline constexpr size_t kSessionBytesUncounted = size_t{64} << 10;
 // Limits the backlog of all session streams. Beyond it, a stream that grows past kStreamBytesQueuedMax is closed.
 inline constexpr size_t kSessionStreamsBytesMax = size_t{512} << 20;
+// The interval between heartbeats on a session's event stream.
+inline constexpr Duration kEventHeartbeatInterval = std::chrono::seconds(10);
 // ForceRelease polls at this interval to see whether the holder has released the lock voluntarily.
 inline constexpr Duration kReleasePollInterval = std::chrono::milliseconds(100);
 

@@ -106,6 +106,8 @@ enum class Access : uint8_t {
   X(kSessionsKeepAlive, "/conclave.v1.Sessions/KeepAlive", kSessions, kKeys)                                  \
   X(kSessionsClose, "/conclave.v1.Sessions/Close", kSessions, kKeys)                                          \
   X(kSessionsEvents, "/conclave.v1.Sessions/Events", kSessions, kKeys)                                        \
+  X(kSessionsAttach, "/conclave.v1.Sessions/Attach", kSessions, kKeys)                                        \
+  X(kSessionsCancel, "/conclave.v1.Sessions/Cancel", kSessions, kOpen)                                        \
   X(kSessionsDescribe, "/conclave.v1.Sessions/Describe", kInspection, kKeys)                                  \
   X(kSessionsList, "/conclave.v1.Sessions/List", kInspection, kUser)                                          \
   X(kSessionsKill, "/conclave.v1.Sessions/Kill", kInspection, kKeys)                                          \

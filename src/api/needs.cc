@@ -118,6 +118,8 @@ Check& require_request_access(Check& check, Method method, ByteView message) {
     case Method::kSessionsClose:
     case Method::kSessionsEvents:
       return check.require_session(session_of(parse_message<v1::SessionIdentity>(message).session()));
+    case Method::kSessionsAttach:
+      return check.require_session(session_of(parse_message<v1::AttachRequest>(message).session()));
     case Method::kSessionsDescribe:
       return check.require_read_lease(LeaseId(parse_message<v1::DescribeSession>(message).session()));
     case Method::kSessionsKill:

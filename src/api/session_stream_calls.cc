@@ -190,23 +190,64 @@ class FeedCall : public PushCall {
   bool has_request_ = false;
 };
 
+// Serves Sessions.Events and Sessions.Attach, which differ only in their request.
 class SessionEventsCall final : public FeedCall {
  public:
   using FeedCall::FeedCall;
 
  protected:
   bool to_request(ByteView message, v1::SessionRequest& request) override {
-    v1::SessionIdentity identity;
-    if (!identity.ParseFromArray(message.data(), static_cast<int>(message.size()))) return false;
-    request.set_session(identity.session());
-    request.mutable_attach()->set_secret(identity.secret());
-    request.mutable_attach()->set_incarnation(identity.incarnation());
+    if (method() == Method::kSessionsAttach) {
+      v1::AttachRequest from;
+      if (!from.ParseFromArray(message.data(), static_cast<int>(message.size()))) return false;
+      request.set_session(from.session());
+      *request.mutable_attach() = std::move(*from.mutable_attach());
+    } else {
+      v1::SessionIdentity identity;
+      if (!identity.ParseFromArray(message.data(), static_cast<int>(message.size()))) return false;
+      request.set_session(identity.session());
+      request.mutable_attach()->set_secret(identity.secret());
+      request.mutable_attach()->set_incarnation(identity.incarnation());
+    }
+    attachment_ = {request.session(), request.attach().incarnation()};
     return true;
   }
   void handle_response(const v1::SessionResponse& response) override {
+    if (response.has_attached() && !std::exchange(is_attached_, true)) {
+      host().streams().add_event_stream(attachment_);
+      context().timers().set(heartbeat_, context().now() + kEventHeartbeatInterval);
+    }
     push(response.SerializeAsString());
     if (is_open() && response.has_ended()) finish({});
   }
+  void on_closed() override {
+    context().timers().stop(heartbeat_);
+    if (std::exchange(is_attached_, false)) host().streams().remove_event_stream(attachment_);
+    FeedCall::on_closed();
+  }
+
+ private:
+  class HeartbeatTimer final : public TimerTarget {
+   public:
+    explicit HeartbeatTimer(SessionEventsCall& call) : call_(call) {}
+    void on_timer(Instant now) override { call_.send_heartbeat(now); }
+
+   private:
+    SessionEventsCall& call_;
+  };
+
+  void send_heartbeat(Instant now) {
+    // The timer is set first, because push() may end the call.
+    context().timers().set(heartbeat_, now + kEventHeartbeatInterval);
+    v1::SessionResponse response;
+    response.set_session(attachment_.first);
+    response.mutable_heartbeat();
+    push(response.SerializeAsString());
+  }
+
+  HeartbeatTimer heartbeat_{*this};
+  SessionStreams::Attachment attachment_;
+  bool is_attached_ = false;
 };
 
 class ObserveElectionCall final : public FeedCall {

@@ -4,6 +4,7 @@
 #include <cstdint>
 #include <deque>
 #include <map>
+#include <set>
 #include <string>
 #include <utility>
 #include "api/call.h"
@@ -30,6 +31,12 @@ class SessionStreams {
   [[nodiscard]] size_t size() const { return streams_.size(); }
   // Returns null if the stream is closed or was opened without a call.
   [[nodiscard]] Call* call_of(StreamId stream) const;
+
+  // Identifies an event stream by its session and incarnation.
+  using Attachment = std::pair<int64_t, uint64_t>;
+  void add_event_stream(Attachment attachment) { event_streams_.insert(attachment); }
+  void remove_event_stream(Attachment attachment) { event_streams_.erase(event_streams_.find(attachment)); }
+  [[nodiscard]] bool has_event_stream(Attachment attachment) const { return event_streams_.contains(attachment); }
 
   // Returns false if the stream already has too many unanswered requests.
   [[nodiscard]] bool track_request(StreamId id, const v1::SessionRequest& request);
@@ -65,6 +72,7 @@ class SessionStreams {
   void count_operation(v1::SessionRequest::WhatCase operation, std::string_view outcome);
 
   std::map<StreamId, Stream> streams_;
+  std::multiset<Attachment> event_streams_;
   std::deque<std::pair<StreamId, v1::SessionResponse>> outbox_;
   bool delivering_ = false;
   size_t held_bytes_ = 0;

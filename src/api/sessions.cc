@@ -28,6 +28,7 @@ using keyspace::ErrorId;
 using keyspace::GrpcCode;
 
 constexpr std::string_view kClaimLostReason = "CLAIM_LOST";
+constexpr std::string_view kNotAttachedReason = "NOT_ATTACHED";
 
 // Returns the error for a call whose session ended or moved while the call was waiting.
 v1::Error error_of(const v1::SessionEnded& ended) {
@@ -60,6 +61,10 @@ class SessionCall : public UnaryCall, public SessionsHost::Listener {
     } else if (!is_attached_ && response.has_attached()) {
       // Check access again, because the session and its user may have been unknown here when the call was admitted.
       if (const access::Check check = recheck_access(); !check.allows()) return deny(check);
+      if (required_stream_ && !host_.streams().has_event_stream(*required_stream_)) {
+        return fail(session_error(GrpcCode::kFailedPrecondition, kNotAttachedReason,
+                                  "the session's event stream is not on this server"));
+      }
       is_attached_ = true;
       host_.request(*stream_, request_);
     } else {
@@ -92,6 +97,7 @@ class SessionCall : public UnaryCall, public SessionsHost::Listener {
     request_.set_sequence(identity.sequence());
     // We cannot know whether a unary call is a retry, so we assume that an earlier attempt may be in flight.
     request_.set_again(true);
+    if (identity.requires_event_stream()) required_stream_.emplace(identity.session(), identity.incarnation());
     if (open_stream()) host_.attach_for_call(*stream_, identity);
   }
   void submit() {
@@ -118,6 +124,7 @@ class SessionCall : public UnaryCall, public SessionsHost::Listener {
 
   SessionsHost& host_;
   std::optional<SessionsHost::StreamId> stream_;
+  std::optional<SessionStreams::Attachment> required_stream_;
   v1::SessionRequest request_;
   bool is_attached_ = false;
   bool is_withdrawn_ = false;
@@ -231,6 +238,7 @@ class OperationCall final : public SessionCall {
 };
 
 // The base of Acquire and Campaign. It responds when all claims are granted, and withdraws them if the client leaves.
+// With answer_when_claimed it responds once the claims are queued, and they no longer depend on the call.
 class WaitingCall : public SessionCall {
  public:
   using SessionCall::SessionCall;
@@ -253,10 +261,15 @@ class WaitingCall : public SessionCall {
       on_loss(response.lost());
     }
     const auto is_granted = [](const v1::ClaimState& claim) { return claim.granted(); };
-    if (is_open() && is_claimed_ && std::ranges::all_of(claims_, is_granted)) granted(claims_);
+    if (!is_open() || !is_claimed_) return;
+    if (answers_when_claimed_ || std::ranges::all_of(claims_, is_granted)) respond(claims_, response.place());
   }
-  void on_cancelled() override { withdraw(); }
-  virtual void granted(const std::vector<v1::ClaimState>& claims) = 0;
+  void on_cancelled() override {
+    if (!answers_when_claimed_) withdraw();
+  }
+  virtual void respond(const std::vector<v1::ClaimState>& claims, const v1::Place& place) = 0;
+
+  bool answers_when_claimed_ = false;
 
  private:
   [[nodiscard]] bool requests_name(const std::string& name) {
@@ -304,9 +317,15 @@ class AcquireCall final : public WaitingCall {
     v1::AcquireRequest from;
     if (!parse_request(message, from)) return;
     *request().mutable_acquire() = std::move(*from.mutable_acquire());
+    answers_when_claimed_ = from.answer_when_claimed();
+    // No call would be left to report the timeout.
+    if (answers_when_claimed_ && request().acquire().up_to_ms() > 0) {
+      return fail(session_error(GrpcCode::kInvalidArgument, kInvalidRequestReason,
+                                "up_to_ms cannot be combined with answer_when_claimed: cancel the operation instead"));
+    }
     attach_and_submit(from.identity());
   }
-  void granted(const std::vector<v1::ClaimState>& claims) override {
+  void respond(const std::vector<v1::ClaimState>& claims, const v1::Place&) override {
     v1::LocksHeld held;
     for (const v1::ClaimState& claim : claims) *held.add_claims() = claim;
     answer(held.SerializeAsString());
@@ -322,11 +341,17 @@ class CampaignSessionCall final : public WaitingCall {
     v1::CampaignRequest from;
     if (!parse_request(message, from)) return;
     *request().mutable_campaign() = std::move(*from.mutable_campaign());
+    answers_when_claimed_ = from.answer_when_claimed();
     attach_and_submit(from.identity());
   }
-  void granted(const std::vector<v1::ClaimState>& claims) override {
+  void respond(const std::vector<v1::ClaimState>& claims, const v1::Place& place) override {
     v1::Elected elected;
-    if (!claims.empty()) elected.set_token(claims.front().token());
+    if (!claims.empty() && claims.front().granted()) {
+      elected.set_token(claims.front().token());
+    } else {
+      elected.set_waits(true);
+    }
+    if (answers_when_claimed_) elected.set_revision(place.revision());
     answer(elected.SerializeAsString());
   }
 };
@@ -421,6 +446,7 @@ std::unique_ptr<net::CallHandler> make_sessions_call(Context& context, SessionsH
   switch (method) {
     case Method::kSessionsSession:
     case Method::kSessionsEvents:
+    case Method::kSessionsAttach:
     case Method::kElectionsObserve:
       return make_session_stream_call(context, host, wire, method);
     case Method::kSessionsOpen:

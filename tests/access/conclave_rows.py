@@ -142,8 +142,8 @@ def list_row(allows, method, create, field, key):
     return row(allows, method, create, ask=ask)
 
 
-def events(cell, request):
-    return outcome_of(cell.client.first("v1.Sessions/Events", **request))
+def events_row(method, request):
+    return row(owner, method, request, ask=lambda cell, made: outcome_of(cell.client.first(method, **made)))
 
 
 # These requests of the stream have no row, because they concern only sessions that the stream has attached.
@@ -167,7 +167,9 @@ ROWS = [
     row(any_user, "v1.Sessions/Open", lambda c: c.new_session()),
     row(owner, "v1.Sessions/KeepAlive", lambda c: {"identity": owned(c)}),
     row(owner, "v1.Sessions/Close", owned),
-    row(owner, "v1.Sessions/Events", owned, ask=events),
+    events_row("v1.Sessions/Events", owned),
+    events_row("v1.Sessions/Attach", lambda c: attached(c, c.owner)[0]),
+    unary_row(anybody, "v1.Sessions/Cancel", "cancel", lambda c: {"operation": 2, "names": [c.name]}),
     row(owner, "v1.Sessions/Describe", lambda c: {"session": owned(c)["session"]}),
     row(owner, "v1.Sessions/Kill", lambda c: {"session": owned(c)["session"], "reason": "a test"}),
     list_row(owner, "v1.Sessions/List", lambda c: owned(c)["session"], "sessions", "session"),

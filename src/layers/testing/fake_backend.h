@@ -186,6 +186,8 @@ inline std::string describe(const v1::SessionResponse& response) {
     case ResponseKind::kKept:
       return out + fmt::format(" kept {} gone {} failed {}", response.kept().id(), response.kept().gone_size(),
                                response.kept().failed_size());
+    case ResponseKind::kHeartbeat:
+      return out + " heartbeat";
     case ResponseKind::kClosed:
       return out + " closed";
     case ResponseKind::kEnded:
