@@ -190,6 +190,23 @@ TEST_F(AccessTest, ASessionFromBeforeKeepsItsLockAndBecomesItsFirstUsers) {
   EXPECT_FALSE(exists("a/5"));
 }
 
+// A client repeats a request whose response was lost. It must not hear that a refused task was stored.
+TEST_F(AccessTest, ARepeatOfWhatWasRefusedIsRefusedAgain) {
+  enable();
+  open_session("ann", 5);
+  const std::pair<Method, std::string> requests[] = {
+      {kQueuesEnqueue, operation(5, "enqueue { queue: 'forbidden' task: 't' }")},
+      {kQueuesConsume, operation(5, "consume { queues: 'forbidden' capacity: 1 }")},
+      {kElectionsProclaim, operation(5, "proclaim { name: 'forbidden' token: 2 }")},
+      {kElectionsTransfer, operation(5, "transfer { name: 'forbidden' token: 2 to: 6 }")},
+      {kGroupsUpdate, operation(5, "update { group: 'forbidden' member: 'm' }")}};
+  for (const auto& [method, request] : requests) {
+    EXPECT_EQ(reason("ann", method, request), "PERMISSION_DENIED") << request;
+    EXPECT_EQ(reason("ann", method, request), "PERMISSION_DENIED") << "repeated: " << request;
+  }
+  EXPECT_FALSE(exists("forbidden/t"));
+}
+
 TEST_F(AccessTest, ARepeatOfWhatWasDoneSucceedsWithoutTheRight) {
   enable();
   open_session("ann", 5);

@@ -15,6 +15,8 @@ using keyspace::ErrorId;
 using enum keyspace::GrpcCode;
 
 constexpr size_t kNamesMax = 128;
+// No key has this create revision.
+constexpr Revision kRevisionOfEmptyKeyspace(1);
 
 std::string_view validate_cancel(const v1::SessionRequest& request) {
   const uint64_t target = request.cancel().operation();
@@ -242,7 +244,7 @@ void Operations::propose_command(SessionId session, uint64_t sequence, Entry& en
 }
 
 // Refuses an operation without proposing it. An earlier attempt of a retried operation may still be in flight, so an
-// empty command first uses up the sequence number.
+// empty command first fences it, or reveals that it was applied.
 void Operations::refuse_without_proposing(Instant now, SessionId session, uint64_t sequence, Entry& entry,
                                           const Refusal& refusal) {
   if (!entry.request->again()) {
@@ -251,7 +253,11 @@ void Operations::refuse_without_proposing(Instant now, SessionId session, uint64
   }
   REACHED(session_refusal_marked);
   entry.refusal = refusal;
-  propose_command(session, sequence, entry, Stage::kFencingBeforeRefusal, CommandBuilder());
+  CommandBuilder fence;
+  // A retry that finds its sequence number used is answered as a success, unless it has claims to look for. So for all
+  // other operations the fence fails its guard, which records the incarnation and leaves the number unused.
+  if (!entry.kind->queues_claim()) fence.if_create_revision(entry.names.front(), kRevisionOfEmptyKeyspace);
+  propose_command(session, sequence, entry, Stage::kFencingBeforeRefusal, fence);
 }
 
 // ---- Cancel ----

@@ -96,7 +96,7 @@ class Operations {
     kLoadingClaims,
     kAwaitingReadRound,     // waits for a linearizable read round
     kWrite,                 // waits for its command to be applied
-    kFencingBeforeRefusal,  // waits for an empty command to use up its sequence number, and is then refused
+    kFencingBeforeRefusal,  // waits for an empty command to fence earlier attempts, and is then refused
     kParked,                // waits for a key to be deleted
     kQueued,                // waits for its claims to be granted
     // Only a Cancel goes through the remaining stages.
