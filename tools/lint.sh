@@ -18,17 +18,7 @@ mapfile -t unformatted < <(git ls-files -z '*.go' | xargs -0 -r "$gofmt" -l)
 check gofmt test -z "${unformatted[*]}"
 [ ${#unformatted[@]} -eq 0 ] || printf '  %s\n' "${unformatted[@]}" >&2
 
-if [ ! -x build/lint/bin/mypy ] || [ tools/lint-requirements.txt -nt build/lint/bin/mypy ]; then
-  rm -rf build/lint
-  mkdir -p build
-  if ! { /usr/bin/python3 -m venv build/lint && build/lint/bin/pip install -q -r tools/lint-requirements.txt; } > build/lint.log 2>&1; then
-    rm -rf build/lint
-    [ $failed -eq 0 ] || exit 1
-    echo "ruff and mypy cannot be installed (see build/lint.log)"
-    exit 77
-  fi
-  touch build/lint/bin/mypy
-fi
-check ruff build/lint/bin/ruff check --quiet .
-check mypy build/lint/bin/mypy --no-error-summary
+tools/python_tool.sh ruff --version > /dev/null || exit $((failed ? 1 : $?))
+check ruff tools/python_tool.sh ruff check --quiet .
+check mypy tools/python_tool.sh mypy --no-error-summary
 exit $failed
