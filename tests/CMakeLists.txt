@@ -20,6 +20,7 @@ add_subdirectory(access)
 conclave_test(session_core_test
   SOURCES session_core_test.cc
   DEPENDS conclave_session_core conclave_layers)
+conclave_test(session_vectors_test SOURCES session_vectors_test.cc DEPENDS conclave_session_core)
 
 # The house itself: arrows between folders, and the commands that the documents show.
 add_test(NAME house.dependencies COMMAND /usr/bin/python3 ${CMAKE_SOURCE_DIR}/tools/check_dependencies.py)
