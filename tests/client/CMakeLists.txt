@@ -23,3 +23,21 @@ if(NOT CONCLAVE_SANITIZE AND NOT CONCLAVE_FUZZ)
 endif()
 set_tests_properties(${client_tests} PROPERTIES LABELS interop PROCESSORS 2 TIMEOUT 600
   ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
+
+# The Python client. Under a sanitizer only the server is instrumented, and one run of the faults is enough for that.
+set(clients ${PROJECT_SOURCE_DIR}/clients)
+set(interfaces threads)
+if(NOT CONCLAVE_SANITIZE)
+  list(APPEND interfaces asyncio)
+  add_test(NAME python_client.pytest WORKING_DIRECTORY ${clients}/python
+    COMMAND ${PROJECT_SOURCE_DIR}/tools/python_tool.sh pytest -q tests --conclave=$<TARGET_FILE:conclave>)
+  list(APPEND python_tests python_client.pytest)
+endif()
+foreach(interface ${interfaces})
+  add_test(NAME python_client.conformance.${interface} WORKING_DIRECTORY ${clients}/python
+    COMMAND /usr/bin/python3 ${clients}/conformance/runner.py --conclave $<TARGET_FILE:conclave>
+            --driver "env PYTHONPATH=src /usr/bin/python3 tests/driver.py ${interface}")
+  list(APPEND python_tests python_client.conformance.${interface})
+endforeach()
+set_tests_properties(${python_tests} PROPERTIES LABELS interop TIMEOUT 900 SKIP_RETURN_CODE 77
+  ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)

@@ -17,6 +17,7 @@ import ssl
 import subprocess
 import tempfile
 import time
+import urllib.error
 import urllib.request
 
 HOST = "127.0.0.1"
@@ -126,8 +127,12 @@ class Server:
             raise Timeout(f"{self.name} ended with {self.process.returncode}: {self.last_words()}")
         tls = self.cluster.tls
         url = f"{'https' if tls else 'http'}://{self.endpoint}/health"
-        with urllib.request.urlopen(url, timeout=2, context=tls.context() if tls else None) as answer:
-            return json.load(answer).get("health") == "true"
+        try:
+            with urllib.request.urlopen(url, timeout=2, context=tls.context() if tls else None) as answer:
+                return json.load(answer).get("health") == "true"
+        except urllib.error.HTTPError as error:
+            error.close()
+            raise
 
     def last_words(self):
         return self.log.read_bytes()[-2000:].decode(errors="replace")

@@ -1,0 +1,88 @@
+#!/usr/bin/python3
+"""Measures lock and unlock pairs a second from one Python process, beside python-etcd3, and the CPU time of an idle client.
+
+Each thread or task has a lock of its own, on three servers. Figures are medians over alternating rounds.
+"""
+import argparse
+import asyncio
+import concurrent.futures
+import json
+import pathlib
+import statistics
+import sys
+import time
+from collections.abc import Callable
+from contextlib import AbstractContextManager
+
+import etcd3
+
+ROOT = pathlib.Path(__file__).resolve().parents[1]
+sys.path[:0] = [str(ROOT / "tests/interop"), str(ROOT / "clients/python/src")]
+import cluster  # noqa: E402
+
+import conclave  # noqa: E402
+
+CONCURRENCY = 16
+
+
+def rate_in_threads(lock: Callable[[str], AbstractContextManager[object]], threads: int, seconds: float) -> float:
+    def count_pairs(number: int) -> int:
+        pairs = 0
+        while time.monotonic() < begin + seconds:
+            with lock(f"bench/{number}"):
+                pairs += 1
+        return pairs
+
+    begin = time.monotonic()
+    with concurrent.futures.ThreadPoolExecutor(threads) as executor:
+        return sum(executor.map(count_pairs, range(threads))) / (time.monotonic() - begin)
+
+
+async def rate_in_tasks(endpoint: str, seconds: float) -> float:
+    async def count_pairs(number: int) -> int:
+        pairs = 0
+        while time.monotonic() < begin + seconds:
+            async with client.lock(f"bench/{number}"):
+                pairs += 1
+        return pairs
+
+    begin = time.monotonic()
+    async with conclave.aio.connect(endpoint) as client:
+        return sum(await asyncio.gather(*map(count_pairs, range(CONCURRENCY)))) / (time.monotonic() - begin)
+
+
+def idle_percent(client: conclave.Client, seconds: float) -> float:
+    with client.lock("idle") as held:
+        before = time.process_time()
+        held.wait(seconds)
+        return 100 * (time.process_time() - before) / seconds
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--conclave", default=str(ROOT / "build/release/conclave"), help="the conclave binary")
+    parser.add_argument("--rounds", type=int, default=9)
+    parser.add_argument("--seconds", type=float, default=1, help="the length of each load")
+    parser.add_argument("--idle-seconds", type=float, default=20)
+    options = parser.parse_args()
+    with cluster.Cluster("conclave", 3, options.conclave) as servers, conclave.connect((leader := servers.leader()).endpoint) as client:
+        idle = idle_percent(client, options.idle_seconds)
+        peer = etcd3.client(cluster.HOST, leader.client_port)
+        loads: dict[str, Callable[[], float]] = {
+            "one_thread": lambda: rate_in_threads(client.lock, 1, options.seconds),
+            "one_thread_etcd3": lambda: rate_in_threads(peer.lock, 1, options.seconds),
+            "threads": lambda: rate_in_threads(client.lock, CONCURRENCY, options.seconds),
+            "threads_etcd3": lambda: rate_in_threads(peer.lock, CONCURRENCY, options.seconds),
+            "tasks": lambda: asyncio.run(rate_in_tasks(leader.endpoint, options.seconds))}
+        rounds = []
+        for number in range(options.rounds):
+            figures = {name: loads[name]() for name in (reversed(loads) if number % 2 else loads)}
+            figures |= {f"{name}_ratio": figures[name] / figures[f"{name}_etcd3"] for name in ("one_thread", "threads")}
+            print(", ".join(f"{name} {value:.2f}" for name, value in sorted(figures.items())), flush=True)
+            rounds.append(figures)
+    medians = {name: round(statistics.median(figures[name] for figures in rounds), 2) for name in rounds[0]}
+    print(json.dumps({**medians, "idle_percent_of_a_core": round(idle, 3)}))
+
+
+if __name__ == "__main__":
+    main()

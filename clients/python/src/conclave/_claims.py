@@ -1,0 +1,176 @@
+"""Takes and gives up locks and terms. The coroutines run on the IO thread.
+
+The caller creates a Claim before it waits, and always calls release(). So nothing is left behind even if the caller is
+interrupted at the very moment of the grant.
+"""
+import asyncio
+import contextlib
+import math
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from ._engine import FEATURE_LEVEL_TIMEOUT, Engine, Retries
+from ._errors import Error, Lost, NotAcquired, Rejected
+from ._grant import Grant
+from ._operations import RETRY_DELAY, Ended, Operation, Stage
+from ._runtime import now
+from ._session import Session
+from ._wire import Message, Value, bytes_field, checked_count, checked_name, encode, int_field, shorten
+
+ANY_NUMBER_OF_HOLDERS = 2**32 - 1
+# A client waits this long between terms, so that a function that returns at once does not flood the cluster.
+TERM_PAUSE = 0.1
+
+
+@dataclass(frozen=True)
+class Leader:
+    token: int
+    value: bytes
+
+
+class Claim:
+    def __init__(self, engine: Engine, kind: str, name: str, body: Message, ride_out: bool) -> None:
+        self._engine = engine
+        self._kind = kind
+        self._name = checked_name(name)
+        self._body = body
+        self._ride_out = ride_out
+        self._attempt: tuple[Session, Operation] | None = None
+        self.grant: Grant | None = None
+
+    def stop(self) -> None:
+        if self.grant:
+            self.grant.stop("CLIENT_CLOSED", "the client was closed")
+        else:
+            self._withdraw()
+            self._engine.remove(self)
+
+    async def release(self) -> Lost | None:
+        """Returns an error if the claim was lost while it was in use. Trouble with the release itself is no error."""
+        loss = self.grant.loss() if self.grant else None
+        if self._engine.is_inherited:
+            return loss
+        if self.grant:
+            self.grant.lose("RELEASED", "it was released")
+        try:
+            released = self._withdraw()
+            if released and self.grant and not loss:
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(self._engine.options.attempt_timeout):
+                        ended = await released
+                    if ended.outcome == "done" and not ended.answer.get("held"):
+                        return Lost("DELETED", f"{self._name!r} was lost before it was released")
+            return loss
+        finally:
+            self._engine.remove(self)
+
+    def _withdraw(self) -> asyncio.Future[Ended] | None:
+        if self._attempt is None:
+            return None
+        (session, operation), self._attempt = self._attempt, None
+        released = session.withdraw(operation)
+        if not self.grant:
+            session.wake()
+        return released
+
+    async def _wait_for_grant(self, deadline: float) -> Grant:
+        self._engine.add(self)
+        started_at = now()
+        while True:
+            self._withdraw()
+            session = self._engine.session()
+            operation = session.operations.claim(self._kind, self._body, (self._name, ""), deadline)
+            self._attempt = (session, operation)
+            ended = await session.start(operation)
+            if ended.outcome == "done" and (not session.may_work() or operation.stage is not Stage.HELD):
+                ended = await _confirm(session, operation, deadline)
+            self._engine.check_open()
+            if ended.outcome == "done":
+                self.grant = Grant(session.core, self._name, operation.token, f"{self._name}/{session.core.id:x}", self._ride_out)
+                session.add_grant(operation, self.grant)
+                return self.grant
+            error = session.error_of(ended)
+            if error.reason == "NOT_YET" and now() < min(deadline, started_at + FEATURE_LEVEL_TIMEOUT):
+                await asyncio.sleep(RETRY_DELAY)
+            # A claim that never had a place in the queue loses nothing by starting over with a new session.
+            elif isinstance(error, Rejected) or operation.was_queued or not session.core.has_ended or now() >= deadline:
+                raise error
+
+
+async def _confirm(session: Session, claim: Operation, deadline: float) -> Ended:
+    """A grant may have been on its way while this process was paused, so it counts only once the session is renewed."""
+    try:
+        async with asyncio.timeout(None if deadline == math.inf else deadline - now()):
+            await session.wait_until(lambda: session.may_work() or claim.stage is not Stage.HELD)
+    except TimeoutError:
+        return Ended(claim, "not applied", "TIMED_OUT")
+    if claim.stage is Stage.HELD:
+        return Ended(claim, "done")
+    return Ended(claim, "lost", session.core.end_reason or "CLAIM_LOST", "the claim ended before it could be used")
+
+
+class LockClaim(Claim):
+    def __init__(self, engine: Engine, caller: object, name: str, *, wait: float | None, shared: bool, at_once: int,
+                 lock_delay: float, note: str, ride_out: bool) -> None:
+        if wait is not None and (wait is True or not wait >= 0):
+            raise Rejected("INVALID_OPTIONS", f"wait is a number of seconds, or None to wait without a limit, not {wait}")
+        if not 0 <= lock_delay <= 60:
+            raise Rejected("INVALID_OPTIONS", f"lock_delay is in seconds, from 0 to 60, not {lock_delay}")
+        if shared and at_once != 1:
+            raise Rejected("INVALID_OPTIONS", "a lock is either shared or limited by at_once, not both")
+        fields = {"names": [name], "try": wait == 0, "lock_delay_ms": math.ceil(lock_delay * 1000), "note": shorten(note, 256),
+                  "at_once": ANY_NUMBER_OF_HOLDERS if shared else checked_count("at_once", at_once, 1000)}
+        super().__init__(engine, "acquire", name, {field: value for field, value in fields.items() if value}, ride_out)
+        self._caller = caller
+        self._deadline = math.inf if wait is None else now() + (wait or engine.options.timeout)
+
+    async def acquire(self) -> Grant:
+        holder = self._engine.session().grant_on(self._name)
+        if holder and holder.caller is self._caller and self._deadline == math.inf:
+            raise Rejected("ALREADY_HELD", f"the caller already holds {self._name!r} and would wait for ever: locks are not re-entrant")
+        try:
+            grant = await self._wait_for_grant(self._deadline)
+        except Error as error:
+            kind = Rejected if isinstance(error, Rejected) and error.reason != "WOULD_BLOCK" else NotAcquired
+            raise kind(error.reason, f"cannot acquire {self._name!r}: {error.message}") from None
+        grant.caller = self._caller
+        return grant
+
+    def check_before_block(self, grant: Grant) -> Grant:
+        """Runs on the caller's thread, which may have been paused or busy since the grant."""
+        if loss := grant.loss():
+            raise NotAcquired(loss.reason, f"cannot acquire {self._name!r}: it was lost before the block could begin")
+        return grant
+
+
+class Candidacy(Claim):
+    def __init__(self, engine: Engine, name: str, *, value: Value, priority: int, ride_out: bool) -> None:
+        if not isinstance(priority, int) or not -2**31 <= priority < 2**31:
+            raise Rejected("INVALID_OPTIONS", f"priority must be a 32-bit integer, not {priority!r}")
+        super().__init__(engine, "campaign", name, {"name": name, "value": encode(value), "priority": int(priority)}, ride_out)
+
+    async def win(self) -> Grant | None:
+        """Campaigns through any number of outages. Returns None once the client is closed."""
+        retries = Retries(f"campaign in {self._name!r}")
+        while True:
+            try:
+                return await self._wait_for_grant(math.inf)
+            except Error as error:
+                if self._engine.is_closed:
+                    return None
+                await retries.pause_or_raise(error)
+
+    @contextlib.contextmanager
+    def suppress_own_loss(self) -> Iterator[None]:
+        """The end of the term is no error, but the loss of something else that the leader held is."""
+        try:
+            yield
+        except Exception as error:
+            if not self.grant or not self.grant.explains(error):
+                raise
+
+
+async def read_leader(engine: Engine, name: str) -> Leader | None:
+    engine.check_open()
+    leadership = await engine.cluster.call("/v1/election/leader", {"name": checked_name(name)}, is_read=True)
+    return Leader(int_field(leadership, "token"), bytes_field(leadership, "value")) if "token" in leadership else None

@@ -1,0 +1,218 @@
+"""Makes calls to the servers of a cluster: chooses a server, logs in, and classifies refusals."""
+import asyncio
+import contextlib
+import random
+from collections.abc import AsyncGenerator
+
+from ._errors import NotApplied, Rejected, Unknown
+from ._http import ConnectionPool, NoAnswer, NotSent, describe
+from ._operations import RETRY_DELAY
+from ._options import Endpoint, Options
+from ._runtime import log, now, spawn
+from ._wire import Message
+
+# Each call in flight needs its own connection. Further calls wait for their turn.
+CONCURRENT_CALLS_MAX = 16
+# A refused login is remembered for this many seconds, because servers slow down clients that keep guessing.
+LOGIN_RETRY_DELAY = 1.0
+# A server is probed before a write unless it has answered within this many seconds.
+PROBE_AFTER = 1.0
+
+TXN_PATH = "/v3/kv/txn"
+
+# etcd's methods identify their errors only by text.
+_REASON_BY_TEXT = {
+    "etcdserver: authentication failed, invalid user ID or password": "UNAUTHENTICATED",
+    "etcdserver: authentication is not enabled": "AUTH_NOT_ENABLED",
+    "etcdserver: corrupt cluster": "CORRUPT",
+    "etcdserver: invalid auth token": "UNAUTHENTICATED",
+    "etcdserver: mvcc: database space exceeded": "NO_SPACE",
+    "etcdserver: no leader": "NO_QUORUM",
+    "etcdserver: permission denied": "PERMISSION_DENIED",
+    "etcdserver: revision of auth store is old": "UNAUTHENTICATED",
+    "etcdserver: too many requests": "OVERLOADED",
+    "etcdserver: user name is empty": "UNAUTHENTICATED",
+}
+# Another server may be able to handle a request that was refused for one of these reasons.
+SERVER_TROUBLE = ("NO_QUORUM", "OVERLOADED")
+
+
+class Failover:
+    """Goes through the endpoints until one works, and warns once per outage."""
+
+    def __init__(self, options: Options) -> None:
+        self._options = options
+        self._index = random.SystemRandom().randrange(len(options.endpoints))
+        self._failures = 0
+        self._causes: dict[Endpoint, str] = {}
+        self.pool = ConnectionPool(options.endpoints[self._index], options)
+
+    def advance(self) -> None:
+        self.pool.close()
+        self._index = (self._index + 1) % len(self._options.endpoints)
+        self.pool = ConnectionPool(self._options.endpoints[self._index], self._options)
+
+    def on_success(self) -> None:
+        self._failures = 0
+        self._causes.clear()
+
+    def on_failure(self, pool: ConnectionPool, error: Exception) -> float:
+        """Moves to the next server, and returns how long to wait before trying it."""
+        servers = len(self._options.endpoints)
+        # Concurrent calls fail together, and only the first of them counts.
+        if pool is self.pool:
+            self._causes[pool.endpoint] = error.message if isinstance(error, Rejected) else describe(error)
+            self._failures += 1
+            if self._failures == servers + 2:
+                log.warning("Conclave: %s; still trying", self.trouble())
+            self.advance()
+        return 0 if self._failures <= servers else min(RETRY_DELAY, self._options.ttl / 10)
+
+    def trouble(self) -> str:
+        causes = self._causes or {self.pool.endpoint: "no answer in time"}
+        return "no server is available: " + "; ".join(f"{endpoint}: {cause}" for endpoint, cause in causes.items())
+
+
+class Cluster:
+    def __init__(self, options: Options) -> None:
+        self.options = options
+        # The token is None while a login is due, and empty if none is needed.
+        self._token = None if options.user else ""
+        self._logins: dict[Endpoint, asyncio.Task[str]] = {}
+        self._failover = Failover(options)
+        self._trusted_until = 0.0
+        self._call_slots = asyncio.Semaphore(CONCURRENT_CALLS_MAX)
+
+    def close(self) -> None:
+        self._failover.pool.close()
+
+    async def call(self, path: str, request: Message, *, is_read: bool) -> Message:
+        """Makes a call on any server. A write is repeated only if it certainly had no effect."""
+        deadline = now() + self.options.timeout
+        reason = "NO_SERVER"
+        async with self._call_slots:
+            while now() < deadline:
+                pool = self._failover.pool
+                # A write to a silent server has an unknown outcome, so an empty read first shows that the server works.
+                is_probe = not is_read and now() > self._trusted_until
+                is_repeatable = is_read or is_probe
+                # The last attempt gets a fair time too. Otherwise it would hide the real cause, or leave a write in doubt.
+                timeout = max(self.options.timeout / 3, 0 if is_repeatable else deadline - now())
+                try:
+                    response = await self.post(pool, TXN_PATH if is_probe else path, {} if is_probe else request, timeout)
+                except (NoAnswer, Rejected) as error:
+                    if isinstance(error, Rejected) and error.reason not in SERVER_TROUBLE:
+                        raise
+                    self._trusted_until = 0
+                    delay = self._failover.on_failure(pool, error)
+                    if not is_repeatable and not isinstance(error, NotSent | Rejected):
+                        raise Unknown("UNKNOWN_OUTCOME", f"the write may have been applied: {pool.endpoint}: {error}") from None
+                    reason = error.reason if isinstance(error, Rejected) else "NO_SERVER"
+                    await asyncio.sleep(delay)
+                else:
+                    self._trusted_until = now() + PROBE_AFTER
+                    if not is_probe:
+                        self._failover.on_success()
+                        return response
+        raise NotApplied(reason, self._failover.trouble())
+
+    async def post(self, pool: ConnectionPool, path: str, request: Message, timeout: float) -> Message:
+        """Makes a call on one server. Raises Rejected or NoAnswer."""
+        token = await self._current_token(pool)
+        try:
+            return await _post(pool, path, request, token, timeout)
+        except Rejected as error:
+            if not self._should_log_in_again(token, error):
+                raise
+        return await _post(pool, path, request, await self._current_token(pool), timeout)
+
+    async def stream(self, pool: ConnectionPool, path: str, request: Message) -> AsyncGenerator[Message, None]:
+        """Yields the messages of a stream from one server. It always ends by raising Rejected or NoAnswer."""
+        token = await self._current_token(pool)
+        connection = await pool.take()
+        try:
+            async with contextlib.aclosing(connection.stream(path, request, token)) as lines:
+                async for status, line in lines:
+                    if "result" not in line:
+                        raise _error_of(path, status, line)
+                    yield line["result"]
+        except Rejected as error:
+            if not self._should_log_in_again(token, error):
+                raise
+            raise NoAnswer(error.message) from None
+        finally:
+            connection.close()
+        raise NoAnswer("it ended the stream")
+
+    def _should_log_in_again(self, token: str, error: Rejected) -> bool:
+        # If access control was off at the last login, the server may have taken the certificate's name for the user.
+        is_stale = error.reason == "UNAUTHENTICATED" or (error.reason == "PERMISSION_DENIED" and not token)
+        if not self.options.user or not is_stale:
+            return False
+        if self._token == token:
+            self._token = None
+        return True
+
+    async def _current_token(self, pool: ConnectionPool) -> str:
+        if self._token is not None:
+            return self._token
+        # Concurrent calls share one login, which continues even if they give up.
+        if pool.endpoint not in self._logins:
+            self._logins[pool.endpoint] = spawn(self._log_in(pool))
+            self._logins[pool.endpoint].add_done_callback(lambda login: self._forget_login(pool.endpoint, login))
+        return await asyncio.shield(self._logins[pool.endpoint])
+
+    async def _log_in(self, pool: ConnectionPool) -> str:
+        credentials = {"name": self.options.user, "password": self.options.password}
+        try:
+            token: str = (await _post(pool, "/v3/auth/authenticate", credentials, "", self.options.timeout / 2)).get("token", "")
+        except NoAnswer as error:
+            raise NotSent(f"cannot log in: {error}") from None
+        except Rejected as error:
+            if error.reason != "AUTH_NOT_ENABLED":
+                raise
+            token = ""
+        self._token = token
+        return token
+
+    def _forget_login(self, endpoint: Endpoint, login: asyncio.Task[str]) -> None:
+        if isinstance(login.exception(), Rejected):
+            asyncio.get_running_loop().call_later(LOGIN_RETRY_DELAY, self._logins.pop, endpoint)
+        else:
+            del self._logins[endpoint]
+
+
+async def _post(pool: ConnectionPool, path: str, request: Message, token: str, timeout: float) -> Message:
+    connection = await pool.take()
+    try:
+        status, response = await connection.post(path, request, token, timeout)
+    except BaseException:
+        connection.close()
+        raise
+    if status == 200:
+        pool.put_back(connection)
+        return response
+    refusal = _error_of(path, status, response)
+    # Behind a load balancer, a new connection may reach the server that has the session.
+    if isinstance(refusal, Rejected) and refusal.reason != "NOT_ATTACHED":
+        pool.put_back(connection)
+    else:
+        connection.close()
+    raise refusal
+
+
+def _error_of(path: str, status: int, response: Message) -> Rejected | NoAnswer:
+    text = str(response.get("message", f"HTTP {status}"))
+    match response:
+        case {"error": {"http_code": int(own_status)}}:
+            # A stream reports its error in its last line.
+            return _error_of(path, own_status, response["error"])
+        case {"details": [{"reason": str(reason)}, *_]}:
+            return Rejected(reason, text.removeprefix(f"{reason}: "))
+    if text in _REASON_BY_TEXT:
+        return Rejected(_REASON_BY_TEXT[text], text.removeprefix("etcdserver: "))
+    if status == 404 and "code" not in response:
+        return NoAnswer(f"it does not serve {path}, so it is an older Conclave or another program")
+    if not 400 <= status < 499 or status == 408 or (status == 429 and "code" not in response):
+        return NoAnswer(text)
+    return Rejected(f"GRPC_{response['code']}" if "code" in response else f"HTTP_{status}", text.removeprefix("etcdserver: "))

@@ -1,0 +1,141 @@
+"""The part of a client that lives on the IO thread. It owns the session, and knows what must end before that is closed."""
+import asyncio
+import atexit
+import concurrent.futures
+import contextlib
+import os
+import weakref
+from typing import Protocol
+
+from ._cluster import Cluster
+from ._errors import Error, Rejected, closed_error
+from ._options import Options
+from ._runtime import io_loop, log, spawn, submit
+from ._session import Session
+
+# A long-running activity waits this many seconds before it tries again.
+RESTART_DELAY = 0.5
+# At exit, work on daemon threads has this many seconds to stop. Otherwise its session is left to expire.
+EXIT_TIMEOUT = 5.0
+# NOT_YET is retried for this many seconds, because a new cluster takes a moment to raise its feature level.
+FEATURE_LEVEL_TIMEOUT = 3.0
+
+_engines: weakref.WeakSet["Engine"] = weakref.WeakSet()
+
+
+class Activity(Protocol):
+    """A lock, term, membership, watch or worker."""
+
+    def stop(self) -> None:
+        """Tells the activity to end. It calls Engine.remove() once it has."""
+
+
+class Engine:
+    def __init__(self, options: Options) -> None:
+        self.options = options
+        self.cluster = Cluster(options)
+        self.is_closed = False
+        self.is_draining = False
+        self.activities: set[Activity] = set()
+        self._session: Session | None = None
+        self._shutdown: asyncio.Task[None] | None = None
+        self._is_idle = asyncio.Event()
+        self._pid = os.getpid()
+        _engines.add(self)
+
+    @property
+    def is_inherited(self) -> bool:
+        """A forked child must leave its parent's engine alone."""
+        return self._pid != os.getpid()
+
+    def session(self) -> Session:
+        """Returns the current session, or a new one if that has ended."""
+        self.check_open()
+        if self._session is None or self._session.core.has_ended:
+            self._session = Session(self.cluster)
+        return self._session
+
+    def check_open(self) -> None:
+        if self.is_closed:
+            raise closed_error()
+
+    def add(self, activity: Activity) -> None:
+        self.check_open()
+        self.activities.add(activity)
+
+    def remove(self, activity: Activity) -> None:
+        self.activities.discard(activity)
+        self._shut_down_if_idle()
+
+    async def close(self) -> None:
+        """The session stays open until all work has ended, because closing it gives its locks to others."""
+        self.is_closed = True
+        for activity in list(self.activities):
+            activity.stop()
+        self._shut_down_if_idle()
+        if self._shutdown:
+            await asyncio.shield(self._shutdown)
+
+    async def close_and_wait_for_work(self) -> None:
+        await self.close()
+        await self._is_idle.wait()
+        if self._shutdown:
+            await self._shutdown
+
+    def _shut_down_if_idle(self) -> None:
+        if self.is_closed and not self.activities and not self._shutdown:
+            self.cluster.close()
+            self._is_idle.set()
+            if self._session:
+                self._shutdown = spawn(self._session.close())
+
+
+class EngineHandle:
+    """Gives each process its own engine, and closes it when the client is garbage collected."""
+
+    def __init__(self, options: Options) -> None:
+        self._options = options
+        self._engines: dict[int, Engine] = {}
+
+    def get(self) -> Engine:
+        pid = os.getpid()
+        if pid not in self._engines:
+            io_loop()  # A finalizer or exit handler may be unable to start the thread.
+            engine = self._engines.setdefault(pid, Engine(self._options))
+            weakref.finalize(self, _start_closing, engine).atexit = False
+        return self._engines[pid]
+
+
+class Retries:
+    """Decides for a long-running activity whether it goes on after an error, and reports each new cause once."""
+
+    def __init__(self, activity: str) -> None:
+        self._activity = activity
+        self._last_reason = ""
+
+    def on_success(self) -> None:
+        self._last_reason = ""
+
+    async def pause(self, error: Error) -> None:
+        if error.reason != self._last_reason:
+            self._last_reason = error.reason
+            log.warning("Conclave: cannot %s: %s; trying again", self._activity, error)
+        await asyncio.sleep(RESTART_DELAY)
+
+    async def pause_or_raise(self, error: Error) -> None:
+        # An operator clears the CORRUPT alarm, an upgrade finishes, and a name that was taken becomes free.
+        if isinstance(error, Rejected) and error.reason not in ("CORRUPT", "NOT_YET", "NOT_MEMBER"):
+            raise error
+        await self.pause(error)
+
+
+def _start_closing(engine: Engine) -> None:
+    if not engine.is_inherited:
+        submit(engine.close())
+
+
+@atexit.register
+def _close_all() -> None:
+    closing = [submit(engine.close_and_wait_for_work()) for engine in list(_engines) if not engine.is_inherited]
+    with contextlib.suppress(KeyboardInterrupt):
+        concurrent.futures.wait(closing, EXIT_TIMEOUT)

@@ -1,0 +1,109 @@
+"""The state of one lock, term, item or task, which the IO thread shares with the application.
+
+It takes no locks, so that signal handlers and forked children can use it. Each change is a single assignment.
+"""
+import os
+from collections.abc import Callable
+
+from ._errors import Error, Lost
+from ._runtime import now
+from ._session_core import SessionCore
+from ._wire import Message, encode
+
+# Timed waits cannot be infinite.
+_SLEEP_MAX = 3600.0
+_NOT_RENEWED = ("IN_JEOPARDY", "no server has renewed the session in time, so it may expire")
+
+
+def work_until(core: SessionCore) -> float:
+    """Work is told to stop a fifth of the TTL before the session can expire, so that it ends while it still holds."""
+    return core.safe_until - core.ttl / 5
+
+
+class Grant:
+    def __init__(self, core: SessionCore, name: str, token: int, key: str, ride_out: bool) -> None:
+        self.core = core
+        self.name = name
+        self.token = token
+        # A transaction with these compares succeeds only while the grant is held.
+        self.compares: list[Message] = [{"key": encode(key), "target": "CREATE", "create_revision": token}]
+        # The thread or asyncio task that holds a lock.
+        self.caller: object = None
+        # These are called after each change, on any thread.
+        self.listeners: set[Callable[[], object]] = set()
+        # The application has seen that it must stop, so its function may have returned with the work unfinished.
+        self.was_told_to_stop = False
+        # A task's key, and whether the application is completing the task by deleting that key itself.
+        self.task_key = ""
+        self.is_completing = False
+        self._ride_out = ride_out
+        self._pid = os.getpid()
+        self._was_in_jeopardy = False
+        self._loss: tuple[str, str] | None = None
+        self._stop: tuple[str, str] | None = None
+
+    @property
+    def is_inherited(self) -> bool:
+        return os.getpid() != self._pid
+
+    def lose(self, reason: str, message: str) -> None:
+        self._loss = self._loss or (reason, message)
+        self.notify()
+
+    def stop(self, reason: str, message: str) -> None:
+        """Asks the work to end, although nothing is lost."""
+        self._stop = (reason, message)
+        self.notify()
+
+    def notify(self) -> None:
+        for listener in self.listeners.copy():
+            listener()
+
+    def loss(self) -> Lost | None:
+        """Returns why the grant is lost, if it is. It reads the clock, because the IO thread may not have run since a pause."""
+        if self.is_inherited:
+            return self._error(("FORKED", "it belongs to the parent of this process"))
+        if self._loss or self.core.has_ended:
+            return self._error(self._loss or (self.core.end_reason, self.core.end_message))
+        if not self._was_in_jeopardy and not self._ride_out and now() >= work_until(self.core):
+            self._was_in_jeopardy = True
+            self.notify()
+        return self._error(_NOT_RENEWED) if self._was_in_jeopardy else None
+
+    def ending(self) -> Lost | None:
+        """Returns why the work must end, if it must. That never changes back."""
+        return self.loss() or self._error(self._stop)
+
+    def reason_to_cancel(self) -> Lost | None:
+        """A task that completes itself is lost by that, which is no reason to interrupt its function."""
+        if self.is_completing and (self._stop is None or self._stop[0] == "WANTED"):
+            return None
+        return self.ending()
+
+    def explains(self, error: BaseException) -> bool:
+        """Returns whether an exception of the work only says that the work had to end."""
+        if isinstance(error, BaseExceptionGroup):
+            return all(self.explains(part) for part in error.exceptions)
+        is_about_ending = isinstance(error, Lost) or (isinstance(error, Error) and error.reason == "CLIENT_CLOSED")
+        return is_about_ending and bool(self.ending() or self.was_told_to_stop)
+
+    def doubt(self) -> Lost | None:
+        """Returns an error while the session is not renewed. Work that rides out an outage must pause for that long."""
+        return self._error(_NOT_RENEWED) if now() >= work_until(self.core) else None
+
+    def pause_before(self, until: float) -> float | None:
+        """Returns how long a wait should sleep unless it is notified, or None if the wait is over."""
+        if self.ending():
+            return None
+        remaining = until - now()
+        if remaining > 0:
+            return min(remaining, _SLEEP_MAX)
+        return self.core.ttl / 10 if self.doubt() else None
+
+    def tell(self, objection: Lost | None) -> Lost | None:
+        """Records the answer that the application is about to get. Work that rides out an outage can be told to go on again."""
+        self.was_told_to_stop = objection is not None or (self.was_told_to_stop and self.ending() is not None)
+        return objection
+
+    def _error(self, cause: tuple[str, str] | None) -> Lost | None:
+        return Lost(cause[0], f"the work on {self.name!r} must stop: {cause[1]}") if cause else None

@@ -1,0 +1,200 @@
+"""Keeps a membership alive, and follows the members of a group. The coroutines run on the IO thread."""
+import asyncio
+import contextlib
+import json
+import math
+from dataclasses import dataclass
+from typing import Any
+
+from ._cluster import SERVER_TROUBLE, Failover
+from ._engine import Engine, Retries
+from ._errors import Error, Lost, Rejected
+from ._http import NoAnswer
+from ._operations import Ended, Operation, Stage
+from ._runtime import log, now, spawn
+from ._session import Session
+from ._wire import Message, Value, bytes_field, checked_name, encode, int_field
+
+
+@dataclass(frozen=True)
+class Member:
+    name: str
+    value: bytes
+    session: int
+
+    def json(self) -> Any:
+        return json.loads(self.value)
+
+
+@dataclass(frozen=True)
+class View:
+    """The members of a group, sorted by name. Views with equal numbers have equal members."""
+
+    number: int
+    members: tuple[Member, ...]
+
+
+class Registration:
+    """Joins a group, and joins it again whenever the membership is lost."""
+
+    def __init__(self, engine: Engine, group: str, member: str, value: Value) -> None:
+        self._engine = engine
+        self._name = (checked_name(group), checked_name(member))
+        self._value = encode(value)
+        self._attempt: tuple[Session, Operation] | None = None
+        self._keeper: asyncio.Task[None] | None = None
+        self._updating = asyncio.Lock()
+
+    def is_member(self) -> bool:
+        attempt = self._attempt
+        return attempt is not None and attempt[1].stage is Stage.HELD and attempt[0].may_work() and not self._engine.is_inherited
+
+    async def join(self) -> None:
+        self._engine.add(self)
+        await self._join(now() + self._engine.options.timeout, if_free=False)
+        self._keeper = spawn(self._keep())
+
+    async def update(self, encoded_value: str) -> None:
+        if self._attempt is None or self._engine.is_inherited:
+            raise Lost("NOT_MEMBER", f"this process is no longer a member of {self._name[0]!r}")
+        async with self._updating:
+            previous, self._value = self._value, encoded_value
+            try:
+                await self._publish()
+            except Rejected:
+                self._value = previous
+                raise
+
+    async def leave(self) -> None:
+        if not self._engine.is_inherited and (left := self._withdraw()):
+            await asyncio.wait([left], timeout=self._engine.options.attempt_timeout)
+
+    def stop(self) -> None:
+        self._withdraw()
+
+    def _withdraw(self) -> asyncio.Future[Ended] | None:
+        if self._keeper:
+            self._keeper.cancel()
+        attempt, self._attempt = self._attempt, None
+        left = attempt[0].withdraw(attempt[1]) if attempt else None
+        self._engine.remove(self)
+        return left
+
+    def _body(self) -> Message:
+        return {"group": self._name[0], "member": self._name[1], "value": self._value}
+
+    async def _publish(self) -> None:
+        """Sends the value. While there is no membership, the next join carries it instead."""
+        if self._attempt and self._attempt[1].stage is Stage.HELD:
+            session = self._attempt[0]
+            try:
+                await session.perform("update", self._body())
+            except Error as error:
+                if error.reason != "NOT_MEMBER" and not session.core.has_ended:
+                    raise
+
+    async def _join(self, deadline: float, if_free: bool) -> None:
+        while True:
+            session = self._engine.session()
+            operation = session.operations.claim("join", {**self._body(), "if_free": if_free}, self._name, deadline)
+            self._attempt = (session, operation)
+            ended = await session.start(operation)
+            self._engine.check_open()
+            if ended.outcome == "done":
+                break
+            error = session.error_of(ended)
+            if isinstance(error, Rejected) or not session.core.has_ended:
+                raise error
+        async with self._updating:
+            if operation.body["value"] != self._value:
+                await self._publish()
+
+    async def _keep(self) -> None:
+        retries = Retries(f"join {self._name[0]!r} as {self._name[1]!r}")
+        while self._attempt:
+            session, operation = self._attempt
+            if operation.stage is Stage.HELD:
+                retries.on_success()
+                await session.wait_until(lambda: not self._attempt or self._attempt[1].stage is not Stage.HELD)
+                log.warning("Conclave: the group %r has lost its member %r, which joins again once the name is free", *self._name)
+            try:
+                # A successor may have taken the name in the meantime, and must not be evicted.
+                await self._join(math.inf, if_free=True)
+            except Error as error:
+                await retries.pause(error)
+
+
+class GroupWatch:
+    """Keeps only the newest view, so a slow reader skips views and never falls behind."""
+
+    def __init__(self, engine: Engine, group: str) -> None:
+        self._engine = engine
+        self._group = checked_name(group)
+        self._failover = Failover(engine.options)
+        self._follower: asyncio.Task[None] | None = None
+        self._number = 0
+        self._members: dict[str, Member] = {}
+        self._last_view: View | None = None
+        self._changed = asyncio.Event()
+
+    async def next_view(self) -> View | None:
+        """Returns None once the client is closed."""
+        if self._follower is None:
+            self._engine.add(self)
+            self._follower = spawn(self._follow())
+            self._follower.add_done_callback(lambda _: self._changed.set())
+        while not self._engine.is_closed and not self._engine.is_inherited:
+            if self._follower.done():
+                self._follower.result()
+            view = View(self._number, tuple(self._members[name] for name in sorted(self._members)))
+            if self._number and (self._last_view is None or view.members != self._last_view.members):
+                self._last_view = view
+                return view
+            self._changed.clear()
+            await self._changed.wait()
+        return None
+
+    def stop(self) -> None:
+        if self._follower:
+            self._follower.cancel()
+        self._failover.pool.close()
+        self._engine.remove(self)
+
+    async def _follow(self) -> None:
+        while True:
+            try:
+                await self._read_changes()
+            except (NoAnswer, TimeoutError, Rejected) as error:
+                if isinstance(error, Rejected) and error.reason not in SERVER_TROUBLE:
+                    raise
+                await asyncio.sleep(self._failover.on_failure(self._failover.pool, error))
+
+    async def _read_changes(self) -> None:
+        options = self._engine.options
+        changes = self._engine.cluster.stream(self._failover.pool, "/v1/group/watch", {"group": self._group, "number": self._number})
+        parts: list[Message] = []
+        try:
+            async with asyncio.timeout(options.timeout) as silence, contextlib.aclosing(changes):
+                async for change in changes:
+                    self._failover.on_success()
+                    silence.reschedule(asyncio.get_running_loop().time() + options.timeout)
+                    parts.append(change)
+                    if not change.get("more"):
+                        self._apply(parts)
+                        parts = []
+        except TimeoutError:
+            if not self._number:
+                raise
+            # A quiet group looks like a dead connection. Resuming at the next server is cheap, and right in both cases.
+            self._failover.advance()
+
+    def _apply(self, parts: list[Message]) -> None:
+        if parts[0].get("whole"):
+            self._members = {}
+        for part in parts:
+            for left in part.get("left", ()):
+                self._members.pop(left["name"], None)
+            for member in part.get("joined", []) + part.get("changed", []):
+                self._members[member["name"]] = Member(member["name"], bytes_field(member, "value"), int_field(member, "session"))
+        self._number = int_field(parts[-1], "number")
+        self._changed.set()

@@ -1,0 +1,65 @@
+"""What the objects of the threaded and the asyncio interface have in common."""
+import concurrent.futures
+import json
+from collections.abc import AsyncGenerator, Coroutine, Generator
+from typing import Any
+
+from ._grant import Grant
+from ._runtime import now
+from ._workers import Work
+
+
+class Guard:
+    """A lock, term, item or task. It is true while the work may go on."""
+
+    def __init__(self, grant: Grant) -> None:
+        self._grant = grant
+        self.name = grant.name
+        # The fencing token, which is higher than that of every earlier owner.
+        self.token = grant.token
+
+    @property
+    def remaining(self) -> float:
+        """The session cannot expire for this many seconds. It is a good timeout for a call to a resource."""
+        loss = self._grant.loss()
+        return 0.0 if loss and loss.reason != "IN_JEOPARDY" else max(0.0, self._grant.core.safe_until - now())
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self.name!r}, token {self.token}>"
+
+
+class Assigned(Guard):
+    """An item or task, with its key and the value that the key had when it was assigned."""
+
+    def __init__(self, work: Work) -> None:
+        super().__init__(work.grant)
+        self.key = f"{work.source}/{self.name}"
+        self.value = work.value
+
+    def json(self) -> Any:
+        return json.loads(self.value)
+
+
+class AssignedTask(Assigned):
+    def __init__(self, work: Work) -> None:
+        super().__init__(work)
+        self.queue = work.source
+        # The first attempt has the number 1.
+        self.attempt = work.failed_attempts + 1
+
+
+def grant_of(guard: Guard | None) -> Grant | None:
+    if guard is None:
+        return None
+    if not isinstance(guard, Guard):
+        raise TypeError(f"a guard is a held lock, a term, an item or a task, not {type(guard).__name__}")
+    return guard._grant
+
+
+def check_finished(result: object) -> None:
+    """Refuses a result that stands for work yet to be done. Otherwise a task would count as done although it never ran."""
+    if isinstance(result, Coroutine):
+        result.close()
+        raise TypeError("the function returned a coroutine that nobody awaits; only conclave.aio takes async functions")
+    if isinstance(result, Generator | AsyncGenerator | concurrent.futures.Future):
+        raise TypeError(f"the function must finish its work before it returns, but its result is of type {type(result).__name__}")

@@ -1,0 +1,115 @@
+"""Reads and writes keys. Everything is a transaction, so that everything can have a guard."""
+import json
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+from ._cluster import TXN_PATH
+from ._engine import Engine
+from ._errors import Lost
+from ._grant import Grant
+from ._wire import Key, Message, Value, bytes_field, encode, int_field
+
+
+@dataclass(frozen=True)
+class KeyValue:
+    key: bytes
+    value: bytes
+    create_revision: int
+    mod_revision: int
+
+    def json(self) -> Any:
+        return json.loads(self.value)
+
+
+@dataclass(frozen=True)
+class TxnResult:
+    """This is true if the transaction's conditions held."""
+
+    succeeded: bool
+    revision: int
+    deleted: int
+    # The keys of `get` in order, as they are after the transaction. They are read even if the conditions did not hold.
+    read: tuple[KeyValue | None, ...]
+
+    def __bool__(self) -> bool:
+        return self.succeeded
+
+
+T = TypeVar("T")
+ByKey = Mapping[str, T] | Mapping[bytes, T] | Mapping[Key, T]
+# A key is expected to have a value, to be unchanged since it was read as a KeyValue, or (None) to be absent.
+Expected = Value | KeyValue | None
+
+
+class Transaction:
+    """The constructor runs on the caller's thread, so that the caller's iterables and mistakes stay off the IO thread."""
+
+    def __init__(self, when: ByKey[Expected] | None = None, put: ByKey[Value] | None = None, delete: Key | Iterable[Key] = (),
+                 get: Key | Iterable[Key] = (), guard: Grant | None = None) -> None:
+        deleted = _encode_keys(delete)
+        writes = [{"request_put": {"key": encode(key), "value": encode(value)}} for key, value in (put or {}).items()]
+        writes += [{"request_delete_range": {"key": key}} for key in deleted]
+        reads = [{"request_range": {"key": key}} for key in _encode_keys(get)]
+        self._request: Message = {"compare": [_compare(key, expected) for key, expected in (when or {}).items()],
+                                  "success": writes + reads, "failure": reads}
+        self._is_read = not writes
+        self._guard = guard
+        self._completes_task = guard is not None and encode(guard.task_key) in deleted
+
+    async def commit(self, engine: Engine) -> TxnResult:
+        guard = self._guard
+        if guard is None:
+            # Work that is ending after close() may still save its state.
+            if not engine.activities:
+                engine.check_open()
+            response = await engine.cluster.call(TXN_PATH, self._request, is_read=self._is_read)
+            return _result_of(response, response)
+        if not self._completes_task:
+            return await self._commit_under(guard, engine)
+        # The server takes the task away when its key is deleted, and may say so before it answers.
+        guard.is_completing = True
+        result = None
+        try:
+            result = await self._commit_under(guard, engine)
+            return result
+        finally:
+            guard.is_completing = bool(result)
+            guard.notify()
+
+    async def _commit_under(self, guard: Grant, engine: Engine) -> TxnResult:
+        # The cluster checks the guard, not the clock here, so work that was told to stop can write until it has really lost.
+        if not guard.is_inherited:
+            request = {"compare": guard.compares, "success": [{"request_txn": self._request}]}
+            response = await engine.cluster.call(TXN_PATH, request, is_read=self._is_read)
+            if response.get("succeeded"):
+                return _result_of(response, response["responses"][0]["response_txn"])
+            guard.lose("DELETED", "the cluster has refused its token")
+        loss = guard.loss()
+        assert loss
+        raise Lost(loss.reason, f"{loss.message}; nothing was changed")
+
+
+def _encode_keys(keys: Key | Iterable[Key]) -> list[str]:
+    return [encode(keys)] if isinstance(keys, str | bytes) else [encode(key) for key in keys]
+
+
+def _compare(key: Key, expected: Expected) -> Message:
+    if expected is None or isinstance(expected, KeyValue):
+        return {"key": encode(key), "target": "MOD", "mod_revision": expected.mod_revision if expected else 0}
+    return {"key": encode(key), "target": "VALUE", "value": encode(expected)}
+
+
+def _result_of(response: Message, txn: Message) -> TxnResult:
+    parts = txn.get("responses", ())
+    return TxnResult(succeeded=txn.get("succeeded", False), revision=int_field(response["header"], "revision"),
+                     deleted=sum(int_field(part.get("response_delete_range", {}), "deleted") for part in parts),
+                     read=tuple(_key_value_of(part["response_range"]) for part in parts if "response_range" in part))
+
+
+def _key_value_of(response: Message) -> KeyValue | None:
+    if "kvs" not in response:
+        return None
+    found = response["kvs"][0]
+    return KeyValue(bytes_field(found, "key"), bytes_field(found, "value"), int_field(found, "create_revision"),
+                    int_field(found, "mod_revision"))

@@ -1,0 +1,360 @@
+"""The operations of one session: their sequence numbers, retries and claims. This module does no IO.
+
+Answers and notifications travel on different connections, so either can overtake the other. A notification that comes
+before its claim's answer is kept until then, and one from before the claim's revision is dropped.
+"""
+import enum
+import heapq
+import itertools
+import math
+from collections import deque
+from dataclasses import dataclass, field
+from typing import Literal
+
+from ._wire import Message, int_field
+
+RETRY_DELAY = 0.2
+# The caller waits this long for the answer to a cancel, which then continues in the background.
+CANCEL_TIMEOUT = 2.0
+# Servers deduplicate this many sequence numbers, so a request may be at most this far ahead of the oldest unanswered one.
+SEQUENCE_WINDOW = 64
+
+TRANSIENT_REASONS = ("NO_QUORUM", "OVERLOADED", "NO_SPACE")
+# Abandoning one of these operations would block others for as long as the session lives. They are retried after any
+# error, unless it shows that there is nothing to give back.
+_GIVING_BACK = ("cancel", "release", "resign", "leave", "stop_serving", "give_back", "done", "failed")
+_NOTHING_TO_GIVE_BACK = ("NOT_MEMBER", "NOT_OWNER", "INVALID_NAME", "INVALID_REQUEST")
+
+Outcome = Literal["done", "rejected", "not applied", "outcome unknown", "lost", "cancelled"]
+# A claim is on the name of a lock or election with an empty member, or on a group with the name of a member.
+ClaimName = tuple[str, str]
+
+
+class Stage(enum.Enum):
+    BLOCKED = enum.auto()  # Another claim of this session has the name.
+    READY = enum.auto()
+    SENT = enum.auto()
+    QUEUED = enum.auto()  # The claim waits at the server.
+    HELD = enum.auto()
+    WITHDRAWING = enum.auto()
+    FINISHED = enum.auto()
+
+
+@dataclass(eq=False)
+class Operation:
+    kind: str  # the name of its field in SessionRequest
+    body: Message
+    stage: Stage = Stage.READY
+    sequence: int = 0
+    retry_at: float = -math.inf
+    attempts_in_doubt: int = 0
+    last_refusal: str = ""
+    is_reported: bool = False
+    # For a release or cancel, this is the claim that it withdraws.
+    target: "Operation | None" = None
+    # The remaining fields belong to operations that make a claim.
+    name: ClaimName | None = None
+    token: int = 0
+    revision: int = 0
+    was_queued: bool = False
+    early_notifications: list[Message] = field(default_factory=list)
+    deadline: float = math.inf
+    cancelled_as: tuple[Outcome, str] | None = None
+
+
+@dataclass(frozen=True)
+class Ended:
+    """Each operation ends once. For a claim, "done" means that it is granted."""
+
+    operation: Operation
+    outcome: Outcome
+    reason: str = ""
+    message: str = ""
+    answer: Message = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
+class ClaimLost:
+    operation: Operation
+    reason: str
+    note: str = ""
+
+
+@dataclass(frozen=True)
+class ReleaseWanted:
+    operation: Operation
+    note: str
+
+
+@dataclass(frozen=True)
+class ItemsUpdated:
+    items: Message
+    revision: int
+
+
+Event = Ended | ClaimLost | ReleaseWanted | ItemsUpdated
+
+
+@dataclass(frozen=True)
+class Request:
+    kind: str
+    body: Message
+    sequence: int = 0
+
+
+def waits_for_name(body: Message) -> bool:
+    """Returns whether the server may keep the request unanswered for any length of time."""
+    return bool(body.get("if_free"))
+
+
+class Operations:
+    def __init__(self, events: deque[Event]) -> None:
+        self._events = events
+        self._has_ended = False
+        self._last_sequence = 0
+        self._unnumbered: deque[Operation] = deque()
+        self._unanswered: dict[int, Operation] = {}
+        # A session can have one claim on a name. The first operation of each queue has it, and the others are blocked.
+        self._claims: dict[ClaimName, deque[Operation]] = {}
+        self._deadlines: list[tuple[float, int, Operation]] = []
+        self._tie_breakers = itertools.count()
+
+    # ---- Starting and withdrawing ----
+
+    def submit(self, kind: str, body: Message) -> Operation:
+        operation = Operation(kind, body)
+        if self._has_ended:
+            self._finish(operation, "lost", "SESSION_EXPIRED")
+        else:
+            self._unnumbered.append(operation)
+        return operation
+
+    def claim(self, kind: str, body: Message, name: ClaimName, deadline: float = math.inf) -> Operation:
+        """Starts an acquire, campaign, join or serve."""
+        others = self._claims.get(name)
+        operation = Operation(kind, body, Stage.BLOCKED) if others else self.submit(kind, body)
+        if others and body.get("try"):
+            self._finish(operation, "rejected", "WOULD_BLOCK", "this client already holds or waits for the lock")
+        elif others and name[1] and others[-1].stage is not Stage.WITHDRAWING:
+            self._finish(operation, "rejected", "ALREADY_MEMBER", "this client has already joined under that name")
+        elif not self._has_ended:
+            operation.name = name
+            self._claims.setdefault(name, deque()).append(operation)
+            self._set_deadline(operation, deadline)
+        return operation
+
+    def claim_on(self, name: ClaimName) -> Operation | None:
+        return self._claims[name][0] if name in self._claims else None
+
+    def release(self, claim: Operation) -> Operation:
+        """Gives up a held claim. It stops counting as held at once."""
+        assert claim.stage is Stage.HELD and claim.name
+        name, member = claim.name
+        if claim.kind == "join":
+            return self._withdraw(claim, "leave", {"group": name, "member": member})
+        if claim.kind == "serve":
+            return self._withdraw(claim, "stop_serving", {"pool": claim.body["pool"], "worker": member})
+        return self._withdraw(claim, "release" if claim.kind == "acquire" else "resign", {"name": name, "token": claim.token})
+
+    def cancel(self, now: float, claim: Operation, outcome: Outcome = "cancelled", reason: str = "CANCELLED") -> None:
+        """Ends the wait for a claim. It does nothing if the claim has been granted."""
+        if claim.name is None or claim.stage in (Stage.HELD, Stage.WITHDRAWING, Stage.FINISHED):
+            return
+        if claim.sequence == 0:
+            self._finish(claim, outcome, reason)
+            return
+        # The original request is never resent. The cancel undoes it, or keeps it from taking effect.
+        self._unanswered.pop(claim.sequence, None)
+        claim.cancelled_as = (outcome, reason)
+        self._set_deadline(claim, now + CANCEL_TIMEOUT)
+        self._withdraw(claim, "cancel", {"operation": claim.sequence, "names": [claim.name[0]], "member": claim.name[1]}).is_reported = True
+
+    def _withdraw(self, claim: Operation, kind: str, body: Message) -> Operation:
+        claim.stage = Stage.WITHDRAWING
+        operation = self.submit(kind, body)
+        operation.target = claim
+        return operation
+
+    # ---- Sending ----
+
+    def take_requests(self, now: float) -> list[Request]:
+        while self._unnumbered and not self._is_window_full():
+            operation = self._unnumbered.popleft()
+            if operation.stage is Stage.READY:
+                self._last_sequence += 1
+                operation.sequence = self._last_sequence
+                self._unanswered[operation.sequence] = operation
+        due = [each for each in self._unanswered.values() if each.stage is Stage.READY and each.retry_at <= now]
+        for operation in due:
+            operation.stage = Stage.SENT
+            operation.attempts_in_doubt += 1
+        return [Request(operation.kind, operation.body, operation.sequence) for operation in due]
+
+    def _is_window_full(self) -> bool:
+        # A join that waits for its name must not hold up the session. If it leaves the window, it fails with NOT_MEMBER.
+        oldest = next((sequence for sequence, each in self._unanswered.items() if not waits_for_name(each.body)), math.inf)
+        return oldest + SEQUENCE_WINDOW <= self._last_sequence + 1
+
+    def on_detached(self) -> None:
+        for operation in self._unanswered.values():
+            operation.stage = Stage.READY
+            operation.early_notifications.clear()
+
+    def memberships(self) -> list[Message]:
+        return [{"group": group, "member": member} for (group, member), queue in self._claims.items()
+                if member and queue[0].stage is Stage.HELD]
+
+    # ---- Receiving ----
+
+    def reconcile(self, attached: Message) -> None:
+        """Compares the claims with the server's list, which is authoritative."""
+        listed = {(claim["name"], ""): claim for claim in attached.get("claims", ())}
+        listed |= {(member["group"], member["member"]): member for member in attached.get("members", ())}
+        for name, queue in list(self._claims.items()):
+            claim, found = queue[0], listed.get(name)
+            if claim.stage not in (Stage.QUEUED, Stage.HELD):
+                continue
+            if found is None or (claim.stage is Stage.HELD and not name[1] and int_field(found, "token") != claim.token):
+                self._lose(claim, "DELETED")
+            elif claim.stage is Stage.QUEUED and found.get("granted"):
+                self._grant(claim, int_field(found, "token"))
+
+    def on_answer(self, sequence: int, answer: Message) -> None:
+        operation = self._unanswered.pop(sequence, None)
+        if operation is None:
+            return
+        if operation.name is None:
+            self._finish(operation, "done", answer=answer)
+            return
+        # A join has no list of claims, and its revision serves as its token.
+        state = answer["claims"][0] if "claims" in answer else {"granted": True, "token": answer.get("revision", 0)}
+        operation.revision = int_field(answer, "revision") or int_field(state, "token")
+        if state.get("granted"):
+            self._grant(operation, int_field(state, "token"))
+        else:
+            operation.stage, operation.was_queued = Stage.QUEUED, True
+            # A candidate's token can change while it waits.
+            operation.token = int_field(state, "token") if operation.kind == "acquire" else 0
+        for notification in operation.early_notifications:
+            self.on_notification(notification)
+
+    def on_error(self, now: float, sequence: int, reason: str, message: str) -> None:
+        operation = self._unanswered.get(sequence)
+        if operation is None:
+            return
+        operation.attempts_in_doubt -= 1
+        if reason in TRANSIENT_REASONS or (operation.kind in _GIVING_BACK and reason not in _NOTHING_TO_GIVE_BACK):
+            operation.stage, operation.retry_at, operation.last_refusal = Stage.READY, now + RETRY_DELAY, message
+        elif reason == "NOT_MEMBER" and operation.target:
+            self._finish(operation, "done")
+        elif reason == "CLAIM_LOST":
+            self._finish(operation, "lost", reason, message)
+        elif operation.name and operation.attempts_in_doubt:
+            # A call can be refused before the server looks at its sequence number, so an earlier attempt may have made a claim.
+            self._report(Ended(operation, "rejected", reason, message))
+            self.cancel(now, operation)
+        elif operation.kind == "enqueue" and operation.attempts_in_doubt:
+            self._finish(operation, "outcome unknown", reason, message)
+        else:
+            self._finish(operation, "rejected", reason, message)
+
+    def on_notification(self, response: Message) -> None:
+        kind = next((kind for kind in ("granted", "lost", "replaced", "release_requested") if kind in response), None)
+        if kind is None:
+            return  # This is a heartbeat, or something from a newer server.
+        notice = response[kind]
+        queue = self._claims.get((notice["group"], notice["member"]) if kind == "replaced" else (notice["name"], ""))
+        if not queue:
+            return
+        claim = queue[0]
+        if claim.stage is Stage.SENT:
+            claim.early_notifications.append(response)
+        if claim.stage not in (Stage.QUEUED, Stage.HELD):
+            return
+        token = int_field(notice, "token")
+        if claim.token and kind != "replaced":
+            is_about_claim = token == claim.token
+        else:
+            is_about_claim = int_field(response.get("place", {}), "revision") > claim.revision
+        if not is_about_claim:
+            return
+        if kind == "lost":
+            self._lose(claim, notice.get("reason", "DELETED"), notice.get("note", ""))
+        elif kind == "replaced":
+            self._lose(claim, "REPLACED" if int_field(notice, "by") else "DELETED")
+        elif kind == "granted" and claim.stage is Stage.QUEUED:
+            self._grant(claim, token)
+        elif kind == "release_requested" and claim.stage is Stage.HELD:
+            self._events.append(ReleaseWanted(claim, notice.get("note", "")))
+
+    # ---- Ending ----
+
+    def _grant(self, claim: Operation, token: int) -> None:
+        claim.stage, claim.token = Stage.HELD, token
+        self._report(Ended(claim, "done"))
+
+    def _lose(self, claim: Operation, reason: str, note: str = "") -> None:
+        if claim.stage is Stage.HELD:
+            self._events.append(ClaimLost(claim, reason, note))
+        self._finish(claim, "lost", "CLAIM_LOST", "the claim was removed while it was waiting")
+
+    def _report(self, ended: Ended) -> None:
+        if not ended.operation.is_reported:
+            ended.operation.is_reported = True
+            self._events.append(ended)
+
+    def _finish(self, operation: Operation, outcome: Outcome, reason: str = "", message: str = "", answer: Message | None = None) -> None:
+        operation.stage = Stage.FINISHED
+        self._unanswered.pop(operation.sequence, None)
+        self._report(Ended(operation, outcome, reason, message, answer or {}))
+        if operation.target:
+            self._finish(operation.target, *(operation.target.cancelled_as or ("done", "")))
+        if operation.name:
+            queue = self._claims[operation.name]
+            queue.remove(operation)
+            if not queue:
+                del self._claims[operation.name]
+            elif queue[0].stage is Stage.BLOCKED:
+                queue[0].stage = Stage.READY
+                self._unnumbered.append(queue[0])
+
+    def end_all(self, reason: str, message: str, is_confirmed: bool) -> None:
+        """Ends everything with the session. Unless a server has confirmed its end, requests in flight may still take effect."""
+        self._has_ended = True
+        for operation in itertools.chain(*self._claims.values(), self._unanswered.values(), self._unnumbered):
+            operation.stage = Stage.FINISHED
+            if operation.cancelled_as:
+                self._report(Ended(operation, operation.cancelled_as[0] if is_confirmed else "outcome unknown", operation.cancelled_as[1]))
+            elif operation.name is None and operation.attempts_in_doubt:
+                self._report(Ended(operation, "outcome unknown", reason, message))
+            else:
+                self._report(Ended(operation, "lost" if operation.sequence or operation.target else "not applied", reason, message))
+        self._claims.clear()
+        self._unanswered.clear()
+        self._unnumbered.clear()
+
+    # ---- Time ----
+
+    def _set_deadline(self, claim: Operation, deadline: float) -> None:
+        claim.deadline = deadline
+        if deadline < math.inf:
+            heapq.heappush(self._deadlines, (deadline, next(self._tie_breakers), claim))
+
+    def next_deadline(self) -> float:
+        while self._deadlines:
+            deadline, _, claim = self._deadlines[0]
+            if not claim.is_reported and claim.deadline == deadline:
+                return deadline
+            heapq.heappop(self._deadlines)
+        return math.inf
+
+    def next_retry(self) -> float:
+        return min((each.retry_at for each in self._unanswered.values() if each.stage is Stage.READY), default=math.inf)
+
+    def tick(self, now: float) -> None:
+        while self.next_deadline() <= now:
+            claim = heapq.heappop(self._deadlines)[2]
+            if claim.cancelled_as:
+                self._report(Ended(claim, "outcome unknown", claim.cancelled_as[1]))
+            else:
+                self.cancel(now, claim, "not applied", "TIMED_OUT")

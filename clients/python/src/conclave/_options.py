@@ -1,0 +1,118 @@
+"""Reads the options of a client from arguments and from the environment."""
+import os
+import re
+import ssl
+import urllib.parse
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple, NoReturn, TypedDict
+
+from ._errors import Rejected
+
+Path = str | os.PathLike[str]
+Endpoints = str | Sequence[str] | None
+
+DEFAULT_PORT = 2379
+TTL_MAX = 30 * 24 * 3600
+
+
+class Arguments(TypedDict, total=False):
+    """The keyword arguments of connect(). The first five default to CONCLAVE_CACERT, CONCLAVE_CERT and so on."""
+
+    cacert: Path | None
+    cert: Path | None
+    key: Path | None
+    user: str | None
+    password: str | None
+    ttl: float  # Others get this client's locks this many seconds after it was last heard of.
+    timeout: float  # A call that waits for no other client gives up after this many seconds.
+
+
+class Endpoint(NamedTuple):
+    host: str
+    port: int
+
+    def __str__(self) -> str:
+        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+
+
+@dataclass(frozen=True)
+class Options:
+    endpoints: tuple[Endpoint, ...]
+    tls: ssl.SSLContext | None
+    user: str
+    password: str = field(repr=False)
+    ttl: float
+    timeout: float
+
+    @property
+    def attempt_timeout(self) -> float:
+        """A server that is silent for this long is given up for the next one."""
+        return min(max(self.ttl / 3, 0.2), 5.0)
+
+
+def read_options(endpoints: Endpoints, arguments: Arguments) -> Options:
+    if unknown := arguments.keys() - Arguments.__annotations__.keys():
+        raise TypeError(f"connect() has no argument {min(unknown)!r}; it takes {', '.join(Arguments.__annotations__)}")
+    if endpoints is None:
+        endpoints = os.environ.get("CONCLAVE_ENDPOINTS", "").strip() or "127.0.0.1"
+    addresses = re.findall(r"[^,\s]+", endpoints if isinstance(endpoints, str) else ",".join(endpoints))
+    if not addresses:
+        _refuse("the list of endpoints is empty")
+
+    cacert = _setting(arguments.get("cacert"), "CACERT")
+    cert = _setting(arguments.get("cert"), "CERT")
+    key = _setting(arguments.get("key"), "KEY")
+    uses_tls = bool(cacert or cert or key) or any(address.lower().startswith("https://") for address in addresses)
+    user = _setting(arguments.get("user"), "USER")
+    password = _setting(arguments.get("password"), "PASSWORD")
+    if user and not password:
+        _refuse("a user needs a password: pass password= or set CONCLAVE_PASSWORD")
+    ttl = arguments.get("ttl", 10.0)
+    if not 1 <= ttl <= TTL_MAX:
+        _refuse(f"ttl is in seconds, from one second to 30 days, not {ttl}")
+    timeout = arguments.get("timeout", 10.0)
+    if not 0 < timeout <= TTL_MAX:
+        _refuse(f"timeout is in seconds, above zero and up to 30 days, not {timeout}")
+    return Options(endpoints=tuple(_parse_endpoint(address, uses_tls) for address in addresses),
+                   tls=_tls_context(cacert, cert, key) if uses_tls else None, user=user, password=password, ttl=ttl, timeout=timeout)
+
+
+def _refuse(message: str) -> NoReturn:
+    raise Rejected("INVALID_OPTIONS", message) from None
+
+
+def _setting(argument: Path | None, variable: str) -> str:
+    return os.environ.get(f"CONCLAVE_{variable}", "") if argument is None else os.fspath(argument)
+
+
+def _parse_endpoint(address: str, uses_tls: bool) -> Endpoint:
+    if "@" in address:
+        _refuse("an endpoint cannot contain a user or password: pass user= and password=")
+    malformed = f"the endpoint {address!r} is not HOST:PORT; an IPv6 address needs brackets"
+    try:
+        url = urllib.parse.urlsplit(address if "://" in address else f"//{address}")
+        host, port = (url.hostname or "").encode("idna").decode(), url.port
+    except ValueError:
+        _refuse(malformed)
+    if not host or port == 0 or url.scheme not in ("", "http", "https") or url.path.strip("/") or url.query:
+        _refuse(malformed)
+    if uses_tls and url.scheme == "http":
+        _refuse(f"the endpoint {address!r} asks for plain text, but a certificate or another endpoint asks for TLS")
+    return Endpoint(host, port or DEFAULT_PORT)
+
+
+def _tls_context(cacert: str, cert: str, key: str) -> ssl.SSLContext:
+    if key and not cert:
+        _refuse("a key needs its certificate: pass cert= or set CONCLAVE_CERT")
+    try:
+        context = ssl.create_default_context(cafile=cacert or None)
+    except OSError as error:
+        _refuse(f"cannot load the CA certificate {cacert}: {error.strerror}")
+    if cert:
+        try:
+            # Without the empty password, OpenSSL would ask in the terminal if the key is encrypted.
+            context.load_cert_chain(cert, key or None, password="")
+        except OSError as error:
+            _refuse(f"cannot load the certificate {cert} with the unencrypted key in {key or cert}: {error.strerror}")
+    return context

@@ -1,0 +1,110 @@
+"""The clock, and the one thread on which all clients of a process do their IO."""
+import asyncio
+import concurrent.futures
+import logging
+import math
+import os
+import selectors
+import socket
+import sys
+import threading
+import time
+import weakref
+from collections.abc import Callable, Coroutine
+from typing import Any, TypeVar
+
+T = TypeVar("T")
+
+log = logging.getLogger("conclave")
+
+# A forked child closes its copies of these sockets, so that it can never disturb its parent's connections.
+sockets: weakref.WeakSet[socket.socket] = weakref.WeakSet()
+
+_loop: asyncio.AbstractEventLoop | None = None
+_start_lock = threading.RLock()
+# An event loop refers to its tasks only weakly.
+_tasks: set[asyncio.Task[Any]] = set()
+
+
+def now() -> float:
+    """Returns seconds on a clock that keeps running while the machine is suspended, as the servers' clocks do."""
+    if sys.platform == "linux":
+        seconds = time.clock_gettime(time.CLOCK_BOOTTIME)
+    elif sys.platform == "darwin":
+        seconds = time.clock_gettime(time.CLOCK_MONOTONIC)
+    else:
+        seconds = time.monotonic()
+    return seconds
+
+
+class Alarm:
+    """Calls back on the IO thread at a deadline or before it. Keeping an earlier timer is cheaper than setting one for each call."""
+
+    def __init__(self, callback: Callable[[], None]) -> None:
+        self._callback = callback
+        self._timer: asyncio.TimerHandle | None = None
+        self._at = math.inf
+
+    def ring_by(self, deadline: float) -> None:
+        if deadline < self._at:
+            if self._timer:
+                self._timer.cancel()
+            self._timer, self._at = asyncio.get_running_loop().call_later(deadline - now(), self._ring), deadline
+
+    def _ring(self) -> None:
+        self._timer, self._at = None, math.inf
+        self._callback()
+
+
+def io_loop() -> asyncio.AbstractEventLoop:
+    global _loop
+    with _start_lock:
+        if _loop is None:
+            # Unlike epoll, poll has no state in the kernel that a forked child would share.
+            _loop = asyncio.SelectorEventLoop(selectors.PollSelector())
+            threading.Thread(target=_loop.run_forever, name="conclave-io", daemon=True).start()
+        return _loop
+
+
+def submit(coroutine: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
+    """Runs a coroutine on the IO thread. Any thread may call this."""
+    return asyncio.run_coroutine_threadsafe(coroutine, io_loop())
+
+
+def spawn(coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    """Starts a background task. Only the IO thread may call this."""
+    task = asyncio.create_task(coroutine)
+    _tasks.add(task)
+    task.add_done_callback(_tasks.discard)
+    return task
+
+
+def run_in_thread(name: str, function: Callable[[], T]) -> concurrent.futures.Future[T]:
+    """Runs a function on a new thread. An executor would refuse work once the main thread has returned."""
+    future: concurrent.futures.Future[T] = concurrent.futures.Future()
+    future.set_running_or_notify_cancel()
+
+    def run() -> None:
+        try:
+            future.set_result(function())
+        except StopIteration as error:
+            # The futures of asyncio cannot carry this one exception.
+            future.set_exception(RuntimeError("the function raised StopIteration").with_traceback(error.__traceback__))
+        except BaseException as error:
+            future.set_exception(error)
+
+    try:
+        threading.Thread(target=run, name=name, daemon=True).start()
+    except RuntimeError as error:
+        future.set_exception(OSError(f"cannot start a thread: {error}"))
+    return future
+
+
+def _reset_after_fork() -> None:
+    global _loop, _start_lock
+    _loop, _start_lock = None, threading.RLock()
+    for inherited in list(sockets):
+        inherited.close()
+
+
+os.register_at_fork(after_in_child=_reset_after_fork)

@@ -1,0 +1,288 @@
+"""Connects a SessionCore to the servers, with one event stream and a short call per operation. It runs on the IO thread."""
+import asyncio
+import contextlib
+import math
+import os
+import secrets
+import socket
+import sys
+from collections.abc import Callable
+
+from ._cluster import CONCURRENT_CALLS_MAX, Cluster, Failover
+from ._errors import Error, Lost, NotApplied, Rejected, Unknown
+from ._grant import Grant, work_until
+from ._http import NoAnswer
+from ._operations import ClaimLost, Ended, Event, ItemsUpdated, Operation, Request, Stage, waits_for_name
+from ._runtime import Alarm, log, now
+from ._session_core import SessionCore
+from ._wire import Message, encode, shorten
+
+# Servers send a heartbeat every 10 seconds, so an event stream that is silent for this long is dead.
+SILENCE_MAX = 25.0
+# The event loop's timers stand still while the machine is suspended, so the clock is read at least this often.
+TIMER_INTERVAL_MAX = 1.0
+# Behind a load balancer, a call tries this many connections to find the server that has the event stream.
+CONNECTION_TRIES = 32
+
+_SERVICES = {"session": ("open", "keep_alive", "close", "cancel"), "lock": ("acquire", "release"), "election": ("campaign", "resign"),
+             "group": ("join", "update", "leave"), "pool": ("serve", "stop_serving", "give_back"),
+             "queue": ("consume", "done", "failed", "enqueue")}
+_PATHS = {kind: f"/v1/{service}/{kind}" for service, kinds in _SERVICES.items() for kind in kinds}
+# A session that ends for any other reason was refused, and a new one would be refused too.
+_ORDINARY_ENDS = ("SESSION_EXPIRED", "JEOPARDY", "TAKEN_OVER", "PLACE_UNKNOWN", "CLOSED")
+_LOSS_MESSAGES = {"FORCED": "it was released by force", "REPLACED": "another session has taken the name"}
+
+
+class Session:
+    def __init__(self, cluster: Cluster, on_items: Callable[["Session", ItemsUpdated], None] | None = None) -> None:
+        self.core = SessionCore(cluster.options.ttl, lambda: secrets.randbits(62) + 1)
+        self.operations = self.core.operations
+        # The grants in use, by their claim or by their item.
+        self.grants: dict[object, Grant] = {}
+        self._cluster = cluster
+        self._on_items = on_items
+        self._loop = asyncio.get_running_loop()
+        self._secret = encode(secrets.token_bytes(16))
+        self._failover = Failover(cluster.options)
+        self._calls: set[asyncio.Task[None]] = set()
+        self._call_slots = asyncio.Semaphore(CONCURRENT_CALLS_MAX)
+        self._results: dict[Operation, asyncio.Future[Ended]] = {}
+        # Requests to release that arrived before the application had its grant.
+        self._release_requests: dict[Operation, str] = {}
+        self._changed = asyncio.Event()
+        self._last_status = (False, False, True)
+        self._alarm = Alarm(self._advance)
+        self._is_advance_due = False
+        self.core.attach(now())
+
+    # ---- For the users of the session ----
+
+    def start(self, operation: Operation) -> asyncio.Future[Ended]:
+        """Sends an operation that was just added to `operations`, and returns its future result."""
+        result = self._results[operation] = self._loop.create_future()
+        self._advance_soon()
+        return result
+
+    async def perform(self, kind: str, body: Message) -> Message:
+        """Returns the answer to an operation. After a timeout, the operation continues in the background."""
+        operation = self.operations.submit(kind, body)
+        try:
+            async with asyncio.timeout(self._cluster.options.timeout):
+                ended = await self.start(operation)
+        except TimeoutError:
+            raise Unknown("TIMED_OUT", operation.last_refusal or self._failover.trouble()) from None
+        if ended.outcome != "done":
+            raise self.error_of(ended)
+        return ended.answer
+
+    def add_grant(self, claim: Operation, grant: Grant) -> None:
+        self.grants[claim] = grant
+        if claim in self._release_requests:
+            grant.stop("WANTED", self._release_requests.pop(claim))
+
+    def grant_on(self, name: str) -> Grant | None:
+        return self.grants.get(self.operations.claim_on((name, "")))
+
+    def withdraw(self, claim: Operation) -> asyncio.Future[Ended] | None:
+        """Releases a claim and returns the future result, or cancels a claim that is not held."""
+        self.grants.pop(claim, None)
+        self._release_requests.pop(claim, None)
+        if claim.stage is Stage.HELD:
+            return self.start(self.operations.release(claim))
+        self.operations.cancel(now(), claim)
+        self._advance()
+        return None
+
+    async def close(self) -> None:
+        self.core.close()
+        self._advance()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(self._cluster.options.attempt_timeout):
+                await self.wait_until(lambda: not self.core.needs_server)
+
+    def may_work(self) -> bool:
+        return not self.core.has_ended and now() < work_until(self.core)
+
+    async def wait_until(self, condition: Callable[[], object]) -> None:
+        """Checks the condition after each renewal, loss and change of state, and after wake()."""
+        while not condition():
+            await self._changed.wait()
+
+    def wake(self) -> None:
+        self._changed.set()
+        self._changed.clear()
+
+    def error_of(self, ended: Ended) -> Error:
+        if ended.reason == "TIMED_OUT":
+            if self.core.is_attached:
+                refusal = "" if ended.operation.was_queued else ended.operation.last_refusal
+                return NotApplied("TIMED_OUT", refusal or "the wait has timed out")
+            return NotApplied("NO_SERVER", self._failover.trouble())
+        if ended.outcome == "rejected" or (ended.reason == self.core.end_reason and ended.reason not in _ORDINARY_ENDS):
+            return Rejected(ended.reason, ended.message)
+        kind = {"lost": Lost, "outcome unknown": Unknown}.get(ended.outcome, NotApplied)
+        return kind(ended.reason, ended.message or self.core.end_message or "the wait was cancelled")
+
+    # ---- Driving the core ----
+
+    def _advance_soon(self) -> None:
+        """Advances once for all the changes of this turn of the event loop."""
+        if not self._is_advance_due:
+            self._is_advance_due = True
+            self._loop.call_soon(self._advance)
+
+    def _advance(self) -> None:
+        """Carries out what the core asks for. This must follow every change to the core."""
+        self._is_advance_due = False
+        moment = now()
+        self.core.tick(moment)
+        for request in self.core.take_requests(moment):
+            call = self._loop.create_task(self._send(request))
+            self._calls.add(call)
+            call.add_done_callback(self._calls.discard)
+        self._dispatch_events()
+
+        may_work = self.may_work()
+        status = (may_work, self.core.has_ended, self.core.needs_server)
+        if status != self._last_status:
+            self._last_status = status
+            self._notify_grants()
+        if self.core.needs_server:
+            deadline = min(self.core.next_deadline(), moment + TIMER_INTERVAL_MAX, work_until(self.core) if may_work else math.inf)
+            self._alarm.ring_by(deadline)
+        else:
+            self._abandon_calls()
+            self._failover.pool.close()
+
+    def _notify_grants(self) -> None:
+        for grant in self.grants.values():
+            grant.loss()  # This records a loss even if the application does not look until the session has recovered.
+            grant.notify()
+        self.wake()
+
+    def _dispatch_events(self) -> None:
+        while self.core.events:
+            self._dispatch(self.core.events.popleft())
+
+    def _dispatch(self, event: Event) -> None:
+        if isinstance(event, Ended):
+            result = self._results.pop(event.operation, None)
+            if result and not result.cancelled():
+                result.set_result(event)
+        elif isinstance(event, ItemsUpdated):
+            if self._on_items:
+                self._on_items(self, event)
+        else:
+            grant = self.grants.get(event.operation)
+            note = f": {event.note!r}" if event.note else ""
+            if isinstance(event, ClaimLost):
+                if grant:
+                    grant.lose(event.reason, _LOSS_MESSAGES.get(event.reason, "its key was deleted") + note)
+                self.wake()
+            else:
+                self._release_requests[event.operation] = "its release was requested" + note
+                if grant:
+                    self.add_grant(event.operation, grant)
+
+    # ---- Calls ----
+
+    def _abandon_calls(self) -> None:
+        """Ensures that no response of an earlier incarnation reaches the core."""
+        for call in self._calls:
+            call.cancel()
+
+    def _fail_over(self, error: Exception) -> None:
+        self._abandon_calls()
+        self.core.attach(now() + self._failover.on_failure(self._failover.pool, error))
+
+    async def _send(self, request: Request) -> None:
+        try:
+            if request.kind == "open":
+                await self._open(request)
+            elif request.kind == "attach":
+                await self._read_events(request)
+            elif request.kind == "keep_alive":
+                await self._renew()
+            elif request.kind == "close":
+                await self._post("close", self._identity(0))
+                self.core.on_closed()
+            else:
+                await self._operate(request)
+        except Rejected as error:
+            self._on_refusal(request, error)
+        except (NoAnswer, TimeoutError) as error:
+            self._fail_over(error)
+        except Exception as error:
+            # A response of an unexpected shape must not leave the session deaf.
+            log.debug("Conclave: cannot handle the response to %s", request.kind, exc_info=True)
+            self._fail_over(error)
+        self._dispatch_events()
+        self._advance_soon()
+
+    def _on_refusal(self, request: Request, error: Rejected) -> None:
+        if request.kind != "keep_alive":
+            self.core.on_error(now(), request.sequence, error.reason, error.message)
+            if self.core.needs_server and not self.core.is_attached:
+                self._fail_over(error)
+        elif error.reason in ("NO_QUORUM", "NOT_ATTACHED", "UNKNOWN_OUTCOME", "UNAUTHENTICATED"):
+            self._fail_over(error)
+        else:
+            self.core.on_renewal_refused(now(), error.reason, error.message)
+
+    async def _open(self, request: Request) -> None:
+        description = shorten(f"{socket.gethostname()} {os.getpid()} {os.path.basename(sys.argv[0]) if sys.argv else ''}", 256)
+        await self._post("open", {"session": self.core.id, "secret": self._secret, "description": description, **request.body})
+        self.core.on_opened(now())
+        # The call has ended, so the session still needs its event stream.
+        self.core.attach(now())
+
+    async def _read_events(self, request: Request) -> None:
+        attach = {"session": self.core.id, "attach": {"secret": self._secret, **request.body}}
+        events = self._cluster.stream(self._failover.pool, "/v1/session/attach", attach)
+        async with asyncio.timeout(self._cluster.options.attempt_timeout) as silence, contextlib.aclosing(events):
+            async for event in events:
+                self.core.on_event(now(), event)
+                if "ended" in event:
+                    raise NoAnswer("it has sent the session away")
+                if self.core.is_attached:
+                    silence.reschedule(self._loop.time() + SILENCE_MAX)
+                self._advance()
+
+    async def _renew(self) -> None:
+        sent_at = now()
+        response = await self._post("keep_alive", {"identity": self._identity(0)})
+        if "kept" not in response:
+            raise NoAnswer("it did not confirm the renewal")
+        self._advance()  # If the answer is late, the grants must first learn that their time was up.
+        self.core.on_renewed(now(), sent_at)
+        self.core.on_place(response.get("place", {}))
+        self._failover.on_success()
+        self.wake()
+
+    async def _operate(self, request: Request) -> None:
+        body: Message = {"identity": self._identity(request.sequence), request.kind: request.body}
+        if request.kind in ("acquire", "campaign"):
+            body["answer_when_claimed"] = True
+        if waits_for_name(request.body):
+            answer = await self._post(request.kind, body, may_wait=True)
+        else:
+            async with self._call_slots:
+                answer = await self._post(request.kind, body)
+        if request.kind == "campaign":
+            answer["claims"] = [{"token": answer.get("token", 0), "granted": "token" in answer}]
+        self.operations.on_answer(request.sequence, answer)
+
+    def _identity(self, sequence: int) -> Message:
+        return {"session": self.core.id, "secret": self._secret, "incarnation": self.core.incarnation, "sequence": sequence,
+                "requires_event_stream": True}
+
+    async def _post(self, kind: str, body: Message, may_wait: bool = False) -> Message:
+        timeout = math.inf if may_wait else self._cluster.options.attempt_timeout
+        tries_left = CONNECTION_TRIES
+        while True:
+            tries_left -= 1
+            try:
+                return await self._cluster.post(self._failover.pool, _PATHS[kind], body, timeout)
+            except Rejected as error:
+                if error.reason != "NOT_ATTACHED" or tries_left == 0:
+                    raise

@@ -1,0 +1,53 @@
+"""Converts between Python's values and protobuf's JSON mapping."""
+import base64
+import json
+from collections.abc import Mapping
+from typing import Any
+
+from ._errors import Rejected
+
+# A protobuf message. Fields with their default value are absent, and 64-bit integers arrive as strings.
+Message = dict[str, Any]
+Key = str | bytes
+# Text is stored as UTF-8, and mappings and lists as JSON.
+Value = str | bytes | Mapping[str, Any] | list[Any]
+
+
+def encode(value: Value) -> str:
+    if isinstance(value, Mapping):
+        value = json.dumps(dict(value))
+    elif isinstance(value, list):
+        value = json.dumps(value)
+    if isinstance(value, str):
+        value = value.encode()
+    if not isinstance(value, bytes | bytearray | memoryview):
+        raise TypeError(f"expected str, bytes, a mapping or a list, not {type(value).__name__}")
+    return base64.b64encode(value).decode()
+
+
+def bytes_field(message: Message, field: str) -> bytes:
+    return base64.b64decode(message.get(field, ""))
+
+
+def int_field(message: Message, field: str) -> int:
+    return int(message.get(field, 0))
+
+
+def shorten(text: str, size: int) -> str:
+    """Returns valid UTF-8 of at most `size` bytes."""
+    return text.encode(errors="replace")[:size].decode(errors="ignore")
+
+
+def checked_name(name: str) -> str:
+    """Refuses a name that cannot be sent. The server checks all other rules."""
+    if not isinstance(name, str):
+        raise TypeError(f"a name must be a str, not {type(name).__name__}")
+    if shorten(name, 512) != name or "\0" in name:
+        raise Rejected("INVALID_NAME", f"a name has 1 to 512 bytes of UTF-8 without zeros: {name[:60]!r}")
+    return name
+
+
+def checked_count(option: str, count: int, most: int) -> int:
+    if not isinstance(count, int) or not 1 <= count <= most:
+        raise Rejected("INVALID_OPTIONS", f"{option} must be a whole number from 1 to {most}, not {count!r}")
+    return int(count)

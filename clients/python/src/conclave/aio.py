@@ -1,0 +1,281 @@
+"""The interface for asyncio. It has the names and arguments of the threaded one, whose docstrings say more.
+
+Sessions are renewed on the library's own thread, so a busy event loop loses nothing. Work that must stop is cancelled.
+"""
+import asyncio
+import contextlib
+import inspect
+import math
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
+from typing import Any, Self, TypeVar, Unpack
+
+from ._claims import TERM_PAUSE, Candidacy, Leader, LockClaim, read_leader
+from ._engine import EngineHandle
+from ._errors import Error, Lost, NotAcquired, NotApplied, Rejected, Unknown
+from ._grant import Grant
+from ._groups import GroupWatch, Member, Registration, View
+from ._handles import Assigned, AssignedTask, Guard, check_finished, grant_of
+from ._keys import ByKey, Expected, KeyValue, Transaction, TxnResult
+from ._options import Arguments, Endpoints, read_options
+from ._runtime import io_loop, now, submit
+from ._wire import Key, Value, encode
+from ._workers import PoolWorker, QueueWorker, StartWork, Work, Worker, add_task, drain_workers
+
+__all__ = ["Client", "Error", "Guard", "Held", "Item", "KeyValue", "Leader", "Lost", "Member", "Membership", "NotAcquired", "NotApplied",
+           "Rejected", "Task", "TxnResult", "Unknown", "View", "connect"]
+
+T = TypeVar("T")
+
+
+class Held(Guard):
+    """A held lock or a term. It is true while the work may go on. With `ride_out`, only wait() waits out an outage."""
+
+    def __bool__(self) -> bool:
+        return self._objection() is None
+
+    def check(self) -> None:
+        """Raises Lost if the work must stop. Cancellation comes only at an `await`, so call this before each step."""
+        if objection := self._objection():
+            raise objection
+
+    async def wait(self, seconds: float | None = None) -> bool:
+        """Sleeps and returns True, or returns False as soon as the work must stop."""
+        grant, until = self._grant, math.inf if seconds is None else now() + seconds
+        changed = asyncio.Event()
+        with _listening(grant, changed.set):
+            await asyncio.sleep(0)
+            while (pause := grant.pause_before(until)) is not None:
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(pause):
+                        await changed.wait()
+                changed.clear()
+        return grant.tell(grant.ending()) is None
+
+    def _objection(self) -> Lost | None:
+        return self._grant.tell(self._grant.ending() or self._grant.doubt())
+
+
+class Item(Assigned, Held):
+    """An item of a pool. When it is wanted elsewhere it turns false, and its function is cancelled half a TTL later."""
+
+
+class Task(AssignedTask, Held):
+    """A task of a queue."""
+
+
+class Membership:
+    """This is true while the process is known to be a member."""
+
+    def __init__(self, registration: Registration) -> None:
+        self._registration = registration
+
+    def __bool__(self) -> bool:
+        return self._registration.is_member()
+
+    async def update(self, value: Value) -> None:
+        await _run(self._registration.update(encode(value)))
+
+
+class Client:
+    """A client that any number of tasks and event loops can share."""
+
+    def __init__(self, endpoints: Endpoints = None, **options: Unpack[Arguments]) -> None:
+        self._engine = EngineHandle(read_options(endpoints, options))
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    @contextlib.asynccontextmanager
+    async def lock(self, name: str, wait: float | None = None, *, shared: bool = False, at_once: int = 1, lock_delay: float = 0,
+                   note: str = "", ride_out: bool = False) -> AsyncIterator[Held]:
+        """Holds a lock for an `async with` block. If the lock is lost, the block is cancelled and Lost is raised."""
+        claim = LockClaim(self._engine.get(), asyncio.current_task(), name, wait=wait, shared=shared, at_once=at_once,
+                          lock_delay=lock_delay, note=note, ride_out=ride_out)
+        try:
+            grant = claim.check_before_block(await _run(claim.acquire()))
+            with _cancelling(grant):
+                yield Held(grant)
+        finally:
+            loss = await _run_to_end(claim.release())
+        if loss:
+            raise loss
+
+    async def elect(self, name: str, lead: Callable[[Held], Awaitable[object]], *, value: Value = b"", priority: int = 0,
+                    ride_out: bool = False) -> None:
+        """Awaits `lead` for each term that the client wins, until close() or until `lead` raises."""
+        engine = self._engine.get()
+        while not engine.is_closed and not engine.is_inherited:
+            candidacy = Candidacy(engine, name, value=value, priority=priority, ride_out=ride_out)
+            try:
+                if grant := await _run(candidacy.win()):
+                    with candidacy.suppress_own_loss():
+                        await _call(lead, Held(grant), grant)
+            finally:
+                await _run_to_end(candidacy.release())
+            await asyncio.sleep(TERM_PAUSE)
+
+    async def leader(self, name: str) -> Leader | None:
+        return await _run(read_leader(self._engine.get(), name))
+
+    @contextlib.asynccontextmanager
+    async def join(self, group: str, member: str, value: Value = b"") -> AsyncIterator[Membership]:
+        registration = Registration(self._engine.get(), group, member, value)
+        try:
+            await _run(registration.join())
+            yield Membership(registration)
+        finally:
+            await _run_to_end(registration.leave())
+
+    async def watch_group(self, group: str) -> AsyncGenerator[View, None]:
+        watch, loop = GroupWatch(self._engine.get(), group), io_loop()
+        try:
+            while view := await _run(watch.next_view()):
+                yield view
+        finally:
+            loop.call_soon_threadsafe(watch.stop)
+
+    async def serve(self, pool: str, function: Callable[[Item], Awaitable[object]], *, capacity: int = 100, name: str | None = None,
+                    address: Value = b"", weight: int = 1, ride_out: bool = False) -> None:
+        await _run_worker(PoolWorker(self._engine.get(), pool, _in_tasks(function, Item), name=name, address=address,
+                                     capacity=capacity, weight=weight, ride_out=ride_out))
+
+    async def work(self, queues: str | Sequence[str], function: Callable[[Task], Awaitable[object]], *, at_once: int = 1,
+                   name: str | None = None, ride_out: bool = False) -> None:
+        await _run_worker(QueueWorker(self._engine.get(), queues, _in_tasks(function, Task), name=name, at_once=at_once, ride_out=ride_out))
+
+    async def enqueue(self, queue: str, value: Value, *, name: str | None = None, delay: float = 0) -> str:
+        return await _run(add_task(self._engine.get(), queue, encode(value), name, delay))
+
+    async def get(self, key: Key, *, guard: Guard | None = None) -> KeyValue | None:
+        return (await self.txn(get=[key], guard=guard)).read[0]
+
+    async def put(self, key: Key, value: Value, *, guard: Guard | None = None) -> int:
+        return (await self.txn(put={key: value}, guard=guard)).revision
+
+    async def delete(self, key: Key, *, guard: Guard | None = None) -> bool:
+        return (await self.txn(delete=[key], guard=guard)).deleted > 0
+
+    async def txn(self, *, when: ByKey[Expected] | None = None, put: ByKey[Value] | None = None, delete: Key | Iterable[Key] = (),
+                  get: Key | Iterable[Key] = (), guard: Guard | None = None) -> TxnResult:
+        return await _run(Transaction(when, put, delete, get, grant_of(guard)).commit(self._engine.get()))
+
+    def drain(self) -> None:
+        """This is an ordinary function, so it can be passed to add_signal_handler()."""
+        submit(drain_workers(self._engine.get()))
+
+    async def close(self) -> None:
+        await _run_to_end(self._engine.get().close())
+
+
+def connect(endpoints: Endpoints = None, **options: Unpack[Arguments]) -> Client:
+    """Returns a client, which connects on first use. This needs no `await` and no running event loop."""
+    return Client(endpoints, **options)
+
+
+async def _run(coroutine: Coroutine[Any, Any, T]) -> T:
+    future = submit(coroutine)
+    try:
+        return await asyncio.wrap_future(future)
+    except Error as error:
+        raise type(error)(error.reason, error.message) from None
+    finally:
+        future.cancel()
+
+
+async def _run_to_end(coroutine: Coroutine[Any, Any, T]) -> T:
+    """The coroutine continues even if the caller is cancelled."""
+    return await asyncio.shield(asyncio.wrap_future(submit(coroutine)))
+
+
+async def _run_worker(worker: Worker) -> None:
+    running = asyncio.wrap_future(submit(worker.run()))
+    try:
+        await asyncio.shield(running)
+    finally:
+        io_loop().call_soon_threadsafe(worker.stop)
+        await asyncio.wait([running])
+
+
+def _in_tasks(function: Callable[[T], Awaitable[object]], wrap: Callable[[Work], T]) -> StartWork:
+    if not callable(function):
+        raise TypeError(f"expected an async function, not {function!r}")
+    loop = asyncio.get_running_loop()
+
+    async def run(work: Work) -> None:
+        try:
+            await _call(function, wrap(work), work.grant)
+        except asyncio.CancelledError as error:
+            # Cancelled work is handed out again at once, so a cancellation that only leaked must count as a failure.
+            if (task := asyncio.current_task()) and not task.cancelling():
+                raise RuntimeError("the function awaited something that was cancelled") from error
+            raise
+
+    return lambda work: asyncio.run_coroutine_threadsafe(run(work), loop)
+
+
+async def _call(function: Callable[[T], Awaitable[object]], argument: T, grant: Grant) -> None:
+    # The event loop may have been busy for a long time since the grant.
+    if loss := grant.loss():
+        raise loss
+    with _cancelling(grant):
+        # An ordinary function has done its work by the time it returns. Failing it would only repeat that work.
+        result = function(argument)
+        check_finished(await result if inspect.isawaitable(result) else result)
+
+
+@contextlib.contextmanager
+def _listening(grant: Grant, callback: Callable[[], object]) -> Iterator[None]:
+    """Calls back on the running event loop after each change of the grant."""
+    loop = asyncio.get_running_loop()
+
+    def listener() -> None:
+        with contextlib.suppress(RuntimeError):  # The loop may have been closed.
+            loop.call_soon_threadsafe(callback)
+
+    grant.listeners.add(listener)
+    try:
+        if grant.ending():
+            listener()
+        yield
+    finally:
+        grant.listeners.discard(listener)
+
+
+@contextlib.contextmanager
+def _cancelling(grant: Grant) -> Iterator[None]:
+    """Cancels the block when its work must end, and turns that cancellation into Lost, as asyncio.timeout() does."""
+    task = asyncio.current_task()
+    assert task
+    earlier_cancellations = task.cancelling()
+    is_active = True
+    cause: Lost | None = None
+
+    def cancel() -> None:
+        nonlocal cause
+        if is_active and not cause and grant.reason_to_cancel():
+            cause = grant.tell(grant.ending())
+            task.cancel()
+
+    def on_change() -> None:
+        if ending := grant.ending():
+            if ending.reason == "WANTED":
+                # Nothing is lost yet, so the work gets time to end by itself.
+                asyncio.get_running_loop().call_later(grant.core.ttl / 2, cancel)
+            else:
+                cancel()
+
+    try:
+        with _listening(grant, on_change):
+            yield
+    except asyncio.CancelledError:
+        # A cancellation that somebody else has requested as well must go on.
+        if cause and task.cancelling() == earlier_cancellations + 1:
+            raise cause from None
+        raise
+    finally:
+        is_active = False
+        if cause:
+            task.uncancel()

@@ -1,0 +1,52 @@
+import os
+
+import cluster
+import pytest
+from proxy import Proxy
+from support import ROOT, Site
+
+import conclave
+
+
+def pytest_addoption(parser):
+    parser.addoption("--conclave", default=str(ROOT / "build/release/conclave"), help="the server's binary")
+
+
+@pytest.fixture(autouse=True)
+def clean_environment_and_log(monkeypatch, caplog):
+    for variable in [name for name in os.environ if name.startswith("CONCLAVE_")]:
+        monkeypatch.delenv(variable)
+    yield
+    # asyncio logs the exceptions that nobody has handled.
+    assert [record.getMessage() for record in caplog.get_records("call") if record.name == "asyncio"] == []
+
+
+@pytest.fixture
+def site(request, monkeypatch):
+    """Starts a server and points the environment at it. With the parameter "secured" it has TLS and access control."""
+    is_secured = getattr(request, "param", "") == "secured"
+    with cluster.Cluster("conclave", 1, request.config.getoption("--conclave"), tls=is_secured) as servers:
+        started = Site(servers)
+        if is_secured:
+            started.enable_access_control()
+        for variable, value in started.environment.items():
+            monkeypatch.setenv(variable, value)
+        yield started
+
+
+@pytest.fixture
+def client(site):
+    with conclave.connect(ttl=30) as connected:
+        yield connected
+
+
+@pytest.fixture
+def other(site):
+    with conclave.connect(ttl=30) as connected:
+        yield connected
+
+
+@pytest.fixture
+def proxy(site):
+    with Proxy(site.cluster.servers) as started:
+        yield started

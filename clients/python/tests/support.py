@@ -1,0 +1,104 @@
+"""Helpers of the tests."""
+import base64
+import contextlib
+import json
+import os
+import pathlib
+import re
+import subprocess
+import sys
+import urllib.error
+import urllib.request
+
+import cluster
+import pytest
+
+from conclave._runtime import run_in_thread
+
+ROOT = pathlib.Path(__file__).resolve().parents[3]
+LIMIT = 60
+ROOT_PASSWORD = "the password of root"
+
+
+def eventually(condition):
+    return cluster.wait_until("the condition", condition, LIMIT, 0.01)
+
+
+def background(function, *arguments, **options):
+    return run_in_thread("test", lambda: function(*arguments, **options))
+
+
+@contextlib.contextmanager
+def raises(kind, *reasons, match=None):
+    with pytest.raises(kind, match=match) as raised:
+        yield
+    assert raised.value.reason in reasons
+
+
+def python_blocks(page):
+    return re.findall(r"```python\n(.*?)```", (ROOT / page).read_text(), re.S)
+
+
+def run_python(program, environment, python=None):
+    """Runs a program in a new process, which must print no error, and returns its output."""
+    source = {} if python else {"PYTHONPATH": str(ROOT / "clients/python/src")}
+    done = subprocess.run([python or sys.executable, "-c", program], env={**os.environ, **source, **environment}, capture_output=True,
+                          text=True, timeout=LIMIT, check=False)
+    assert (done.returncode, done.stderr) == (0, "")
+    return done.stdout
+
+
+class Site:
+    """A cluster as its operator sees it, without the library under test."""
+
+    def __init__(self, servers):
+        self.cluster = servers
+        self.environment = {"CONCLAVE_ENDPOINTS": servers.endpoints}
+        self.environment |= zip(("CONCLAVE_CACERT", "CONCLAVE_CERT", "CONCLAVE_KEY"), servers.client_arguments()[1::2], strict=False)
+        self._headers = {}
+
+    def ask(self, path, **request):
+        tls = self.cluster.tls
+        url = f"{'https' if tls else 'http'}://{self.cluster.servers[0].endpoint}{path if path.startswith('/') else '/v1/' + path}"
+        try:
+            with urllib.request.urlopen(urllib.request.Request(url, json.dumps(request).encode(), self._headers), timeout=LIMIT,
+                                        context=tls.context() if tls else None) as response:
+                return json.load(response)
+        except urllib.error.HTTPError as error:
+            with error:
+                raise OSError(f"{path}: {error.read()}") from None
+
+    def enable_access_control(self):
+        """The user app may use all keys except those from "z" on."""
+        eventually(lambda: self.ask("/v3/auth/role/add", name="app"))
+        self.ask("/v3/auth/role/grant", name="app", perm={"permType": "READWRITE", "key": "YQ==", "range_end": "eg=="})
+        self.ask("/v3/auth/user/add", name="app", password="pässword of app")
+        self.ask("/v3/auth/user/grant", user="app", role="app")
+        self.ask("auth/init", password=ROOT_PASSWORD)
+        self._headers = {"Authorization": "Basic " + base64.b64encode(f"root:{ROOT_PASSWORD}".encode()).decode()}
+        self.environment |= {"CONCLAVE_USER": "app", "CONCLAVE_PASSWORD": "pässword of app"}
+
+    def create_pool(self, name):
+        # A new cluster takes a moment to raise its feature level.
+        eventually(lambda: self.ask("pool/create", name=name) is not None)
+
+    def claims(self, name):
+        lock = self.ask("lock/describe", name=name)
+        return (lock.get("holders") or ([lock["owner"]] if "owner" in lock else [])) + lock.get("waiters", [])
+
+    def members(self, group):
+        view = self.ask("group/view", group=group)
+        return {member["name"]: base64.b64decode(member.get("value", "")) for member in view.get("members", ())}
+
+    def tasks(self, queue):
+        return self.ask("queue/tasks", queue=queue).get("tasks", [])
+
+    def sessions(self):
+        return self.ask("session/list").get("sessions", [])
+
+    def kill_sessions(self):
+        for session in self.sessions():
+            self.ask("session/kill", session=session["session"])
+
+    def revoke(self, held):
+        self.ask("lock/force_release", name=held.name, token=held.token, reason="enough", now=True)

@@ -1,0 +1,202 @@
+import asyncio
+import contextlib
+import functools
+import inspect
+import time
+
+import pytest
+from support import LIMIT, eventually, raises
+
+import conclave
+from conclave import aio
+
+
+def asynchronous(test):
+    @functools.wraps(test)
+    def run(**fixtures):
+        asyncio.run(asyncio.wait_for(test(**fixtures), LIMIT))
+    return run
+
+
+async def for_ever():
+    await asyncio.Event().wait()
+
+
+async def take(client, name):
+    async with client.lock(name) as held:
+        return held.token
+
+
+def test_both_interfaces_have_the_same_names_and_arguments():
+    def surface(kind):
+        return {name: [(each.name, each.kind, each.default) for each in inspect.signature(function).parameters.values()]
+                for name, function in inspect.getmembers(kind, inspect.isfunction) if not name.startswith("_")}
+
+    assert {*aio.__all__, "aio"} == set(conclave.__all__)
+    for name in ("Client", "Held", "Item", "Task", "Membership"):
+        assert surface(getattr(aio, name)) == surface(getattr(conclave, name))
+
+
+@asynchronous
+async def test_a_loss_cancels_the_block(site):
+    async with aio.connect() as client:
+        with raises(aio.Lost, "FORCED"):
+            async with client.lock("a") as outer, client.lock("b"):
+                site.revoke(outer)
+                await for_ever()
+        assert asyncio.current_task().cancelling() == 0 and site.claims("b") == []
+
+
+@asynchronous
+async def test_nested_locks_that_are_lost_together_raise_lost(site):
+    async with aio.connect() as client:
+        with raises(aio.Lost, "SESSION_EXPIRED"):
+            async with client.lock("a"), client.lock("b") as inner:
+                site.kill_sessions()
+                eventually(lambda: not inner)
+                await for_ever()
+        assert asyncio.current_task().cancelling() == 0 and await take(client, "a")
+
+
+@asynchronous
+async def test_a_cancellation_from_outside_is_not_swallowed_by_a_loss(site):
+    async def hold():
+        async with client.lock("a") as held:
+            site.revoke(held)
+            eventually(lambda: not held)
+            asyncio.current_task().cancel()
+            await for_ever()
+
+    async with aio.connect() as client:
+        with pytest.raises(asyncio.CancelledError):
+            await asyncio.create_task(hold())
+
+
+@asynchronous
+async def test_a_busy_event_loop_loses_nothing(site):
+    async with aio.connect(ttl=5) as client, client.lock("a") as held:
+        until = time.monotonic() + 6
+        while time.monotonic() < until:
+            pass
+        assert await client.put("k", "v", guard=held) and await held.wait(0.01)
+
+
+@asynchronous
+async def test_cancelling_at_any_moment_leaves_no_claim(site):
+    async with aio.connect() as client:
+        for step in range(300):
+            taking = asyncio.create_task(take(client, f"l{step % 7}"))
+            until = time.monotonic() + step * 1e-5
+            while time.monotonic() < until:
+                await asyncio.sleep(0)
+            taking.cancel()
+            with contextlib.suppress(asyncio.CancelledError):
+                await taking
+        eventually(lambda: not site.ask("lock/list"))
+    eventually(lambda: not site.sessions())
+
+
+@asynchronous
+async def test_a_thousand_tasks_share_one_session(site):
+    async with aio.connect() as client:
+        assert len(set(await asyncio.gather(*(take(client, f"l{number}") for number in range(1000))))) == 1000
+        assert len(site.sessions()) == 1
+
+
+@asynchronous
+async def test_a_block_that_rides_out_an_outage_is_not_cancelled(site):
+    async with aio.connect(ttl=5) as client, client.lock("a", ride_out=True) as held:
+        site.cluster.servers[0].kill()
+        await asyncio.to_thread(eventually, lambda: not held)
+        site.cluster.servers[0].start()
+        assert await held.wait(0) and held
+
+
+@asynchronous
+async def test_a_leader_is_cancelled_and_campaigns_again(site):
+    client, tokens = aio.connect(), []
+
+    async def check_when_lost(term):
+        eventually(lambda: not term)
+        term.check()
+
+    async def lead(term):
+        tokens.append(term.token)
+        assert await client.leader("e") == aio.Leader(term.token, b"me")
+        if len(tokens) == 1:
+            site.kill_sessions()
+            async with asyncio.TaskGroup() as group:
+                group.create_task(check_when_lost(term))
+        else:
+            await client.close()
+        await for_ever()
+
+    await client.elect("e", lead, value="me")
+    assert len(tokens) == 2 and tokens[0] < tokens[1]
+
+
+@asynchronous
+async def test_groups_and_keys(site):
+    async with aio.connect() as client, contextlib.aclosing(client.watch_group("web")) as views:
+        async with client.join("web", "w1") as membership:
+            await membership.update("up")
+            assert (await anext(views)).members[0].value == (await client.get("web/w1")).value == b"up"
+        assert (await anext(views)).members == () and not await client.delete("web/w1")
+
+
+@asynchronous
+async def test_a_wanted_item_gets_time_before_it_is_cancelled(site):
+    started = asyncio.Barrier(2)
+
+    async def function(item):
+        await started.wait()
+        client.drain()
+        await (item.wait() if item.name == "polite" else for_ever())
+        await client.put(f"saved/{item.name}", "", guard=item)
+
+    site.create_pool("p")
+    async with aio.connect(ttl=6) as client:
+        await client.txn(put={"p/polite": "", "p/stubborn": ""})
+        await client.serve("p", function)
+        assert await client.get("saved/polite") and not await client.get("saved/stubborn")
+
+
+@asynchronous
+async def test_only_close_cancels_a_function_that_has_completed_its_task(site):
+    finished = []
+
+    async def function(task):
+        await client.txn(delete=task.key, guard=task)
+        await task.wait()
+        finished.append(task.name)
+        await client.close()
+        await for_ever()
+
+    async with aio.connect() as client:
+        name = await client.enqueue("q", "")
+        await client.work("q", function)
+    assert finished == [name]
+
+
+@asynchronous
+async def test_a_cancellation_that_leaks_from_a_function_is_a_failure(site):
+    async def function(_):
+        client.drain()
+        raise asyncio.CancelledError
+
+    async with aio.connect() as client:
+        await client.put("q/t", "")
+        await client.work("q", function)
+    assert site.tasks("q")[0]["attempts"] == 1
+
+
+def test_the_end_of_the_event_loop_gives_running_tasks_back(site):
+    async def main():
+        client, started = aio.connect(ttl=3600), asyncio.Event()
+        await client.put("q/t", "")
+        working = asyncio.create_task(client.work("q", lambda _: started.set() or for_ever()))
+        await started.wait()
+        return working
+
+    assert asyncio.run(main()).cancelled()
+    assert site.tasks("q") == [{"task": "t"}] and site.sessions() == []

@@ -1,0 +1,107 @@
+"""Runs the programs of the documents as they are written, in plain text and with TLS and access control."""
+import queue
+import re
+import subprocess
+import sys
+from types import SimpleNamespace
+
+import pytest
+from support import LIMIT, ROOT, background, eventually, python_blocks, run_python
+
+pytestmark = pytest.mark.parametrize("site", ["plain", "secured"], indirect=True)
+
+FIRST_PROGRAM, OVERVIEW, KEYS, ASYNCIO = python_blocks("docs/python.md")
+CONNECT, LOCK, ELECTION, GROUP, POOL, QUEUE = OVERVIEW.split("\n\n")
+
+
+@pytest.fixture
+def start(site):
+    """Starts one program of the overview with the names that it leaves to the reader. Returns its client and its future end."""
+    names = {}
+    exec(CONNECT, names)
+    with names["client"] as client:
+        yield lambda program, **more: (client, background(exec, program, names | more))
+
+
+def test_the_lock(site, start):
+    writes = []
+
+    def write(part, fencing_token):
+        writes.append((part, site.ask("lock/validate", name="backup", token=fencing_token).get("valid")))
+
+    start(LOCK, parts="ab", store=SimpleNamespace(write=write))[1].result(LIMIT)
+    assert writes == [("a", True), ("b", True)] and site.claims("backup") == []
+
+
+def test_the_election(site, start):
+    tokens = set()
+    client, running = start(ELECTION, run_due_jobs=tokens.add, my_url="here")
+    eventually(lambda: tokens)
+    assert client.leader("scheduler").value == b"here"
+    site.kill_sessions()
+    eventually(lambda: len(tokens) == 2)
+    client.close()
+    running.result(LIMIT)
+
+
+def test_the_group(site, start, other):
+    seen = queue.Queue()
+    client, running = start(GROUP, serve=lambda: seen.put(site.members("web")), balancer=SimpleNamespace(set=seen.put))
+    assert seen.get(timeout=LIMIT) == {"w1": b'{"Addr": "10.0.0.1:80"}'}
+    assert seen.get(timeout=LIMIT) == ()
+    with other.join("web", "w2"):
+        assert [member.name for member in seen.get(timeout=LIMIT)] == ["w2"]
+    client.close()
+    running.result(LIMIT)
+
+
+def test_the_pool(site, start):
+    refreshed = {}
+    site.create_pool("tenants")
+    client, running = start(POOL, refresh=refreshed.__setitem__)
+    client.txn(put={"tenants/acme": "", "tenants/other": ""})
+    eventually(lambda: len(refreshed) == 2)
+    assert refreshed == {item["item"]: int(item["token"]) for item in site.ask("pool/items", pool="tenants")["items"]}
+    client.drain()
+    running.result(LIMIT)
+    assert site.members("tenants.workers") == {}
+
+
+def test_the_queue(site, start):
+    attempts = []
+
+    def send(value):
+        attempts.append(value)
+        if len(attempts) == 1:
+            raise ConnectionError
+
+    client, running = start(QUEUE, smtp=SimpleNamespace(send=send))
+    client.put("emails/1", "hello")
+    eventually(lambda: attempts and not site.tasks("emails"))
+    client.drain()
+    running.result(LIMIT)
+    assert attempts == [b"hello", b"hello"]
+
+
+def test_the_complete_programs(site):
+    assert len(FIRST_PROGRAM.splitlines()) <= 10
+    for run in (1, 2):
+        assert re.fullmatch(rf"run {run} with token \d+\n", run_python(FIRST_PROGRAM, {}))
+    assert run_python(f"{CONNECT}\n{KEYS}", {}) == "{'workers': 5}\n"
+    assert re.fullmatch(r"reported with token \d+\n", run_python(ASYNCIO, {}))
+    assert site.sessions() == []
+
+
+@pytest.fixture(scope="module")
+def installed(tmp_path_factory):
+    """Installs the committed package from its git URL into a new virtual environment."""
+    environment = tmp_path_factory.mktemp("environment")
+    subprocess.run([sys.executable, "-m", "venv", environment], check=True, timeout=300)
+    subprocess.run([environment / "bin/pip", "install", "-q", f"git+{ROOT.as_uri()}#subdirectory=clients/python"], check=True, timeout=300)
+    assert list(environment.glob("lib/*/site-packages/conclave/py.typed"))
+    return environment / "bin/python"
+
+
+def test_the_readme_with_the_installed_package(site, installed):
+    (example,) = python_blocks("clients/python/README.md")
+    assert re.fullmatch(r"holding the lock with token \d+\nb'today'\n", run_python(example, {}, python=installed))

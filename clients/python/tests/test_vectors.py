@@ -1,0 +1,98 @@
+"""Runs the conformance vectors (clients/conformance/README.md) on the session core."""
+import itertools
+import json
+import math
+
+import pytest
+from support import ROOT
+
+from conclave._operations import ClaimLost, Ended, Stage
+from conclave._session_core import SessionCore
+
+VECTORS = [vector for path in sorted((ROOT / "clients/conformance").rglob("*.json")) for vector in json.loads(path.read_text())]
+INPUTS = {"at", "call", "as", "of", "name", "member", "try", "wait_ms", "times", "answer", "error", "receive", "link"}
+assert len(VECTORS) >= 40
+
+
+class Player:
+    def __init__(self, ttl):
+        self.now = 0
+        self.core = SessionCore(ttl, itertools.count(1).__next__)
+        self.core.attach(self.now)
+        self.calls = {}
+        self.renewals = []
+
+    def play(self, step):
+        if "at" in step:
+            self.now = step["at"] / 1000
+        # Like the real owner, this ticks only when the core has asked for it.
+        if self.core.next_deadline() <= self.now:
+            self.core.tick(self.now)
+        if "call" in step:
+            for suffix in ["", *map(str, range(1, step.get("times", 1)))]:
+                self.call(step, suffix)
+        if "answer" in step:
+            self.answer(step["answer"], step.get("error"))
+        if "receive" in step:
+            self.receive(step["receive"])
+        if "link" in step:
+            self.core.attach({"up": self.now, "down": math.inf}[step["link"]])
+            self.renewals.clear()
+
+    def call(self, step, suffix):
+        operations, kind = self.core.operations, step["call"]
+        if kind == "close":
+            self.core.close()
+        elif kind == "cancel":
+            operations.cancel(self.now, self.calls[step["of"]])
+        elif kind == "release":
+            self.calls[step["as"]] = operations.release(self.calls[step["of"]])
+        else:
+            name, deadline = (step["name"] + suffix, step.get("member", "")), self.now + step.get("wait_ms", math.inf) / 1000
+            self.calls[step["as"] + suffix] = operations.claim(kind, {"try": step.get("try")}, name, deadline)
+
+    def answer(self, request, error):
+        if request == "open":
+            self.core.on_opened(self.now)
+        elif request == "close":
+            self.core.on_closed()
+        elif error:
+            self.renewals.pop(0)
+            self.core.on_renewal_refused(self.now, error, "")
+        else:
+            self.core.on_renewed(self.now, self.renewals.pop(0))
+
+    def receive(self, response):
+        if "error" in response:
+            self.core.on_error(self.now, response.get("sequence", 0), response["error"]["reason"], "")
+        elif "sequence" in response:
+            (kind,) = response.keys() - {"sequence"}
+            self.core.operations.on_answer(response["sequence"], response[kind])
+        else:
+            self.core.on_event(self.now, response)
+
+    def describe(self, event):
+        label = next(label for label, operation in self.calls.items() if operation is event.operation)
+        if isinstance(event, Ended):
+            return f"{label} {event.outcome} {event.reason}".strip()
+        return f"{label} revoked {event.reason}" if isinstance(event, ClaimLost) else f"{label} wanted"
+
+    def observe(self):
+        core = self.core
+        sent = [f"{each.kind} {each.sequence or each.body.get('incarnation', '')}".strip() for each in core.take_requests(self.now)]
+        self.renewals += [self.now] * sent.count("keep_alive")
+        told = [self.describe(event) for event in core.events]
+        core.events.clear()
+        holds = [f"{label} {each.token}" for label, each in sorted(self.calls.items()) if each.stage is Stage.HELD and core.state == "safe"]
+        return {"sends": sent, "sends_count": len(sent), "told": told, "state": core.state, "safe_until": core.safe_until * 1000,
+                "holds": holds, "session_ids": core.id, "needs_server": core.needs_server}
+
+
+@pytest.mark.parametrize("vector", VECTORS, ids=lambda vector: vector["name"])
+def test_vector(vector):
+    player = Player(vector["ttl_ms"] / 1000)
+    for step in vector["steps"]:
+        player.play(step)
+        expected = {"told": []} | {name: value for name, value in step.items() if name not in INPUTS}
+        observed = player.observe()
+        assert {name: observed[name] for name in expected} == expected, step

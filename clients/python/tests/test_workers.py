@@ -1,0 +1,183 @@
+"""Pool and queue workers through the threaded interface."""
+import asyncio
+import concurrent.futures
+import itertools
+import queue
+import threading
+
+import pytest
+from support import LIMIT, background, eventually, raises, run_python
+
+import conclave
+from conclave._assignments import AssignmentId, Assignments
+from conclave._operations import ItemsUpdated
+
+
+def test_items_are_handed_over_without_overlap(site, client, other):
+    site.create_pool("p")
+    client.txn(put={f"p/{number}": str(number) * (5000 if number == 3 else 1) for number in range(100)})
+    owners, overlaps, values = {}, [], {}
+
+    def serve(worker):
+        def function(item):
+            if owners.setdefault(item.name, worker) is not worker:
+                overlaps.append(item)
+            values[item.name] = item.value
+            item.wait()
+            worker.put(f"checkpoints/{item.name}", str(item.token), guard=item)
+            del owners[item.name]
+        return background(worker.serve, "p", function)
+
+    first = serve(client)
+    eventually(lambda: len(owners) == 100)
+    second = serve(other)
+    eventually(lambda: list(owners.values()).count(other) == 50)
+    client.drain()
+    first.result(LIMIT)
+    eventually(lambda: list(owners.values()).count(other) == 100)
+    other.close()
+    second.result(LIMIT)
+    assert (owners, overlaps, site.sessions()) == ({}, [], [])
+    assert (values["2"], values["3"]) == (b"2", b"3" * 5000)
+
+
+def test_an_item_that_comes_back_waits_for_its_old_function(site, client):
+    site.create_pool("p")
+    client.put("p/a", "")
+    started, may_return = queue.Queue(), threading.Event()
+    serving = background(client.serve, "p", lambda item: (started.put(item), item.wait(), may_return.wait(LIMIT)))
+    old = started.get(timeout=LIMIT)
+    site.kill_sessions()
+    eventually(lambda: client.get("/.conclave/owned/p/a"))
+    assert not old and started.empty()
+    may_return.set()
+    new = started.get(timeout=LIMIT)
+    assert new and new.token > old.token
+    client.delete("p/a")
+    assert not new.wait(LIMIT)
+    client.drain()
+    serving.result(LIMIT)
+
+
+def test_an_old_list_does_not_restart_an_item_that_was_given_back():
+    def whole(revision, *tokens):
+        return assignments.apply(ItemsUpdated({"pool": "p", "whole": True, "yours": [{"item": "a", "token": t} for t in tokens]}, revision))
+
+    assignments = Assignments()
+    assert list(whole(2, 2).assigned) == [("p", "a", 2)]
+    assignments.on_returned(AssignmentId("p", "a", 2), 5)
+    assert whole(4, 2).assigned == {}
+    assert list(whole(6, 6).assigned) == [("p", "a", 6)]
+    assert whole(7).lost == [("p", "a", 6)]
+
+
+def test_ctrl_c_stops_the_functions_before_the_items_are_given_up(site, client):
+    site.create_pool("p")
+    client.put("p/a", "")
+    program = """if True:
+        import conclave, signal, threading
+        client = conclave.connect(ttl=3600)
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+        def function(item):
+            signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+            item.wait()
+            client.put("saved", "yes", guard=item)
+        try: client.serve("p", function)
+        except KeyboardInterrupt: print(client.get("saved").value)"""
+    assert run_python(program, {}) == "b'yes'\n"
+    assert site.sessions() == []
+
+
+def test_each_task_runs_once_while_connections_break(site, client, proxy):
+    names = [client.enqueue("q", {"number": number}) for number in range(200)]
+    seen, count, together = [], itertools.count(1), threading.Barrier(4)
+
+    def function(task):
+        seen.append((task.json()["number"], task.name))
+        number = next(count)
+        if number <= 4:
+            together.wait(LIMIT)
+        elif number % 20 == 0:
+            proxy.cut()
+
+    with conclave.connect(proxy.endpoint) as worker:
+        working = background(worker.work, "q", function, at_once=4)
+        eventually(lambda: seen and not site.tasks("q"))
+    working.result(LIMIT)
+    assert sorted(seen) == list(enumerate(names))
+
+
+def test_a_task_is_enqueued_once_although_the_response_is_lost(site, proxy):
+    with conclave.connect(proxy.endpoint, ttl=3600) as client:
+        client.enqueue("q", "later", name="first", delay=3600)
+        proxy.loses_response_to = b"/v1/queue/enqueue"
+        found = client.get("q/" + client.enqueue("q", "now"))
+        assert found.create_revision == found.mod_revision and not proxy.loses_response_to
+        client.work("q", lambda task: client.drain())
+    assert [(task["task"], task["state"]) for task in site.tasks("q")] == [("first", "LATER")]
+
+
+@pytest.mark.parametrize(("error", "recorded"), [(ValueError("ü" * 300), "ValueError: üü"), (StopIteration(), "StopIteration"),
+                                                 (SystemExit(3), "SystemExit: 3"), (conclave.Lost("FORCED", "a lock"), "a lock")])
+def test_a_task_that_raises_has_failed(site, client, caplog, error, recorded):
+    def function(_):
+        client.drain()
+        raise error
+
+    client.put("q/t", "")
+    client.work(["urgent", "q"], function)
+    (task,) = site.tasks("q")
+    assert task["attempts"] == 1 and recorded in task["error"] and "'q/t' has failed" in caplog.text
+
+
+@pytest.mark.parametrize("notice", [lambda client, task: task.wait(), lambda client, task: client.enqueue("next", "")])
+def test_a_task_that_was_told_to_stop_is_neither_done_nor_failed(site, client, notice):
+    client.put("q/t", "")
+    client.work("q", lambda task: (client.close(), notice(client, task)))
+    assert site.tasks("q") == [{"task": "t"}]
+
+
+@pytest.mark.parametrize("unfinished", [lambda: (yield), concurrent.futures.Future, lambda: asyncio.sleep(0)])
+def test_a_function_that_returns_its_work_undone_has_failed(site, client, unfinished):
+    client.put("q/t", "")
+    client.work("q", lambda _: client.drain() or unfinished())
+    assert site.tasks("q")[0]["error"].startswith("TypeError")
+
+
+def test_a_task_completes_in_its_own_transaction_unless_it_was_put_again(site, client):
+    def function(task):
+        if task.value == b"old":
+            client.put(task.key, "new")
+        client.txn(put={f"results/{task.value.decode()}": ""}, delete=task.key, guard=task)
+        client.drain()
+
+    client.put("q/t", "old")
+    client.work("q", function)
+    assert client.get("results/new") and not client.get("results/old") and site.tasks("q") == []
+
+
+def test_one_client_works_on_two_queues_through_the_end_of_its_sessions(site, client):
+    seen = queue.Queue()
+    workers = [background(client.work, name, lambda task: seen.put(task.queue)) for name in "ab"]
+    eventually(lambda: all(site.ask("queue/describe", name=name).get("workers") for name in "ab"))
+    site.kill_sessions()
+    client.txn(put={"a/t": "", "b/t": ""})
+    assert {seen.get(timeout=LIMIT), seen.get(timeout=LIMIT)} == {"a", "b"}
+    client.drain()
+    assert [worker.result(LIMIT) for worker in workers] == [None, None]
+
+
+def test_mistakes_are_named(site, client):
+    async def asynchronous(_):
+        pass
+
+    with raises(conclave.Rejected, "NO_POOL", match="conclave pool create"):
+        client.serve("p", print)
+    site.create_pool("p")
+    with raises(conclave.Rejected, "IS_A_POOL"):
+        client.work("p", print)
+    with raises(conclave.Rejected, "INVALID_OPTIONS"):
+        client.work("q", print, at_once=0)
+    with pytest.raises(TypeError, match="conclave.aio"):
+        client.work("q", asynchronous)
+    assert site.sessions() == []
