@@ -112,8 +112,7 @@ void BenchMeter::record_failure(const net::GrpcStatus& status) {
   if (first_error.empty()) first_error = fmt::format("{} (gRPC code {})", status.message, status.code);
   if (measuring) ++errors;
   // The session loads rewrite the error message, so check the status code too.
-  constexpr uint32_t kPermissionDenied = 7;
-  if (!refusal && (client::is_access_refusal(status) || status.code == kPermissionDenied))
+  if (!refusal && (client::is_access_refusal(status) || status.code == net::grpc_code::kPermissionDenied))
     refusal = access_failure(client::reason_of(status), status.message);
 }
 

@@ -125,7 +125,8 @@ class SessionLockLoad final : public BenchLoad {
     } else if (response.has_granted()) {
       granted(client, response.granted().token());
     } else if (response.has_ended()) {
-      context_.meter().record_failure({.code = 14, .message = "a session was ended or handed over"});
+      context_.meter().record_failure(
+          {.code = net::grpc_code::kUnavailable, .message = "a session was ended or handed over"});
     } else if (response.has_released() && response.sequence() == client.sequence) {
       if (!contended_) context_.meter().done(context_.now() - client.acquire_started_at);
       acquire(client);

@@ -14,24 +14,6 @@ namespace {
 
 using namespace std::chrono_literals;
 
-enum GrpcCode : uint32_t {
-  kCancelled = 1,
-  kUnknownError = 2,
-  kInvalidArgument = 3,
-  kDeadlineExceeded = 4,
-  kNotFound = 5,
-  kAlreadyExists = 6,
-  kPermissionDenied = 7,
-  kResourceExhausted = 8,
-  kFailedPrecondition = 9,
-  kAborted = 10,
-  kOutOfRange = 11,
-  kUnimplemented = 12,
-  kInternalError = 13,
-  kUnavailableNow = 14,
-  kUnauthenticated = 16,
-};
-
 constexpr std::string_view kClusterStatusPath = "/conclave.v1.Cluster/Status";
 // The timeout for each of several servers. It exceeds the time that a server waits for its leader's view.
 constexpr Duration kViewTimeout = 1500ms;
@@ -137,7 +119,8 @@ std::optional<v1::StatusResponse> Endpoints::view(Duration timeout) {
 }
 
 Failure Endpoints::failure_of(const Answer& answer) {
-  const bool is_silence = answer.status.code == kUnavailableNow || answer.status.code == kDeadlineExceeded;
+  const bool is_silence =
+      answer.status.code == net::grpc_code::kUnavailable || answer.status.code == net::grpc_code::kDeadlineExceeded;
   const std::string cause = is_silence ? describe_critical_finding(view(kDiagnosisTimeout)) : "";
   if (cause.empty()) return failure_from_status(answer);
   if (answer.may_have_happened) return outcome_unknown(cause);
@@ -163,24 +146,24 @@ Failure Endpoints::failure_from_status(const Answer& answer) const {
             "Too few running members would remain. `conclave status` shows which to start first."};
   }
   switch (answer.status.code) {
-    case kInvalidArgument:
+    case net::grpc_code::kInvalidArgument:
       return {kUsage, text, ""};
-    case kNotFound:
-    case kAlreadyExists:
-    case kFailedPrecondition:
-    case kAborted:
-    case kOutOfRange:
+    case net::grpc_code::kNotFound:
+    case net::grpc_code::kAlreadyExists:
+    case net::grpc_code::kFailedPrecondition:
+    case net::grpc_code::kAborted:
+    case net::grpc_code::kOutOfRange:
       return {kNegativeResult, text, ""};
-    case kPermissionDenied:
-    case kUnauthenticated:
+    case net::grpc_code::kPermissionDenied:
+    case net::grpc_code::kUnauthenticated:
       return {kPermission, text, ""};
-    case kResourceExhausted:
+    case net::grpc_code::kResourceExhausted:
       return {kUnavailable, text, "The server is at one of its limits; nothing was done."};
-    case kUnimplemented:
+    case net::grpc_code::kUnimplemented:
       return {kUnavailable, text, "This server does not support the call."};
-    case kCancelled:
-    case kDeadlineExceeded:
-    case kUnavailableNow:
+    case net::grpc_code::kCancelled:
+    case net::grpc_code::kDeadlineExceeded:
+    case net::grpc_code::kUnavailable:
       if (answer.status.message.starts_with(client::kPeersMissingPrefix)) return {kUnavailable, text, ""};
       return {kUnavailable, text,
               size() == 1 ? "Is a server running there? --endpoints or CONCLAVE_ENDPOINTS name the servers to ask."

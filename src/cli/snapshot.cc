@@ -56,8 +56,9 @@ class Download {
     if (is_good) file_.write(response.blob().data(), static_cast<std::streamsize>(response.blob().size()));
     const std::lock_guard lock(mutex_);
     bytes_ += response.blob().size();
-    if (!is_good) finish_download({.code = 13, .message = "the answer could not be read"});
-    if (!file_) finish_download({.code = 0, .message = "the file cannot be written: the disk may be full"});
+    if (!is_good) finish_download({.code = net::grpc_code::kInternal, .message = "the answer could not be read"});
+    if (!file_)
+      finish_download({.code = net::grpc_code::kOk, .message = "the file cannot be written: the disk may be full"});
     changed_.notify_one();
   }
   void finish(const net::GrpcStatus& status) {

@@ -9,9 +9,6 @@ namespace {
 constexpr std::string_view kPath = "/conclave.v1.Groups/Watch";
 // This delay spares servers during an election, and is too short for users to notice.
 constexpr Duration kReopenDelay = std::chrono::milliseconds(50);
-// gRPC status codes.
-constexpr uint32_t kInvalidArgument = 3;
-constexpr uint32_t kUnimplemented = 12;
 
 }  // namespace
 
@@ -91,7 +88,8 @@ void GroupWatch::State::on_finished(const net::GrpcStatus& status) {
     io_->calls().forget_token(token_);
     return open_later();
   }
-  if (status.code != kInvalidArgument && status.code != kUnimplemented && !is_access_refusal(status))
+  if (status.code != net::grpc_code::kInvalidArgument && status.code != net::grpc_code::kUnimplemented &&
+      !is_access_refusal(status))
     return open_later();
   fail(status);
 }

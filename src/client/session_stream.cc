@@ -124,7 +124,7 @@ void SessionStream::on_login(const UnaryCaller::Answer& answer) {
 }
 
 bool SessionStream::repeats_after_login(Instant now, v1::SessionResponse& response) {
-  if (!calls_.may_login_help({.code = 0, .message = response.error().reason()}, token_)) return false;
+  if (!calls_.may_login_help({.code = net::grpc_code::kOk, .message = response.error().reason()}, token_)) return false;
   if (!login_refusal_.empty()) response.mutable_error()->set_message(login_refusal_);
   if (now < refusals_final_until_) return false;
   calls_.forget_token(token_);

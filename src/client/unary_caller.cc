@@ -15,14 +15,6 @@ namespace {
 
 using namespace std::chrono_literals;
 
-enum GrpcCode : uint32_t {
-  kCancelled = 1,
-  kDeadlineExceeded = 4,
-  kResourceExhausted = 8,
-  kInternal = 13,
-  kUnavailable = 14,
-};
-
 constexpr std::string_view kStatusPath = "/etcdserverpb.Maintenance/Status";
 constexpr std::string_view kLoginPath = "/etcdserverpb.Auth/Authenticate";
 constexpr std::string_view kAccessControlOff = "etcdserver: authentication is not enabled";
@@ -41,14 +33,15 @@ constexpr Duration kBackoffMax = 200ms;
 // Returns whether the error is a final answer, which a retry would not change.
 bool is_final_error(const net::GrpcStatus& status) {
   if (status.message.starts_with(kPeersMissingPrefix) || status.message == kUnhealthy) return true;
-  return status.code != kCancelled && status.code != kDeadlineExceeded && status.code != kInternal &&
-         status.code != kUnavailable && status.code != kResourceExhausted;
+  return status.code != net::grpc_code::kCancelled && status.code != net::grpc_code::kDeadlineExceeded &&
+         status.code != net::grpc_code::kInternal && status.code != net::grpc_code::kUnavailable &&
+         status.code != net::grpc_code::kResourceExhausted;
 }
 
 // Returns whether the error guarantees that the request was not applied.
 bool is_not_applied(const net::GrpcStatus& status) {
-  if (status.code == kResourceExhausted) return true;
-  if (status.code != kUnavailable) return false;
+  if (status.code == net::grpc_code::kResourceExhausted) return true;
+  if (status.code != net::grpc_code::kUnavailable) return false;
   return status.message == kNoLeader || status.message.starts_with(reason::kNoQuorum) ||
          std::ranges::any_of(kNotReadyPrefixes,
                              [&](std::string_view text) { return status.message.starts_with(text); });
@@ -56,7 +49,7 @@ bool is_not_applied(const net::GrpcStatus& status) {
 
 // Returns whether the server is reachable but temporarily unable to serve.
 bool is_temporary_error(const net::GrpcStatus& status) {
-  return status.code == kUnavailable &&
+  return status.code == net::grpc_code::kUnavailable &&
          (status.message.starts_with("etcdserver:") || status.message.starts_with(reason::kNoQuorum));
 }
 
@@ -121,9 +114,10 @@ void UnaryCaller::call(std::string_view path, std::string request, RetryPolicy r
              [this, done = std::move(done)](Answer answer) mutable {
                if (is_shut_down_) return done(std::unexpected(client_closed()));
                if (answer.status.ok()) return done(std::move(answer.message));
-               Error error{ErrorKind::kNotApplied,
-                           answer.status.code == kResourceExhausted ? reason::kOverloaded : reason::kNoServer,
-                           fmt::format("{}: {}", endpoints_[answer.endpoint].text(), answer.status.message)};
+               Error error{
+                   ErrorKind::kNotApplied,
+                   answer.status.code == net::grpc_code::kResourceExhausted ? reason::kOverloaded : reason::kNoServer,
+                   fmt::format("{}: {}", endpoints_[answer.endpoint].text(), answer.status.message)};
                if (answer.may_have_happened) {
                  error.kind = ErrorKind::kOutcomeUnknown;
                  error.reason = reason::kUnknownOutcome;
@@ -150,7 +144,7 @@ void UnaryCaller::start_call(std::string_view path, std::string request, RetryPo
       .end = loop_.now() + timeout,
       .attempt_timeout = endpoints_.size() == 1 ? timeout : std::max(kAttemptTimeoutMin, timeout / 2),
       .endpoint = endpoint,
-      .last = {.status = {kUnavailable, "the timeout expired before the request was sent"},
+      .last = {.status = {net::grpc_code::kUnavailable, "the timeout expired before the request was sent"},
                .message = {},
                .endpoint = endpoint},
       .on_result = std::move(on_result),
@@ -173,7 +167,7 @@ void UnaryCaller::log_in(size_t endpoint, Duration timeout, AnswerCallback on_re
                } else if (answer.status.ok() && response.ParseFromString(answer.message) && !response.token().empty()) {
                  set_token(response.token());
                } else if (answer.status.ok()) {
-                 answer.status = {kInternal, "the answer to a login contains no token"};
+                 answer.status = {net::grpc_code::kInternal, "the answer to a login contains no token"};
                }
                on_result(std::move(answer));
              });
@@ -221,7 +215,7 @@ void UnaryCaller::attempt(const std::shared_ptr<Call>& call) {
     if (is_wrong_password(status)) return on_answer(call, status, response);
     const bool is_cut_off = status.ok() && has_no_leader(response);
     if (!is_cut_off && (status.ok() || is_final_error(status))) return send_request(call);
-    call->last = {.status = is_cut_off ? net::GrpcStatus{kUnavailable, std::string(kNoLeader)} : status,
+    call->last = {.status = is_cut_off ? net::GrpcStatus{net::grpc_code::kUnavailable, std::string(kNoLeader)} : status,
                   .message = {},
                   .endpoint = call->endpoint};
     try_next(call);

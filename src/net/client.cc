@@ -9,10 +9,8 @@
 namespace conclave::net {
 namespace {
 
-constexpr uint32_t kResourceExhausted = 8;
-
 GrpcStatus refusal() {
-  return {.code = kResourceExhausted, .message = "too many calls in flight"};
+  return {.code = grpc_code::kResourceExhausted, .message = "too many calls in flight"};
 }
 
 // A call that fails without being sent.

@@ -15,8 +15,6 @@ namespace {
 constexpr std::string_view kEncodings = "identity,gzip";
 
 // The gRPC status codes that this file produces.
-enum GrpcCode : uint32_t { kDeadlineExceeded = 4, kResourceExhausted = 8, kUnimplemented = 12, kInternal = 13 };
-
 class GrpcCall final : public Http2Stream, public ServerCall {
  public:
   GrpcCall(Http2Server& connection, int32_t id, RequestHead head)
@@ -68,18 +66,18 @@ GrpcCall::~GrpcCall() {
 }
 
 void GrpcCall::begin() {
-  if (head_.is_too_large()) return abort_with_status(kResourceExhausted, "request headers are too large");
+  if (head_.is_too_large()) return abort_with_status(grpc_code::kResourceExhausted, "request headers are too large");
   if (connection_.quota().is_full())
-    return abort_with_status(kResourceExhausted, "too many unread answers on this connection");
+    return abort_with_status(grpc_code::kResourceExhausted, "too many unread answers on this connection");
   if (const std::string_view encoding = header("grpc-encoding"); encoding == "gzip") {
     reader_.allow_compressed();
   } else if (!encoding.empty() && encoding != "identity") {
     sends_accept_encoding_ = true;
-    return abort_with_status(kUnimplemented, "messages may be compressed by gzip only");
+    return abort_with_status(grpc_code::kUnimplemented, "messages may be compressed by gzip only");
   }
   if (const std::string_view text = header("grpc-timeout"); !text.empty()) {
     const std::optional<Duration> timeout = parse_grpc_timeout(text);
-    if (!timeout) return abort_with_status(kInternal, "malformed grpc-timeout");
+    if (!timeout) return abort_with_status(grpc_code::kInternal, "malformed grpc-timeout");
     deadline_ = connection_.loop().now() + *timeout;
     timer_ = connection_.loop().call_at(deadline_, [this] {
       timer_ = 0;
@@ -91,7 +89,7 @@ void GrpcCall::begin() {
     if (handler) connection_.destroy_later(std::move(handler));
     return;
   }
-  if (!handler) return abort_with_status(kUnimplemented, "unknown method");
+  if (!handler) return abort_with_status(grpc_code::kUnimplemented, "unknown method");
   handler_ = std::move(handler);
 }
 
@@ -101,7 +99,7 @@ void GrpcCall::on_data(ByteView piece) {
   read_messages(piece);
   if (connection_.quota().resize_request(held_before, reader_.held_bytes()) || handler_ == nullptr) return;
   REACHED(net_partial_requests_full);
-  abort_with_status(kResourceExhausted, "too many unfinished request messages", kRetryAfter);
+  abort_with_status(grpc_code::kResourceExhausted, "too many unfinished request messages", kRetryAfter);
 }
 
 void GrpcCall::read_messages(ByteView piece) {
@@ -121,12 +119,12 @@ void GrpcCall::read_messages(ByteView piece) {
       case MessageReader::Next::kMore:
         return;
       case MessageReader::Next::kTooLarge:
-        return abort_with_status(kResourceExhausted, "request message is too large");
+        return abort_with_status(grpc_code::kResourceExhausted, "request message is too large");
       case MessageReader::Next::kCompressed:
         // gRPC requires a grpc-encoding header for compressed messages.
-        return abort_with_status(kInternal, "a compressed message without grpc-encoding");
+        return abort_with_status(grpc_code::kInternal, "a compressed message without grpc-encoding");
       case MessageReader::Next::kMalformed:
-        return abort_with_status(kInternal, "malformed message prefix");
+        return abort_with_status(grpc_code::kInternal, "malformed message prefix");
     }
   }
 }
@@ -140,16 +138,16 @@ void GrpcCall::read_compressed(ByteView message) {
       return handler_->on_message(inflated);
     case GunzipResult::kTooLarge:
       REACHED(net_gzip_bomb);
-      return abort_with_status(kResourceExhausted, "request message is too large once it is decompressed");
+      return abort_with_status(grpc_code::kResourceExhausted, "request message is too large once it is decompressed");
     case GunzipResult::kMalformed:
-      return abort_with_status(kInternal, "request message is not gzip");
+      return abort_with_status(grpc_code::kInternal, "request message is not gzip");
   }
 }
 
 void GrpcCall::on_half_close() {
   if (handler_ == nullptr) return;
   on_stream_active();
-  if (reader_.in_message()) return abort_with_status(kInternal, "the request ends within a message");
+  if (reader_.in_message()) return abort_with_status(grpc_code::kInternal, "the request ends within a message");
   handler_->on_half_close();
 }
 
@@ -162,7 +160,7 @@ void GrpcCall::cancel() {
 }
 
 void GrpcCall::on_deadline() {
-  abort_with_status(kDeadlineExceeded, "context deadline exceeded");
+  abort_with_status(grpc_code::kDeadlineExceeded, "context deadline exceeded");
 }
 
 // Cancels the handler and fails the call with a status from the server itself.

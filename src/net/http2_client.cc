@@ -30,18 +30,6 @@ constexpr Duration kConnectTimeout = std::chrono::seconds(5);
 // A server that acknowledges nothing for this long is gone.
 constexpr Duration kAckTimeout = std::chrono::seconds(20);
 
-enum GrpcCode : uint32_t {
-  kCancelled = 1,
-  kUnknown = 2,
-  kDeadlineExceeded = 4,
-  kPermissionDenied = 7,
-  kResourceExhausted = 8,
-  kUnimplemented = 12,
-  kInternal = 13,
-  kUnavailable = 14,
-  kUnauthenticated = 16,
-};
-
 nghttp2_nv header(std::string_view name, std::string_view value, uint8_t flags) {
   return {.name = const_cast<uint8_t*>(reinterpret_cast<const uint8_t*>(name.data())),
           .value = const_cast<uint8_t*>(reinterpret_cast<const uint8_t*>(value.data())),
@@ -63,20 +51,20 @@ GrpcStatus status_of_http(int http_status) {
   const auto code = [&]() -> uint32_t {
     switch (http_status) {
       case 400:
-        return kInternal;
+        return grpc_code::kInternal;
       case 401:
-        return kUnauthenticated;
+        return grpc_code::kUnauthenticated;
       case 403:
-        return kPermissionDenied;
+        return grpc_code::kPermissionDenied;
       case 404:
-        return kUnimplemented;
+        return grpc_code::kUnimplemented;
       case 429:
       case 502:
       case 503:
       case 504:
-        return kUnavailable;
+        return grpc_code::kUnavailable;
       default:
-        return kUnknown;
+        return grpc_code::kUnknown;
     }
   };
   return {.code = code(), .message = fmt::format("the server answered with HTTP status {}", http_status)};
@@ -87,15 +75,15 @@ GrpcStatus status_of_reset(uint32_t error) {
   const auto code = [&]() -> uint32_t {
     switch (error) {
       case NGHTTP2_REFUSED_STREAM:
-        return kUnavailable;
+        return grpc_code::kUnavailable;
       case NGHTTP2_CANCEL:
-        return kCancelled;
+        return grpc_code::kCancelled;
       case NGHTTP2_ENHANCE_YOUR_CALM:
-        return kResourceExhausted;
+        return grpc_code::kResourceExhausted;
       case NGHTTP2_INADEQUATE_SECURITY:
-        return kPermissionDenied;
+        return grpc_code::kPermissionDenied;
       default:
-        return kInternal;
+        return grpc_code::kInternal;
     }
   };
   return {.code = code(), .message = fmt::format("the stream was reset: {}", nghttp2_http2_strerror(error))};
@@ -231,7 +219,7 @@ class UnaryStream final : public Stream {
     timer_ = session().loop().call_at(session().loop().now() + timeout, [this] {
       timer_ = 0;
       reset();
-      finish({.code = kDeadlineExceeded, .message = "deadline exceeded"});
+      finish({.code = grpc_code::kDeadlineExceeded, .message = "deadline exceeded"});
     });
   }
 
@@ -243,7 +231,7 @@ class UnaryStream final : public Stream {
     session().loop().cancel(std::exchange(timer_, 0));
     Http2Client::Done done = std::move(done_);
     if (status.ok() && messages_ != 1) {
-      done({.code = kInternal, .message = fmt::format("{} answers to one request", messages_)}, {});
+      done({.code = grpc_code::kInternal, .message = fmt::format("{} answers to one request", messages_)}, {});
     } else {
       done(status, status.ok() ? ByteView(response_) : ByteView());
     }
@@ -310,13 +298,13 @@ class OpenCall final : public ClientCall {
 
 void Stream::add_header(std::string_view name, std::string_view value) {
   header_list_bytes_ += name.size() + value.size() + 32;
-  if (header_list_bytes_ > kHeaderListBytesMax) return fail(kInternal, "response headers are too large");
+  if (header_list_bytes_ > kHeaderListBytesMax) return fail(grpc_code::kInternal, "response headers are too large");
   if (name == ":status") {
     (void)std::from_chars(value.data(), value.data() + value.size(), http_status_);
   } else if (name == "content-type") {
     is_grpc_ = value.starts_with("application/grpc");
   } else if (name == "grpc-status") {
-    uint32_t code = kUnknown;
+    uint32_t code = grpc_code::kUnknown;
     (void)std::from_chars(value.data(), value.data() + value.size(), code);
     grpc_status_ = code;
   } else if (name == "grpc-message") {
@@ -339,10 +327,10 @@ void Stream::on_data(ByteView piece) {
       case MessageReader::Next::kMore:
         return;
       case MessageReader::Next::kTooLarge:
-        return fail(kResourceExhausted, "response message is too large");
+        return fail(grpc_code::kResourceExhausted, "response message is too large");
       case MessageReader::Next::kCompressed:
       case MessageReader::Next::kMalformed:
-        return fail(kInternal, "malformed response message");
+        return fail(grpc_code::kInternal, "malformed response message");
     }
   }
 }
@@ -350,12 +338,12 @@ void Stream::on_data(ByteView piece) {
 GrpcStatus Stream::final_status() const {
   if (grpc_status_) {
     if (*grpc_status_ == 0 && reader_.in_message()) {
-      return {.code = kInternal, .message = "the response ends within a message"};
+      return {.code = grpc_code::kInternal, .message = "the response ends within a message"};
     }
     return {.code = *grpc_status_, .message = grpc_message_, .retry_after = retry_after_};
   }
   if (http_status_ != 200) return status_of_http(http_status_);
-  return {.code = kUnknown, .message = "the server ended the stream without a status"};
+  return {.code = grpc_code::kUnknown, .message = "the server ended the stream without a status"};
 }
 
 void Stream::on_end() {
@@ -490,7 +478,7 @@ void Session::connect(const std::string& host, uint16_t port, const std::shared_
     const std::shared_ptr<Session> session = at.lock();
     if (!session) return;
     session->connect_timer_ = 0;
-    session->fail_connection({.code = kUnavailable, .message = "the connection attempt timed out"});
+    session->fail_connection({.code = grpc_code::kUnavailable, .message = "the connection attempt timed out"});
   });
 }
 
@@ -547,7 +535,7 @@ void Session::arm_keep_alive() {
     if (streams_ == nullptr) return;
     const Instant now = loop_.now();
     if (ping_sent_at_ && now - *ping_sent_at_ >= kChannelPingInterval) {
-      return fail_connection({.code = kUnavailable, .message = "the server does not answer any more"});
+      return fail_connection({.code = grpc_code::kUnavailable, .message = "the server does not answer any more"});
     }
     if (established_ && !ping_sent_at_ && now - last_received_at_ >= kChannelPingInterval) {
       ping_sent_at_ = now;
@@ -594,7 +582,7 @@ void Session::request_flush() {
 
 void Session::on_connected() {
   if (socket_->tls() != nullptr && socket_->tls()->protocol() != kChannelProtocol) {
-    return fail_connection({.code = kUnavailable, .message = "TLS: the server does not offer HTTP/2"});
+    return fail_connection({.code = grpc_code::kUnavailable, .message = "TLS: the server does not offer HTTP/2"});
   }
   connected_ = true;
   socket_->set_ack_timeout(kAckTimeout);
@@ -609,15 +597,16 @@ void Session::on_bytes(ByteView bytes) {
   ping_sent_at_.reset();
   const ssize_t used = nghttp2_session_mem_recv(session_, reinterpret_cast<const uint8_t*>(bytes.data()), bytes.size());
   if (used < 0)
-    fail_connection(
-        {.code = kUnavailable, .message = fmt::format("not HTTP/2: {}", nghttp2_strerror(static_cast<int>(used)))});
+    fail_connection({.code = grpc_code::kUnavailable,
+                     .message = fmt::format("not HTTP/2: {}", nghttp2_strerror(static_cast<int>(used)))});
 }
 
 void Session::on_closed(CloseReason end) {
   if (end == CloseReason::kTls) {
-    return fail_connection({.code = kUnavailable, .message = fmt::format("TLS: {}", socket_->tls()->failure())});
+    return fail_connection(
+        {.code = grpc_code::kUnavailable, .message = fmt::format("TLS: {}", socket_->tls()->failure())});
   }
-  fail_connection({.code = kUnavailable, .message = std::string(to_string(end))});
+  fail_connection({.code = grpc_code::kUnavailable, .message = std::string(to_string(end))});
 }
 
 bool Session::send_output() {
@@ -655,10 +644,10 @@ bool Session::send_output() {
 void Session::flush() {
   flush_scheduled_ = false;
   if (dead_ || !connected_) return;
-  if (!send_output()) return fail_connection({.code = kUnavailable, .message = "the connection broke"});
+  if (!send_output()) return fail_connection({.code = grpc_code::kUnavailable, .message = "the connection broke"});
   if (dead_) return;
   if (nghttp2_session_want_read(session_) == 0 && nghttp2_session_want_write(session_) == 0 && unsent_.empty()) {
-    return fail_connection({.code = kUnavailable, .message = "the server closes the connection"});
+    return fail_connection({.code = grpc_code::kUnavailable, .message = "the server closes the connection"});
   }
   socket_->read_next();
 }

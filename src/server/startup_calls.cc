@@ -14,9 +14,6 @@ constexpr Duration kFirstLeaderTimeout = std::chrono::seconds(5);
 // Init responds this long before the client's deadline, so that the client learns the cause of a failure.
 constexpr Duration kResponseMargin = std::chrono::milliseconds(500);
 
-constexpr uint32_t kGrpcFailedPrecondition = 9;
-constexpr uint32_t kGrpcUnavailable = 14;
-
 class RejectedCall final : public net::CallHandler {
  public:
   RejectedCall(net::ServerCall& call, net::GrpcStatus status) : call_(call), status_(std::move(status)) {}
@@ -49,8 +46,8 @@ class InitCall final : public net::CallHandler {
   void on_outcome(const Bootstrap::Outcome& outcome) {
     if (!outcome.error.empty()) {
       // Only an unreachable peer is worth a retry. Any other error would be the same on every server.
-      call_->finish(
-          {.code = outcome.unreachable ? kGrpcUnavailable : kGrpcFailedPrecondition, .message = outcome.error});
+      call_->finish({.code = outcome.unreachable ? net::grpc_code::kUnavailable : net::grpc_code::kFailedPrecondition,
+                     .message = outcome.error});
       return;
     }
     outcome_ = outcome;
@@ -66,7 +63,7 @@ class InitCall final : public net::CallHandler {
       return;
     }
     if (std::optional<std::string> failure = formation_.init_failure(outcome_)) {
-      call_->finish({.code = kGrpcFailedPrecondition, .message = std::move(*failure)});
+      call_->finish({.code = net::grpc_code::kFailedPrecondition, .message = std::move(*failure)});
       return;
     }
     v1::InitResponse response;
@@ -101,7 +98,7 @@ std::unique_ptr<net::CallHandler> make_not_ready_call(net::ServerCall& call, Wai
     return std::make_unique<RejectedCall>(
         call, api::status_of(api::session_error(keyspace::GrpcCode::kUnavailable, api::kNoQuorumReason, why)));
   }
-  return std::make_unique<RejectedCall>(call, net::GrpcStatus{.code = kGrpcUnavailable, .message = why});
+  return std::make_unique<RejectedCall>(call, net::GrpcStatus{.code = net::grpc_code::kUnavailable, .message = why});
 }
 
 }  // namespace conclave::server

@@ -238,7 +238,7 @@ class FakeCluster {
       if (call_ == nullptr) return;
       net::ServerCall& call = *call_;
       leave();
-      call.finish({.code = 14, .message = "the server goes away"});
+      call.finish({.code = net::grpc_code::kUnavailable, .message = "the server goes away"});
     }
 
    private:

@@ -53,12 +53,15 @@ class EchoHandler final : public CallHandler {
       call_.send(std::move(text_));
       call_.finish({});
     } else if (path_ == "/test.Echo/Refuse") {
-      call_.finish({.code = 9, .message = "etcdserver: not today, 100 % sure\n"});
+      call_.finish({.code = grpc_code::kFailedPrecondition, .message = "etcdserver: not today, 100 % sure\n"});
     } else if (path_ == "/test.Echo/Reason") {
-      call_.finish({.code = 9, .message = "NOT_TODAY: ask tomorrow", .reason = "NOT_TODAY"});
+      call_.finish(
+          {.code = grpc_code::kFailedPrecondition, .message = "NOT_TODAY: ask tomorrow", .reason = "NOT_TODAY"});
     } else if (path_ == "/test.Echo/Busy") {
       if (!text_.empty()) call_.send(std::move(text_));
-      call_.finish({.code = 8, .message = "too many requests", .retry_after = std::chrono::milliseconds(130)});
+      call_.finish({.code = grpc_code::kResourceExhausted,
+                    .message = "too many requests",
+                    .retry_after = std::chrono::milliseconds(130)});
     } else if (path_ == "/test.Echo/Header") {
       call_.send(std::string(call_.header("x-test")));
       call_.finish({});
