@@ -152,9 +152,13 @@ class Load {
       });
     }
   }
-  // Stops after a minimum number of requests, because the threads may have been stalled by a killed worker.
+  void wait_for_more_requests() const {
+    const uint64_t goal = requests_ + kRequestsMin;
+    while (requests_ < goal) std::this_thread::sleep_for(2ms);
+  }
+  // Makes some more requests first, because the threads may have been stalled by a killed worker.
   void end() {
-    while (requests_ < kRequestsMin) std::this_thread::sleep_for(2ms);
+    wait_for_more_requests();
     for (std::jthread& thread : threads_) thread.request_stop();
     threads_.clear();
   }
@@ -261,6 +265,7 @@ int main(int argc, char** argv) {
   }
   if (what == "load" && argc == 6) {
     Load load(argv[2], argv[3], static_cast<size_t>(std::atoi(argv[4])), std::atoi(argv[5]));
+    load.wait_for_more_requests();
     std::puts("asking");
     std::fflush(stdout);
     sigwait(&ending, &signal);

@@ -139,7 +139,6 @@ def run(options, servers):
         wait_even()
         owners.take_gaps()
         load = Load(options, endpoints, 2)
-        time.sleep(1)
         for _ in range(options.rounds):
             for number in range(options.workers):
                 workers.exchange(f"w{number}")

@@ -110,7 +110,7 @@ def run(options):
     with cluster.make(options, 3) as servers:
         writers = Writers(options.writers, servers.endpoints, options.clients)
         try:
-            time.sleep(0.3)
+            total += wait_for_writes(writers, options.clients)[1]
             for number in range(1, options.kills + 1):
                 leader = servers.leader()
                 kill_leader = number % 2 == 1
